@@ -11,6 +11,7 @@ use http::header::{
     SEC_WEBSOCKET_VERSION, USER_AGENT,
 };
 use roomcast_proto::engineio::Transport;
+use roomcast_proto::socketio::Limits;
 
 use super::handler::Handshake;
 
@@ -106,6 +107,21 @@ impl ClientKind {
     #[must_use]
     pub const fn takes_codes(self) -> bool {
         matches!(self, Self::Roomcast)
+    }
+
+    /// How many attachments its client takes in one packet; at more it drops the connection.
+    pub(crate) const fn attachments_max(self) -> usize {
+        match self {
+            Self::Roomcast | Self::Bare => Limits::CLIENT.attachments_max,
+            Self::Library | Self::OtherPolling | Self::Other | Self::Dart => usize::MAX,
+            // JavaScript has one parser for both ends.
+            Self::Unjudged
+            | Self::ScriptPolling
+            | Self::ScriptPollingDigits
+            | Self::Browser
+            | Self::ReactNative
+            | Self::Node => Limits::SERVER.attachments_max,
+        }
     }
 
     /// What it is when it sends a PONG before anything else: rust_socketio does, which looks like

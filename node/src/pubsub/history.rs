@@ -1,7 +1,7 @@
 //! `history`: a room's events, oldest first, page by page.
 
 use bytes::Bytes;
-use roomcast_proto::socketio::{args, binary};
+use roomcast_proto::socketio::{Parser, args, binary};
 use serde::Deserialize;
 
 use super::answer::{Code, Refusal, reply};
@@ -26,7 +26,10 @@ pub(crate) async fn answer(socket: &Socket, event: &Event, ack: Option<Ack>) {
         Err(refusal) => return reply(Some(ack), Err(refusal)),
     };
     match socket.history(&room, from, limit).await {
-        Ok(page) => {
+        Ok(mut page) => {
+            if socket.local.parser == Parser::Json {
+                cut(&mut page, socket.local.session.client().attachments_max());
+            }
             let (args, attachments) = page_json(&page);
             ack.send_raw(args.as_bytes(), attachments);
         }
@@ -51,6 +54,21 @@ fn read(event: &Event) -> Result<(String, HistoryFrom, usize), Refusal> {
         (None, None) => HistoryFrom::Oldest,
     };
     Ok((room, from, limit))
+}
+
+/// A page is one packet: it ends before the event that would bring too many attachments.
+fn cut(page: &mut HistoryPage, attachments_max: usize) {
+    let mut count = 0;
+    let fitting = page.events.iter().take_while(|(_, event)| {
+        count += event.attachments.len();
+        count <= attachments_max
+    });
+    let kept = fitting.count().max(1);
+    if kept < page.events.len() {
+        page.events.truncate(kept);
+        page.offset.clone_from(&page.events[kept - 1].0);
+        page.more = true;
+    }
 }
 
 fn page_json(page: &HistoryPage) -> (String, Vec<Bytes>) {

@@ -330,6 +330,32 @@ async fn history_comes_oldest_first_with_placeholders_numbered_through() {
 
 /// One such event must not hide the others of its room.
 #[tokio::test]
+async fn history_has_no_more_attachments_in_a_page_than_its_client_takes() {
+    let node = node().await;
+    let mut wire = node.joined().await;
+    let io = Io::new(Arc::clone(&node.adapter), "/".into());
+    for number in 0..11 {
+        let event = r#"["bin",{"_placeholder":true,"num":0}]"#;
+        let emitted = io.to("r").emit_raw(event, vec![vec![number].into()]);
+        emitted.await.unwrap();
+    }
+    let mut options = json!({ "last": 11 });
+    for (numbers, more) in [(0..10, true), (10..11, false)] {
+        wire.send(&format!(r#"428["history","r",{options}]"#)).await;
+        let text = wire.next().await;
+        let (head, array) = text.split_once("-8").unwrap();
+        assert_eq!(head, format!("46{}", numbers.len()));
+        for number in numbers {
+            assert_eq!(wire.next_binary().await[..], [number]);
+        }
+        let page: Value = serde_json::from_str(array).unwrap();
+        assert_eq!(page[0]["more"], more);
+        options = json!({ "after": page[0]["offset"] });
+    }
+    node.end().await;
+}
+
+#[tokio::test]
 async fn history_tells_of_whatever_a_program_has_emitted() {
     let node = node().await;
     let mut wire = node.joined().await;
