@@ -57,7 +57,7 @@ pub enum FileError {
     #[error("it has format {0}, this version reads format {VERSION}")]
     UnknownVersion(u32),
     /// The end is missing.
-    #[error("it ends after {0} bytes without its end: it is a part of a backup")]
+    #[error("its end is missing, and nothing behind byte {0} is whole: it is a part of a backup")]
     Cut(u64),
     /// The file does not hold what was written to it.
     #[error("it is damaged behind byte {0}")]

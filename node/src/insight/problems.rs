@@ -14,7 +14,7 @@ const WINDOW: Duration = Duration::from_secs(300);
 
 /// What of a node's own disk is enough to say, and what follows from it.
 const CAUSES: [&str; 2] = ["DiskStalled", "DiskFull"];
-const EFFECTS: [&str; 2] = ["NoLeader", "NotReady"];
+const EFFECTS: [&str; 3] = ["NoLeader", "NotReady", "DiskFilling"];
 
 /// Something that is wrong.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -175,7 +175,9 @@ mod tests {
             ["NoLeader", "NotReady"],
             "one line for all groups"
         );
-        let full = format!("{lost}roomcast_log_space_low 2\n");
+        let filling = "roomcast_disk_reserve_bytes 9\nroomcast_disk_free_bytes 1\n";
+        assert_eq!(found(filling), ["DiskFilling"]);
+        let full = format!("{lost}{filling}roomcast_log_space_low 2\n");
         assert_eq!(found(&full), ["DiskFull"]);
     }
 

@@ -58,9 +58,13 @@ pub(super) fn read<T: DeserializeOwned>(
 
 pub(super) fn refused(status: StatusCode, answer: &Value) -> OperatorError {
     let message = answer["error"]["message"].as_str();
+    let mut message = message.unwrap_or("no reason given").to_owned();
+    if status == StatusCode::UNAUTHORIZED {
+        message.push_str("; this command takes its token from --token-file");
+    }
     OperatorError::Refused {
         status: status.as_u16(),
-        message: message.unwrap_or("no reason given").to_owned(),
+        message,
     }
 }
 

@@ -144,6 +144,10 @@ fn write(
     let mut name = path.clone().into_os_string();
     name.push(".part");
     let part = PathBuf::from(name);
+    let replaces = match path.exists() {
+        true => " (replaces the file of that name)",
+        false => "",
+    };
     let file = begin(&part).map_err(failed)?;
     let mut tee = Tee::new(pieces, BufWriter::new(file));
     let whole = backup::check(&mut tee).map_err(|error| match error {
@@ -157,7 +161,7 @@ fn write(
     });
     match written {
         Ok(header) => Ok(Some(format!(
-            "{}: {}",
+            "{}: {}{replaces}",
             path.display(),
             backup::describe(&header)
         ))),

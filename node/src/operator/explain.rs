@@ -44,23 +44,23 @@ async fn everywhere(matches: &ArgMatches, path: &str, list: List) -> Result<Stri
     let report: NodeReport = read(matches, ask(matches, "/v1/status", None).await?)?;
     let members = report.nodes.iter().filter(|node| node.up);
     let gateways = report.gateways.iter().map(|node| node.id);
-    let mut lines = Vec::new();
+    let (mut lines, mut missing) = (Vec::new(), Vec::new());
     for node in members.map(|node| node.id).chain(gateways) {
         match ask(matches, &format!("{path}&node={node}"), None).await {
             Ok(answer) => lines.extend(list(matches, answer)?),
-            // The others may still know.
-            Err(OperatorError::Refused { message, .. }) => {
-                lines.push((u64::MAX, format!("not all of it: {message}")));
+            // The others may still know, unless it is the token that is refused.
+            Err(OperatorError::Refused { status, message }) if !matches!(status, 401 | 403) => {
+                missing.push(format!("this list lacks node {node}: {message}"));
             }
             Err(error) => return Err(error),
         }
     }
     if lines.is_empty() {
-        return Ok("nobody".to_owned());
+        lines.push((0, "nobody".to_owned()));
     }
     lines.sort();
-    let lines: Vec<String> = lines.into_iter().map(|(_, line)| line).collect();
-    Ok(lines.join("\n"))
+    let lines = lines.into_iter().map(|(_, line)| line).chain(missing);
+    Ok(lines.collect::<Vec<_>>().join("\n"))
 }
 
 #[derive(Deserialize)]

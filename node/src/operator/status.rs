@@ -81,7 +81,8 @@ async fn wrong(matches: &ArgMatches) -> String {
 fn listed(all: &Problems) -> String {
     let mut text = String::new();
     for missing in &all.unreached {
-        push(&mut text, format_args!("not asked: {}\n", missing.message));
+        let why = &missing.message;
+        push(&mut text, format_args!("this report lacks a node: {why}\n"));
     }
     if all.problems.is_empty() {
         text.push_str(match all.unreached.is_empty() {
