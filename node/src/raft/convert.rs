@@ -137,6 +137,7 @@ pub(crate) fn append_to_wire(
         prev_log_id: request.prev_log_id.as_ref().map(log_id_to_wire),
         leader_commit: request.leader_commit.as_ref().map(log_id_to_wire),
         entries: request.entries.iter().map(entry_to_wire).collect(),
+        only_news: false,
     }
 }
 

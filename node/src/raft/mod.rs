@@ -32,6 +32,7 @@ mod watcher;
 mod log_store;
 mod state_machine;
 
+mod answers;
 mod convert;
 mod network;
 mod pulse;

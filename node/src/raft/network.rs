@@ -18,13 +18,12 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory};
-use parking_lot::Mutex;
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
-use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
+use super::answers::Awaited;
 use super::convert::{
     append_to_wire, log_id_to_wire, outcome_from_wire, vote_response_from_wire, vote_to_wire,
 };
@@ -202,53 +201,6 @@ impl NetTransferLeader<TypeConfig> for Link {
     }
 }
 
-/// What is unanswered on an append stream. Its deadline runs from the last sign of life, and only
-/// while something is unanswered: an idle stream stays open.
-#[derive(Debug)]
-struct Pace {
-    /// Sent, answered, and when either last moved from or towards "all answered".
-    state: Mutex<(u64, u64, Instant)>,
-}
-
-impl Pace {
-    fn new() -> Self {
-        Self {
-            state: Mutex::new((0, 0, Instant::now())),
-        }
-    }
-
-    fn sent(&self) {
-        let mut state = self.state.lock();
-        if state.0 == state.1 {
-            state.2 = Instant::now();
-        }
-        state.0 += 1;
-    }
-
-    fn answered(&self) {
-        let mut state = self.state.lock();
-        state.1 += 1;
-        state.2 = Instant::now();
-    }
-
-    fn is_late(&self) -> bool {
-        let state = self.state.lock();
-        state.0 > state.1 && state.2.elapsed() > APPEND_TIMEOUT
-    }
-
-    /// Waits for the peer; `None` when it is late.
-    async fn wait<T>(&self, answer: impl Future<Output = T>) -> Option<T> {
-        let mut answer = std::pin::pin!(answer);
-        loop {
-            match tokio::time::timeout(APPEND_TIMEOUT / 4, answer.as_mut()).await {
-                Ok(answer) => return Some(answer),
-                Err(_) if self.is_late() => return None,
-                Err(_) => {}
-            }
-        }
-    }
-}
-
 type AppendResult = Result<StreamAppendResult<TypeConfig>, RpcError>;
 
 impl Link {
@@ -256,9 +208,9 @@ impl Link {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        let pace = Arc::new(Pace::new());
+        let awaited = Arc::new(Awaited::new());
         let (header, group) = (self.peers.header(self.target), self.group);
-        let sender = pace.clone();
+        let sender = awaited.clone();
         // Openraft waits out its backoff when it makes a request. A node that is gone refuses the
         // call before it reads one, so without this look the backoff would never be waited for.
         let mut input = input.peekable();
@@ -266,20 +218,23 @@ impl Link {
             return Ok(stream::empty().boxed());
         }
         let requests = input.map(move |request| {
-            sender.sent();
-            append_to_wire(header.clone(), group, &request)
+            sender.sent(&request);
+            pb::AppendRequest {
+                only_news: true,
+                ..append_to_wire(header.clone(), group, &request)
+            }
         });
         let mut client = self
             .client(self.class)
             .map_err(|status| self.failed(&status))?;
-        let opened = pace.wait(client.append(requests)).await;
+        let opened = awaited.wait(client.append(requests)).await;
         let opened = opened.ok_or_else(|| unreachable("no answer to an append in time"))?;
         let answers = opened.map_err(|status| self.failed(&status))?.into_inner();
         let answers = stream::unfold(Some(answers), move |answers| {
-            let pace = pace.clone();
+            let awaited = awaited.clone();
             async move {
                 let mut answers = answers?;
-                let answer = self.next_answer(&mut answers, &pace).await?;
+                let answer = self.next_answer(&mut answers, &awaited).await?;
                 let rest = matches!(answer, Ok(Ok(_))).then_some(answers);
                 Some((answer, rest))
             }
@@ -301,16 +256,19 @@ impl Link {
     async fn next_answer(
         &self,
         answers: &mut Streaming<pb::AppendResponse>,
-        pace: &Pace,
+        awaited: &Awaited,
     ) -> Option<AppendResult> {
-        let Some(answer) = pace.wait(answers.message()).await else {
+        let Some(answer) = awaited.wait(answers.message()).await else {
             return Some(Err(unreachable("no answer to an append in time")));
         };
         match answer {
             Ok(None) => None,
             Ok(Some(answer)) => {
-                pace.answered();
-                Some(outcome_from_wire(&answer).map_err(|status| self.failed(&status)))
+                let outcome = outcome_from_wire(&answer);
+                if let Ok(Ok(end)) = outcome {
+                    awaited.answered(end);
+                }
+                Some(outcome.map_err(|status| self.failed(&status)))
             }
             Err(status) => Some(Err(self.failed(&status))),
         }

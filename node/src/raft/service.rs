@@ -13,6 +13,7 @@ use roomcast_proto::peer as pb;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
+use super::answers::Told;
 use super::convert::{
     append_from_wire, entry_to_wire, log_id_to_wire, outcome_to_wire, transfer_from_wire,
     vote_from_wire, vote_request_from_wire, vote_response_to_wire,
@@ -181,6 +182,7 @@ impl RaftHandler for Local {
         let (id, at_input) = (group.id, fault.clone());
         let (lives, follower) = (self.lives.clone(), group.clone());
         let (wal, heard) = (group.wal.clone(), group.heard.clone());
+        let mut told = first.only_news.then(Told::default);
         let requests = stream::once(async { Ok(first) }).chain(rest);
         let requests = tokio_stream::StreamExt::map_while(requests, move |item| {
             let request = item.and_then(|request: pb::AppendRequest| {
@@ -204,18 +206,17 @@ impl RaftHandler for Local {
             });
             kept(&at_input, request)
         });
-        let answers = group
-            .raft
-            .stream_append(requests)
-            .map(move |answer| match answer {
-                Ok(outcome) => {
-                    if outcome.is_ok() {
-                        heard.now();
-                    }
-                    Ok(outcome_to_wire(outcome))
+        let answers = group.raft.stream_append(requests);
+        let answers = tokio_stream::StreamExt::filter_map(answers, move |answer| match answer {
+            Ok(outcome) => {
+                if outcome.is_ok() {
+                    heard.now();
                 }
-                Err(fatal) => Err(Status::unavailable(fatal.to_string())),
-            });
+                let is_due = told.as_mut().is_none_or(|told| told.is_news(&outcome));
+                is_due.then(|| Ok(outcome_to_wire(outcome)))
+            }
+            Err(fatal) => Some(Err(Status::unavailable(fatal.to_string()))),
+        });
         let fault = stream::once(async move { fault.lock().take().map(Err) });
         let fault = fault.filter_map(std::future::ready);
         Ok(answers.chain(fault).boxed())
