@@ -44,10 +44,7 @@ impl Agreement {
     pub(crate) fn take(self: &Arc<Self>, index: u64, state: Box<dyn FrozenState>) {
         let agreement = Arc::clone(self);
         tokio::task::spawn_blocking(move || {
-            let hash = xxhash_rust::xxh3::xxh3_64_with_seed(
-                &state.encode(),
-                xxhash_rust::xxh3::xxh3_64(VERSION.as_bytes()),
-            );
+            let hash = state.seeded_hash(xxhash_rust::xxh3::xxh3_64(VERSION.as_bytes()));
             let mut hashes = agreement.hashes.lock();
             hashes.push_back(pb::StateHash {
                 index,

@@ -42,6 +42,11 @@ pub struct Committed {
 pub trait FrozenState: Send {
     /// Deterministic: equal states give equal bytes.
     fn encode(&self) -> Bytes;
+
+    /// XXH3-64 of those bytes. A large state need not hold them all for it.
+    fn seeded_hash(&self, seed: u64) -> u64 {
+        xxhash_rust::xxh3::xxh3_64_with_seed(&self.encode(), seed)
+    }
 }
 
 /// A snapshot that does not decode.

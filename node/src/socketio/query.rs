@@ -274,7 +274,7 @@ impl Socket {
     #[must_use]
     pub fn is_socket_room(&self, room: &str) -> bool {
         let id = SocketId::parse(room);
-        id.is_some_and(|id| self.group.view().session_by_id(&id).is_some())
+        id.is_some_and(|id| self.group.look(|state| state.session_by_id(&id).is_some()))
     }
 
     /// As [`Io::members`], in its namespace.

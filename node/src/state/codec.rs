@@ -22,10 +22,10 @@ pub(super) struct Writer {
 
 impl Writer {
     /// For [`Writer::digest`]: a large state is never in memory a second time.
-    pub(super) fn digesting() -> Self {
+    pub(super) fn digesting(seed: u64) -> Self {
         Self {
             bytes: Vec::with_capacity(2 * DIGEST_BYTES),
-            digest: Some(Box::default()),
+            digest: Some(Box::new(Xxh3::with_seed(seed))),
         }
     }
 
@@ -87,11 +87,11 @@ impl Writer {
         self.bytes.into()
     }
 
-    /// XXH3-128 of all that was written.
-    pub(super) fn digest(self) -> u128 {
+    /// XXH3 of all that was written.
+    pub(super) fn digest(self) -> Box<Xxh3> {
         let mut digest = self.digest.unwrap_or_default();
         digest.update(&self.bytes);
-        digest.digest128()
+        digest
     }
 }
 
@@ -207,24 +207,23 @@ impl<'a> Reader<'a> {
 
 #[cfg(test)]
 mod tests {
-    use xxhash_rust::xxh3::xxh3_128;
+    use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128};
 
     use super::*;
 
     #[test]
     fn a_digest_is_that_of_the_bytes_that_would_have_been_kept() {
-        for count in [0_u64, 1, 200_000] {
+        for count in [0_u64, 1, 150, 300, 200_000] {
             let write = |mut out: Writer| {
                 (0..count).for_each(|value| out.int(value));
                 out.text("the end");
                 out
             };
             let kept = write(Writer::default()).finish();
-            assert_eq!(
-                write(Writer::digesting()).digest(),
-                xxh3_128(&kept),
-                "{count}"
-            );
+            let digest = |seed| write(Writer::digesting(seed)).digest();
+            assert_eq!(digest(0).digest128(), xxh3_128(&kept), "{count}");
+            // Earlier versions, with which states are compared, hash the kept bytes.
+            assert_eq!(digest(7).digest(), xxh3_64_with_seed(&kept, 7), "{count}");
         }
     }
 }

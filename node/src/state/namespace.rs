@@ -177,7 +177,11 @@ impl Namespace {
             self.everyone.push(event.position);
         }
         for name in event.rooms.iter() {
-            self.room_mut(name).track.push(event.position);
+            // One search for a room that is there.
+            match self.rooms.get_mut(name) {
+                Some(room) => room.track.push(event.position),
+                None => self.room_mut(name).track.push(event.position),
+            }
         }
         self.bytes += u64::from(event.bytes);
         self.events.push_back(event);

@@ -75,7 +75,7 @@ impl GroupState {
             let names = rooms.iter().chain(&except);
             let bytes = payload_bytes(&publish) + charge(names);
             let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-            let rooms: Arc<[Arc<str>]> = rooms.clone().into();
+            let rooms: Arc<[Arc<str>]> = rooms.as_slice().into();
             namespace.record(
                 EventMeta {
                     position,

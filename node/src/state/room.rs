@@ -1,5 +1,7 @@
 //! One room: who is in it, which replayable events it has, and how far they were dropped.
 
+use std::sync::Arc;
+
 use imbl::{OrdSet, Vector};
 
 use super::members::Members;
@@ -8,8 +10,9 @@ use crate::ids::{Position, SocketId};
 /// The replayable events of a room, or of a whole namespace, by position.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Track {
-    /// Positions of replayable events, ascending.
-    positions: Vector<Position>,
+    /// Positions of replayable events, ascending; `None` without any. Every session has a room of
+    /// its own on every replica, and most of those never get an event.
+    positions: Option<Arc<Vector<Position>>>,
     /// The last event that is not replayable any more; zero when there is none. Earlier ones may
     /// still be: see [`super::subscribers`].
     pub(super) last_dropped: Position,
@@ -36,7 +39,7 @@ impl Track {
     /// No events; what was dropped before is known.
     pub(super) fn starting_at(last_dropped: Position) -> Self {
         Self {
-            positions: Vector::new(),
+            positions: None,
             last_dropped,
         }
     }
@@ -44,14 +47,14 @@ impl Track {
     /// Appends an event.
     pub(super) fn push(&mut self, position: Position) {
         debug_assert!(self.last_event() < position, "events come in log order");
-        self.positions.push_back(position);
+        self.positions_mut().push_back(position);
     }
 
     /// For snapshots: puts back an event; false when a later one was put back before.
     pub(super) fn restore(&mut self, position: Position) -> bool {
-        let is_next = self.positions.back().is_none_or(|last| *last < position);
+        let is_next = self.newest().is_none_or(|last| last < position);
         if is_next {
-            self.positions.push_back(position);
+            self.positions_mut().push_back(position);
         }
         is_next
     }
@@ -59,23 +62,25 @@ impl Track {
     /// Drops the event at `position`. It is the oldest, unless older ones are spared for a durable
     /// subscriber.
     pub(super) fn drop_event(&mut self, position: Position) {
-        if self.positions.front() == Some(&position) {
-            self.positions.pop_front();
-        } else if let Ok(index) = self.positions.binary_search(&position) {
-            self.positions.remove(index);
+        let positions = self.positions_mut();
+        if positions.front() == Some(&position) {
+            positions.pop_front();
+        } else if let Ok(index) = positions.binary_search(&position) {
+            positions.remove(index);
         }
+        self.positions.take_if(|positions| positions.is_empty());
         self.last_dropped = self.last_dropped.max(position);
     }
 
     /// The newest event there ever was, dropped or not; zero when there was none.
     pub(super) fn last_event(&self) -> Position {
-        let newest = self.positions.back().copied().unwrap_or_default();
-        newest.max(self.last_dropped)
+        self.newest().unwrap_or_default().max(self.last_dropped)
     }
 
     /// Index of the first replayable event later than `after`.
     pub(super) fn index_after(&self, after: Position) -> usize {
-        match self.positions.binary_search(&after) {
+        let positions = self.positions.as_ref();
+        match positions.map_or(Err(0), |positions| positions.binary_search(&after)) {
             Ok(index) => index + 1,
             Err(index) => index,
         }
@@ -83,12 +88,20 @@ impl Track {
 
     /// How many events are replayable.
     pub(super) fn len(&self) -> usize {
-        self.positions.len()
+        self.positions.as_deref().map_or(0, Vector::len)
     }
 
     /// A replayable event by its index.
     pub(super) fn get(&self, index: usize) -> Option<Position> {
-        self.positions.get(index).copied()
+        self.positions.as_ref()?.get(index).copied()
+    }
+
+    fn newest(&self) -> Option<Position> {
+        self.positions.as_ref()?.back().copied()
+    }
+
+    fn positions_mut(&mut self) -> &mut Vector<Position> {
+        Arc::make_mut(self.positions.get_or_insert_default())
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use xxhash_rust::xxh3::Xxh3;
 
 use super::codec::{Reader, Writer};
 use super::encoded_session::{read_session, write_session};
@@ -67,7 +68,12 @@ impl GroupState {
     /// [`GroupState::encode`].
     #[must_use]
     pub fn hash(&self) -> u128 {
-        let mut out = Writer::digesting();
+        self.digest(0).digest128()
+    }
+
+    /// A hasher that has read what [`GroupState::encode`] gives.
+    pub(crate) fn digest(&self, seed: u64) -> Box<Xxh3> {
+        let mut out = Writer::digesting(seed);
         self.write(&mut out);
         out.digest()
     }

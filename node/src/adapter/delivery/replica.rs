@@ -213,4 +213,8 @@ impl FrozenState for Frozen {
     fn encode(&self) -> Bytes {
         self.0.encode()
     }
+
+    fn seeded_hash(&self, seed: u64) -> u64 {
+        self.0.digest(seed).digest()
+    }
 }

@@ -144,7 +144,10 @@ impl Leadership {
     /// Renews a lease, if this node leads and knows the incarnation. Its node understands `level`.
     pub(crate) fn renew(&self, incarnation: Incarnation, level: u32) -> bool {
         let status = self.consensus.status(self.group);
-        if !status.leading || self.replica.view().producer_sequence(incarnation).is_none() {
+        let sequence = self
+            .replica
+            .look(|state| state.producer_sequence(incarnation));
+        if !status.leading || sequence.is_none() {
             return false;
         }
         let now = self.clock.lock().sample();
