@@ -14,6 +14,7 @@ UNIT_THREADS ?= 4
 CARGO ?= cargo
 # Whether the static program is compiled by a profile of its work, as that of a release is.
 GUIDED ?= $(filter dist,$(MAKECMDGOALS))
+override GUIDED := $(filter-out 0,$(GUIDED))
 
 TARGET := $(abspath $(or $(CARGO_TARGET_DIR),target))
 BIN := $(TARGET)/debug/roomcast
@@ -238,7 +239,7 @@ image: image-files ## Build the container image into dist/, without Docker
 	@.ci/image Dockerfile . $(DIST)/roomcast-$(VERSION)-image-$(ARCH).tar roomcast:$(VERSION)
 
 dist: image $(NODE_BACKEND)/node_modules ## Make all that a release publishes, with checksums, in dist/
-	@$(TAR) -C $(IMAGE_FILES)/root/usr/local/bin -c roomcast -C $(CURDIR) LICENSE README.md CHANGELOG.md \
+	@$(TAR) -C $(IMAGE_FILES)/root/usr/local/bin -c roomcast -C $(CURDIR) LICENSE README.md CHANGELOG.md ARCHITECTURE.md docs \
 		| gzip -n > $(DIST)/roomcast-$(VERSION)-linux-$(ARCH).tar.gz
 	@$(TAR) --anchored --exclude=helm/ci --exclude=helm/tests --exclude=helm/check --exclude=helm/e2e \
 		--transform 's,^helm,roomcast,' -c helm | gzip -n > $(DIST)/roomcast-$(VERSION).tgz

@@ -40,10 +40,7 @@ enum Program {
 /// All of them.
 pub const PEERS: [Peer; 7] = [
     Peer::single(BARE, Program::Bare),
-    Peer {
-        nodes: 3,
-        ..Peer::single("bare x 3, on disk", Program::Bare)
-    },
+    BARE_ON_DISK,
     Peer::single("socketioxide", Program::Socketioxide),
     Peer::cluster("socketioxide x 3, Redis", Program::Socketioxide, "pubsub"),
     Peer::single("socket.io", Program::SocketIo),
@@ -52,6 +49,11 @@ pub const PEERS: [Peer; 7] = [
 ];
 /// The physical limit.
 pub const BARE: &str = "bare loop of writes";
+/// The same for three nodes that keep what they are given. The first one leads.
+pub const BARE_ON_DISK: Peer = Peer {
+    nodes: 3,
+    ..Peer::single("bare x 3, on disk", Program::Bare)
+};
 
 /// A peer's processes; they end with it.
 #[derive(Debug)]

@@ -1,11 +1,12 @@
 //! The least that an event costs which three nodes keep on disk: the first one orders all events,
-//! each writes and syncs them, and once two have done so all deliver them. Nothing is elected, read
-//! again or repaired, and whatever goes wrong ends the node: it is no server either.
+//! each writes and syncs them, and once two have done so all deliver them. Connects and joins go
+//! the same way, and the first node sends heartbeats. Nothing is elected, read again or repaired,
+//! and whatever goes wrong ends the node: it is no server either.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, Seek, Write};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -18,7 +19,11 @@ use crate::{Event, Rooms, send};
 const NODES: usize = 3;
 /// More than is on its way between two nodes.
 const READ_BYTES: usize = 1024 * 1024;
+/// 64 MiB: more than a measurement writes in small pieces.
+const ZEROED_PAGES: usize = 16 * 1024;
 const DIAL_EVERY: Duration = Duration::from_millis(20);
+/// As often as a leader of Roomcast shows that it lives.
+const BEAT_EVERY: Duration = Duration::from_millis(150);
 
 /// Between nodes: a kind, whom the event came from, the length of what follows.
 const HEAD_BYTES: usize = 6;
@@ -26,6 +31,8 @@ const EVENT: u8 = 0;
 /// With a number of events, as the next.
 const SYNCED: u8 = 1;
 const DELIVER: u8 = 2;
+/// Asks for a [`SYNCED`].
+const BEAT: u8 = 3;
 
 /// One of the nodes.
 pub(crate) struct Node {
@@ -62,7 +69,7 @@ impl Node {
         };
         let node = Rc::new(Self {
             number,
-            file: File::create(file)?,
+            file: zeroed(file)?,
             rooms,
             links,
             new: RefCell::default(),
@@ -77,8 +84,9 @@ impl Node {
             tokio::task::spawn_local(async move { node.end_with(node.hear(link).await) });
         }
         if number == 0 {
-            let node = Rc::clone(&node);
-            tokio::task::spawn_local(async move { node.end_with(node.order().await) });
+            let (orders, beats) = (Rc::clone(&node), Rc::clone(&node));
+            tokio::task::spawn_local(async move { orders.end_with(orders.order().await) });
+            tokio::task::spawn_local(async move { beats.end_with(beats.beat().await) });
         }
         Ok(node)
     }
@@ -125,11 +133,24 @@ impl Node {
         }
     }
 
+    async fn beat(&self) -> io::Result<()> {
+        loop {
+            tokio::time::sleep(BEAT_EVERY).await;
+            for (_, link) in &self.links {
+                write(link, &message(BEAT, 0, &[]))?;
+            }
+        }
+    }
+
+    /// How many events this node has on disk.
+    fn kept(&self) -> u64 {
+        self.delivered.get() + self.open.borrow().len() as u64
+    }
+
     /// Writes messages to disk; answers how many events this node has kept.
     fn keep(&self, messages: &[u8]) -> io::Result<u64> {
         (&self.file).write_all(messages)?;
         self.file.sync_data()?;
-        let mut open = self.open.borrow_mut();
         let mut rest = messages;
         while let Some((_, from, content, more)) = next(rest) {
             let room = content.iter().position(|byte| *byte == b'\n');
@@ -138,10 +159,10 @@ impl Node {
                 room: room.to_vec(),
                 frame: frame[1..].to_vec(),
             };
-            open.push_back((from, event));
+            self.open.borrow_mut().push_back((from, event));
             rest = more;
         }
-        Ok(self.delivered.get() + open.len() as u64)
+        Ok(self.kept())
     }
 
     /// At the leader: what two nodes have is delivered.
@@ -193,6 +214,7 @@ impl Node {
                 match kind {
                     EVENT => events.extend_from_slice(&rest[..rest.len() - more.len()]),
                     SYNCED => self.has_synced(*other, count().map_err(io::Error::other)?)?,
+                    BEAT => write(stream, &message(SYNCED, 0, &self.kept().to_le_bytes()))?,
                     _ => deliver = Some(count().map_err(io::Error::other)?),
                 }
                 rest = more;
@@ -213,6 +235,17 @@ impl Node {
             }
         }
     }
+}
+
+/// A file whose blocks are in use already: a sync then has nothing to write but the data.
+fn zeroed(path: &str) -> io::Result<File> {
+    let mut file = File::create(path)?;
+    for _ in 0..ZEROED_PAGES {
+        file.write_all(&[0; 4096])?;
+    }
+    file.sync_all()?;
+    file.rewind()?;
+    Ok(file)
 }
 
 async fn accept_others(address: &str) -> io::Result<Vec<(u8, TcpStream)>> {

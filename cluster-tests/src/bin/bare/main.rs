@@ -133,7 +133,7 @@ impl Server {
 
     fn heed(&self, stream: &Rc<TcpStream>, text: &[u8]) -> io::Result<()> {
         if text == b"40" {
-            return send(stream, br#"40{"sid":"s"}"#);
+            return self.note(stream, text, br#"40{"sid":"s"}"#);
         }
         // `42`, the number of the answer, and an array with the event's name.
         let Some(array) = text.iter().position(|byte| *byte == b'[') else {
@@ -144,7 +144,10 @@ impl Server {
         let (name, room) = (words.next(), words.next().unwrap_or_default());
         let answer = [b"43", id, br#"[{"ok":true}]"#].concat();
         match name {
-            Some(b"join") => self.rooms.join(room, stream),
+            Some(b"join") => {
+                self.rooms.join(room, stream);
+                return self.note(stream, text, &answer);
+            }
             Some(b"publish") => {
                 let head = br#"["publish","","#.len() + room.len();
                 let (mut frame, event) = (Vec::new(), [b"42[", &array[head..]].concat());
@@ -161,6 +164,18 @@ impl Server {
             _ => {}
         }
         send(stream, &answer)
+    }
+
+    /// Answers a connect or a join; one of three nodes keeps it first, as an event for nobody.
+    fn note(&self, stream: &Rc<TcpStream>, text: &[u8], answer: &[u8]) -> io::Result<()> {
+        let Some(node) = &self.node else {
+            return send(stream, answer);
+        };
+        let event = Event {
+            room: Vec::new(),
+            frame: text.to_vec(),
+        };
+        node.publish(&event, Rc::clone(stream), answer.to_vec())
     }
 }
 

@@ -1,6 +1,7 @@
 //! The log: durable publishes beside NATS JetStream, and a restart over a long log.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -8,6 +9,7 @@ use roomcast_cluster_tests::client::Client;
 use roomcast_cluster_tests::cluster::Cluster;
 use roomcast_cluster_tests::http::metric;
 use roomcast_cluster_tests::load::nats::{self, Nats, NatsClient, Sync};
+use roomcast_cluster_tests::load::peers::BARE_ON_DISK;
 use roomcast_cluster_tests::load::publishers::{Publisher, Rate, measure};
 use roomcast_cluster_tests::load::socket::LeanSocket;
 use roomcast_cluster_tests::raw::{RawClient, RawSpec};
@@ -29,15 +31,18 @@ pub(crate) async fn publishers(settings: &Settings, sheet: &mut Sheet) -> io::Re
         let client = RawClient::start(RawSpec::new(cluster.clients()), Arc::new(|_| ()));
         let leader = group_of(&cluster, &Client::Raw(client)).await?;
         let leader = cluster.leader(leader).await?;
-        let mut connections = Vec::with_capacity(count);
-        for number in 0..count {
-            let addr = cluster.addrs[(leader + number) % 3].client;
-            connections.push(Publisher::new(LeanSocket::connect(addr).await?));
-        }
+        let connections = connect(&cluster.clients(), leader, count).await?;
         let meter = Meter::start(&cluster);
         let rate = measure(connections, WARM_UP, settings.period).await?;
         add_rate(sheet, OURS, count, rate, &meter);
         drop(cluster);
+        if settings.is_beside(BARE_ON_DISK.name) {
+            let bare = BARE_ON_DISK.start().await?;
+            let connections = connect(&bare.clients, 0, count).await?;
+            let meter = Meter::of(bare.pids());
+            let rate = measure(connections, WARM_UP, settings.period).await?;
+            add_rate(sheet, BARE_ON_DISK.name, count, rate, &meter);
+        }
         let Some(binary) = nats::binary() else {
             println!("  NATS_SERVER names no program: no peer");
             continue;
@@ -59,6 +64,15 @@ pub(crate) async fn publishers(settings: &Settings, sheet: &mut Sheet) -> io::Re
         }
     }
     Ok(())
+}
+
+/// Publishers at the nodes in turn, the first one at the leader.
+async fn connect(nodes: &[SocketAddr], leader: usize, count: usize) -> io::Result<Vec<Publisher>> {
+    let mut connections = Vec::with_capacity(count);
+    for addr in nodes.iter().cycle().skip(leader).take(count) {
+        connections.push(Publisher::new(LeanSocket::connect(*addr).await?));
+    }
+    Ok(connections)
 }
 
 /// How long a node with a long log takes from `kill -9` to being ready, and what the log takes.

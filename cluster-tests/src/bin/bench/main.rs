@@ -35,6 +35,7 @@ use std::io;
 use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::load::peers::PEERS;
 
 use crate::meter::Meter;
 use crate::sheet::Sheet;
@@ -76,6 +77,18 @@ impl Settings {
             beside: text("BESIDE"),
             only: text("ONLY"),
         }
+    }
+
+    /// Refuses a peer that there is not: it would be missed only after the last run.
+    fn check(&self) -> io::Result<()> {
+        let known = PEERS.map(|peer| peer.name);
+        let mut named = self.beside.iter().flat_map(|names| names.split(';'));
+        named
+            .find(|name| !known.contains(name))
+            .map_or(Ok(()), |name| {
+                let text = format!("BESIDE names `{name}`; there are: {}", known.join(";"));
+                Err(io::Error::other(text))
+            })
     }
 
     fn is_beside(&self, peer: &str) -> bool {
@@ -156,6 +169,7 @@ async fn run(settings: &Settings, table: &mut Table, sheet: &mut Sheet) -> io::R
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> io::Result<()> {
     let settings = Settings::read();
+    settings.check()?;
     let (mut table, mut sheet) = (Table::default(), Sheet::default());
     let ended = run(&settings, &mut table, &mut sheet).await;
     sheet.print();
