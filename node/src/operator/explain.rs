@@ -56,7 +56,10 @@ async fn everywhere(matches: &ArgMatches, path: &str, list: List) -> Result<Stri
         }
     }
     if lines.is_empty() {
-        lines.push((0, "nobody".to_owned()));
+        if missing.is_empty() {
+            return Ok("nobody".to_owned());
+        }
+        lines.push((0, "nobody at the nodes that answer".to_owned()));
     }
     lines.sort();
     let lines = lines.into_iter().map(|(_, line)| line).chain(missing);

@@ -328,7 +328,6 @@ async fn history_comes_oldest_first_with_placeholders_numbered_through() {
     node.end().await;
 }
 
-/// One such event must not hide the others of its room.
 #[tokio::test]
 async fn history_has_no_more_attachments_in_a_page_than_its_client_takes() {
     let node = node().await;
@@ -355,6 +354,7 @@ async fn history_has_no_more_attachments_in_a_page_than_its_client_takes() {
     node.end().await;
 }
 
+/// One such event must not hide the others of its room.
 #[tokio::test]
 async fn history_tells_of_whatever_a_program_has_emitted() {
     let node = node().await;
