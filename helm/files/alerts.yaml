@@ -64,7 +64,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "the disk is nearly full: nothing new is written"
+          summary: "the disk is nearly full: nothing new is written to it"
           description: "make room on the data directory's disk, or keep events for a shorter time (retention, retention-bytes); see docs/operations.md#full-disks"
       - alert: RoomcastDiskInDoubt
         expr: "roomcast_disk_in_doubt > 0"

@@ -60,7 +60,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, namespace: rooms, pod: rel-roomcast-0}
             exp_annotations:
-              summary: "the disk is nearly full: nothing new is written"
+              summary: "the disk is nearly full: nothing new is written to it"
               description: >-
                 make room on the data directory's disk, or keep events for a shorter time
                 (retention, retention-bytes); see docs/operations.md#full-disks

@@ -29,7 +29,7 @@ pub(super) fn command() -> Command {
     ))
     .arg(flag("refused", "Whom the nodes refused lately, and why").conflicts_with_all(ABOUT))
     .arg(flag("slow", "Sockets that do not keep up").conflicts_with_all(ABOUT))
-    .arg(flag("json", "As JSON"))
+    .arg(flag("json", "As JSON; not with --refused or --slow"))
     .group(
         ArgGroup::new("about")
             .args(["socket", "identity", "offset", "key", "refused", "slow"])

@@ -109,18 +109,12 @@ impl ClientKind {
         matches!(self, Self::Roomcast)
     }
 
-    /// How many attachments its client takes in one packet; at more it drops the connection.
+    /// How many attachments its client can be expected to take in one packet.
     pub(crate) const fn attachments_max(self) -> usize {
         match self {
             Self::Roomcast | Self::Bare => Limits::CLIENT.attachments_max,
-            Self::Library | Self::OtherPolling | Self::Other | Self::Dart => usize::MAX,
-            // JavaScript has one parser for both ends.
-            Self::Unjudged
-            | Self::ScriptPolling
-            | Self::ScriptPollingDigits
-            | Self::Browser
-            | Self::ReactNative
-            | Self::Node => Limits::SERVER.attachments_max,
+            // The libraries of JavaScript and Python have one parser for both ends.
+            _ => Limits::SERVER.attachments_max,
         }
     }
 

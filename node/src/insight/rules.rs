@@ -125,7 +125,7 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule("DiskStalled", "roomcast_log_stalled", Test::Above(0.0))
     },
     Rule {
-        what: "the disk is nearly full: nothing new is written",
+        what: "the disk is nearly full: nothing new is written to it",
         help: "make room on the data directory's disk, or keep events for a shorter time \
                (retention, retention-bytes)",
         see: "operations.md#full-disks",

@@ -44,13 +44,16 @@ async fn everywhere(matches: &ArgMatches, path: &str, list: List) -> Result<Stri
     let report: NodeReport = read(matches, ask(matches, "/v1/status", None).await?)?;
     let members = report.nodes.iter().filter(|node| node.up);
     let gateways = report.gateways.iter().map(|node| node.id);
-    let (mut lines, mut missing) = (Vec::new(), Vec::new());
+    let lacks = |node, why: &str| format!("this list lacks node {node}: {why}");
+    let down = report.nodes.iter().filter(|node| !node.up);
+    let mut missing: Vec<String> = down.map(|node| lacks(node.id, "it is down")).collect();
+    let mut lines = Vec::new();
     for node in members.map(|node| node.id).chain(gateways) {
         match ask(matches, &format!("{path}&node={node}"), None).await {
             Ok(answer) => lines.extend(list(matches, answer)?),
             // The others may still know, unless it is the token that is refused.
             Err(OperatorError::Refused { status, message }) if !matches!(status, 401 | 403) => {
-                missing.push(format!("this list lacks node {node}: {message}"));
+                missing.push(lacks(node, &message));
             }
             Err(error) => return Err(error),
         }
