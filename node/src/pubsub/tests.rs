@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::Pubsub;
 use crate::limits;
-use crate::socketio::testing::{EVENT_BYTES_MAX, Node, Wire};
+use crate::socketio::testing::{EVENT_BYTES_MAX, Node, Wire, handshake};
 use crate::socketio::{Io, Namespaces};
 
 async fn node() -> Node {
@@ -331,7 +331,11 @@ async fn history_comes_oldest_first_with_placeholders_numbered_through() {
 #[tokio::test]
 async fn history_has_no_more_attachments_in_a_page_than_its_client_takes() {
     let node = node().await;
-    let mut wire = node.joined().await;
+    let mut stock = handshake();
+    stock.query.clear();
+    let mut wire = node.client_with(stock).await;
+    wire.send("40").await;
+    wire.next().await;
     let io = Io::new(Arc::clone(&node.adapter), "/".into());
     for number in 0..11 {
         let event = r#"["bin",{"_placeholder":true,"num":0}]"#;
@@ -351,6 +355,9 @@ async fn history_has_no_more_attachments_in_a_page_than_its_client_takes() {
         assert_eq!(page[0]["more"], more);
         options = json!({ "after": page[0]["offset"] });
     }
+    let mut ours = node.joined().await;
+    ours.send(r#"428["history","r"]"#).await;
+    assert!(ours.next().await.starts_with("4611-8"));
     node.end().await;
 }
 

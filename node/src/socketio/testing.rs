@@ -107,6 +107,11 @@ impl Node {
 
     /// A new connection; its OPEN packet was read.
     pub(crate) async fn client(&self) -> Wire {
+        self.client_with(handshake()).await
+    }
+
+    /// The same of another kind of client than our own.
+    pub(crate) async fn client_with(&self, handshake: Handshake) -> Wire {
         let (client, server) = tokio::io::duplex(PIPE_BYTES);
         let (read, write) = tokio::io::split(server);
         let connection = WebSocketConnection {
@@ -114,7 +119,6 @@ impl Node {
             write,
             received: Bytes::new(),
         };
-        let handshake = handshake();
         let engine = Arc::clone(&self.engine);
         tokio::spawn(async move { engine.serve_websocket(connection, handshake).await });
         let stream = WebSocketStream::from_raw_socket(client, Role::Client, None).await;
