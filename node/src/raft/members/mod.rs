@@ -29,6 +29,8 @@ pub(super) use removal::was_removed;
 /// How long the other groups may take to come after the first one.
 const FOLLOW_DEADLINE: Duration = Duration::from_secs(10);
 const FOLLOW_STEP: Duration = Duration::from_millis(50);
+/// How long a new leader may take to hear of everybody.
+const HEARD_DEADLINE: Duration = Duration::from_secs(1);
 
 impl Consensus {
     /// Takes a node in, without a vote at first, if this node leads the first group.
@@ -63,7 +65,7 @@ impl Consensus {
         }
         // One removal after the other.
         inner.all_follow(first).await?;
-        inner.spared_by_all(node)?;
+        inner.spared_by_all(node).await?;
         inner.local.leaving.lock().insert(node);
         {
             let _turn = inner.local.changing.lock().await;
@@ -145,9 +147,20 @@ impl Inner {
         }
     }
 
-    /// Whether a majority of the others answers.
-    fn spared_by_all(&self, node: NodeId) -> Result<(), ChangeError> {
-        let first = self.group(0);
+    /// Whether a majority of the others answers. Only a leader hears them, and a new one not at
+    /// once.
+    async fn spared_by_all(&self, node: NodeId) -> Result<(), ChangeError> {
+        let deadline = Instant::now() + HEARD_DEADLINE;
+        loop {
+            let spared = self.spared_now(self.first_led()?, node);
+            if spared.is_ok() || Instant::now() >= deadline {
+                return spared;
+            }
+            sleep(FOLLOW_STEP).await;
+        }
+    }
+
+    fn spared_now(&self, first: &Group, node: NodeId) -> Result<(), ChangeError> {
         let mut rest = first.roll().voters;
         if !rest.remove(&node) {
             return Ok(());
@@ -185,6 +198,11 @@ impl Inner {
 #[cfg(test)]
 pub(super) mod test {
     use super::*;
+
+    /// What a removal finds when it has waited for its turn.
+    pub(in crate::raft) async fn spared(at: &Consensus, node: NodeId) -> Result<(), ChangeError> {
+        at.inner().expect("it has groups").spared_by_all(node).await
+    }
 
     /// Who votes, by group.
     pub(in crate::raft) fn votes(consensus: &Consensus) -> Vec<Vec<NodeId>> {

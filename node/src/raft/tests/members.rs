@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::super::members::test::votes;
+use super::super::members::test::{spared, votes};
 use super::{Cluster, GROUPS, LIMIT, Seat, start, until};
 use crate::peers::PeerAddress;
 use crate::raft::ChangeError;
@@ -91,5 +91,22 @@ async fn who_is_removed_is_missed_by_no_group() {
         cluster.propose(group, "alone").await;
         cluster.applied(group, 1).await;
     }
+    cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_of_leaders_is_not_taken_for_a_lost_majority() {
+    let mut cluster = Cluster::running(3).await;
+    let old = cluster.lasting_leader(0).await;
+    let (new, gone) = ((old + 1) % 3, cluster.seats[(old + 2) % 3].id);
+    cluster.hand_over(0, new).await;
+    spared(&cluster.node(new).consensus, gone).await.unwrap();
+    let former = &cluster.node(old).consensus;
+    until("it leads no more", || !former.status(0).leading).await;
+    let answer = spared(former, gone).await;
+    assert!(
+        matches!(answer, Err(ChangeError::NotLeader { .. })),
+        "{answer:?}"
+    );
     cluster.kill_all().await;
 }
