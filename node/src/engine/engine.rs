@@ -99,7 +99,10 @@ impl Engine {
         R: AsyncRead + Unpin + Send,
         W: AsyncWrite + Unpin + Send,
     {
-        self.open_websocket(connection, client.into()).await;
+        // Couriers are tasks of their own, and cannot have a connection that may be borrowed.
+        let sink = WebSocketSink::new(connection.write);
+        self.open_with((connection.read, &connection.received), sink, client.into())
+            .await;
     }
 
     /// The same as a future that keeps nothing of what the opening took.
@@ -110,16 +113,30 @@ impl Engine {
     ) -> impl Future<Output = ()> + use<R, W>
     where
         R: AsyncRead + Unpin + Send,
+        W: AsyncWrite + Unpin + Send + 'static,
+    {
+        let sink = WebSocketSink::new(connection.write).shared();
+        self.open_with((connection.read, &connection.received), sink, client)
+    }
+
+    fn open_with<R, W>(
+        &self,
+        (read, received): (R, &[u8]),
+        sink: WebSocketSink<W>,
+        client: Newcomer,
+    ) -> impl Future<Output = ()> + use<R, W>
+    where
+        R: AsyncRead + Unpin + Send,
         W: AsyncWrite + Unpin + Send,
     {
         let (handle, handler) = self.open(Transport::WebSocket, client);
         let max_payload = self.max_payload();
         let task = SessionTask {
             handle,
-            source: WebSocketSource::new(connection.read, max_payload, &connection.received),
-            sink: WebSocketSink::new(connection.write),
+            source: WebSocketSource::new(read, max_payload, received),
+            sink,
             handler,
-            intake: Intake::new(self.config.intake),
+            intake: Intake::within(self.config.intake),
             registry: Arc::clone(&self.registry),
         };
         task.run(self.heartbeat())
@@ -138,7 +155,7 @@ impl Engine {
             sink: PollingSink::new(handle.clone(), self.max_payload()),
             handle,
             handler,
-            intake: Intake::new(self.config.intake),
+            intake: Intake::within(self.config.intake),
             registry: Arc::clone(&self.registry),
         };
         (polling, task.run(self.heartbeat()))

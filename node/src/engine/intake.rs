@@ -47,13 +47,18 @@ pub(crate) struct Intake {
 }
 
 impl Intake {
-    pub(crate) fn new(limits: IntakeLimits) -> Self {
+    fn new(limits: IntakeLimits) -> Self {
         Self {
             limits,
             events: Bucket::default(),
             bytes: Bucket::default(),
             above_since: None,
         }
+    }
+
+    /// What a session holds: nothing without limits.
+    pub(crate) fn within(limits: IntakeLimits) -> Option<Box<Self>> {
+        (limits != IntakeLimits::NONE).then(|| Box::new(Self::new(limits)))
     }
 
     /// Counts a packet with so many bytes, and tells how long nothing more is to be read.
@@ -65,9 +70,6 @@ impl Intake {
             events: events_max,
             bytes: bytes_max,
         } = self.limits;
-        if events_max.is_none() && bytes_max.is_none() {
-            return Ok(None);
-        }
         let now = Instant::now();
         let take = |bucket: &mut Bucket, rate: Option<Rate>, amount| {
             rate.map_or(Duration::ZERO, |rate| bucket.take(rate, amount, now))

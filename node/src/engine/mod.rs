@@ -4,8 +4,9 @@
 //!
 //! In reading order: the engine, which opens sessions, and what the upper floor implements; who a
 //! client is, as far as its handshake tells; what others hold of a session, and what waits for its
-//! client; the session's task, its deadlines and its end; the seam to the transports, and both of
-//! them; sessions that go on at another node; ids, and what all sessions share.
+//! client; who writes it, the session's task, its deadlines and its end; the seam to the
+//! transports, and both of them; sessions that go on at another node; ids, and what all sessions
+//! share.
 
 mod engine;
 pub mod handler;
@@ -18,6 +19,7 @@ pub mod session;
 pub mod frames;
 pub mod outbox;
 
+mod courier;
 mod intake;
 mod session_task;
 
@@ -48,6 +50,7 @@ mod tests;
 pub use client::{ClientKind, Newcomer};
 pub use close::CloseReason;
 pub use counters::{CounterValues, Counters};
+pub(crate) use courier::Gathering;
 pub use engine::{Engine, WebSocketConnection};
 pub use frames::Frames;
 pub use handler::{Acceptor, Denied, Forbidden, Handler, Handshake, Message, Refused};

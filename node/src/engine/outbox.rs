@@ -1,7 +1,9 @@
-//! The bounded queue between whoever has something for a client and the one task that writes it.
-//! Owns the order of a session's frames. Never waits and never decides what a full queue means.
+//! The bounded queue between whoever has something for a client and whoever writes it: the
+//! session's task, or a courier while that waits. Owns the order of a session's frames. Never waits
+//! and never decides what a full queue means.
 
 use std::collections::VecDeque;
+use std::fmt;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
@@ -19,6 +21,34 @@ pub type Batch = VecDeque<Arc<Frames>>;
 
 /// Above this many slots an emptied queue is given back to the allocator: most sessions are idle.
 const IDLE_SLOTS_MAX: usize = 16;
+
+/// What waits for a courier at most; more is a full write, and left to the session's task at once.
+/// A courier writes under the outbox's lock, and volatile events are dropped behind a long queue.
+const LENT_FRAMES_MAX: usize = limits::VOLATILE_BEHIND_MAX / 2;
+/// See [`LENT_FRAMES_MAX`].
+const LENT_BYTES_MAX: usize = 64 * 1024;
+
+/// A connection that is written to from outside its session's task.
+pub(crate) trait Wire: Send + Sync {
+    /// Writes what the connection takes at once, and removes from `queue` what is complete.
+    fn write_now(&self, queue: &mut Batch) -> (Written, Left);
+}
+
+impl fmt::Debug for dyn Wire {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Wire")
+    }
+}
+
+/// What such a write leaves to the session's task.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Left {
+    Nothing,
+    /// Whole frames, bytes in the connection's own buffer, or an error.
+    Work,
+    /// The rest of the first frame, and what stands behind it.
+    HalfFrame,
+}
 
 /// How much may wait for one client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,6 +117,10 @@ struct State {
     /// Answer to the client's last WebSocket ping. A newer one replaces it (RFC 6455, 5.5.3), which
     /// bounds what a flood of pings can cost.
     pong: Option<Arc<Frames>>,
+    /// The connection, while the session's task has nothing to write.
+    lent: Option<Arc<dyn Wire>>,
+    /// What a courier has left, until the task takes it over.
+    left: Left,
     /// Someone waits for space since the last time it was told of some.
     waiting: bool,
     /// What takes frames now.
@@ -107,6 +141,8 @@ impl Outbox {
             written: 0,
             ping: None,
             pong: None,
+            lent: None,
+            left: Left::Nothing,
             waiting: false,
             carrier: Carrier::Connection,
             blocked: false,
@@ -120,13 +156,43 @@ impl Outbox {
         }
     }
 
-    /// Queues a message, or refuses it at the limit.
-    pub(crate) fn try_push(&self, frames: &Arc<Frames>) -> Result<(), PushError> {
-        let first = self.state.lock().admit(frames, self.limits)?;
-        if first {
+    /// Queues a message, or refuses it at the limit. True when it is the first for a connection
+    /// that is lent: the caller sees to a courier, or wakes the task.
+    pub(crate) fn try_push(&self, frames: &Arc<Frames>) -> Result<bool, PushError> {
+        let mut state = self.state.lock();
+        let is_first = state.admit(frames, self.limits)?;
+        let is_much = state.frames > LENT_FRAMES_MAX || state.bytes > LENT_BYTES_MAX;
+        let is_taken_back = state.lent.take_if(|_| is_much).is_some();
+        if state.lent.is_some() {
+            return Ok(is_first);
+        }
+        drop(state);
+        if is_first || is_taken_back {
             self.task.wake();
         }
-        Ok(())
+        Ok(false)
+    }
+
+    /// A courier writes what waits, unless the session's task has taken it meanwhile.
+    pub(crate) fn write_lent(&self) -> Option<Written> {
+        let mut guard = self.state.lock();
+        let state = &mut *guard;
+        let wire = state.lent.as_ref().filter(|_| !state.queue.is_empty())?;
+        let (written, left) = wire.write_now(&mut state.queue);
+        if left == Left::Nothing {
+            shrink_idle(&mut state.queue);
+        } else {
+            (state.lent, state.left) = (None, left);
+        }
+        let has_space = state.account(written, self.limits);
+        drop(guard);
+        if left != Left::Nothing {
+            self.task.wake();
+        }
+        if has_space {
+            self.space.notify_waiters();
+        }
+        Some(written).filter(|written| written.frames > 0)
     }
 
     /// Waits until at most half of the limits is used and a message of so many bytes fits: the pace
@@ -151,15 +217,11 @@ impl Outbox {
     }
 
     /// Puts the heartbeat's PING before everything that waits. Answers how many messages were
-    /// written before it at least.
+    /// written before it at least. By the session's task, which looks for something to write next.
     pub(crate) fn push_ping(&self, ping: Arc<Frames>) -> u64 {
-        let written = {
-            let mut state = self.state.lock();
-            state.ping = Some(ping);
-            state.written
-        };
-        self.task.wake();
-        written
+        let mut state = self.state.lock();
+        state.ping = Some(ping);
+        state.written
     }
 
     /// Answers the client's last WebSocket ping, before everything that waits.
@@ -203,9 +265,11 @@ impl Outbox {
         (state.frames, state.bytes)
     }
 
-    /// Refuses everything from now on; waiting pushers learn it.
+    /// Refuses everything from now on; waiting pushers learn it. No courier writes any more.
     pub(crate) fn close(&self) {
-        self.state.lock().closed = true;
+        let mut state = self.state.lock();
+        (state.closed, state.lent) = (true, None);
+        drop(state);
         self.space.notify_waiters();
         self.task.wake();
     }
@@ -221,34 +285,31 @@ impl Outbox {
         self.task.register(cx.waker());
     }
 
-    /// Waits until there is something to write and moves it into the empty `batch`.
-    pub(crate) async fn take(&self, batch: &mut Batch) {
-        poll_fn(|cx| {
+    /// Waits until there is something to write and moves it into the empty `batch`, or until a
+    /// courier has left the connection with bytes to flush. Lends `wire` to couriers meanwhile.
+    pub(crate) fn take(
+        &self,
+        batch: &mut Batch,
+        wire: Option<&Arc<dyn Wire>>,
+    ) -> impl Future<Output = ()> {
+        poll_fn(move |cx| {
             self.register_task(cx);
-            if self.try_take(batch, 0) {
-                Poll::Ready(())
-            } else {
-                Poll::Pending
+            let mut state = self.state.lock();
+            let has_work = state.left != Left::Nothing;
+            if state.take(batch, 0) || has_work {
+                return Poll::Ready(());
             }
+            if let Some(wire) = wire.filter(|_| state.lent.is_none() && !state.closed) {
+                state.lent = Some(Arc::clone(wire));
+            }
+            Poll::Pending
         })
-        .await;
     }
 
     /// Moves what is to be written into `batch`: control frames at `at` (after a frame that is half
     /// written), and, when the batch is empty, the whole queue behind them.
     pub(crate) fn try_take(&self, batch: &mut Batch, at: usize) -> bool {
-        let mut state = self.state.lock();
-        if batch.is_empty() {
-            std::mem::swap(&mut state.queue, batch);
-            if batch.is_empty() {
-                shrink_idle(batch);
-                shrink_idle(&mut state.queue);
-            }
-        }
-        for control in [state.ping.take(), state.pong.take()].into_iter().flatten() {
-            batch.insert(at.min(batch.len()), control);
-        }
-        !batch.is_empty()
+        self.state.lock().take(batch, at)
     }
 
     /// Drops what waits: the session is over, but handles to it may live on.
@@ -289,16 +350,8 @@ impl Outbox {
 
     /// Accounts for messages that were written.
     pub(crate) fn written(&self, written: Written) {
-        let space = {
-            let mut state = self.state.lock();
-            state.frames -= written.frames;
-            state.bytes -= written.bytes;
-            state.written += written.frames as u64;
-            let space = state.waiting && state.is_low(self.limits);
-            state.waiting &= !space;
-            space
-        };
-        if space {
+        let has_space = self.state.lock().account(written, self.limits);
+        if has_space {
             self.space.notify_waiters();
         }
     }
@@ -328,6 +381,33 @@ impl State {
         Ok(self.queue.len() == 1)
     }
 
+    /// See [`Outbox::try_take`]. With something to write the task has its connection back.
+    fn take(&mut self, batch: &mut Batch, mut at: usize) -> bool {
+        if batch.is_empty() {
+            std::mem::swap(&mut self.queue, batch);
+            at = usize::from(std::mem::replace(&mut self.left, Left::Nothing) == Left::HalfFrame);
+            if batch.is_empty() {
+                shrink_idle(batch);
+                shrink_idle(&mut self.queue);
+            }
+        }
+        for control in [self.ping.take(), self.pong.take()].into_iter().flatten() {
+            batch.insert(at.min(batch.len()), control);
+        }
+        self.lent.take_if(|_| !batch.is_empty());
+        !batch.is_empty()
+    }
+
+    /// Messages were written; answers whether those who wait for space are to be told.
+    fn account(&mut self, written: Written, limits: OutboxLimits) -> bool {
+        self.frames -= written.frames;
+        self.bytes -= written.bytes;
+        self.written += written.frames as u64;
+        let has_space = self.waiting && self.is_low(limits);
+        self.waiting &= !has_space;
+        has_space
+    }
+
     /// A message larger than the limits fits when nothing waits.
     fn fits(&self, bytes: usize, limits: OutboxLimits) -> bool {
         let within = self.bytes + bytes <= limits.bytes_max && self.frames < limits.frames_max;
@@ -349,136 +429,4 @@ pub struct Written {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use bytes::Bytes;
-
-    fn frame(len: usize) -> Arc<Frames> {
-        Frames::text(Bytes::from(vec![b'x'; len]))
-    }
-
-    fn outbox(bytes_max: usize, frames_max: usize) -> Outbox {
-        Outbox::new(OutboxLimits {
-            bytes_max,
-            frames_max,
-        })
-    }
-
-    #[test]
-    fn full_counts_bytes_and_frames_until_they_are_written() {
-        let outbox = outbox(100, 4);
-        assert!(outbox.is_writable());
-        for _ in 0..4 {
-            outbox.try_push(&frame(8)).unwrap();
-        }
-        assert_eq!(outbox.try_push(&frame(8)), Err(PushError::Full), "frames");
-        let mut batch = Batch::new();
-        assert!(outbox.try_take(&mut batch, 0));
-        assert_eq!(
-            outbox.try_push(&frame(8)),
-            Err(PushError::Full),
-            "taken is not written"
-        );
-        outbox.written(Written {
-            frames: 4,
-            bytes: 40,
-        });
-        assert!(outbox.is_writable());
-        outbox.try_push(&frame(80)).unwrap();
-        assert_eq!(outbox.try_push(&frame(20)), Err(PushError::Full), "bytes");
-        assert_eq!(outbox.depth(), (1, 82));
-        assert_eq!(outbox.pushed(), 5);
-    }
-
-    #[test]
-    fn a_connection_takes_volatile_events_until_it_is_blocked() {
-        let outbox = outbox(1_000_000, 1000);
-        let mut batch = Batch::new();
-        outbox.try_push(&frame(8)).unwrap();
-        assert!(outbox.is_writable(), "its task is about to write");
-        outbox.try_take(&mut batch, 0);
-        assert!(outbox.is_writable(), "written, and not accounted for yet");
-        outbox.set_blocked(true);
-        assert!(!outbox.is_writable());
-        outbox.set_blocked(false);
-        while outbox.is_writable() {
-            outbox.try_push(&frame(8)).unwrap();
-        }
-        assert_eq!(outbox.depth().0, 1 + limits::VOLATILE_BEHIND_MAX);
-        // A GET takes one payload, and what comes later waits for the next.
-        outbox.try_take(&mut Batch::new(), 0);
-        outbox.set_carrier(Carrier::Get);
-        assert!(!outbox.is_writable());
-    }
-
-    #[test]
-    fn a_frame_over_the_limit_is_taken_only_when_nothing_waits() {
-        let outbox = outbox(100, 4);
-        outbox.try_push(&frame(500)).unwrap();
-        assert_eq!(outbox.try_push(&frame(500)), Err(PushError::Full));
-        assert_eq!(outbox.try_push(&frame(1)), Err(PushError::Full));
-    }
-
-    #[test]
-    fn control_frames_overtake_but_never_split_a_frame() {
-        let outbox = outbox(1000, 10);
-        outbox.try_push(&frame(1)).unwrap();
-        outbox.try_push(&frame(2)).unwrap();
-        let mut batch = Batch::new();
-        assert!(outbox.try_take(&mut batch, 0));
-        outbox.push_pong(Frames::websocket_pong(b"old"));
-        outbox.push_pong(Frames::websocket_pong(b"new"));
-        outbox.push_ping(Frames::heartbeat(b"2"));
-        assert!(outbox.try_take(&mut batch, 1));
-        let kinds: Vec<bool> = batch.iter().map(|f| f.is_control()).collect();
-        assert_eq!(kinds, [false, true, true, false]);
-        assert_eq!(
-            &batch[1].websocket()[2..],
-            b"new",
-            "a newer pong replaces an older one"
-        );
-        assert_eq!(outbox.depth().0, 2, "control frames are outside the limits");
-    }
-
-    #[tokio::test]
-    async fn who_waits_for_space_goes_on_below_low_water_and_learns_of_the_end() {
-        let outbox = Arc::new(outbox(100, 100));
-        outbox.try_push(&frame(60)).unwrap();
-        let other = Arc::clone(&outbox);
-        let waiter = tokio::spawn(async move {
-            let first = other.space(0).await;
-            other.try_push(&frame(60)).unwrap();
-            (first, other.space(0).await)
-        });
-        tokio::task::yield_now().await;
-        assert_eq!(outbox.pushed(), 1, "62 of 100 bytes is above low water");
-        let mut batch = Batch::new();
-        outbox.try_take(&mut batch, 0);
-        outbox.written(Written {
-            frames: 1,
-            bytes: 62,
-        });
-        tokio::task::yield_now().await;
-        assert_eq!(outbox.pushed(), 2);
-        outbox.close();
-        assert_eq!(waiter.await.unwrap(), (Ok(()), Err(Closed)));
-        assert_eq!(outbox.try_push(&frame(1)), Err(PushError::Closed));
-    }
-
-    #[tokio::test]
-    async fn who_waits_for_space_goes_on_only_when_its_message_fits() {
-        let outbox = Arc::new(outbox(100, 100));
-        outbox.try_push(&frame(38)).unwrap();
-        assert_eq!(outbox.space(60).await, Ok(()), "40 and 60 of 100 bytes");
-        let other = Arc::clone(&outbox);
-        let waiter = tokio::spawn(async move { other.space(61).await });
-        tokio::task::yield_now().await;
-        assert!(!waiter.is_finished(), "though little waits");
-        let mut batch = Batch::new();
-        outbox.try_take(&mut batch, 0);
-        let (frames, bytes) = (1, 40);
-        outbox.written(Written { frames, bytes });
-        assert_eq!(waiter.await.unwrap(), Ok(()));
-        assert_eq!(outbox.space(1000).await, Ok(()), "nothing else waits");
-    }
-}
+mod tests;

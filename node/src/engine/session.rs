@@ -1,5 +1,5 @@
 //! One Engine.IO session as others see it: a handle that pushes, asks and closes, and never waits
-//! for the client unless its caller chose to. The session itself is owned by its task (`run.rs`).
+//! for the client unless its caller chose to. The session itself is owned by its task.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -15,6 +15,7 @@ use tokio::sync::{Notify, oneshot};
 use super::client::ClientKind;
 use super::close::CloseReason;
 use super::counters::Counters;
+use super::courier;
 use super::frames::Frames;
 use super::intake::IntakeLimits;
 use super::moving::Departure;
@@ -147,10 +148,12 @@ impl SessionHandle {
     /// [`PushError::Closed`] when the session is closing or closed.
     pub fn try_push(&self, frames: &Arc<Frames>) -> Result<(), PushError> {
         let pushed = self.0.outbox.try_push(frames);
-        if pushed == Err(PushError::Full) {
-            self.0.counters.outbox_full();
+        match pushed {
+            Ok(true) => courier::call(self),
+            Err(PushError::Full) => self.0.counters.outbox_full(),
+            Ok(false) | Err(PushError::Closed) => {}
         }
-        pushed
+        pushed.map(drop)
     }
 
     /// Waits until less than half of the outbox is used and frames of so many bytes fit: for a

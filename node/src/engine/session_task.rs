@@ -1,10 +1,11 @@
 //! The task of a session: reading, writing and the heartbeat run side by side in it, so that
 //! neither a slow client nor a busy handler stops the others. Ends the session exactly once.
 
+use std::convert::Infallible;
 use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::task::Poll;
 
 use parking_lot::Mutex;
@@ -24,6 +25,8 @@ use super::session::SessionHandle;
 use super::transport::{FrameSink, PacketSource, TransportError};
 use crate::{limits, metrics};
 
+static PING: LazyLock<Arc<Frames>> = LazyLock::new(|| Frames::heartbeat(b"2"));
+
 /// What a session's task owns.
 pub(crate) struct SessionTask<S, K> {
     /// What others hold.
@@ -34,8 +37,8 @@ pub(crate) struct SessionTask<S, K> {
     pub(crate) sink: K,
     /// The upper floor.
     pub(crate) handler: Box<dyn Handler>,
-    /// What its client has sent lately.
-    pub(crate) intake: Intake,
+    /// What its client has sent lately, if that is limited.
+    pub(crate) intake: Option<Box<Intake>>,
     /// Where the session is found while it lives.
     pub(crate) registry: Arc<Registry>,
 }
@@ -58,8 +61,17 @@ impl<S: PacketSource, K: FrameSink> SessionTask<S, K> {
         };
         let mut batch = Batch::new();
         loop {
+            let mut reading = Reading {
+                handle: &self.handle,
+                source: &mut self.source,
+                handler: &mut *self.handler,
+                intake: self.intake.as_deref_mut(),
+                heartbeat,
+                has_spoken: false,
+            };
             // Biased: an end that was asked for comes first, then what is cheap; a client that
-            // floods us comes last and yields by itself.
+            // floods us comes last and yields by itself. A PING is written in the turn in which it
+            // is due.
             let reason = tokio::select! {
                 biased;
                 reason = self.handle.closing() => reason,
@@ -73,15 +85,11 @@ impl<S: PacketSource, K: FrameSink> SessionTask<S, K> {
                     return;
                 }
                 reason = beat(&self.handle, heartbeat) => reason,
-                reason = write(&self.handle, &mut self.sink, &mut batch) => reason,
-                reason = read(Reading {
-                    handle: &self.handle,
-                    source: &mut self.source,
-                    handler: &mut *self.handler,
-                    intake: &mut self.intake,
-                    heartbeat,
-                    has_spoken: false,
-                }) => reason,
+                Err(error) = write(&self.handle, &mut self.sink, &mut batch) => {
+                    debug!(sid = ?self.handle.sid(), %error, "write failed");
+                    CloseReason::TransportError
+                }
+                reason = read(&mut reading) => reason,
             };
             return Box::pin(self.end(reason, batch)).await;
         }
@@ -93,6 +101,8 @@ impl<S: PacketSource, K: FrameSink> SessionTask<S, K> {
         let (outbox, counters) = (self.handle.outbox(), self.handle.counters());
         let client = self.handle.client();
         if !self.sink.flushes(reason) {
+            // A courier may have begun a frame.
+            outbox.try_take(&mut batch, self.sink.boundary());
             outbox.discard();
             batch.truncate(self.sink.boundary());
         }
@@ -145,7 +155,7 @@ async fn beat(handle: &SessionHandle, heartbeat: &Mutex<Heartbeat>) -> CloseReas
         match due {
             Beat::Close(reason) => return reason,
             Beat::Ping => {
-                let written = handle.outbox().push_ping(Frames::heartbeat(b"2"));
+                let written = handle.outbox().push_ping(Arc::clone(&PING));
                 heartbeat.lock().pinged(written);
             }
             Beat::Sleep(until) => {
@@ -163,38 +173,29 @@ async fn beat(handle: &SessionHandle, heartbeat: &Mutex<Heartbeat>) -> CloseReas
     }
 }
 
-/// Writes what the outbox holds; ends when the transport fails.
+/// Writes what the outbox holds, until the transport fails.
 async fn write(
     handle: &SessionHandle,
     sink: &mut impl FrameSink,
     batch: &mut Batch,
-) -> CloseReason {
-    loop {
-        if let Err(error) = write_once(handle, sink, batch).await {
-            debug!(sid = ?handle.sid(), %error, "write failed");
-            return CloseReason::TransportError;
-        }
-    }
-}
-
-async fn write_once(
-    handle: &SessionHandle,
-    sink: &mut impl FrameSink,
-    batch: &mut Batch,
-) -> io::Result<()> {
+) -> io::Result<Infallible> {
     let outbox = handle.outbox();
-    sink.ready().await;
-    if batch.is_empty() && !outbox.try_take(batch, 0) {
-        blocking(outbox, sink.flush()).await?;
-        outbox.take(batch).await;
-    } else {
-        outbox.try_take(batch, sink.boundary());
+    loop {
+        sink.ready().await;
+        if batch.is_empty() && !outbox.try_take(batch, 0) {
+            blocking(outbox, sink.flush()).await?;
+            outbox.take(batch, sink.wire()).await;
+            if batch.is_empty() {
+                continue;
+            }
+        } else {
+            outbox.try_take(batch, sink.boundary());
+        }
+        let written = blocking(outbox, sink.write(batch)).await?;
+        outbox.set_blocked(false);
+        outbox.written(written);
+        handle.counters().written(written.frames, written.bytes);
     }
-    let written = blocking(outbox, sink.write(batch)).await?;
-    outbox.set_blocked(false);
-    outbox.written(written);
-    handle.counters().written(written.frames, written.bytes);
-    Ok(())
 }
 
 /// Tells the outbox when the transport takes nothing more for now.
@@ -219,14 +220,14 @@ struct Reading<'a, S> {
     handle: &'a SessionHandle,
     source: &'a mut S,
     handler: &'a mut dyn Handler,
-    intake: &'a mut Intake,
+    intake: Option<&'a mut Intake>,
     heartbeat: &'a Mutex<Heartbeat>,
     /// Whether its client has sent anything.
     has_spoken: bool,
 }
 
 /// Reads packets and hands messages up, one at a time.
-async fn read<S: PacketSource>(mut reading: Reading<'_, S>) -> CloseReason {
+async fn read<S: PacketSource>(reading: &mut Reading<'_, S>) -> CloseReason {
     let handle = reading.handle;
     // A pause may have been cut short by a departure that came to nothing.
     read_on(handle, reading.heartbeat);
@@ -237,7 +238,8 @@ async fn read<S: PacketSource>(mut reading: Reading<'_, S>) -> CloseReason {
             // Whoever asks for it wakes the task. Boxed: it is not to be memory of every session.
             () = poll_fn(|_| when(handle.is_parting())) => return Box::pin(part(reading)).await,
         };
-        if let Err(reason) = reading.take(packet).await {
+        // Boxed, too: most sessions are idle.
+        if let Err(reason) = Box::pin(reading.take(packet)).await {
             return reason;
         }
         // Many messages of one read would otherwise keep the other futures and tasks waiting.
@@ -255,7 +257,7 @@ fn when(is_so: bool) -> Poll<()> {
 /// The node ends: reads on until its client waits for no answer, and nothing that it has sent is
 /// unread. A client that always waits for one is not heard any more after a while, and gets its
 /// last answers.
-async fn part<S: PacketSource>(mut reading: Reading<'_, S>) -> CloseReason {
+async fn part<S: PacketSource>(reading: &mut Reading<'_, S>) -> CloseReason {
     let began = Instant::now();
     let mut enough = pin!(sleep_until(began + limits::PARTING_READS));
     loop {
@@ -328,7 +330,9 @@ impl<S> Reading<'_, S> {
                 return Err(CloseReason::ParseError);
             }
         }
-        if let Some(pause) = intake.take(bytes)? {
+        if let Some(intake) = intake
+            && let Some(pause) = intake.take(bytes)?
+        {
             heartbeat.lock().handler_entered();
             // Boxed: few sessions pause, and all would have room for it.
             Box::pin(sleep(pause)).await;

@@ -3,6 +3,7 @@
 
 use std::future::Future;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use roomcast_proto::engineio::Packet;
@@ -10,7 +11,7 @@ use roomcast_proto::websocket::FrameError;
 
 use super::client::ClientKind;
 use super::close::CloseReason;
-use super::outbox::{Batch, Outbox, Written};
+use super::outbox::{Batch, Outbox, Wire, Written};
 use crate::limits;
 
 /// Why no more packets come from a transport.
@@ -101,6 +102,9 @@ pub(crate) trait FrameSink: Send {
 
     /// Pushes buffered bytes on, where the connection buffers; before the session goes idle.
     fn flush(&mut self) -> impl Future<Output = io::Result<()>> + Send;
+
+    /// The connection as couriers write to it, if they may.
+    fn wire(&self) -> Option<&Arc<dyn Wire>>;
 
     /// Where in the batch a frame may be put in: 1 while the first is written in part, else 0.
     fn boundary(&self) -> usize;

@@ -120,7 +120,7 @@ impl Node {
             received: Bytes::new(),
         };
         let engine = Arc::clone(&self.engine);
-        tokio::spawn(async move { engine.serve_websocket(connection, handshake).await });
+        tokio::spawn(async move { engine.open_websocket(connection, handshake.into()).await });
         let stream = WebSocketStream::from_raw_socket(client, Role::Client, None).await;
         let mut wire = Wire(stream);
         assert!(wire.next().await.starts_with("0{"), "OPEN comes first");

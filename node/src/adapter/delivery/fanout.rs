@@ -2,6 +2,7 @@
 //! the only writer of its index. It never waits for a socket.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
@@ -18,7 +19,7 @@ use crate::adapter::log::pending::Pending;
 use crate::adapter::nodes::requests::Requests;
 use crate::adapter::upkeep::acknowledge::OwnedSockets;
 use crate::adapter::upkeep::expiries::Expiries;
-use crate::engine::CloseReason;
+use crate::engine::{CloseReason, Gathering};
 use crate::ids::{GroupId, Incarnation, Position, SocketId};
 use crate::state::{Effect, Event, OpResult};
 use roomcast_proto::socketio::Parser;
@@ -28,6 +29,9 @@ mod departures;
 mod pace;
 
 pub(crate) use pace::Pace;
+
+/// After so long a turn takes nothing further, for its writes wait for its end.
+const TURN_MAX: Duration = Duration::from_millis(1);
 
 /// What others ask of the fan-out.
 #[derive(Debug)]
@@ -93,10 +97,23 @@ impl<S: Sockets> Fanout<S> {
         loop {
             tokio::select! {
                 biased;
-                Some(ask) = asks.recv() => self.ask(ask),
-                Some(applied) = applied.recv() => self.applied(applied),
+                Some(first) = asks.recv() => self.turn(first, &mut asks, Self::ask),
+                Some(first) = applied.recv() => self.turn(first, &mut applied, Self::applied),
                 else => return,
             }
+        }
+    }
+
+    /// Does one thing, and those that wait behind it while that is little work: a socket gets all
+    /// their events by one write.
+    fn turn<T>(&mut self, first: T, later: &mut mpsc::Receiver<T>, work: fn(&mut Self, T)) {
+        let began = Instant::now();
+        let _gathering = Gathering::begin();
+        work(self, first);
+        while began.elapsed() < TURN_MAX
+            && let Ok(next) = later.try_recv()
+        {
+            work(self, next);
         }
     }
 

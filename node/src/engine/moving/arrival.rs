@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, join};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout};
 use tracing::debug;
@@ -23,15 +25,32 @@ impl Engine {
         &self,
         sid: Sid,
         connection: WebSocketConnection<R, W>,
-        mut owner: Box<dyn RemoteSession>,
+        owner: Box<dyn RemoteSession>,
     ) where
+        R: AsyncRead + Unpin + Send + 'static,
+        W: AsyncWrite + Unpin + Send + 'static,
+    {
+        // Both boxed: what the arrival takes is not to be memory of the idle session.
+        if let Some(session) = Box::pin(self.take_over(sid, connection, owner)).await {
+            session.await;
+        }
+    }
+
+    /// The session that has arrived, to be run.
+    async fn take_over<R, W>(
+        &self,
+        sid: Sid,
+        connection: WebSocketConnection<R, W>,
+        mut owner: Box<dyn RemoteSession>,
+    ) -> Option<BoxFuture<'static, ()>>
+    where
         R: AsyncRead + Unpin + Send + 'static,
         W: AsyncWrite + Unpin + Send + 'static,
     {
         let mut probe = Probe::new(connection, self.max_payload(), self.config().outbox);
         let probing = timeout(limits::PROBE_DEADLINE, probed(&mut probe, &mut *owner));
         match probing.await.unwrap_or(Err(OwnerLost)) {
-            Ok(Taken::Session(session)) => self.arrive(sid, session, probe, owner).await,
+            Ok(Taken::Session(session)) => return self.arrive(sid, session, probe, owner).await,
             Ok(Taken::Bytes) => {
                 debug!(?sid, "a session's bytes are carried");
                 let (read, write, received) = probe.into_parts();
@@ -48,6 +67,7 @@ impl Engine {
                 probe.close().await;
             }
         }
+        None
     }
 
     async fn arrive<R, W>(
@@ -56,9 +76,10 @@ impl Engine {
         session: MovingSession,
         probe: Probe<R, W>,
         owner: Box<dyn RemoteSession>,
-    ) where
-        R: AsyncRead + Unpin + Send,
-        W: AsyncWrite + Unpin + Send,
+    ) -> Option<BoxFuture<'static, ()>>
+    where
+        R: AsyncRead + Unpin + Send + 'static,
+        W: AsyncWrite + Unpin + Send + 'static,
     {
         let counters = Arc::clone(self.counters());
         let handle = SessionHandle::new(sid, self.config().outbox, counters, None);
@@ -73,7 +94,8 @@ impl Engine {
             self.acceptor().adopt(session.state, handle.clone())
         else {
             debug!(?sid, "a moved session is not understood");
-            return probe.close().await;
+            probe.close().await;
+            return None;
         };
         debug!(?sid, "session arrives");
         self.registry().insert(&handle);
@@ -82,9 +104,9 @@ impl Engine {
         let task = SessionTask {
             handle: handle.clone(),
             source,
-            sink,
+            sink: sink.shared(),
             handler,
-            intake: Intake::new(self.config().intake),
+            intake: Intake::within(self.config().intake),
             registry: Arc::clone(self.registry()),
         };
         // Read only then: what a client says to a socket must find it.
@@ -93,12 +115,12 @@ impl Engine {
             // The client comes back with what it has.
             handle.close(CloseReason::NoQuorum);
         }
-        let told = async {
+        let told = async move {
             if placed {
                 owner.in_place().await;
             }
         };
-        tokio::join!(task.run(heartbeat), told);
+        Some(Box::pin(join(task.run(heartbeat), told).map(drop)))
     }
 }
 

@@ -3,6 +3,7 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use super::request::RequestError;
 use crate::engine::client::ClientKind;
 use crate::engine::close::CloseReason;
 use crate::engine::frames::Frames;
-use crate::engine::outbox::{Batch, Written};
+use crate::engine::outbox::{Batch, Wire, Written};
 use crate::engine::session::SessionHandle;
 use crate::engine::transport::FrameSink;
 use crate::limits;
@@ -145,6 +146,10 @@ impl FrameSink for PollingSink {
             Some(websocket) => websocket.flush().await,
             None => Ok(()),
         }
+    }
+
+    fn wire(&self) -> Option<&Arc<dyn Wire>> {
+        self.websocket.as_ref()?.wire()
     }
 
     fn boundary(&self) -> usize {

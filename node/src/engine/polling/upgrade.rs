@@ -111,7 +111,7 @@ impl Upgrading {
 
     async fn complete(self, source: WebSocketSource<AnyRead>, sink: WebSocketSink<AnyWrite>) {
         let session = self.polling.session();
-        let sid = session.sid();
+        let (sid, sink) = (session.sid(), sink.shared());
         match self.polling.link().upgrade(source, sink, session.outbox()) {
             Ok(()) => debug!(?sid, "upgraded to websocket"),
             Err(mut sink) => close(&mut sink).await,

@@ -2,6 +2,7 @@
 //! moves it.
 
 mod costs;
+mod couriers;
 #[path = "../../../../proto/tests/frames/mod.rs"]
 mod frames;
 mod hostile;
@@ -171,7 +172,8 @@ async fn rig_of(query: &str, config: EngineConfig, received: &'static [u8]) -> R
     let query = vec![(name.to_owned(), value.to_owned())];
     let handshake = Handshake::new(query, &http::HeaderMap::new(), remote);
     let owner = Arc::clone(&engine);
-    let task = tokio::spawn(async move { owner.serve_websocket(connection, handshake).await });
+    let task =
+        tokio::spawn(async move { owner.open_websocket(connection, handshake.into()).await });
     let session = loop {
         if let Some(session) = opener.session.lock().clone() {
             break session;

@@ -3,37 +3,93 @@
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker, ready};
 
-use tokio::io::{AsyncWrite, AsyncWriteExt};
+use parking_lot::Mutex;
+use tokio::io::AsyncWrite;
 
 use crate::engine::client::ClientKind;
 use crate::engine::close::CloseReason;
 use crate::engine::frames::Frames;
-use crate::engine::outbox::{Batch, Written};
+use crate::engine::outbox::{Batch, Left, Wire, Written};
 use crate::engine::transport::FrameSink;
 use crate::limits;
 
 /// Writes one connection.
-#[derive(Debug)]
 pub(crate) struct WebSocketSink<W> {
+    writer: Arc<Mutex<Writer<W>>>,
+    /// The same for couriers, if they may have it.
+    wire: Option<Arc<dyn Wire>>,
+}
+
+struct Writer<W> {
     /// The writing half of the byte stream.
     io: W,
-    /// Bytes of the batch's first frame that are written already.
+    /// Bytes of the first frame that are written already.
     front_written: usize,
 }
 
 impl<W: AsyncWrite + Unpin + Send> WebSocketSink<W> {
+    /// One that only its session's task writes to.
     pub(crate) fn new(io: W) -> Self {
-        Self {
+        let writer = Arc::new(Mutex::new(Writer {
             io,
             front_written: 0,
+        }));
+        Self { writer, wire: None }
+    }
+
+    /// The same, to which couriers write, too.
+    pub(crate) fn shared(self) -> Self
+    where
+        W: 'static,
+    {
+        let wire: Arc<dyn Wire> = Arc::<Mutex<Writer<W>>>::clone(&self.writer);
+        Self {
+            wire: Some(wire),
+            ..self
         }
     }
 
-    /// The stream; between two frames.
+    /// The stream of one that was never shared; between two frames.
     pub(crate) fn into_inner(self) -> W {
-        debug_assert_eq!(self.front_written, 0, "a frame is half written");
-        self.io
+        let writer = Arc::into_inner(self.writer).expect("it is not shared");
+        let Writer { io, front_written } = writer.into_inner();
+        debug_assert_eq!(front_written, 0, "a frame is half written");
+        io
+    }
+}
+
+impl<W: AsyncWrite + Unpin> Writer<W> {
+    fn poll_write(&mut self, cx: &mut Context<'_>, batch: &mut Batch) -> Poll<io::Result<Written>> {
+        debug_assert!(
+            !batch.is_empty(),
+            "nothing to write would look like a closed connection"
+        );
+        let io = Pin::new(&mut self.io);
+        // The system's way for one piece is shorter than that for several.
+        let len = if batch.len() == 1 {
+            ready!(io.poll_write(cx, &batch[0].websocket()[self.front_written..]))?
+        } else {
+            let mut slices = [IoSlice::new(&[]); limits::WRITE_BATCH_FRAMES_MAX];
+            let mut skip = self.front_written;
+            let mut count = 0;
+            for (slice, frames) in slices.iter_mut().zip(batch.iter()) {
+                *slice = IoSlice::new(&frames.websocket()[skip..]);
+                skip = 0;
+                count += 1;
+            }
+            ready!(io.poll_write_vectored(cx, &slices[..count]))?
+        };
+        Poll::Ready(match len {
+            0 => Err(io::ErrorKind::WriteZero.into()),
+            _ => Ok(self.advance(batch, len)),
+        })
+    }
+
+    fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_flush(cx)
     }
 
     /// Removes what `len` more bytes complete.
@@ -54,51 +110,51 @@ impl<W: AsyncWrite + Unpin + Send> WebSocketSink<W> {
     }
 }
 
+impl<W: AsyncWrite + Unpin + Send> Wire for Mutex<Writer<W>> {
+    fn write_now(&self, queue: &mut Batch) -> (Written, Left) {
+        // Nobody waits here: the session's task tries again, and meets the error if there is one.
+        let cx = &mut Context::from_waker(Waker::noop());
+        let mut writer = self.lock();
+        let Poll::Ready(Ok(written)) = writer.poll_write(cx, queue) else {
+            return (Written::default(), Left::Work);
+        };
+        let left = if writer.front_written > 0 {
+            Left::HalfFrame
+        } else if queue.is_empty() && matches!(writer.poll_flush(cx), Poll::Ready(Ok(()))) {
+            Left::Nothing
+        } else {
+            Left::Work
+        };
+        (written, left)
+    }
+}
+
 impl<W: AsyncWrite + Unpin + Send> FrameSink for WebSocketSink<W> {
-    async fn write(&mut self, batch: &mut Batch) -> io::Result<Written> {
-        debug_assert!(
-            !batch.is_empty(),
-            "nothing to write would look like a closed connection"
-        );
-        let len = poll_fn(|cx| {
-            // The system's way for one piece is shorter than that for several.
-            if batch.len() == 1 {
-                let rest = &batch[0].websocket()[self.front_written..];
-                return Pin::new(&mut self.io).poll_write(cx, rest);
-            }
-            let mut slices = [IoSlice::new(&[]); limits::WRITE_BATCH_FRAMES_MAX];
-            let mut skip = self.front_written;
-            let mut count = 0;
-            for (slice, frames) in slices.iter_mut().zip(batch.iter()) {
-                *slice = IoSlice::new(&frames.websocket()[skip..]);
-                skip = 0;
-                count += 1;
-            }
-            Pin::new(&mut self.io).poll_write_vectored(cx, &slices[..count])
-        })
-        .await?;
-        if len == 0 {
-            return Err(io::ErrorKind::WriteZero.into());
-        }
-        Ok(self.advance(batch, len))
+    fn write(&mut self, batch: &mut Batch) -> impl Future<Output = io::Result<Written>> + Send {
+        poll_fn(|cx| self.writer.lock().poll_write(cx, batch))
     }
 
-    async fn flush(&mut self) -> io::Result<()> {
-        self.io.flush().await
+    fn flush(&mut self) -> impl Future<Output = io::Result<()>> + Send {
+        poll_fn(|cx| self.writer.lock().poll_flush(cx))
+    }
+
+    fn wire(&self) -> Option<&Arc<dyn Wire>> {
+        self.wire.as_ref()
     }
 
     fn boundary(&self) -> usize {
-        usize::from(self.front_written > 0)
+        usize::from(self.writer.lock().front_written > 0)
     }
 
     async fn close(&mut self, reason: CloseReason, client: ClientKind) -> io::Result<()> {
         let tells = client.takes_codes() || !reason.passes();
-        if tells && self.front_written == 0 {
+        if tells && self.boundary() == 0 {
             let (code, word) = reason.websocket();
-            self.io
-                .write_all(Frames::websocket_close(code, word).websocket())
-                .await?;
+            let mut goodbye = Batch::from([Frames::websocket_close(code, word)]);
+            while !goodbye.is_empty() {
+                self.write(&mut goodbye).await?;
+            }
         }
-        self.io.shutdown().await
+        poll_fn(|cx| Pin::new(&mut self.writer.lock().io).poll_shutdown(cx)).await
     }
 }

@@ -69,13 +69,18 @@ impl<R: AsyncRead + Unpin + Send> PacketSource for WebSocketSource<R> {
     async fn next(&mut self, outbox: &Outbox) -> Result<Packet, TransportError> {
         loop {
             match self.decoder.next()? {
-                None => self.fill().await?,
+                None => {}
                 Some(Event::Text(text)) => return packet(text),
                 Some(Event::Binary(bytes)) => return Ok(Packet::Binary(bytes)),
-                Some(Event::Ping(payload)) => outbox.push_pong(Frames::websocket_pong(&payload)),
-                Some(Event::Pong) => {}
+                Some(Event::Ping(payload)) => {
+                    outbox.push_pong(Frames::websocket_pong(&payload));
+                    continue;
+                }
+                Some(Event::Pong) => continue,
                 Some(Event::Close) => return Err(TransportError::ClosedByPeer),
             }
+            // Outside the `match`: an idle session would keep room for its event.
+            self.fill().await?;
         }
     }
 

@@ -1,0 +1,150 @@
+//! Writes from outside the session's task, and where that takes over.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::task::{Context, Wake, Waker};
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt, BufWriter};
+use tokio::time::sleep;
+
+use super::{PIPE_BYTES, Rig, masked, message_frame, rig};
+use crate::engine::outbox::{Batch, Outbox};
+use crate::engine::transport::FrameSink;
+use crate::engine::websocket::WebSocketSink;
+use crate::engine::{CloseReason, EngineConfig, Gathering, SessionHandle};
+use crate::limits;
+
+/// Lets every task do what it can.
+async fn settle() {
+    sleep(Duration::from_millis(1)).await;
+}
+
+/// Pushes messages as a fan-out does.
+fn gather(session: &SessionHandle, texts: &[&str]) {
+    let _gathering = Gathering::begin();
+    for text in texts {
+        session.try_push(&message_frame(text)).unwrap();
+    }
+}
+
+async fn idle_rig() -> Rig {
+    let rig = rig().await;
+    settle().await;
+    rig
+}
+
+async fn expect(rig: &mut Rig, text: &str) {
+    assert_eq!(rig.frame().await, (0x81, format!("4{text}").into_bytes()));
+}
+
+/// Counts how often a session's task would be woken.
+#[derive(Default)]
+struct Wakes(AtomicUsize);
+
+impl Wake for Wakes {
+    fn wake(self: Arc<Self>) {
+        self.0.fetch_add(1, Relaxed);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_is_gathered_is_one_write_and_wakes_no_task() {
+    let mut rig = idle_rig().await;
+    let wakes = Arc::new(Wakes::default());
+    let waker = Waker::from(Arc::clone(&wakes));
+    let outbox = rig.session.outbox();
+    outbox.register_task(&Context::from_waker(&waker));
+    let before = rig.engine.counters().values();
+    gather(&rig.session, &["a", "b", "c"]);
+    for text in ["a", "b", "c"] {
+        expect(&mut rig, text).await;
+    }
+    let after = rig.engine.counters().values();
+    assert_eq!(after.writes - before.writes, 1);
+    assert_eq!(after.frames_out - before.frames_out, 3);
+    assert_eq!(
+        (wakes.0.load(Relaxed), rig.session.outbox_depth()),
+        (0, (0, 0))
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_frame_that_a_courier_has_begun_is_finished_before_anything_else() {
+    let large = "x".repeat(3 * PIPE_BYTES);
+    for pings_first in [true, false] {
+        let mut rig = idle_rig().await;
+        gather(&rig.session, &["a", &large, "b"]);
+        if pings_first {
+            // Its pong is there when the task takes over.
+            rig.session.outbox().write_lent().unwrap();
+            let pong = crate::engine::Frames::websocket_pong(b"p");
+            rig.session.outbox().push_pong(pong);
+        } else {
+            settle().await;
+            rig.send(&masked(0x89, b"p")).await;
+        }
+        settle().await;
+        assert!(!rig.session.is_writable());
+        expect(&mut rig, "a").await;
+        expect(&mut rig, &large).await;
+        assert_eq!(rig.frame().await, (0x8a, b"p".to_vec()));
+        expect(&mut rig, "b").await;
+        settle().await;
+        gather(&rig.session, &["c"]);
+        expect(&mut rig, "c").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_close_that_drops_what_waits_does_not_cut_a_couriers_frame() {
+    let mut rig = idle_rig().await;
+    let large = "x".repeat(3 * PIPE_BYTES);
+    gather(&rig.session, &[&large, "dropped"]);
+    rig.session.outbox().write_lent();
+    let reason = CloseReason::SlowConsumer;
+    assert!(!reason.flushes());
+    rig.session.close(reason);
+    expect(&mut rig, &large).await;
+    let (code, word) = reason.websocket();
+    rig.expect_close(code, word).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_courier_that_finds_its_client_gone_leaves_the_end_to_the_task() {
+    let Rig {
+        client, session, ..
+    } = idle_rig().await;
+    gather(&session, &["a"]);
+    drop(client);
+    assert_eq!(session.outbox().write_lent(), None);
+    assert_eq!(session.closed().await, CloseReason::TransportError);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_queue_does_not_wait_for_the_end_of_its_gathering() {
+    let mut rig = idle_rig().await;
+    let gathering = Gathering::begin();
+    for _ in 1..limits::VOLATILE_BEHIND_MAX {
+        rig.session.try_push(&message_frame("a")).unwrap();
+    }
+    expect(&mut rig, "a").await;
+    drop(gathering);
+}
+
+/// As TLS does: it takes a frame, and keeps what its connection does not.
+#[tokio::test(start_paused = true)]
+async fn bytes_that_stay_in_a_connections_buffer_are_left_to_the_task() {
+    let (mut client, server) = tokio::io::duplex(4);
+    let mut sink = WebSocketSink::new(BufWriter::new(server)).shared();
+    let (outbox, mut batch) = (Outbox::new(EngineConfig::standard().outbox), Batch::new());
+    let frames = message_frame("buffered");
+    let mut waits = Box::pin(outbox.take(&mut batch, sink.wire()));
+    assert!(futures_util::poll!(&mut waits).is_pending());
+    assert_eq!(outbox.try_push(&frames), Ok(true));
+    assert_eq!(outbox.write_lent().unwrap().frames, 1);
+    assert!(futures_util::poll!(waits).is_ready() && batch.is_empty());
+    let mut read = vec![0; frames.len()];
+    tokio::try_join!(sink.flush(), client.read_exact(&mut read)).unwrap();
+    assert_eq!(read, frames.websocket()[..]);
+}
