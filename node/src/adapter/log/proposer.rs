@@ -10,7 +10,7 @@ use std::time::Duration;
 use ::metrics::{Counter, Gauge, Histogram};
 use bytes::Bytes;
 use prost::Message;
-use roomcast_proto::command::{Batch, Command, Register, command::Body};
+use roomcast_proto::command::{Batch, Command, Op, Register, command::Body, op::Kind};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::Instant;
 
@@ -48,6 +48,8 @@ pub(crate) struct Proposer<L> {
     pub(crate) queue: VecDeque<Submission>,
     in_flight: VecDeque<InFlight>,
     next_sequence: u64,
+    /// Until when a crowd gathers, behind a batch that had one.
+    crowd_until: Option<Instant>,
     metrics: Metrics,
 }
 
@@ -102,6 +104,7 @@ impl<L: Leader> Proposer<L> {
             queue: VecDeque::new(),
             in_flight: VecDeque::new(),
             next_sequence: 1,
+            crowd_until: None,
             metrics: Metrics::new(),
         }
     }
@@ -208,9 +211,10 @@ impl<L: Leader> Proposer<L> {
     fn may_send(&self) -> bool {
         let waiting = self.queue.len();
         match self.in_flight.len() {
-            0 => waiting > 0,
             limits::BATCHES_IN_FLIGHT_MAX.. => false,
             _ if waiting >= limits::BATCH_OPS_WORTHWHILE => true,
+            0 if self.crowd_until.is_none() => waiting > 0,
+            0 if self.queue.iter().any(|waits| !is_of_crowds(&waits.op)) => true,
             _ => {
                 let rooms = self.queue.iter().filter_map(|waits| waits.room.as_ref());
                 let bytes: usize = rooms.map(OwnedSemaphorePermit::num_permits).sum();
@@ -256,6 +260,9 @@ impl<L: Leader> Proposer<L> {
             ops.push(submission.op);
             completions.push(submission.completion);
         }
+        let crowd = ops.iter().filter(|op| is_of_crowds(op)).count();
+        self.crowd_until =
+            (crowd >= limits::BATCH_CROWD_MIN).then(|| Instant::now() + limits::BATCH_CROWD_PAUSE);
         let sequence = self.next_sequence;
         self.next_sequence += 1;
         let batch = Batch {
@@ -302,7 +309,7 @@ impl<L: Leader> Proposer<L> {
         // Every deadline is the same time after its submission: the first one is the earliest.
         let expire = self.queue.iter().find_map(|submission| submission.deadline);
         let far = Instant::now() + Duration::from_secs(60);
-        [resend, give_up, expire]
+        [resend, give_up, expire, self.crowd_until]
             .into_iter()
             .flatten()
             .min()
@@ -311,6 +318,7 @@ impl<L: Leader> Proposer<L> {
 
     async fn on_time(&mut self) {
         let now = Instant::now();
+        self.crowd_until.take_if(|until| *until <= now);
         for batch in &mut self.in_flight {
             if batch.deadline.is_some_and(|deadline| deadline <= now) {
                 batch.deadline = None;
@@ -339,6 +347,15 @@ impl<L: Leader> Proposer<L> {
             self.resend().await;
         }
     }
+}
+
+/// Whether an operation is one that comes in crowds, when many clients come or go at once.
+fn is_of_crowds(op: &Op) -> bool {
+    use Kind::{Away, Connect, Disconnect, Join, Resume};
+    matches!(
+        op.kind,
+        Some(Connect(_) | Resume(_) | Join(_) | Away(_) | Disconnect(_))
+    )
 }
 
 /// A command without its time fields, which the leader stamps.

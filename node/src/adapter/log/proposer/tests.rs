@@ -1,7 +1,7 @@
 //! A proposer with a leader that only notes what it is sent; time moves when the test says so.
 
 use parking_lot::Mutex;
-use roomcast_proto::command::{Op, Publish, op::Kind};
+use roomcast_proto::command::{Join, Publish};
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinHandle;
 
@@ -52,7 +52,16 @@ impl Leader for NotingLeader {
     }
 }
 
+/// A publish, or a join if its name begins with `+`.
 fn op(name: &str) -> Op {
+    if name.starts_with('+') {
+        let join = Join {
+            rooms: vec![name.to_owned()],
+            ..Join::default()
+        };
+        let kind = Some(Kind::Join(join));
+        return Op { kind };
+    }
     let publish = Publish {
         namespace: name.to_owned(),
         ..Publish::default()
@@ -65,6 +74,7 @@ fn op(name: &str) -> Op {
 fn name(op: Op) -> String {
     match op.kind {
         Some(Kind::Publish(publish)) => publish.namespace,
+        Some(Kind::Join(join)) => join.rooms.concat(),
         other => panic!("not sent by these tests: {other:?}"),
     }
 }
@@ -229,6 +239,26 @@ async fn nothing_is_proposed_before_the_registration_is_seen() {
     assert!(rig.lease.holds());
     rig.submit(&["b"]).await;
     assert_eq!(rig.batches(), [batch(1, "b")]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn behind_a_crowd_the_next_one_gathers_but_no_event_and_no_single_client_waits() {
+    let rig = Rig::registered().await;
+    rig.submit(&["+a", "+b", "+c"]).await;
+    assert_eq!(rig.batches(), [batch(1, "+a +b +c")]);
+    rig.apply(1, 3).await;
+    rig.submit(&["+d", "+e"]).await;
+    assert_eq!(rig.batches(), []);
+    rig.submit(&["+f", "event"]).await;
+    assert_eq!(rig.batches(), [batch(2, "+d +e +f event")]);
+    rig.apply(2, 4).await;
+    rig.submit(&["+g"]).await;
+    assert_eq!(rig.batches(), []);
+    pass(limits::BATCH_CROWD_PAUSE).await;
+    assert_eq!(rig.batches(), [batch(3, "+g")]);
+    rig.apply(3, 1).await;
+    rig.submit(&["+h"]).await;
+    assert_eq!(rig.batches(), [batch(4, "+h")], "that was no crowd");
 }
 
 #[tokio::test(start_paused = true)]
