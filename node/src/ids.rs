@@ -57,7 +57,7 @@ impl fmt::Debug for Pid {
 
 impl fmt::Display for SocketId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&encode_base64(&self.0))
+        with_base64(&self.0, |text| f.write_str(text))
     }
 }
 
@@ -65,7 +65,7 @@ impl Pid {
     /// The text a client is given, to be sent only to that client.
     #[must_use]
     pub fn reveal(&self) -> String {
-        encode_base64(&self.0)
+        with_base64(&self.0, str::to_owned)
     }
 
     /// Reads a client's text; `None` when it is no pid of ours.
@@ -85,12 +85,14 @@ impl SocketId {
 
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
-fn encode_base64(bytes: &[u8; 16]) -> String {
+/// The text of 16 bytes, without an allocation.
+fn with_base64<T>(bytes: &[u8; 16], read: impl FnOnce(&str) -> T) -> T {
     let value = u128::from_be_bytes(*bytes);
-    let sextet = |shift: u32| ALPHABET[((value >> shift) & 63) as usize] as char;
-    let mut text: String = (0..21).map(|i| sextet(122 - 6 * i)).collect();
-    text.push(ALPHABET[((value & 3) << 4) as usize] as char);
-    text
+    let mut text = [ALPHABET[((value & 3) << 4) as usize]; 22];
+    for (at, letter) in text[..21].iter_mut().enumerate() {
+        *letter = ALPHABET[((value >> (122 - 6 * at)) & 63) as usize];
+    }
+    read(str::from_utf8(&text).expect("the alphabet is ASCII"))
 }
 
 fn decode_base64(text: &str) -> Option<[u8; 16]> {

@@ -106,7 +106,7 @@ impl Telling {
             let fresh: Vec<_> = fresh.take(limits::ADMIN_UI_SOCKETS_MAX).collect();
             // Whoever is introduced comes with the rooms of now.
             let mut introduced = BTreeSet::new();
-            for record in fresh.into_iter().rev() {
+            for record in fresh.iter().rev() {
                 if told::is_room(record) && introduced.contains(&record.socket) {
                     continue;
                 }

@@ -103,7 +103,7 @@ impl Handler for BackendHandler {
                 claims: known.claims.map_or_else(String::new, convert::claims),
                 socket: socket.to_string(),
             });
-            match ask(hub, &admitting.backend, admit, &operator).await {
+            match Box::pin(ask(hub, &admitting.backend, admit, &operator)).await {
                 Ok(from_backend::Message::Admission(said)) => {
                     if let Some(admission::Decision::Unread(_)) = said.decision {
                         goes(hub, &admitting).await;
@@ -168,7 +168,8 @@ impl Handler for BackendHandler {
                     break;
                 }
                 Ok(tie) if tie.registered().wants(&event.name) => {
-                    match self.bring(&tie, socket, &event, ack.is_some()).await {
+                    // Boxed: the events of the built-in handler would carry room for it.
+                    match Box::pin(self.bring(&tie, socket, &event, ack.is_some())).await {
                         Ok((Some(done::Outcome::Later(_)), rest)) => {
                             if let Some(ack) = ack {
                                 let is_silent = tie.registered().silent;

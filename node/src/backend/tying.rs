@@ -86,7 +86,8 @@ impl BackendHandler {
             let tie = tie.ok_or(Untied::NotServed)?;
             let connected = to_backend::Message::Connected(connected(socket, &tie, by, known));
             let operator = Operator::of_socket(hub, socket.clone(), &tie.backend);
-            match ask(hub, &tie.backend, connected, &operator).await {
+            // Boxed: every event would carry room for it.
+            match Box::pin(ask(hub, &tie.backend, connected, &operator)).await {
                 Ok(from_backend::Message::Done(done)) => match done.outcome {
                     Some(done::Outcome::Error(error)) => {
                         let (socket_id, code) = (socket.id(), error.code);
@@ -146,7 +147,8 @@ impl BackendHandler {
             }
             let is_served = || hub.registry.serves(namespace);
             let deadline = hub.awaited_until(namespace);
-            if self.comes(namespace, deadline, is_served).await.is_err() {
+            let comes = Box::pin(self.comes(namespace, deadline, is_served));
+            if comes.await.is_err() {
                 return tied;
             }
         }

@@ -21,7 +21,7 @@ pub(super) fn of_sessions(view: &GroupState, question: &Question, now_ms: u64) -
             about.identity.is_some() && record.identity.as_deref() == about.identity.as_deref();
         *record.namespace == *question.namespace && (same_socket || same_identity)
     };
-    let records = view.records().filter(|record| is_meant(record));
+    let records = view.records().filter(is_meant);
     let line = |record: &LifecycleRecord| {
         let (level, what) = happened(&record.kind)?;
         let ago_ms = log_time_us.saturating_sub(record.at_us) / 1000;
@@ -33,7 +33,7 @@ pub(super) fn of_sessions(view: &GroupState, question: &Question, now_ms: u64) -
             text: format!("{who} {what}"),
         })
     };
-    records.filter_map(|record| line(record)).collect()
+    records.filter_map(|record| line(&record)).collect()
 }
 
 fn happened(kind: &LifecycleKind) -> Option<(Weight, String)> {

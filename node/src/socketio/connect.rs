@@ -162,7 +162,7 @@ impl Connecting {
                 let auth = brought.auth;
                 let mut kept = Kept::of(auth.to_string().as_bytes(), pass);
                 drop(auth);
-                kept.lost = lost(&in_place, before);
+                kept.lost = lost(&in_place, before).into();
                 if let Some(served_by) = served_by {
                     kept.extensions.insert(served_by);
                 }

@@ -55,7 +55,7 @@ pub(crate) struct Kept {
     /// Its client's token, where the node checks them.
     pub(super) pass: Option<Arc<Pass>>,
     /// Rooms that its session was in before this resume, and may not be in any more.
-    pub(super) lost: Vec<Arc<str>>,
+    pub(super) lost: Box<[Arc<str>]>,
     /// The application's.
     pub(crate) extensions: Extensions,
 }

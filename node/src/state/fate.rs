@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::group::GroupState;
 use super::owed::merge;
-use super::records::LifecycleRecord;
+use super::records::{KeptRecord, LifecycleRecord};
 use super::session::Session;
 use crate::ids::{NodeId, Position};
 
@@ -148,8 +148,8 @@ impl GroupState {
     }
 
     /// What became of sessions, as far as it is kept, in the log's order.
-    pub fn records(&self) -> impl DoubleEndedIterator<Item = &Arc<LifecycleRecord>> {
-        self.records.kept.iter()
+    pub fn records(&self) -> impl DoubleEndedIterator<Item = LifecycleRecord> {
+        self.records.kept.iter().map(KeptRecord::whole)
     }
 
     /// All sessions, away ones too, by id.

@@ -220,8 +220,9 @@ impl GroupState {
     ) -> Vec<(u64, Arc<LifecycleRecord>)> {
         let count = self.records.kept.len();
         let records = (first..count).map(|index| (index as u64, &self.records.kept[index]));
-        let meant = records.filter(|(_, record)| *record.namespace == *query.namespace);
-        let meant = meant.map(|(index, record)| (self.records.dropped + index, Arc::clone(record)));
+        let meant = records.filter(|(_, record)| *record.who.namespace == *query.namespace);
+        let meant =
+            meant.map(|(index, record)| (self.records.dropped + index, record.whole().into()));
         meant.take(query.limit + 1).collect()
     }
 
@@ -239,7 +240,7 @@ impl GroupState {
         let mut meant = Vec::new();
         for index in (first..self.records.kept.len()).rev() {
             let record = &self.records.kept[index];
-            if *record.namespace != *query.namespace {
+            if *record.who.namespace != *query.namespace {
                 continue;
             }
             let concerns = match &record.kind {
@@ -257,7 +258,7 @@ impl GroupState {
                 LifecycleKind::Away | LifecycleKind::Back | LifecycleKind::Updated => {
                     // One of another namespace may have the id of one that has ended.
                     let session = self.sessions.get(&record.socket);
-                    let session = session.filter(|of| of.namespace == record.namespace);
+                    let session = session.filter(|of| of.namespace == record.who.namespace);
                     let later = changed.get(&record.socket);
                     rooms.iter().any(|room| {
                         let was_in = later.and_then(|later| later.get(room));
@@ -268,12 +269,13 @@ impl GroupState {
                 _ => false,
             };
             if concerns || own.contains(&record.socket) {
-                meant.push((self.records.dropped + index as u64, Arc::clone(record)));
+                meant.push((self.records.dropped + index as u64, record));
             }
         }
-        meant.reverse();
-        meant.truncate(query.limit + 1);
-        meant
+        let first = meant.into_iter().rev().take(query.limit + 1);
+        first
+            .map(|(number, record)| (number, record.whole().into()))
+            .collect()
     }
 }
 

@@ -83,11 +83,47 @@ pub enum LifecycleKind {
     Updated,
 }
 
+/// A [`LifecycleRecord`] in half the memory: every replica keeps two for nearly each connect.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct KeptRecord {
+    pub(super) position: Position,
+    at_us: u64,
+    written: Written,
+    pub(super) kind: LifecycleKind,
+    pub(super) socket: SocketId,
+    /// Shared with the record before it, if that says the same.
+    pub(super) who: Arc<Who>,
+}
+
+/// What a record says of its session.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Who {
+    pub(super) namespace: Arc<str>,
+    identity: Option<Arc<str>>,
+    data: Bytes,
+}
+
+impl KeptRecord {
+    /// As others get it.
+    pub(super) fn whole(&self) -> LifecycleRecord {
+        LifecycleRecord {
+            position: self.position,
+            at_us: self.at_us,
+            written: self.written,
+            kind: self.kind.clone(),
+            socket: self.socket,
+            namespace: Arc::clone(&self.who.namespace),
+            identity: self.who.identity.clone(),
+            data: self.who.data.clone(),
+        }
+    }
+}
+
 /// The records of a group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Records {
     /// Ordered by position.
-    pub(super) kept: Vector<Arc<LifecycleRecord>>,
+    pub(super) kept: Vector<KeptRecord>,
     /// How many there were before those; the number of the first of them.
     pub(super) dropped: u64,
     /// Every record behind this position is kept.
@@ -160,7 +196,21 @@ impl Records {
     /// Appends a record of a later position, or of the same.
     pub(super) fn push(&mut self, record: LifecycleRecord) {
         self.bytes += record.bytes();
-        self.kept.push_back(Arc::new(record));
+        let who = Who {
+            namespace: record.namespace,
+            identity: record.identity,
+            data: record.data,
+        };
+        let last = self.kept.back().filter(|last| *last.who == who);
+        let who = last.map_or_else(|| Arc::new(who), |last| Arc::clone(&last.who));
+        self.kept.push_back(KeptRecord {
+            position: record.position,
+            at_us: record.at_us,
+            written: record.written,
+            kind: record.kind,
+            socket: record.socket,
+            who,
+        });
     }
 
     fn drop_oldest(&mut self) -> bool {
@@ -169,7 +219,7 @@ impl Records {
         };
         self.dropped += 1;
         self.complete_after = self.complete_after.max(record.position);
-        self.bytes -= record.bytes();
+        self.bytes -= record.whole().bytes();
         true
     }
 
@@ -228,11 +278,11 @@ impl Records {
     pub(super) fn write(&self, out: &mut Writer) {
         let mut texts: BTreeMap<&str, usize> = BTreeMap::new();
         let mut data: BTreeMap<&[u8], usize> = BTreeMap::new();
-        for record in &self.kept {
-            texts.insert(&record.namespace, 0);
-            texts.extend(record.identity.as_deref().map(|identity| (identity, 0)));
-            texts.extend(record.kind.name().map(|name| (name, 0)));
-            data.insert(&record.data, 0);
+        for KeptRecord { kind, who, .. } in &self.kept {
+            texts.insert(&who.namespace, 0);
+            texts.extend(who.identity.as_deref().map(|identity| (identity, 0)));
+            texts.extend(kind.name().map(|name| (name, 0)));
+            data.insert(&who.data, 0);
         }
         out.count(texts.len());
         for (number, (text, place)) in texts.iter_mut().enumerate() {
@@ -248,16 +298,19 @@ impl Records {
         out.position(self.complete_after);
         out.count(self.kept.len());
         for record in &self.kept {
-            let LifecycleRecord {
+            let KeptRecord {
                 position,
                 at_us,
                 kind,
                 socket,
+                who,
+                written: _,
+            } = record;
+            let Who {
                 namespace,
                 identity,
                 data: bytes,
-                written: _,
-            } = &**record;
+            } = &**who;
             out.position(*position);
             out.int(*at_us);
             out.raw(&socket.0);
@@ -380,6 +433,5 @@ impl GroupState {
 /// Rooms but the one that is named by the session's id.
 fn shared(session: &Session, rooms: &[Arc<str>]) -> impl Iterator<Item = Arc<str>> {
     let own = session.id.to_string();
-    let shared = rooms.iter().filter(move |room| ***room != *own);
-    shared.cloned().collect::<Vec<_>>().into_iter()
+    rooms.iter().filter(move |room| ***room != *own).cloned()
 }

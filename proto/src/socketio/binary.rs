@@ -15,7 +15,7 @@ pub struct Assembler {
     /// Payload and attachments of one packet together, in bytes.
     event_bytes_max: usize,
     /// The packet whose attachments are due.
-    pending: Option<Pending>,
+    pending: Option<Box<Pending>>,
 }
 
 /// What an [`Assembler`] yields.
@@ -130,7 +130,7 @@ impl Assembler {
     /// # Errors
     /// [`DecodeError::BinaryUnexpected`].
     pub fn binary(&mut self, message: Bytes) -> Result<Option<Assembled>, DecodeError> {
-        let mut pending = self.pending.take().ok_or(DecodeError::BinaryUnexpected)?;
+        let mut pending = *self.pending.take().ok_or(DecodeError::BinaryUnexpected)?;
         pending.received += 1;
         pending.bytes = pending.bytes.saturating_add(message.len());
         if pending.bytes > self.event_bytes_max || pending.refused.is_some() {
@@ -159,7 +159,7 @@ impl Assembler {
 
     fn advance(&mut self, pending: Pending) -> Option<Assembled> {
         if pending.received < pending.packet.attachments() {
-            self.pending = Some(pending);
+            self.pending = Some(Box::new(pending));
             return None;
         }
         let Pending {
