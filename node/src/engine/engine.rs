@@ -101,7 +101,7 @@ impl Engine {
     {
         // Couriers are tasks of their own, and cannot have a connection that may be borrowed.
         let sink = WebSocketSink::new(connection.write);
-        self.open_with((connection.read, &connection.received), sink, client.into())
+        self.open_with((connection.read, connection.received), sink, client.into())
             .await;
     }
 
@@ -116,12 +116,12 @@ impl Engine {
         W: AsyncWrite + Unpin + Send + 'static,
     {
         let sink = WebSocketSink::new(connection.write).shared();
-        self.open_with((connection.read, &connection.received), sink, client)
+        self.open_with((connection.read, connection.received), sink, client)
     }
 
     fn open_with<R, W>(
         &self,
-        (read, received): (R, &[u8]),
+        (read, received): (R, bytes::Bytes),
         sink: WebSocketSink<W>,
         client: Newcomer,
     ) -> impl Future<Output = ()> + use<R, W>
@@ -133,7 +133,7 @@ impl Engine {
         let max_payload = self.max_payload();
         let task = SessionTask {
             handle,
-            source: WebSocketSource::new(read, max_payload, received),
+            source: WebSocketSource::new(read, max_payload, &received),
             sink,
             handler,
             intake: Intake::within(self.config.intake),

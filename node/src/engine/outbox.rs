@@ -22,9 +22,10 @@ pub type Batch = VecDeque<Arc<Frames>>;
 /// Above this many slots an emptied queue is given back to the allocator: most sessions are idle.
 const IDLE_SLOTS_MAX: usize = 16;
 
-/// What waits for a courier at most; more is a full write, and left to the session's task at once.
-/// A courier writes under the outbox's lock, and volatile events are dropped behind a long queue.
-const LENT_FRAMES_MAX: usize = limits::VOLATILE_BEHIND_MAX / 2;
+/// What waits for a courier at most; more, or half of a small outbox, is left to the session's task
+/// at once. A courier writes under the outbox's lock, and volatile events are dropped behind a long
+/// queue.
+const LENT_FRAMES_MAX: usize = limits::VOLATILE_BEHIND_MAX / 4;
 /// See [`LENT_FRAMES_MAX`].
 const LENT_BYTES_MAX: usize = 64 * 1024;
 
@@ -161,7 +162,9 @@ impl Outbox {
     pub(crate) fn try_push(&self, frames: &Arc<Frames>) -> Result<bool, PushError> {
         let mut state = self.state.lock();
         let is_first = state.admit(frames, self.limits)?;
-        let is_much = state.frames > LENT_FRAMES_MAX || state.bytes > LENT_BYTES_MAX;
+        let is_much = state.frames > LENT_FRAMES_MAX
+            || state.bytes > LENT_BYTES_MAX
+            || !state.is_low(self.limits);
         let is_taken_back = state.lent.take_if(|_| is_much).is_some();
         if state.lent.is_some() {
             return Ok(is_first);

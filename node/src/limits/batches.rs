@@ -29,7 +29,7 @@ pub const BATCH_BYTES_WORTHWHILE: usize = 64 * 1024;
 /// So many connects, joins and ends in one batch are a crowd, of which more is to come.
 pub const BATCH_CROWD_MIN: usize = 3;
 /// Behind such a batch the next one of nothing else leaves so much later at the earliest, unless it
-/// is worthwhile before. No client notices that of a connect, and events never wait for it.
+/// is worthwhile before. Any other operation takes along at once what waits.
 pub const BATCH_CROWD_PAUSE: std::time::Duration = std::time::Duration::from_millis(4);
 /// Proposals waiting in a stream to a leader; above, one is not sent now but again later. More than
 /// [`BATCHES_IN_FLIGHT_MAX`], so that only a leader that takes nothing in fills it.

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::coop::consume_budget;
 
 use super::encoded::{Encoded, offset};
 use super::index::Index;
@@ -31,7 +32,9 @@ mod pace;
 pub(crate) use pace::Pace;
 
 /// After so long a turn takes nothing further, for its writes wait for its end.
-const TURN_MAX: Duration = Duration::from_millis(1);
+const TURN_TIME_MAX: Duration = Duration::from_millis(1);
+/// Nor after so many.
+const TURN_FURTHER_MAX: usize = 15;
 
 /// What others ask of the fan-out.
 #[derive(Debug)]
@@ -95,26 +98,38 @@ impl<S: Sockets> Fanout<S> {
         mut asks: mpsc::Receiver<Ask>,
     ) {
         loop {
-            tokio::select! {
+            let further = tokio::select! {
                 biased;
                 Some(first) = asks.recv() => self.turn(first, &mut asks, Self::ask),
                 Some(first) = applied.recv() => self.turn(first, &mut applied, Self::applied),
                 else => return,
+            };
+            // As if each had been waited for: in a burst those who write must get their turns.
+            for _ in 0..further {
+                consume_budget().await;
             }
         }
     }
 
     /// Does one thing, and those that wait behind it while that is little work: a socket gets all
-    /// their events by one write.
-    fn turn<T>(&mut self, first: T, later: &mut mpsc::Receiver<T>, work: fn(&mut Self, T)) {
-        let began = Instant::now();
+    /// their events by one write. Answers how many further ones it took.
+    fn turn<T>(
+        &mut self,
+        first: T,
+        later: &mut mpsc::Receiver<T>,
+        work: fn(&mut Self, T),
+    ) -> usize {
+        let (began, mut further) = (Instant::now(), 0);
         let _gathering = Gathering::begin();
         work(self, first);
-        while began.elapsed() < TURN_MAX
+        while further < TURN_FURTHER_MAX
+            && began.elapsed() < TURN_TIME_MAX
             && let Ok(next) = later.try_recv()
         {
             work(self, next);
+            further += 1;
         }
+        further
     }
 
     fn ask(&mut self, ask: Ask) {

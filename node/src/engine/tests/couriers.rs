@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, BufWriter};
 use tokio::time::sleep;
 
-use super::{PIPE_BYTES, Rig, masked, message_frame, rig};
+use super::{PIPE_BYTES, Rig, masked, message_frame, opened, rig, rig_with, small};
 use crate::engine::outbox::{Batch, Outbox};
 use crate::engine::transport::FrameSink;
 use crate::engine::websocket::WebSocketSink;
@@ -123,13 +123,20 @@ async fn a_courier_that_finds_its_client_gone_leaves_the_end_to_the_task() {
 
 #[tokio::test(start_paused = true)]
 async fn a_long_queue_does_not_wait_for_the_end_of_its_gathering() {
-    let mut rig = idle_rig().await;
-    let gathering = Gathering::begin();
-    for _ in 1..limits::VOLATILE_BEHIND_MAX {
-        rig.session.try_push(&message_frame("a")).unwrap();
+    let mut narrow = small();
+    narrow.outbox.frames_max = 16;
+    for (config, count) in [(small(), limits::VOLATILE_BEHIND_MAX / 2), (narrow, 9)] {
+        let mut rig = opened(rig_with(config, b"").await).await;
+        settle().await;
+        let gathering = Gathering::begin();
+        for _ in 0..count {
+            rig.session.try_push(&message_frame("a")).unwrap();
+        }
+        settle().await;
+        assert_eq!(rig.session.outbox_depth(), (0, 0));
+        expect(&mut rig, "a").await;
+        drop(gathering);
     }
-    expect(&mut rig, "a").await;
-    drop(gathering);
 }
 
 /// As TLS does: it takes a frame, and keeps what its connection does not.

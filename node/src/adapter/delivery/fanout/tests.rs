@@ -13,7 +13,7 @@ use super::*;
 use crate::adapter::delivery::socket::{Advanced, Asked};
 use crate::adapter::log::completion::{Attach, Attached, Failure, Opening};
 use crate::adapter::nodes::requests::Answer;
-use crate::adapter::testing::{event, id, outbox, session, texts};
+use crate::adapter::testing::{Reader, event, id, outbox, session, texts};
 use crate::engine::SessionHandle;
 use crate::ids::Pid;
 use crate::state::{AckRequest, Refusal, ResumeRefusal, Verdict};
@@ -401,4 +401,28 @@ fn one_broadcast_is_the_same_bytes_for_every_socket() {
         .map(|(session, _)| outbox(session).remove(0))
         .collect();
     assert!(frames.iter().all(|one| Arc::ptr_eq(one, &frames[0])));
+}
+
+#[tokio::test]
+async fn in_a_burst_those_who_write_get_their_turns() {
+    const BURST: usize = 1000;
+    let (mut fanout, session) = (fanout(), session(BURST / 3));
+    let _attached = connecting_as(&fanout, 1, |attach| attach.session = session.clone());
+    let connect = vec![joined(1, 1, OURS, "r"), op(1, 1, OpResult::Done)];
+    entry(&mut fanout, 1, connect);
+    assert_eq!(texts(&session).len(), 1);
+    let (entries, applied) = mpsc::channel(BURST);
+    for index in (2..).take(BURST) {
+        let (effects, at) = (vec![published(index, 0, "r")], Instant::now());
+        let entry = Applied::Entry { index, effects, at };
+        entries.try_send(entry).unwrap();
+    }
+    drop(entries);
+    let running = tokio::spawn(fanout.run(applied, mpsc::channel(1).1));
+    let (mut reader, mut written) = (Reader::new(session), 0);
+    while !running.is_finished() {
+        tokio::task::yield_now().await;
+        written += reader.read(BURST).len();
+    }
+    assert_eq!(written, BURST);
 }
