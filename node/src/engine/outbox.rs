@@ -162,17 +162,17 @@ impl Outbox {
     pub(crate) fn try_push(&self, frames: &Arc<Frames>) -> Result<bool, PushError> {
         let mut state = self.state.lock();
         let is_first = state.admit(frames, self.limits)?;
-        let is_much = state.frames > LENT_FRAMES_MAX
-            || state.bytes > LENT_BYTES_MAX
-            || !state.is_low(self.limits);
-        let is_taken_back = state.lent.take_if(|_| is_much).is_some();
         if state.lent.is_some() {
-            return Ok(is_first);
+            let is_much = state.frames > LENT_FRAMES_MAX || state.bytes > LENT_BYTES_MAX;
+            if !is_much && state.is_low(self.limits) {
+                return Ok(is_first);
+            }
+            state.lent = None;
+        } else if !is_first {
+            return Ok(false);
         }
         drop(state);
-        if is_first || is_taken_back {
-            self.task.wake();
-        }
+        self.task.wake();
         Ok(false)
     }
 
