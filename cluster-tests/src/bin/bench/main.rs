@@ -6,7 +6,8 @@
 //! `CONNECTS` (10000) idle connections, `PEERS=1` for other servers in the same runs, `NATS_SERVER`
 //! (the peer of `publishers`), `ROOMCAST_BIN`, and `ONLY`: some of `fan_out,rooms,latency,echo`,
 //! `connect,idle,resume,catch_up,publishers`, and of those that `PEERS=1` leaves out unless they
-//! are named: `doors,restart,replay,kept,gateways,growth,upgrade,slow,durable,observed,threads`.
+//! are named: `doors,restart,replay,kept,gateways,growth,halls,upgrade,slow,durable,observed`,
+//! `threads`.
 //! `BESIDE` names some of the peers, with `;` between. Data goes to `TMPDIR`: a real disk, please.
 
 mod away;
@@ -17,6 +18,7 @@ mod echo;
 mod fan_out;
 mod gateways;
 mod growth;
+mod hall;
 mod heard;
 mod idle;
 mod kept;
@@ -46,9 +48,9 @@ const WARM_UP: Duration = Duration::from_secs(2);
 /// Until allocators and logs have come to rest.
 const REST: Duration = Duration::from_secs(3);
 /// What is measured of Roomcast alone, and takes long.
-const ALONE: [&str; 11] = [
+const ALONE: [&str; 12] = [
     "doors", "restart", "replay", "kept", "gateways", "growth", "upgrade", "slow", "durable",
-    "observed", "threads",
+    "observed", "threads", "halls",
 ];
 
 struct Settings {
@@ -143,6 +145,9 @@ async fn run(settings: &Settings, table: &mut Table, sheet: &mut Sheet) -> io::R
         if settings.measures("growth") {
             growth::growth(settings, table, sheet).await?;
         }
+        if settings.measures("halls") {
+            hall::halls(settings, sheet).await?;
+        }
         if settings.measures("upgrade") {
             fan_out::upgrade(settings, table, sheet).await?;
         }
@@ -169,6 +174,9 @@ async fn run(settings: &Settings, table: &mut Table, sheet: &mut Sheet) -> io::R
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> io::Result<()> {
     let settings = Settings::read();
+    if let Ok(node) = std::env::var(hall::LISTEN_AT) {
+        return hall::listen_at(&node, settings.sockets).await;
+    }
     settings.check()?;
     let (mut table, mut sheet) = (Table::default(), Sheet::default());
     let ended = run(&settings, &mut table, &mut sheet).await;

@@ -1,0 +1,113 @@
+//! One room with more sockets than a process may have files: three nodes hold them, and for each
+//! node this program runs once more, to listen.
+
+use std::io;
+use std::net::SocketAddr;
+use std::process::Stdio;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use roomcast_cluster_tests::cluster::Cluster;
+use roomcast_cluster_tests::load::room::{ROOM, Tally, Way, connect, listen};
+use roomcast_cluster_tests::load::speaker::{Pace, Speaker};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
+use tokio::process::{Child, ChildStdin, ChildStdout, Command};
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use crate::contest::Server;
+use crate::sheet::Sheet;
+use crate::{REST, Settings, spec_of};
+
+/// Makes this program a listener at that node.
+pub(crate) const LISTEN_AT: &str = "LISTEN_AT";
+/// Sockets of the room, and publishes a second: as many deliveries in each.
+const HALLS: [(usize, u32); 3] = [(510, 100), (5_100, 10), (51_000, 1)];
+/// What is on its way at the end has this long to arrive.
+const ARRIVED_WITHIN: Duration = Duration::from_secs(10);
+const POLL: Duration = Duration::from_millis(10);
+
+/// See the module's text.
+pub(crate) async fn halls(settings: &Settings, sheet: &mut Sheet) -> io::Result<()> {
+    for (count, per_second) in HALLS {
+        let cluster = Cluster::start(&spec_of(3)).await?;
+        let server = Server::of(&cluster);
+        let mut listeners = Vec::new();
+        for node in &server.clients {
+            listeners.push(Listener::start(*node, count / server.clients.len()).await?);
+        }
+        let mut speaker = Speaker::new(server.speaker(0).await?);
+        sleep(REST).await;
+        let (meter, pace) = (server.meter(), Pace::PerSecond(per_second));
+        speaker
+            .speak(pace, &Tally::new(0, 0), settings.period)
+            .await?;
+        let (events, mut faults) = (speaker.published(), 0);
+        for listener in &mut listeners {
+            faults += listener.faults_after(events).await?;
+        }
+        let each = meter.server() * 1e6 / events as f64 / count as f64;
+        let figures = [
+            ("server CPU s per M deliveries", each),
+            ("lost or late", faults as f64),
+        ];
+        let title = format!("{count} sockets in a room, {per_second} publishes/s");
+        // No doubts: to the meter the listeners are others who disturb.
+        sheet.add(&title, &server.name, &figures, Vec::new());
+    }
+    Ok(())
+}
+
+/// A process that runs [`listen_at`].
+struct Listener {
+    _process: Child,
+    asks: ChildStdin,
+    answers: Lines<BufReader<ChildStdout>>,
+}
+
+impl Listener {
+    /// Returns when all its sockets are in the room.
+    async fn start(node: SocketAddr, count: usize) -> io::Result<Self> {
+        let mut process = Command::new(std::env::current_exe()?)
+            .env(LISTEN_AT, node.to_string())
+            .env("SOCKETS", count.to_string())
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()?;
+        let pipes = process.stdin.take().zip(process.stdout.take());
+        let (asks, answers) = pipes.ok_or_else(|| io::Error::other("no pipes"))?;
+        let mut listener = Self {
+            _process: process,
+            asks,
+            answers: BufReader::new(answers).lines(),
+        };
+        listener.faults_after(0).await?;
+        Ok(listener)
+    }
+
+    /// Waits until so many events have arrived; how many did not, or out of order.
+    async fn faults_after(&mut self, events: u64) -> io::Result<u64> {
+        let ask = format!("{events}\n");
+        self.asks.write_all(ask.as_bytes()).await?;
+        let answer = self.answers.next_line().await?;
+        let answer = answer.ok_or_else(|| io::Error::other("a listener has ended"))?;
+        answer.parse().map_err(io::Error::other)
+    }
+}
+
+/// The listener's side; it ends with its input.
+pub(crate) async fn listen_at(node: &str, count: usize) -> io::Result<()> {
+    let node = node.parse().map_err(io::Error::other)?;
+    let tally = Tally::new(count, 0);
+    let _sockets = listen(connect(&[node], Way::WebSocket, count, ROOM).await?, &tally);
+    while let Some(ask) = spawn_blocking(|| io::stdin().lines().next()).await? {
+        let (events, asked) = (ask?.parse().map_err(io::Error::other)?, Instant::now());
+        while tally.missing(events) > 0 && asked.elapsed() < ARRIVED_WITHIN {
+            sleep(POLL).await;
+        }
+        let faults = tally.faults.load(Ordering::Relaxed);
+        println!("{}", faults + tally.missing(events));
+    }
+    Ok(())
+}
