@@ -34,6 +34,9 @@ const REPEAT_AFTER: Duration = Duration::from_secs(60);
 const LEADER_SILENT_MAX: Duration = Duration::from_secs(2);
 /// Addresses that are kept of what others say about one node.
 const TOLD_MAX: usize = 4;
+/// Round trips that are kept per node. The shortest one counts, so that a new connection or a busy
+/// moment is not reported as a slow link.
+const ROUND_TRIPS_KEPT: usize = 3;
 /// Longest such address: a name and a port.
 const ADDRESS_BYTES_MAX: usize = 253 + 6;
 /// Where the addresses of nodes that have moved are kept.
@@ -117,6 +120,8 @@ struct Contact {
     found: Option<String>,
     /// Where it may be, as it says itself, or others do.
     told: Vec<String>,
+    /// The durations of its last responses to the contact check, oldest first.
+    round_trips: Vec<Duration>,
 }
 
 impl Contacts {
@@ -179,6 +184,22 @@ impl Contacts {
             contact.heard = Some(Instant::now());
         }
         contact.failure = failure;
+    }
+
+    /// The round trip to a node that responds, once it has been measured often enough.
+    pub(crate) fn round_trip(&self, node: NodeId) -> Option<Duration> {
+        let contact = self.get(node);
+        let is_known = contact.failure.is_none() && contact.round_trips.len() >= 2;
+        contact.round_trips.into_iter().min().filter(|_| is_known)
+    }
+
+    fn measured(&self, node: NodeId, round_trip: Duration) {
+        let mut nodes = self.nodes.lock();
+        let round_trips = &mut nodes.entry(node).or_default().round_trips;
+        if round_trips.len() == ROUND_TRIPS_KEPT {
+            round_trips.remove(0);
+        }
+        round_trips.push(round_trip);
     }
 
     /// Whether a node that is said to lead is heard as a leader is.
@@ -299,8 +320,10 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Watch<Members> {
     async fn look(&self, node: NodeId) -> bool {
         let contacts = &self.peers.contacts;
         let client = self.peers.client(node, Class::Control);
+        let asked = Instant::now();
         let failure = match self.ask(node, client).await {
             Ok(_) => {
+                contacts.measured(node, asked.elapsed());
                 contacts.asked(node, None);
                 return false;
             }

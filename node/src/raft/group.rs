@@ -27,7 +27,7 @@ use super::lives::Lives;
 use super::log_store::LogStore;
 use super::network::Network;
 use super::progress;
-use super::settings::{ENTRY_BYTES_MAX, raft_config};
+use super::settings::{ENTRY_BYTES_MAX, raft_config, vote_timeout};
 use super::snapshot::{SnapshotFile, SnapshotStore};
 use super::state_machine::{Machine, blocking};
 use super::transfer::{Arriving, Sendings};
@@ -116,7 +116,7 @@ impl Group {
         let network = Network {
             peers: peers.clone(),
             group: id,
-            vote_timeout: config.timings.election_min * 2 / 3,
+            vote_timeout: vote_timeout(&config.timings),
             sendings: sendings.clone(),
             lives: lives.clone(),
         };

@@ -136,10 +136,11 @@ impl Link {
         vote_response_from_wire(&answer).map_err(|status| self.failed(&status))
     }
 
-    /// A refusal means that something is set up wrongly, and is worth an operator's attention.
+    /// Another node at the target's address is normal while a node is replaced. The contact check
+    /// reports the target as unreachable, with this reason.
     fn failed(&self, status: &Status) -> RpcError {
         if status.code() == Code::FailedPrecondition {
-            tracing::error!(
+            tracing::debug!(
                 node = self.target,
                 group = self.group,
                 reason = status.message(),

@@ -22,10 +22,10 @@ use super::following::Feed;
 use super::group::Group;
 use super::lives::Lives;
 use super::settings::{ENTRY_BYTES_MAX, PAGE_BYTES};
+use super::space;
 use super::transfer::Incoming;
 use crate::ids::{GroupId, NodeId};
 use crate::peers::{AppendStream, FollowStream, PeerAddress, Peers, RaftHandler, SnapshotStream};
-use crate::wal::Space;
 
 /// What this node is, as others may ask; shared by founding, service and the handle.
 pub(crate) struct Local {
@@ -181,7 +181,7 @@ impl RaftHandler for Local {
         let (peers, fault) = (self.peers.clone(), Fault::default());
         let (id, at_input) = (group.id, fault.clone());
         let (lives, follower) = (self.lives.clone(), group.clone());
-        let (wal, heard) = (group.wal.clone(), group.heard.clone());
+        let heard = group.heard.clone();
         let mut told = first.only_news.then(Told::default);
         let requests = stream::once(async { Ok(first) }).chain(rest);
         let requests = tokio_stream::StreamExt::map_while(requests, move |item| {
@@ -190,11 +190,7 @@ impl RaftHandler for Local {
                 if request.group != id {
                     return Err(Status::invalid_argument("one stream, one group"));
                 }
-                let takes_entries = wal.space() > Space::Exhausted && !wal.is_stalled();
-                if !request.entries.is_empty() && !takes_entries {
-                    let trouble = wal.trouble().unwrap_or_default();
-                    return Err(Status::resource_exhausted(trouble));
-                }
+                space::admit(&follower, &request.entries)?;
                 if !lives.gate.takes_entries() {
                     return Err(in_doubt());
                 }

@@ -54,6 +54,11 @@ const _: () = assert!(
     "the largest entry must pass before its receiver gives up"
 );
 
+/// How long a candidate waits for the response to a vote request.
+pub(crate) fn vote_timeout(timings: &Timings) -> Duration {
+    timings.election_min * 2 / 3
+}
+
 /// openraft's configuration for one group.
 pub(crate) fn raft_config(timings: &Timings) -> Result<Arc<openraft::Config>, StartError> {
     let heartbeat = millis(timings.heartbeat);

@@ -5,11 +5,14 @@
 
 use std::time::Duration;
 
+use roomcast_proto::peer as pb;
 use tokio::task::JoinHandle;
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
+use tonic::Status;
 
 use super::consensus::Consensus;
+use super::group::Group;
 use super::state_machine::blocking;
 use crate::ids::GroupId;
 use crate::limits;
@@ -66,6 +69,20 @@ fn gauges(wal: &Wal) {
     });
     crate::metrics::log_stalled().set(f64::from(u8::from(wal.is_stalled())));
     crate::metrics::log_waiting_bytes().set(wal.waiting_bytes() as f64);
+}
+
+/// Whether the disk can store new events: it has room for them and keeps up.
+pub(super) fn can_store(wal: &Wal) -> bool {
+    wal.space() > Space::Exhausted && !wal.is_stalled()
+}
+
+/// Rejects entries from a leader that this node's disk cannot store.
+pub(super) fn admit(group: &Group, entries: &[pb::Entry]) -> Result<(), Status> {
+    if entries.is_empty() || can_store(&group.wal) {
+        return Ok(());
+    }
+    let trouble = group.wal.trouble().unwrap_or_default();
+    Err(Status::resource_exhausted(trouble))
 }
 
 impl Consensus {
