@@ -259,6 +259,11 @@ metrics_table! {
         "1 while the node answers this one, by node; 0 while it does not";
     Counter members_changed(change) "roomcast_members_changed_total"
         "Changes of the cluster's members that this node has led: added, removed, votes";
+    Gauge membership_change_pending() "roomcast_membership_change_pending"
+        "Groups whose membership is uncommitted or differs from group 0's, as this node sees it";
+    Gauge other_cluster() "roomcast_other_cluster"
+        "1 while a node of another cluster responds at the address of a member or seed; 2 when \
+         this cluster has stopped serving because the other one is older";
     Counter leader_changes(group) "roomcast_leader_changes_total"
         "Changes of a group's known leader";
     Gauge connecting() "roomcast_connecting"
@@ -441,58 +446,4 @@ fn describe(metric: &Metric) {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use super::*;
-
-    #[test]
-    fn names_are_unique_and_end_with_their_unit_or_total() {
-        let names: BTreeSet<_> = METRICS.iter().map(|metric| metric.name).collect();
-        assert_eq!(names.len(), METRICS.len());
-        for metric in METRICS {
-            let total = metric.name.ends_with("_total");
-            assert_eq!(total, metric.kind == Kind::Counter, "{}", metric.name);
-            assert!(metric.name.starts_with("roomcast_") && !metric.help.ends_with('.'));
-        }
-    }
-
-    #[test]
-    fn installing_twice_is_one_recorder() {
-        let (first, second) = (install().unwrap(), install().unwrap());
-        deliveries().increment(0);
-        assert!(
-            first
-                .render()
-                .contains("# TYPE roomcast_deliveries_total counter\n")
-        );
-        assert!(
-            second
-                .render()
-                .contains("# TYPE roomcast_deliveries_total counter\n")
-        );
-    }
-
-    #[test]
-    fn what_is_counted_is_rendered_with_its_help() {
-        let recorder = buckets(PrometheusBuilder::new()).build_recorder();
-        let rendered = Metrics(recorder.handle());
-        metrics::with_local_recorder(&recorder, || {
-            METRICS.iter().for_each(describe);
-            resumes("recovered").increment(2);
-            applied_index(3.to_string()).set(17.0);
-            metrics::histogram!("roomcast_batch_operations").record(3.0);
-        });
-        let text = rendered.render();
-        for line in [
-            "roomcast_replayed_events_total 0\n",
-            "# HELP roomcast_resumes_total Resumes tried, by result: recovered, or why not\n",
-            "# TYPE roomcast_resumes_total counter\n",
-            "roomcast_resumes_total{result=\"recovered\"} 2\n",
-            "roomcast_applied_index{group=\"3\"} 17\n",
-            "roomcast_batch_operations_bucket{le=\"4\"} 1\n",
-        ] {
-            assert!(text.contains(line), "{line} in\n{text}");
-        }
-    }
-}
+mod tests;
