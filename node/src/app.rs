@@ -282,7 +282,7 @@ fn adapter_start(
             })
             .collect(),
         groups: config.groups,
-        timings: Timings::regional(),
+        timings: Timings::for_round_trip(config.peer_round_trip),
         disk_reserve_bytes: config.disk_reserve_bytes,
         log_cache_bytes_max: limits::LOG_CACHE_BYTES_MAX,
         log_segment_bytes: limits::LOG_SEGMENT_BYTES,

@@ -46,6 +46,8 @@ keys_table! {
         "Where operators and backends connect: /v1/, /metrics";
     Node "peer-addr" "IP:PORT" = "127.0.0.1:5000"
         "Where the other nodes connect";
+    Node "peer-round-trip" "TIME" = "100ms"
+        "Longest expected round trip between nodes, up to 500ms; higher values slow down failover";
     Node "initial-cluster" "ID=HOST:PORT,…"
         "Peer addresses of all founding nodes, this one too; later only addresses to try";
     Node "role" "ROLE" = "all"

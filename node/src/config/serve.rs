@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use super::api_open::ApiOpen;
 use super::backends::BackendConfig;
@@ -52,6 +53,8 @@ pub struct ServeConfig {
     pub api_addr: SocketAddr,
     /// Peer port.
     pub peer_addr: SocketAddr,
+    /// The longest expected round trip between nodes. Raft's timeouts are derived from it.
+    pub peer_round_trip: Duration,
     /// The founding list; contains `node_id`. Empty for a gateway.
     pub initial_cluster: InitialCluster,
     /// What this node does in its cluster.
@@ -174,6 +177,7 @@ impl ServeConfig {
         let peer_addr = reader.listen("peer-addr");
         let place = Place::read(reader, role, peer_addr);
         let rates = limits::TRANSFER_BYTES_PER_SECOND_MIN..=1 << 40;
+        let round_trips = Duration::from_millis(1)..=Duration::from_millis(500);
         let mode = reader.value("mode", mode);
         let cluster = ClusterSettings::read(reader);
         let http = HttpConfig::read(reader);
@@ -187,6 +191,7 @@ impl ServeConfig {
             client_addr: reader.listen("client-addr"),
             api_addr: reader.listen("api-addr"),
             peer_addr,
+            peer_round_trip: reader.duration("peer-round-trip", round_trips),
             initial_cluster: place.initial_cluster,
             role,
             seeds: place.seeds,

@@ -93,6 +93,19 @@ impl Timings {
             install_snapshot: Duration::from_secs(120),
         }
     }
+
+    /// For nodes whose round trip is at most `round_trip`. Never faster than [`Self::regional`],
+    /// whose timeouts also allow for slow disks and busy hosts.
+    #[must_use]
+    pub(crate) fn for_round_trip(round_trip: Duration) -> Self {
+        let regional = Self::regional();
+        Self {
+            heartbeat: regional.heartbeat.max(round_trip * 3 / 2),
+            election_min: regional.election_min.max(round_trip * 3),
+            election_max: regional.election_max.max(round_trip * 6),
+            ..regional
+        }
+    }
 }
 
 /// Called once with a message when this node must not go on: a failed fsync, a panic of consensus.

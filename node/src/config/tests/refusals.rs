@@ -12,6 +12,7 @@ transfer-bytes-per-second | 100KiB | `100KiB` is out of bounds => 1MiB to
 client-addr | 3001 | `3001` is no address to listen on => IP:PORT
 api-addr | a.example:1 | `a.example:1` is no address to listen on =>
 peer-addr | 127.0.0.1:99999 | `127.0.0.1:99999` is no address to listen on =>
+peer-round-trip | 2s | `2s` is out of bounds => 1ms to 500ms
 initial-cluster | 127.0.0.1:5001 | has `127.0.0.1:5001` without an id =>
 initial-cluster | 1=a:1,1=b:1 | names node 1 twice => ID=HOST:PORT
 initial-cluster | 1=a:1,2=a:1 | names the address a:1 twice =>
