@@ -257,6 +257,13 @@ metrics_table! {
         "1 while this node leads the group";
     Gauge peer_up(node) "roomcast_peer_up"
         "1 while the node answers this one, by node; 0 while it does not";
+    Gauge peer_round_trip_seconds(node) "roomcast_peer_round_trip_seconds"
+        "Seconds of a round trip to a member, by node: the shortest of the last three; NaN while \
+         the member does not respond";
+    Gauge peer_round_trip_max_seconds() "roomcast_peer_round_trip_max_seconds"
+        "The peer-round-trip setting in seconds; NaN on a gateway";
+    Gauge gateways_lost() "roomcast_gateways_lost"
+        "Gateways that lost their lease in the last hour without shutting down, and are not back";
     Counter members_changed(change) "roomcast_members_changed_total"
         "Changes of the cluster's members that this node has led: added, removed, votes";
     Gauge membership_change_pending() "roomcast_membership_change_pending"
