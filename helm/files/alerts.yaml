@@ -10,6 +10,22 @@ groups:
         annotations:
           summary: "the state differs from the other nodes': acknowledged events were lost elsewhere"
           description: "stop this node and keep its disk; then replace it; see docs/operations.md#lost-and-old-disks"
+      - alert: RoomcastOtherClusterIsOlder
+        expr: "roomcast_other_cluster > 1"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "there are two clusters: this one has stopped serving because the other is older"
+          description: "move the data directories of the younger cluster's nodes aside and restart them, so that they join the older cluster; if the address was given to another cluster on purpose, remove that member (`roomcast remove-node`) or seed; see docs/observing.md#two-clusters"
+      - alert: RoomcastOtherCluster
+        expr: "roomcast_other_cluster == 1"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "a node of another cluster responds at the address of a member or seed"
+          description: "move the data directories of the younger cluster's nodes aside and restart them, so that they join the older cluster; if the address was given to another cluster on purpose, remove that member (`roomcast remove-node`) or seed; see docs/observing.md#two-clusters"
       - alert: RoomcastNobodyAnswers
         expr: "absent(roomcast_ready)"
         for: 5m
@@ -18,38 +34,6 @@ groups:
         annotations:
           summary: "no node answers Prometheus"
           description: "start the nodes, or mend the way from Prometheus to their API ports; see docs/operations.md#alerts"
-      - alert: RoomcastNoQuorum
-        expr: "roomcast_voters_up / roomcast_voters <= 0.5"
-        for: 1m
-        labels:
-          severity: critical
-        annotations:
-          summary: "half of the voting nodes or fewer answer: nothing can be published"
-          description: "start the nodes that do not answer; see docs/operations.md#when-a-majority-is-lost"
-      - alert: RoomcastNoLeader
-        expr: "roomcast_lease_held < 1"
-        for: 1m
-        labels:
-          severity: critical
-        annotations:
-          summary: "this node has no lease in a group: it sends that group's clients away"
-          description: "more than half of the voting nodes must run and reach each other, and this node's disk must keep up; see docs/operations.md#members"
-      - alert: RoomcastPeerDown
-        expr: "roomcast_peer_up < 1"
-        for: 5m
-        labels:
-          severity: critical
-        annotations:
-          summary: "node {{ $labels.node }} does not answer"
-          description: "read its log and start it again; if it has moved, tell the others where it is; if its disk is lost, a new node takes its place; see docs/operations.md#addresses"
-      - alert: RoomcastNotReady
-        expr: "roomcast_ready < 1"
-        for: 5m
-        labels:
-          severity: critical
-        annotations:
-          summary: "this node takes no new clients"
-          description: "`/readyz` of its client port and `roomcast status` say why; see docs/operations.md#balancer"
       - alert: RoomcastDiskStalled
         expr: "roomcast_log_stalled > 0"
         for: 1m
@@ -66,6 +50,14 @@ groups:
         annotations:
           summary: "the disk is nearly full: nothing new is written to it"
           description: "make room on the data directory's disk, or keep events for a shorter time (retention, retention-bytes); see docs/operations.md#full-disks"
+      - alert: RoomcastPeerDown
+        expr: "roomcast_peer_up < 1"
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "node {{ $labels.node }} does not answer"
+          description: "read its log and start it again; if it has moved, tell the others where it is; if its disk is lost, a new node takes its place; see docs/operations.md#addresses"
       - alert: RoomcastDiskInDoubt
         expr: "roomcast_disk_in_doubt > 0"
         for: 5m
@@ -74,6 +66,62 @@ groups:
         annotations:
           summary: "the disk may be an old one: this node does not vote before it has caught up"
           description: "wait while the other nodes answer; start those that do not; see docs/operations.md#lost-and-old-disks"
+      - alert: RoomcastSlowPeer
+        expr: "roomcast_peer_round_trip_seconds / ignoring (node) group_left roomcast_peer_round_trip_max_seconds > 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "round trips between nodes exceed the peer-round-trip setting: elections may fail"
+          description: "raise peer-round-trip on all nodes, or fix the network between them; see docs/observing.md#round-trips"
+      - alert: RoomcastNoQuorum
+        expr: "roomcast_voters_up / roomcast_voters <= 0.5"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "half of the voting nodes or fewer answer: nothing can be published"
+          description: "start the nodes that do not answer; see docs/operations.md#when-a-majority-is-lost"
+      - alert: RoomcastMembershipChangePending
+        expr: "roomcast_membership_change_pending > 0"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "a membership change has not finished: the cluster may tolerate fewer failures"
+          description: "it normally finishes within seconds; until then, keep all members running and do not remove one; see docs/operations.md#members"
+      - alert: RoomcastNoLeader
+        expr: "roomcast_lease_held < 1"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "this node has no lease in a group: it sends that group's clients away"
+          description: "more than half of the voting nodes must run and reach each other, and this node's disk must keep up; see docs/operations.md#members"
+      - alert: RoomcastNotReady
+        expr: "roomcast_ready < 1"
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "this node takes no new clients"
+          description: "`/readyz` of its client port and `roomcast status` say why; see docs/operations.md#balancer"
+      - alert: RoomcastTwoVoters
+        expr: "roomcast_voters == 2"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "the cluster has two voters: it stops if either one fails"
+          description: "add a third node; see docs/operations.md#members"
+      - alert: RoomcastGatewayDown
+        expr: "roomcast_gateways_lost > 0"
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "a gateway does not respond: its clients get no events until they reconnect"
+          description: "restart the gateway, or fix the network between it and the members; see docs/observing.md#lost-gateways"
       - alert: RoomcastMemoryHigh
         expr: "roomcast_memory_bytes / roomcast_memory_max_bytes > 0.9"
         for: 5m

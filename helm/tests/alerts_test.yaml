@@ -156,3 +156,120 @@ tests:
               description: >-
                 put a new one into its file: it is read again by itself; see
                 docs/operations.md#when-a-certificate-changes
+
+  - name: two clusters, with one alert for the older and one for the younger
+    interval: 1m
+    input_series:
+      - series: 'roomcast_other_cluster{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 1x5
+      - series: 'roomcast_other_cluster{namespace="rooms",pod="rel-roomcast-1"}'
+        values: 2x5
+      - series: 'roomcast_other_cluster{namespace="rooms",pod="rel-roomcast-2"}'
+        values: 0x5
+    alert_rule_test:
+      - alertname: RoomcastOtherCluster
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: rooms, pod: rel-roomcast-0}
+            exp_annotations:
+              summary: >-
+                a node of another cluster responds at the address of a member or seed
+              description: >-
+                move the data directories of the younger cluster's nodes aside and restart them, so
+                that they join the older cluster; if the address was given to another cluster on
+                purpose, remove that member (`roomcast remove-node`) or seed; see
+                docs/observing.md#two-clusters
+      - alertname: RoomcastOtherClusterIsOlder
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: rooms, pod: rel-roomcast-1}
+            exp_annotations:
+              summary: >-
+                there are two clusters: this one has stopped serving because the other is older
+              description: >-
+                move the data directories of the younger cluster's nodes aside and restart them, so
+                that they join the older cluster; if the address was given to another cluster on
+                purpose, remove that member (`roomcast remove-node`) or seed; see
+                docs/observing.md#two-clusters
+
+  - name: a membership change that does not finish, but not a short one
+    interval: 1m
+    input_series:
+      - series: 'roomcast_membership_change_pending{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 2x10
+      - series: 'roomcast_membership_change_pending{namespace="rooms",pod="rel-roomcast-1"}'
+        values: 0x4 4 0x5
+    alert_rule_test:
+      - alertname: RoomcastMembershipChangePending
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: rooms, pod: rel-roomcast-0}
+            exp_annotations:
+              summary: >-
+                a membership change has not finished: the cluster may tolerate fewer failures
+              description: >-
+                it normally finishes within seconds; until then, keep all members running and do not
+                remove one; see docs/operations.md#members
+
+  - name: two voters, but not one or three
+    interval: 1m
+    input_series:
+      - series: 'roomcast_voters{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 2x20
+      - series: 'roomcast_voters{namespace="rooms",pod="rel-roomcast-1"}'
+        values: 1x20
+      - series: 'roomcast_voters{namespace="rooms",pod="rel-roomcast-2"}'
+        values: 3x20
+    alert_rule_test:
+      - {alertname: RoomcastTwoVoters, eval_time: 14m}
+      - alertname: RoomcastTwoVoters
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: rooms, pod: rel-roomcast-0}
+            exp_annotations:
+              summary: >-
+                the cluster has two voters: it stops if either one fails
+              description: >-
+                add a third node; see docs/operations.md#members
+
+  - name: a lost gateway
+    interval: 1m
+    input_series:
+      - series: 'roomcast_gateways_lost{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 0 1x5
+    alert_rule_test:
+      - alertname: RoomcastGatewayDown
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: rooms, pod: rel-roomcast-0}
+            exp_annotations:
+              summary: >-
+                a gateway does not respond: its clients get no events until they reconnect
+              description: >-
+                restart the gateway, or fix the network between it and the members; see
+                docs/observing.md#lost-gateways
+
+  - name: a round trip above the setting, but not from a gateway
+    interval: 1m
+    input_series:
+      - series: 'roomcast_peer_round_trip_seconds{namespace="rooms",pod="rel-roomcast-0",node="2"}'
+        values: 0.22x10
+      - series: 'roomcast_peer_round_trip_seconds{namespace="rooms",pod="rel-roomcast-0",node="3"}'
+        values: 0.09x10
+      - series: 'roomcast_peer_round_trip_max_seconds{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 0.1x10
+      - series: 'roomcast_peer_round_trip_seconds{namespace="rooms",pod="rel-roomcast-1",node="2"}'
+        values: 0.22x10
+      - series: 'roomcast_peer_round_trip_max_seconds{namespace="rooms",pod="rel-roomcast-1"}'
+        values: NaN NaN NaN NaN NaN NaN NaN
+    alert_rule_test:
+      - alertname: RoomcastSlowPeer
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: rooms, pod: rel-roomcast-0, node: "2"}
+            exp_annotations:
+              summary: >-
+                round trips between nodes exceed the peer-round-trip setting: elections may fail
+              description: >-
+                raise peer-round-trip on all nodes, or fix the network between them; see
+                docs/observing.md#round-trips

@@ -25,7 +25,7 @@ use crate::config::{Mode, Policy, Role, ServeConfig};
 use crate::demo::Demo;
 use crate::engine::{DrainPace, Engine, EngineConfig};
 use crate::ids::Entropy;
-use crate::insight::Insight;
+use crate::insight::{self, Insight};
 use crate::limits;
 use crate::metrics::Metrics;
 use crate::operations::Operations;
@@ -192,9 +192,12 @@ impl Front {
             self.door.unlock(clients);
         }
         let (engine, metrics) = (Arc::clone(self.port.engine()), node.metrics.clone());
-        let report = report::run(Arc::clone(adapter), engine, metrics);
+        let report = report::run(Arc::clone(adapter), engine, metrics, config.peer_round_trip);
         self.tasks
             .spawn(self.tasks.token().run_until_cancelled_owned(report));
+        let watch = Arc::clone(&node.insight).watch_gateways(Arc::clone(adapter));
+        self.tasks
+            .spawn(self.tasks.token().run_until_cancelled_owned(watch));
     }
 }
 
@@ -226,7 +229,8 @@ impl Node {
         let standing = Arc::clone(adapter);
         self.insight
             .unlock(adapter, move || report::standing(&standing));
-        adapter.serve_asked(Arc::new(ForNodes(access::served(self).for_nodes())));
+        let forwarded = ForNodes(access::served(self).for_nodes());
+        adapter.serve_asked(self.insight.responder(forwarded));
     }
 }
 
@@ -385,7 +389,7 @@ async fn end(
     if let Some(backends) = backends {
         backends.drain().await;
     }
-    adapter.settle().await;
+    tokio::join!(adapter.settle(), insight::announce_shutdown(adapter));
     crate::logging::hush_consensus();
     adapter.consensus().shutdown().await;
     tracing::info!("node ends");

@@ -32,6 +32,8 @@ pub(crate) const LEAVE_FLAG: &str = "leave-if-scaled-down";
 pub(crate) const TO_FLAG: &str = "to";
 /// Whether `status` goes on.
 pub(crate) const WATCH_FLAG: &str = "watch";
+/// Whether `status` reports problems in its exit code.
+pub(crate) const CHECK_FLAG: &str = "check";
 /// The token's variable: the one that a node reads its tokens from.
 const TOKEN_VARIABLE: &str = "ROOMCAST_API_TOKEN_FILE";
 
@@ -45,33 +47,7 @@ pub fn command() -> Command {
         .arg_required_else_help(true)
         .subcommand(serve())
         .subcommand(dev())
-        .subcommand(
-            operator("status", "Tells how a node stands")
-                .arg(
-                    Arg::new("json")
-                        .long("json")
-                        .action(ArgAction::SetTrue)
-                        .help("As JSON"),
-                )
-                .arg(
-                    Arg::new("hash")
-                        .long("hash")
-                        .action(ArgAction::SetTrue)
-                        .help("Hash the states of the groups first, to compare nodes; takes time"),
-                )
-                .arg(value(
-                    "namespace",
-                    "NAME",
-                    "Also tell where this namespace lives",
-                ))
-                .arg(
-                    Arg::new(WATCH_FLAG)
-                        .long(WATCH_FLAG)
-                        .action(ArgAction::SetTrue)
-                        .conflicts_with("json")
-                        .help("Look again every two seconds, until Ctrl-C"),
-                ),
-        )
+        .subcommand(status())
         .subcommand(explain::command())
         .subcommand(operator(
             "drain",
@@ -133,6 +109,28 @@ pub fn sources(matches: &ArgMatches) -> Sources {
 /// Everything that is wrong with the values, at once.
 pub fn serve_config() -> Result<ServeConfig, ConfigErrors> {
     ServeConfig::check(sources(&serve().get_matches()))
+}
+
+fn status() -> Command {
+    let switch = |name: &'static str, help: &'static str| {
+        Arg::new(name)
+            .long(name)
+            .action(ArgAction::SetTrue)
+            .help(help)
+    };
+    let hash = "Hash the states of the groups first, to compare nodes; takes time";
+    let watch = "Look again every two seconds, until Ctrl-C";
+    let check = "Exit with 1 if the cluster has an error, or with 3 if it has only warnings";
+    operator("status", "Tells how a node stands")
+        .arg(switch("json", "As JSON"))
+        .arg(switch("hash", hash))
+        .arg(value(
+            "namespace",
+            "NAME",
+            "Also tell where this namespace lives",
+        ))
+        .arg(switch(WATCH_FLAG, watch).conflicts_with("json"))
+        .arg(switch(CHECK_FLAG, check).conflicts_with(WATCH_FLAG))
 }
 
 fn serve() -> Command {

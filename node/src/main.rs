@@ -1,5 +1,6 @@
 //! The `roomcast` binary: reads the command line, builds the runtime, starts what was asked for.
-//! Exit codes: 0 done, 1 failed, 2 refused before anything was opened.
+//! Exit codes: 0 done, 1 failed, 2 refused before anything was opened, 3 `status --check` found
+//! only warnings.
 
 use std::error::Error;
 use std::io::{ErrorKind, Write};
@@ -33,6 +34,10 @@ fn main() -> ExitCode {
         "restore" => cli::restore(matches).and_then(print),
         "recover" => cli::recover(matches).and_then(print),
         "backup" => back_up(matches),
+        "status" => match status(matches) {
+            Ok(exit_code) => return exit_code,
+            Err(error) => Err(error),
+        },
         _ => operate(name, matches),
     };
     let Err(error) = outcome else {
@@ -76,6 +81,12 @@ fn run<E: Into<Failure>>(command: impl Future<Output = Result<(), E>>) -> Result
 
 fn check(matches: &ArgMatches) -> Result<(), Failure> {
     print(runtime()?.block_on(cli::check(matches))?)
+}
+
+fn status(matches: &ArgMatches) -> Result<ExitCode, Failure> {
+    let output = runtime()?.block_on(operator::status(matches))?;
+    print(output.text)?;
+    Ok(ExitCode::from(output.exit_code))
 }
 
 fn operate(name: &str, matches: &ArgMatches) -> Result<(), Failure> {

@@ -5,6 +5,7 @@ mod backup;
 mod explain;
 mod own_set;
 mod pre_stop;
+mod problems;
 mod status;
 mod words;
 
@@ -17,6 +18,7 @@ use crate::config::{host_port, parse};
 use asking::{Asking, ask, refused};
 pub use backup::{BackupCommandError, backup};
 pub use own_set::PodError;
+pub use status::{StatusOutput, status};
 
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
@@ -86,7 +88,7 @@ pub enum OperatorError {
 pub async fn run(name: &str, matches: &ArgMatches) -> Result<String, OperatorError> {
     let number = |flag| matches.get_one::<u64>(flag).copied();
     match name {
-        "status" => status::run(matches).await,
+        "status" => Ok(status(matches).await?.text),
         "explain" => explain::run(matches).await,
         "add-node" => add_node(matches).await,
         "remove-node" => {

@@ -45,10 +45,7 @@ pub(super) async fn problems(insight: &Insight, given: Given) -> Answer<Problems
     let own = query.flag("own", false)?;
     query.end()?;
     Ok(Json(match own {
-        true => Problems {
-            problems: insight.own_problems(),
-            ..Problems::default()
-        },
+        true => insight.own_problems(),
         false => insight.problems().await,
     }))
 }

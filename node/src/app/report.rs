@@ -1,11 +1,13 @@
 //! Brings what is counted elsewhere into the metrics, once a second: the engine's plain counters,
 //! and where the groups stand; the log's size and what the states hold more rarely.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::adapter::Adapter;
 use crate::engine::{CloseReason, CounterValues, Engine};
+use crate::ids::NodeId;
 use crate::metrics::{self, Metrics};
 use crate::process;
 
@@ -13,12 +15,23 @@ const EVERY: Duration = Duration::from_secs(1);
 /// Ticks from one look at the groups' namespaces to the next: there may be many.
 const STATE_TICKS: u32 = 5;
 
-/// Runs until the node stops.
-pub(super) async fn run(adapter: Arc<Adapter>, engine: Arc<Engine>, recorder: Metrics) {
+/// Runs until the node stops. `round_trip_max` is the `peer-round-trip` setting.
+pub(super) async fn run(
+    adapter: Arc<Adapter>,
+    engine: Arc<Engine>,
+    recorder: Metrics,
+    round_trip_max: Duration,
+) {
+    // Gateways take no part in elections, so the setting does not limit their round trips.
+    metrics::peer_round_trip_max_seconds().set(match adapter.consensus().is_gateway() {
+        true => f64::NAN,
+        false => round_trip_max.as_secs_f64(),
+    });
     metrics::build_info(env!("CARGO_PKG_VERSION")).set(1.0);
     metrics::memory_max_bytes().set(process::memory_max_bytes() as f64);
     let mut every = tokio::time::interval(EVERY);
     let mut leaders = vec![None; adapter.groups().len()];
+    let mut measured = BTreeSet::new();
     for tick in (0..STATE_TICKS).cycle() {
         every.tick().await;
         if tick == 0 {
@@ -28,6 +41,7 @@ pub(super) async fn run(adapter: Arc<Adapter>, engine: Arc<Engine>, recorder: Me
         standing(&adapter);
         sessions(&engine.counters().values());
         groups(&adapter, &mut leaders);
+        round_trips(&adapter, &mut measured);
         recorder.run_upkeep();
     }
 }
@@ -57,6 +71,22 @@ fn voters(adapter: &Adapter) {
     metrics::voters().set(voters.len() as f64);
     metrics::voters_up().set(up.count() as f64);
     metrics::ready().set(f64::from(u8::from(adapter.ready().is_ok())));
+}
+
+/// A node that was `measured` before, and is down or removed now, gets the value NaN.
+fn round_trips(adapter: &Adapter, measured: &mut BTreeSet<NodeId>) {
+    let contacts = &adapter.consensus().peers().contacts;
+    let mut stale = std::mem::take(measured);
+    for member in adapter.consensus().members() {
+        if let Some(round_trip) = contacts.round_trip(member.id) {
+            metrics::peer_round_trip_seconds(member.id.to_string()).set(round_trip.as_secs_f64());
+            stale.remove(&member.id);
+            measured.insert(member.id);
+        }
+    }
+    for node in stale {
+        metrics::peer_round_trip_seconds(node.to_string()).set(f64::NAN);
+    }
 }
 
 fn sessions(values: &CounterValues) {

@@ -35,7 +35,11 @@ pub(super) async fn ask_one<T: DeserializeOwned>(
     let asked = adapter.ask_node(node, path.to_owned(), None, limits::ASK_ALL_TIMEOUT);
     let answer = asked.await.map_err(|error| unreached(error.to_string()))?;
     if answer.status != 200 {
-        return Err(unreached(format!("it answered {}", answer.status)));
+        return Err(unreached(format!(
+            "node {node} responded with status {}",
+            answer.status
+        )));
     }
-    serde_json::from_slice(&answer.body).map_err(|error| unreached(error.to_string()))
+    serde_json::from_slice(&answer.body)
+        .map_err(|error| unreached(format!("node {node} sent an invalid response: {error}")))
 }

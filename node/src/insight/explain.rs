@@ -9,7 +9,7 @@ use roomcast_proto::socketio::args;
 use serde::{Deserialize, Serialize};
 
 use super::past;
-use super::standing::{Standing, Whereabouts};
+use super::standing::{Finding, Standing, Whereabouts};
 use crate::adapter::{Adapter, Group, offset};
 use crate::clock::unix_ms;
 use crate::ids::{Position, SocketId};
@@ -47,7 +47,7 @@ pub(crate) struct Line {
 pub(crate) enum Weight {
     /// Nothing is wrong with it.
     Info,
-    /// It passes by itself.
+    /// It is temporary, or unknown.
     Warning,
     /// Somebody lacks something for good.
     Error,
@@ -168,22 +168,32 @@ impl Telling<'_> {
     async fn of_sockets(&mut self) -> String {
         let sessions = self.sessions();
         let places = Whereabouts::of(self.adapter, self.view, &sessions).await;
-        let mut worst = Weight::Info;
+        let mut findings = Vec::new();
         for session in &sessions {
-            let lines = self.standing(session, &places).lines();
-            worst = lines.iter().map(|line| line.level).fold(worst, Weight::max);
-            self.lines.extend(lines);
+            let standing = self.standing(session, &places);
+            let (location, lack) = (standing.location(), standing.lack());
+            self.lines.push(location);
+            self.lines.extend(lack.as_ref().map(Finding::line));
+            findings.extend(lack);
         }
         if sessions.is_empty() {
             let namespace = &self.question.namespace;
             return format!("there is no such session in {namespace} now");
         }
-        match worst {
+        let known = findings.iter().filter(|of| of.unknown.is_none());
+        let worst = known.map(|of| of.level).fold(Weight::Info, Weight::max);
+        let verdict = match worst {
             Weight::Info => "nothing is missing: everything that it is owed was sent to it",
             Weight::Warning => "something is on its way, and not sent yet",
             Weight::Error => "something that it is owed is not kept any more",
+        };
+        match (worst, why_unknown(&findings)) {
+            (_, None) => verdict.to_owned(),
+            (Weight::Info, Some(why)) => {
+                format!("it is unknown whether anything is missing: {why}")
+            }
+            (_, Some(why)) => format!("{verdict}; the rest is unknown: {why}"),
         }
-        .to_owned()
     }
 
     /// What became of an event for those who are meant, or for all whom it was for.
@@ -199,7 +209,8 @@ impl Telling<'_> {
         }
         let position = Position::new(asked.index, asked.op);
         if position > self.view.position() {
-            return "nothing stands at this offset yet".to_owned();
+            let node = self.adapter.consensus().node_id();
+            return format!("this offset is unknown: node {node} has not reached it yet");
         }
         if !self.view.is_kept(namespace, position) {
             return "no event of this namespace is kept at this offset, or not any more: nobody can \
@@ -212,8 +223,12 @@ impl Telling<'_> {
         };
         self.lines.push(told(&event, asked));
         let named = self.question.about.is_somebody();
-        let meant = match named {
-            true => self.sessions(),
+        let (meant, is_partial) = match named {
+            true => {
+                let sessions = self.sessions();
+                let is_partial = sessions.len() == limits::EXPLAINED_SOCKETS_MAX;
+                (sessions, is_partial)
+            }
             false => self.owed(&event),
         };
         if meant.is_empty() {
@@ -222,21 +237,22 @@ impl Telling<'_> {
                     "there is no such session in {namespace} now; a new one gets earlier events \
                      only from the history"
                 ),
+                false if is_partial => format!(
+                    "it is unknown who got it: the first {} sockets in its rooms came later",
+                    limits::EXPLAINED_SOCKETS_MAX
+                ),
                 false => "nobody who is there now was to get it".to_owned(),
             };
         }
         let places = Whereabouts::of(self.adapter, self.view, &meant).await;
-        let mut verdicts = Vec::new();
-        for session in &meant {
-            let line = self.standing(session, &places).became(&event);
-            verdicts.push((line.level, line.text.clone()));
-            self.lines.push(line);
-        }
-        summary(&verdicts)
+        let became = |session| self.standing(session, &places).became(&event);
+        let findings: Vec<Finding> = meant.iter().map(became).collect();
+        self.lines.extend(findings.iter().map(Finding::line));
+        summary(&findings, is_partial)
     }
 
-    /// The first of those to whom an event is owed.
-    fn owed(&self, event: &Event) -> Vec<Session> {
+    /// The first of those to whom an event is owed, and whether there may be more.
+    fn owed(&self, event: &Event) -> (Vec<Session>, bool) {
         let names = (&event.rooms[..], &event.except[..]);
         let limit = limits::EXPLAINED_SOCKETS_MAX;
         let there = self.view.targets_page(&event.namespace, names, None, limit);
@@ -245,29 +261,38 @@ impl Telling<'_> {
             let fate = self.view.fate(session, event.position, rooms, except);
             matches!(fate, Fate::Owed { .. })
         };
-        there
-            .iter()
-            .filter(is_owed)
-            .map(|of| (*of).clone())
-            .collect()
+        let owed = there.iter().filter(is_owed).map(|of| (*of).clone());
+        (owed.collect(), there.len() >= limit)
     }
 }
 
-fn summary(verdicts: &[(Weight, String)]) -> String {
-    let count = |weight| {
-        let alike = verdicts.iter().filter(|(level, _)| *level == weight);
-        alike.count()
+/// The reasons why some deliveries are unknown, each once.
+fn why_unknown(findings: &[Finding]) -> Option<String> {
+    let reasons = findings.iter().filter_map(|of| of.unknown.as_deref());
+    let reasons = Vec::from_iter(reasons.collect::<BTreeSet<_>>());
+    (!reasons.is_empty()).then(|| reasons.join("; "))
+}
+
+/// The verdict about an event. `is_partial`: there may be more sockets than findings.
+fn summary(findings: &[Finding], is_partial: bool) -> String {
+    if let ([only], false) = (findings, is_partial) {
+        return only.text.clone();
+    }
+    let known = || findings.iter().filter(|of| of.unknown.is_none());
+    let count = |weight| known().filter(|of| of.level == weight).count();
+    let first = if is_partial { "the first " } else { "" };
+    let all = format!("{first}{} sockets", findings.len());
+    let why = why_unknown(findings);
+    let verdict = match (count(Weight::Error), count(Weight::Warning)) {
+        (0, 0) if why.is_none() => format!("it was sent to all of {all}"),
+        (0, 0) => format!("it was sent to {} of {all}", count(Weight::Info)),
+        (0, late) => format!("of {all}, {late} will get it later"),
+        (without, _) => format!("{without} of {all} did not get it"),
     };
-    let all = verdicts.len();
-    let first = match all == limits::EXPLAINED_SOCKETS_MAX {
-        true => "the first ",
-        false => "",
-    };
-    match (verdicts, count(Weight::Error), count(Weight::Warning)) {
-        ([(_, text)], ..) => text.clone(),
-        (_, 0, 0) => format!("it was sent to all of {first}{all} sockets"),
-        (_, 0, late) => format!("of {first}{all} sockets, {late} will get it later"),
-        (_, without, _) => format!("{without} of {first}{all} sockets did not get it"),
+    let unknown = findings.len() - known().count();
+    match why {
+        Some(why) => format!("{verdict}; unknown for {unknown}: {why}"),
+        None => verdict,
     }
 }
 

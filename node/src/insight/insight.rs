@@ -7,15 +7,18 @@ use std::time::Instant;
 use parking_lot::Mutex;
 use serde::Deserialize;
 
+use super::causes;
 use super::everywhere;
 use super::explain::{self, Explanation, Question};
+use super::gateways::{GatewayWatch, Responder};
 use super::namespaces::{self, NamespaceLine};
-use super::problems::{self, Problem, Problems};
+use super::problems::{self, Problems};
 use super::reading::Reading;
+use super::round_trips::RoundTrip;
 use super::series::{Series, SeriesReport};
 use super::story::{self, SlowSocket};
 use super::totals::Totals;
-use crate::adapter::Adapter;
+use crate::adapter::{Adapter, AskedByNodes};
 use crate::clock::unix_ms;
 use crate::ids::{NodeId, SocketId};
 use crate::late::Late;
@@ -34,6 +37,7 @@ pub(crate) struct Insight {
     adapter: Late<Arc<Adapter>>,
     refresh: Late<Box<dyn Fn() + Send + Sync>>,
     past: Mutex<Past>,
+    gateways: Arc<GatewayWatch>,
     started: Instant,
 }
 
@@ -61,6 +65,7 @@ impl Insight {
             adapter: Late::new(),
             refresh: Late::new(),
             past: Mutex::default(),
+            gateways: Arc::default(),
             started: Instant::now(),
         }
     }
@@ -74,6 +79,17 @@ impl Insight {
     ) {
         self.refresh.set(Box::new(refresh));
         self.adapter.set(Arc::clone(adapter));
+    }
+
+    /// Wraps the handler of requests from other nodes, to receive the shutdowns of gateways.
+    pub(crate) fn responder(&self, next: impl AskedByNodes) -> Arc<dyn AskedByNodes> {
+        let watch = Arc::clone(&self.gateways);
+        Arc::new(Responder { watch, next })
+    }
+
+    /// Watches the gateways until the node stops.
+    pub(crate) async fn watch_gateways(self: Arc<Self>, adapter: Arc<Adapter>) {
+        self.gateways.run(&adapter).await;
     }
 
     /// Looks at the metrics until the node stops.
@@ -98,6 +114,9 @@ impl Insight {
     fn read(&self) -> Reading {
         if let Some(refresh) = self.refresh.get() {
             refresh();
+        }
+        if let Some(adapter) = self.adapter.get() {
+            self.gateways.observe(adapter);
         }
         Reading::of(&self.metrics.render(), Instant::now())
     }
@@ -126,25 +145,57 @@ impl Insight {
         all
     }
 
-    /// What this node finds wrong.
-    pub(crate) fn own_problems(&self) -> Vec<Problem> {
-        let now = self.read();
-        problems::found(self.node(), &self.past.lock().readings, &now)
+    /// What this node finds wrong, and the round trips that it has measured.
+    pub(crate) fn own_problems(&self) -> Problems {
+        let (node, now) = (self.node(), self.read());
+        let round_trips = RoundTrip::all(node, &now);
+        let mut problems = problems::found(node, &self.past.lock().readings, &now);
+        for problem in &mut problems {
+            let details = self.details(&problem.name, &round_trips);
+            let details = details.iter().map(|text| problems::naming(node, text));
+            problem.details.extend(details);
+        }
+        Problems {
+            problems,
+            unreached: Vec::new(),
+            round_trips,
+        }
     }
 
-    /// What is wrong anywhere in the cluster.
-    pub(crate) async fn problems(&self) -> Problems {
-        let mut all = Problems::default();
-        all.add(self.own_problems());
-        if let Some(adapter) = self.adapter.get() {
-            let path = "/v1/problems?own=true";
-            let (others, unreached) = everywhere::ask::<Problems>(adapter, path).await;
-            for other in others {
-                all.add(other.problems);
-            }
-            all.unreached = unreached;
+    /// What this node knows about a problem in addition to the metric of its rule.
+    fn details(&self, rule: &str, round_trips: &[RoundTrip]) -> Vec<String> {
+        let Some(adapter) = self.adapter.get() else {
+            return Vec::new();
+        };
+        match rule {
+            "NotReady" => Vec::from_iter(adapter.ready().err()),
+            "DiskInDoubt" => Vec::from_iter(adapter.consensus().doubt()),
+            "GatewayDown" => self.gateways.lost(),
+            "SlowPeer" => round_trips.iter().filter_map(RoundTrip::excess).collect(),
+            _ => Vec::new(),
         }
-        all.sort();
+    }
+
+    /// What is wrong anywhere in the cluster: each root cause, followed by its consequences.
+    pub(crate) async fn problems(&self) -> Problems {
+        let (mut others, mut unreached, mut members) = (Vec::new(), Vec::new(), Vec::new());
+        if let Some(adapter) = self.adapter.get() {
+            members = adapter.consensus().members();
+            let path = "/v1/problems?own=true";
+            (others, unreached) = everywhere::ask::<Problems>(adapter, path).await;
+        }
+        let mut all = self.own_problems();
+        for other in others {
+            all.add(other.problems);
+            all.round_trips.extend(other.round_trips);
+        }
+        unreached.retain(|missing| !self.gateways.has_departed(missing.node));
+        for missing in unreached {
+            let is_gateway = members.iter().all(|member| member.id != missing.node);
+            all.add_unreached(self.node(), missing, is_gateway);
+        }
+        all.problems = causes::arrange(all.problems);
+        all.round_trips.sort_by_key(|trip| (trip.from, trip.to));
         all
     }
 

@@ -15,9 +15,12 @@ mod rules;
 
 mod written;
 
+mod causes;
 mod problems;
+mod round_trips;
 
 mod everywhere;
+mod gateways;
 
 mod explain;
 mod past;
@@ -29,9 +32,11 @@ mod namespaces;
 mod insight;
 
 pub(crate) use explain::{About, Explanation, Question, Weight};
+pub(crate) use gateways::announce_shutdown;
 pub(crate) use insight::Insight;
 pub(crate) use namespaces::NamespaceLine;
 pub(crate) use problems::{Problem, Problems};
+pub(crate) use round_trips::RoundTrip;
 pub(crate) use rules::Level;
 pub(crate) use series::SeriesReport;
 pub(crate) use story::SlowSocket;

@@ -78,8 +78,9 @@ pub(super) async fn refusals(adapter: &Adapter, question: &Question) -> Vec<Line
     let others = others.into_iter().flat_map(|other| other.refused);
     let all = own.into_iter().chain(others.filter(is_meant));
     let silent = unreached.into_iter().map(|of| {
-        let text = format!("whom else it refused is not known: {}", of.message);
-        Line::now(Weight::Info, text)
+        let (node, why) = (of.node, of.message);
+        let text = format!("it is unknown what node {node} has refused: {why}");
+        Line::now(Weight::Warning, text)
     });
     all.map(|denial| refused(&denial)).chain(silent).collect()
 }

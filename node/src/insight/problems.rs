@@ -6,15 +6,12 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::reading::{Reading, Sample};
+use super::round_trips::RoundTrip;
 use super::rules::{Level, RULES, Rule, Test};
 use crate::ids::NodeId;
 
 /// How far back a counter is looked at; alert rules say the same.
 const WINDOW: Duration = Duration::from_secs(300);
-
-/// What of a node's own disk is enough to say, and what follows from it.
-const CAUSES: [&str; 2] = ["DiskStalled", "DiskFull"];
-const EFFECTS: [&str; 3] = ["NoLeader", "NotReady", "DiskFilling"];
 
 /// Something that is wrong.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,14 +28,22 @@ pub(crate) struct Problem {
     pub(crate) help: String,
     /// The page that says more.
     pub(crate) see: String,
+    /// Sentences that name the nodes, groups or addresses concerned.
+    #[serde(default)]
+    pub(crate) details: BTreeSet<String>,
+    /// For a consequence, the index of its root cause in the list of problems.
+    #[serde(default)]
+    pub(crate) caused_by: Option<usize>,
 }
 
 /// What is wrong in the cluster, and whom nobody could ask.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Problems {
     pub(crate) problems: Vec<Problem>,
     #[serde(default)]
     pub(crate) unreached: Vec<Unreached>,
+    #[serde(default)]
+    pub(crate) round_trips: Vec<RoundTrip>,
 }
 
 /// A node that did not answer.
@@ -48,6 +53,27 @@ pub(crate) struct Unreached {
     pub(crate) message: String,
 }
 
+impl Problem {
+    /// The problem that `node` reports when a rule holds for a sample with these labels.
+    pub(super) fn new(node: NodeId, rule: &Rule, labels: &[(String, String)]) -> Self {
+        Self {
+            level: rule.level,
+            name: rule.name.to_owned(),
+            nodes: BTreeSet::from([node]),
+            what: naming(node, &rule.told(labels)),
+            help: rule.help.to_owned(),
+            see: format!("docs/{}", rule.see),
+            details: BTreeSet::new(),
+            caused_by: None,
+        }
+    }
+}
+
+/// Replaces "this node" with the node's id, because another node may show the text.
+pub(super) fn naming(node: NodeId, text: &str) -> String {
+    text.replace("this node", &format!("node {node}"))
+}
+
 impl Problems {
     /// Takes in what another node says; what both see is one problem.
     pub(super) fn add(&mut self, others: Vec<Problem>) {
@@ -55,17 +81,29 @@ impl Problems {
             let mut known = self.problems.iter_mut();
             let same = known.find(|known| known.name == other.name && known.what == other.what);
             match same {
-                Some(known) => known.nodes.extend(other.nodes),
+                Some(known) => {
+                    known.nodes.extend(other.nodes);
+                    known.details.extend(other.details);
+                }
                 None => self.problems.push(other),
             }
         }
     }
 
-    /// The worst first, in the order of the rules.
-    pub(super) fn sort(&mut self) {
-        let place = |name: &str| RULES.iter().position(|rule| rule.name == name);
-        self.problems
-            .sort_by_key(|problem| (problem.level, place(&problem.name)));
+    /// Records a node that did not respond to `asker`. That is a problem even before a metric
+    /// shows it, because the node's own problems are unknown.
+    pub(super) fn add_unreached(&mut self, asker: NodeId, missing: Unreached, is_gateway: bool) {
+        let name = if is_gateway {
+            "GatewayDown"
+        } else {
+            "PeerDown"
+        };
+        let rule = Rule::named(name).expect("a rule of the table");
+        let labels = [("node".to_owned(), missing.node.to_string())];
+        let mut problem = Problem::new(asker, rule, &labels);
+        problem.details.insert(missing.message.clone());
+        self.add(vec![problem]);
+        self.unreached.push(missing);
     }
 }
 
@@ -79,22 +117,18 @@ pub(super) fn found(node: NodeId, readings: &VecDeque<Reading>, now: &Reading) -
         for sample in now.of_metric(rule.metric) {
             let label = |name: &str| sample.label(name).map(str::to_owned);
             if rule.means(label) && holds(rule, sample, since, now) {
-                problems.add(vec![problem(node, rule, sample)]);
+                problems.add(vec![Problem::new(node, rule, &sample.labels)]);
             }
         }
     }
-    let mut problems = problems.problems;
-    let has_cause = problems
-        .iter()
-        .any(|problem| CAUSES.contains(&&*problem.name));
-    problems.retain(|problem| !has_cause || !EFFECTS.contains(&&*problem.name));
-    problems
+    problems.problems
 }
 
 fn holds(rule: &Rule, sample: &Sample, since: Option<&Reading>, now: &Reading) -> bool {
     match rule.test {
         Test::Above(bound) => sample.value > bound,
         Test::Below(bound) => sample.value < bound,
+        Test::Equal(value) => sample.value == value,
         Test::Grew(by) => since.is_some_and(|since| sample.value - since.same(sample) > by),
         Test::AtMost(part, of) => {
             let all = now.sum(of).filter(|all| *all > 0.0);
@@ -105,19 +139,6 @@ fn holds(rule: &Rule, sample: &Sample, since: Option<&Reading>, now: &Reading) -
             let all = now.sum(of).filter(|all| *all > 0.0);
             all.is_some_and(|all| sample.value > part * all)
         }
-    }
-}
-
-fn problem(node: NodeId, rule: &Rule, sample: &Sample) -> Problem {
-    Problem {
-        level: rule.level,
-        name: rule.name.to_owned(),
-        nodes: BTreeSet::from([node]),
-        what: rule
-            .told(&sample.labels)
-            .replace("this node", &format!("node {node}")),
-        help: rule.help.to_owned(),
-        see: format!("docs/{}", rule.see),
     }
 }
 
@@ -156,29 +177,45 @@ mod tests {
         let names: Vec<&str> = found.iter().map(|(name, _)| name.as_str()).collect();
         assert_eq!(
             names,
-            ["PeerDown", "DiskFull", "MemoryHigh", "TokensRefused"]
+            ["DiskFull", "PeerDown", "MemoryHigh", "TokensRefused"]
         );
-        assert_eq!(found[0].1, "node 3 does not answer");
+        assert_eq!(found[1].1, "node 3 does not answer");
         assert!(found[3].1.ends_with("token_expired"));
     }
 
     #[test]
-    fn a_full_disk_is_not_hidden_behind_what_follows_from_it() {
-        let lost = "roomcast_lease_held{group=\"0\"} 0\nroomcast_lease_held{group=\"1\"} 0\n\
-            roomcast_ready 0\n";
-        let found = |text: &str| {
-            let names = names("", text).into_iter();
-            names.map(|(name, _)| name).collect::<Vec<_>>()
+    fn each_unsafe_state_is_one_problem() {
+        let round_trip = |seconds: &str, max: &str| {
+            format!(
+                "roomcast_peer_round_trip_seconds{{node=\"2\"}} {seconds}\n\
+                 roomcast_peer_round_trip_max_seconds {max}"
+            )
         };
-        assert_eq!(
-            found(lost),
-            ["NoLeader", "NotReady"],
-            "one line for all groups"
-        );
-        let filling = "roomcast_disk_reserve_bytes 9\nroomcast_disk_free_bytes 1\n";
-        assert_eq!(found(filling), ["DiskFilling"]);
-        let full = format!("{lost}{filling}roomcast_log_space_low 2\n");
-        assert_eq!(found(&full), ["DiskFull"]);
+        let leases = "roomcast_lease_held{group=\"0\"} 0\nroomcast_lease_held{group=\"1\"} 0";
+        let filling = "roomcast_disk_reserve_bytes 9\nroomcast_disk_free_bytes 1";
+        for (metrics, expected) in [
+            ("roomcast_replicas_differ 1", "ReplicasDiffer"),
+            ("roomcast_other_cluster 0", ""),
+            ("roomcast_other_cluster 1", "OtherCluster"),
+            ("roomcast_other_cluster 2", "OtherClusterIsOlder"),
+            (
+                "roomcast_membership_change_pending 3",
+                "MembershipChangePending",
+            ),
+            ("roomcast_gateways_lost 1", "GatewayDown"),
+            ("roomcast_voters 1", ""),
+            ("roomcast_voters 2", "TwoVoters"),
+            ("roomcast_voters 3", ""),
+            (round_trip("0.22", "0.1").as_str(), "SlowPeer"),
+            (round_trip("0.09", "0.1").as_str(), ""),
+            (round_trip("NaN", "0.1").as_str(), ""),
+            (round_trip("0.22", "NaN").as_str(), ""),
+            (leases, "NoLeader"),
+            (filling, "DiskFilling"),
+        ] {
+            let found: Vec<String> = names("", metrics).into_iter().map(|of| of.0).collect();
+            assert_eq!(found.join(" "), expected, "{metrics}");
+        }
     }
 
     #[test]

@@ -20,6 +20,8 @@ pub(crate) enum Test {
     Above(f64),
     /// A gauge is below this.
     Below(f64),
+    /// A gauge is exactly this.
+    Equal(f64),
     /// A counter has grown by more than this in five minutes.
     Grew(f64),
     /// A gauge is more than this part of another one.
@@ -51,6 +53,10 @@ pub(crate) struct Rule {
     pub help: &'static str,
     /// Where `docs/operations.md` says more, or another page.
     pub see: &'static str,
+    /// Rules that can hold on any node as a consequence of this one.
+    pub effects: &'static [&'static str],
+    /// Rules that can hold on the same node as a consequence of this one.
+    pub local_effects: &'static [&'static str],
 }
 
 const fn rule(name: &'static str, metric: &'static str, test: Test) -> Rule {
@@ -64,20 +70,50 @@ const fn rule(name: &'static str, metric: &'static str, test: Test) -> Rule {
         what: "",
         help: "",
         see: "",
+        effects: &[],
+        local_effects: &[],
     }
 }
 
-/// See the module's text; the worst first.
+/// The effects of anything that can leave a group without a working majority.
+const STALLS_GROUPS: &[&str] = &["MembershipChangePending", "NoLeader"];
+/// The effects on a node that cannot serve.
+const STOPS_NODE: &[&str] = &["NoLeader", "NotReady"];
+/// What helps when there are two clusters.
+const TWO_CLUSTERS_HELP: &str = "move the data directories of the younger cluster's nodes aside \
+    and restart them, so that they join the older cluster; if the address was given to another \
+    cluster on purpose, remove that member (`roomcast remove-node`) or seed";
+
+/// All rules, the worst first. A cause comes before its effects.
 pub(crate) const RULES: &[Rule] = &[
     Rule {
         what: "the state differs from the other nodes': acknowledged events were lost elsewhere",
         help: "stop this node and keep its disk; then replace it",
         see: "operations.md#lost-and-old-disks",
+        local_effects: STOPS_NODE,
         ..rule(
             "ReplicasDiffer",
             "roomcast_replicas_differ",
             Test::Above(0.0),
         )
+    },
+    Rule {
+        what: "there are two clusters: this one has stopped serving because the other is older",
+        help: TWO_CLUSTERS_HELP,
+        see: "observing.md#two-clusters",
+        effects: &["OtherCluster", "PeerDown", "NoLeader", "NotReady"],
+        ..rule(
+            "OtherClusterIsOlder",
+            "roomcast_other_cluster",
+            Test::Above(1.0),
+        )
+    },
+    Rule {
+        what: "a node of another cluster responds at the address of a member or seed",
+        help: TWO_CLUSTERS_HELP,
+        see: "observing.md#two-clusters",
+        local_effects: &["PeerDown"],
+        ..rule("OtherCluster", "roomcast_other_cluster", Test::Equal(1.0))
     },
     Rule {
         what: "no node answers Prometheus",
@@ -87,21 +123,21 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule("NobodyAnswers", "roomcast_ready", Test::Absent)
     },
     Rule {
-        what: "half of the voting nodes or fewer answer: nothing can be published",
-        help: "start the nodes that do not answer",
-        see: "operations.md#when-a-majority-is-lost",
-        ..rule(
-            "NoQuorum",
-            "roomcast_voters_up",
-            Test::AtMost(0.5, "roomcast_voters"),
-        )
+        what: "the disk does not keep up: this node takes no entries and leads no group",
+        help: "look at the disk, or at who else uses it",
+        see: "disks.md",
+        effects: STALLS_GROUPS,
+        local_effects: STOPS_NODE,
+        ..rule("DiskStalled", "roomcast_log_stalled", Test::Above(0.0))
     },
     Rule {
-        what: "this node has no lease in a group: it sends that group's clients away",
-        help: "more than half of the voting nodes must run and reach each other, and this node's \
-               disk must keep up",
-        see: "operations.md#members",
-        ..rule("NoLeader", "roomcast_lease_held", Test::Below(1.0))
+        what: "the disk is nearly full: nothing new is written to it",
+        help: "make room on the data directory's disk, or keep events for a shorter time \
+               (retention, retention-bytes)",
+        see: "operations.md#full-disks",
+        effects: STALLS_GROUPS,
+        local_effects: &["NoLeader", "NotReady", "DiskFilling"],
+        ..rule("DiskFull", "roomcast_log_space_low", Test::Above(0.0))
     },
     Rule {
         what: "node {node} does not answer",
@@ -109,7 +145,65 @@ pub(crate) const RULES: &[Rule] = &[
                its disk is lost, a new node takes its place",
         see: "operations.md#addresses",
         minutes: 5,
+        effects: &["NoQuorum", "MembershipChangePending", "NoLeader"],
         ..rule("PeerDown", "roomcast_peer_up", Test::Below(1.0))
+    },
+    Rule {
+        what: "the disk may be an old one: this node does not vote before it has caught up",
+        help: "wait while the other nodes answer; start those that do not",
+        see: "operations.md#lost-and-old-disks",
+        minutes: 5,
+        effects: STALLS_GROUPS,
+        local_effects: STOPS_NODE,
+        ..rule("DiskInDoubt", "roomcast_disk_in_doubt", Test::Above(0.0))
+    },
+    Rule {
+        level: Level::Warning,
+        what: "round trips between nodes exceed the peer-round-trip setting: elections may fail",
+        help: "raise peer-round-trip on all nodes, or fix the network between them",
+        see: "observing.md#round-trips",
+        minutes: 5,
+        effects: STALLS_GROUPS,
+        ..rule(
+            "SlowPeer",
+            "roomcast_peer_round_trip_seconds",
+            Test::Part(1.0, "roomcast_peer_round_trip_max_seconds"),
+        )
+    },
+    Rule {
+        what: "half of the voting nodes or fewer answer: nothing can be published",
+        help: "start the nodes that do not answer",
+        see: "operations.md#when-a-majority-is-lost",
+        effects: STALLS_GROUPS,
+        local_effects: STOPS_NODE,
+        ..rule(
+            "NoQuorum",
+            "roomcast_voters_up",
+            Test::AtMost(0.5, "roomcast_voters"),
+        )
+    },
+    Rule {
+        level: Level::Warning,
+        what: "a membership change has not finished: the cluster may tolerate fewer failures",
+        help: "it normally finishes within seconds; until then, keep all members running and do \
+               not remove one",
+        see: "operations.md#members",
+        minutes: 5,
+        effects: &["NoLeader", "TwoVoters"],
+        local_effects: &["NotReady"],
+        ..rule(
+            "MembershipChangePending",
+            "roomcast_membership_change_pending",
+            Test::Above(0.0),
+        )
+    },
+    Rule {
+        what: "this node has no lease in a group: it sends that group's clients away",
+        help: "more than half of the voting nodes must run and reach each other, and this node's \
+               disk must keep up",
+        see: "operations.md#members",
+        local_effects: &["NotReady"],
+        ..rule("NoLeader", "roomcast_lease_held", Test::Below(1.0))
     },
     Rule {
         what: "this node takes no new clients",
@@ -119,24 +213,19 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule("NotReady", "roomcast_ready", Test::Below(1.0))
     },
     Rule {
-        what: "the disk does not keep up: this node takes no entries and leads no group",
-        help: "look at the disk, or at who else uses it",
-        see: "disks.md",
-        ..rule("DiskStalled", "roomcast_log_stalled", Test::Above(0.0))
+        level: Level::Warning,
+        what: "the cluster has two voters: it stops if either one fails",
+        help: "add a third node",
+        see: "operations.md#members",
+        minutes: 15,
+        ..rule("TwoVoters", "roomcast_voters", Test::Equal(2.0))
     },
     Rule {
-        what: "the disk is nearly full: nothing new is written to it",
-        help: "make room on the data directory's disk, or keep events for a shorter time \
-               (retention, retention-bytes)",
-        see: "operations.md#full-disks",
-        ..rule("DiskFull", "roomcast_log_space_low", Test::Above(0.0))
-    },
-    Rule {
-        what: "the disk may be an old one: this node does not vote before it has caught up",
-        help: "wait while the other nodes answer; start those that do not",
-        see: "operations.md#lost-and-old-disks",
-        minutes: 5,
-        ..rule("DiskInDoubt", "roomcast_disk_in_doubt", Test::Above(0.0))
+        level: Level::Warning,
+        what: "a gateway does not respond: its clients get no events until they reconnect",
+        help: "restart the gateway, or fix the network between it and the members",
+        see: "observing.md#lost-gateways",
+        ..rule("GatewayDown", "roomcast_gateways_lost", Test::Above(0.0))
     },
     Rule {
         what: "memory is nearly used up",
@@ -315,6 +404,11 @@ pub(crate) const RULES: &[Rule] = &[
 ];
 
 impl Rule {
+    /// The rule with this name.
+    pub(super) fn named(name: &str) -> Option<&'static Self> {
+        RULES.iter().find(|rule| rule.name == name)
+    }
+
     /// Whether the rule is about a sample with these labels.
     pub(super) fn means(&self, label: impl Fn(&str) -> Option<String>) -> bool {
         let Some((name, value)) = self.label else {

@@ -18,8 +18,8 @@ const MISSING_COUNTED_MAX: usize = 1_000;
 /// Rooms that are named.
 const ROOMS_NAMED_MAX: usize = 20;
 
-/// What their nodes say of some sockets.
-pub(super) struct Whereabouts(BTreeMap<SocketId, SlowSocket>);
+/// What their nodes say of some sockets, or why that is unknown.
+pub(super) struct Whereabouts(BTreeMap<SocketId, Result<SlowSocket, String>>);
 
 /// `GET /v1/slow`.
 #[derive(Deserialize)]
@@ -32,20 +32,46 @@ impl Whereabouts {
     pub(super) async fn of(adapter: &Adapter, view: &GroupState, sessions: &[Session]) -> Self {
         let connected = sessions.iter().filter(|session| session.is_connected());
         let asked = connected.take(limits::EXPLAINED_ASKED_MAX);
-        let asked = asked.map(|session| async {
-            let node = view.node_of(session)?;
-            if node == adapter.consensus().node_id() {
-                return Some((session.id, story::socket(adapter, session.id).await?));
-            }
-            let path = format!("/v1/slow?socket={}", session.id);
-            let answer = everywhere::ask_one::<Slow>(adapter, node, &path).await;
-            Some((session.id, answer.ok()?.slow.pop()?))
-        });
-        Self(join_all(asked).await.into_iter().flatten().collect())
+        let asked = asked.map(|session| async { (session.id, ask(adapter, view, session).await) });
+        Self(join_all(asked).await.into_iter().collect())
     }
 
-    pub(super) fn get(&self, id: SocketId) -> Option<&SlowSocket> {
-        self.0.get(&id)
+    pub(super) fn get(&self, id: SocketId) -> Result<&SlowSocket, &str> {
+        match self.0.get(&id) {
+            Some(place) => place.as_ref().map_err(String::as_str),
+            None => Err("its node was not asked"),
+        }
+    }
+}
+
+/// Asks the node of a connected session how far its socket is.
+async fn ask(
+    adapter: &Adapter,
+    view: &GroupState,
+    session: &Session,
+) -> Result<SlowSocket, String> {
+    let node = view.node_of(session).ok_or("its node is not registered")?;
+    let socket = if node == adapter.consensus().node_id() {
+        story::socket(adapter, session.id).await
+    } else {
+        let path = format!("/v1/slow?socket={}", session.id);
+        let answer = everywhere::ask_one::<Slow>(adapter, node, &path).await;
+        answer.map_err(|unreached| unreached.message)?.slow.pop()
+    };
+    socket.ok_or_else(|| format!("node {node} no longer has the socket"))
+}
+
+/// A statement about the delivery to one session.
+pub(super) struct Finding {
+    pub(super) level: Weight,
+    pub(super) text: String,
+    /// Why the delivery is unknown, if it is.
+    pub(super) unknown: Option<String>,
+}
+
+impl Finding {
+    pub(super) fn line(&self) -> Line {
+        Line::now(self.level, self.text.clone())
     }
 }
 
@@ -53,14 +79,14 @@ impl Whereabouts {
 pub(super) struct Standing<'a> {
     pub(super) view: &'a GroupState,
     pub(super) session: &'a Session,
-    /// What its node says of it, if that was asked and has answered.
-    pub(super) place: Option<&'a SlowSocket>,
+    /// What its node says of it, or why that is unknown.
+    pub(super) place: Result<&'a SlowSocket, &'a str>,
     pub(super) now_ms: u64,
 }
 
 impl Standing<'_> {
-    /// Where it is, and what it lacks.
-    pub(super) fn lines(&self) -> Vec<Line> {
+    /// Where it is.
+    pub(super) fn location(&self) -> Line {
         let (who, rooms) = (name(self.session), self.rooms());
         let node = self.view.node_of(self.session);
         let place = match (self.session.presence, node) {
@@ -72,17 +98,28 @@ impl Standing<'_> {
                 format!("is away, and can be resumed for {left} s more")
             }
         };
-        let mut lines = vec![Line::now(
-            Weight::Info,
-            format!("{who} {place}, in {rooms}"),
-        )];
-        if let Some((level, text)) = self.lack() {
-            lines.push(Line::now(level, format!("{who} {text}")));
-        }
-        lines
+        Line::now(Weight::Info, format!("{who} {place}, in {rooms}"))
     }
 
-    fn lack(&self) -> Option<(Weight, String)> {
+    fn known(&self, level: Weight, text: &str) -> Finding {
+        Finding {
+            level,
+            text: format!("{} {text}", name(self.session)),
+            unknown: None,
+        }
+    }
+
+    fn unknown(&self, events: &str, why: &str) -> Finding {
+        let who = name(self.session);
+        Finding {
+            level: Weight::Warning,
+            text: format!("it is unknown whether {who} was sent {events}: {why}"),
+            unknown: Some(why.to_owned()),
+        }
+    }
+
+    /// What it lacks, unless the log shows that it has everything.
+    pub(super) fn lack(&self) -> Option<Finding> {
         let cursor = self.view.cursor(&self.session.id).unwrap_or_default();
         let limit = MISSING_COUNTED_MAX;
         let missing = self.view.owed_count(self.session, cursor, limit);
@@ -92,8 +129,8 @@ impl Standing<'_> {
             MISSING_COUNTED_MAX => format!("at least {missing} events"),
             _ => format!("{missing} events"),
         };
-        if !self.session.is_connected() {
-            return Some(match self.view.is_lost(self.session) {
+        let (level, text) = match self.place {
+            _ if !self.session.is_connected() => match self.view.is_lost(self.session) {
                 true => (
                     Weight::Error,
                     "is owed events that are not kept any more: its client will begin anew".into(),
@@ -102,24 +139,24 @@ impl Standing<'_> {
                     Weight::Warning,
                     format!("gets up to {events} when its client comes back"),
                 ),
-            });
-        }
-        Some(match self.place {
-            Some(place) if !place.live => (
+            },
+            Err(why) => return Some(self.unknown(&events, why)),
+            Ok(place) if !place.live => (
                 Weight::Warning,
                 format!("does not keep up, and reads up to {events} from the log"),
             ),
-            _ if self.session.manual => (
+            Ok(_) if self.session.manual => (
                 Weight::Info,
                 format!("was sent {events} that its program has not acknowledged"),
             ),
-            _ => (
+            Ok(_) => (
                 Weight::Info,
                 format!(
                     "was sent the last {events}; the log hears within two minutes that it has them"
                 ),
             ),
-        })
+        };
+        Some(self.known(level, &text))
     }
 
     fn rooms(&self) -> String {
@@ -136,52 +173,53 @@ impl Standing<'_> {
     }
 
     /// What became of an event for it.
-    pub(super) fn became(&self, event: &Event) -> Line {
+    pub(super) fn became(&self, event: &Event) -> Finding {
         let (rooms, except) = (&event.rooms, &event.except);
         let fate = self.view.fate(self.session, event.position, rooms, except);
         let not = |why: String| (Weight::Error, format!("did not get it: {why}"));
         let (level, text) = match fate {
             Fate::Owed { acknowledged: true } => has_it(),
-            Fate::Owed { .. } => self.owed(event.position),
+            Fate::Owed { .. } if !self.session.is_connected() => self.away(),
+            Fate::Owed { .. } => match self.place {
+                Ok(place) => progress(place, event.position),
+                Err(why) => return self.unknown("the event", why),
+            },
             Fate::Early => not("it connected later, as a new session".into()),
             Fate::Excepted(room) => not(format!("it was in {room}, which the event leaves out")),
             Fate::JoinedLater(room) => not(format!("it joined {room} later")),
             Fate::LeftBefore(room) => not(format!("it had left {room} before")),
             Fate::Elsewhere => not("it was in none of its rooms".into()),
         };
-        Line::now(level, format!("{} {text}", name(self.session)))
+        self.known(level, &text)
     }
 
-    fn owed(&self, position: Position) -> (Weight, String) {
-        if !self.session.is_connected() {
-            return match self.view.is_lost(self.session) {
-                true => (
-                    Weight::Error,
-                    "is away, and will begin anew: other events that it is owed are not kept any \
-                     more"
-                        .into(),
-                ),
-                false => (
-                    Weight::Warning,
-                    "is away: it gets the event when its client comes back".into(),
-                ),
-            };
-        }
-        match self.place.map(|place| place.has(position)) {
-            Some((_, true)) => has_it(),
-            Some((true, false)) => (
-                Weight::Info,
-                "was sent it, and confirms that within a ping interval".into(),
+    fn away(&self) -> (Weight, String) {
+        match self.view.is_lost(self.session) {
+            true => (
+                Weight::Error,
+                "is away, and will begin anew: other events that it is owed are not kept any more"
+                    .into(),
             ),
-            Some((false, false)) => (
+            false => (
                 Weight::Warning,
-                "is owed it, and does not keep up: it reads from the log".into(),
-            ),
-            None => (
-                Weight::Info,
-                "is owed it, and connected; the log hears within two minutes that it has it".into(),
+                "is away: it gets the event when its client comes back".into(),
             ),
         }
+    }
+}
+
+/// How far a connected socket is with the event at `position`.
+fn progress(place: &SlowSocket, position: Position) -> (Weight, String) {
+    match place.has(position) {
+        (_, true) => has_it(),
+        (true, false) => (
+            Weight::Info,
+            "was sent it, and confirms that within a ping interval".into(),
+        ),
+        (false, false) => (
+            Weight::Warning,
+            "is owed it, and does not keep up: it reads from the log".into(),
+        ),
     }
 }
 

@@ -45,6 +45,7 @@ fn expression(rule: &Rule) -> String {
     match rule.test {
         Test::Above(bound) => format!("{series} > {bound}"),
         Test::Below(bound) => format!("{series} < {bound}"),
+        Test::Equal(value) => format!("{series} == {value}"),
         Test::Grew(by) if !has_labels(rule.metric) => format!("increase({series}[5m]) > {by}"),
         // A counter with labels is there only from its first count on, which is no increase.
         Test::Grew(by) => {
@@ -55,13 +56,21 @@ fn expression(rule: &Rule) -> String {
         }
         Test::AtMost(part, of) => format!("{series} / {of} <= {part}"),
         Test::Absent => format!("absent({series})"),
+        Test::Part(part, of) if has_labels(rule.metric) => {
+            let labels = labels(rule.metric).join(", ");
+            format!("{series} / ignoring ({labels}) group_left {of} > {part}")
+        }
         Test::Part(part, of) => format!("{series} / {of} > {part}"),
     }
 }
 
+fn labels(metric: &str) -> &'static [&'static str] {
+    let known = METRICS.iter().find(|known| known.name == metric);
+    known.map_or(&[], |known| known.labels)
+}
+
 fn has_labels(metric: &str) -> bool {
-    let mut metrics = METRICS.iter();
-    metrics.any(|known| known.name == metric && !known.labels.is_empty())
+    !labels(metric).is_empty()
 }
 
 #[cfg(test)]

@@ -23,7 +23,12 @@ pub const EXPLAINED_LINES_MAX: usize = 200;
 /// Sockets of which one explanation tells what became of an event.
 pub const EXPLAINED_SOCKETS_MAX: usize = 50;
 /// Sockets whose nodes are asked for one explanation.
-pub const EXPLAINED_ASKED_MAX: usize = 10;
+pub const EXPLAINED_ASKED_MAX: usize = EXPLAINED_SOCKETS_MAX;
+/// How long a gateway is reported after it has lost its lease without shutting down.
+pub const LOST_GATEWAY_REPORTED_FOR: Duration = Duration::from_secs(3_600);
+/// Gateways that a member watches (more are not watched), and announced shutdowns that a node
+/// remembers (the oldest are forgotten).
+pub const GATEWAYS_WATCHED_MAX: usize = 1_024;
 /// Sockets that Socket.IO's Admin UI is told of, and changes at once.
 pub const ADMIN_UI_SOCKETS_MAX: usize = 2_000;
 /// Bytes of the list of them.

@@ -8,11 +8,12 @@ use serde::Deserialize;
 
 use super::OperatorError;
 use super::asking::{ask, read};
+use super::problems::{exit_code, listed};
 use super::words::{age, escaped, push};
 use crate::adapter::SettingInForce;
 use crate::api::{GatewayReport, GroupReport, NamespaceReport, NodeReport};
-use crate::cli::WATCH_FLAG;
-use crate::insight::{Level, Problem, Problems};
+use crate::cli::{CHECK_FLAG, WATCH_FLAG};
+use crate::insight::{Problems, RoundTrip};
 
 /// From one look to the next with `--watch`.
 const WATCH_EVERY: Duration = Duration::from_secs(2);
@@ -24,16 +25,32 @@ struct Answer {
     #[serde(flatten)]
     node: NodeReport,
     namespace: Option<NamespaceReport>,
+    #[serde(default)]
+    round_trips: Vec<RoundTrip>,
 }
 
-/// Asks once and answers with the text, or goes on asking and writing until somebody ends it.
-pub(super) async fn run(matches: &ArgMatches) -> Result<String, OperatorError> {
+/// The result of `roomcast status`.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct StatusOutput {
+    /// What to print.
+    pub text: String,
+    /// Always 0 without `--check`. With it, 1 for an error or when the problems cannot be read, and
+    /// 3 when there are only warnings.
+    pub exit_code: u8,
+}
+
+/// Runs `roomcast status`. With `--watch` it prints repeatedly until its output is closed.
+///
+/// # Errors
+/// When the node cannot be reached or rejects the request.
+pub async fn status(matches: &ArgMatches) -> Result<StatusOutput, OperatorError> {
     if !matches.get_flag(WATCH_FLAG) {
-        return status(matches).await;
+        return once(matches).await;
     }
     loop {
-        let text = match status(matches).await {
-            Ok(text) => text,
+        let text = match once(matches).await {
+            Ok(output) => output.text,
             // A node that is started again answers soon.
             Err(error @ OperatorError::Request(_)) => error.to_string(),
             Err(error) => return Err(error),
@@ -42,13 +59,13 @@ pub(super) async fn run(matches: &ArgMatches) -> Result<String, OperatorError> {
         let written = writeln!(out, "{CLEAR}{text}").and_then(|()| out.flush());
         drop(out);
         if written.is_err() {
-            return Ok(String::new());
+            return Ok(StatusOutput::default());
         }
         tokio::time::sleep(WATCH_EVERY).await;
     }
 }
 
-async fn status(matches: &ArgMatches) -> Result<String, OperatorError> {
+async fn once(matches: &ArgMatches) -> Result<StatusOutput, OperatorError> {
     let mut path = "/v1/status?".to_owned();
     if matches.get_flag("hash") {
         // Only if asked for: a node of an earlier version knows no such parameter.
@@ -59,60 +76,28 @@ async fn status(matches: &ArgMatches) -> Result<String, OperatorError> {
         path.extend(namespace.bytes().map(escaped));
     }
     let mut value = ask(matches, &path, None).await?;
-    if matches.get_flag("json") {
-        if let Ok(wrong) = ask(matches, "/v1/problems", None).await {
-            value["problems"] = wrong["problems"].clone();
+    // This can fail alone: the node may require a token for it.
+    let response = ask(matches, "/v1/problems", None).await;
+    if let Ok(response) = &response {
+        for key in ["problems", "unreached", "round_trips"] {
+            if let (Some(status), Some(list)) = (value.as_object_mut(), response.get(key)) {
+                status.insert(key.to_owned(), list.clone());
+            }
         }
-        return Ok(format!("{value:#}"));
     }
-    let answer: Answer = read(matches, value)?;
-    let wrong = wrong(matches).await;
-    Ok(format!("{wrong}{}", table(&answer)))
-}
-
-/// What is wrong in the cluster. Only for those whom the node tells: it may want a token for that,
-/// and an earlier version has no such path.
-async fn wrong(matches: &ArgMatches) -> String {
-    let answer = ask(matches, "/v1/problems", None).await.ok();
-    let problems = answer.and_then(|answer| serde_json::from_value::<Problems>(answer).ok());
-    problems.map_or_else(String::new, |problems| listed(&problems))
-}
-
-fn listed(all: &Problems) -> String {
-    let mut text = String::new();
-    for missing in &all.unreached {
-        let why = &missing.message;
-        push(&mut text, format_args!("this report lacks a node: {why}\n"));
-    }
-    if all.problems.is_empty() {
-        text.push_str(match all.unreached.is_empty() {
-            true => "all is well\n\n",
-            false => "the nodes that answer are well\n\n",
-        });
-        return text;
-    }
-    for problem in &all.problems {
-        let Problem {
-            level,
-            nodes,
-            what,
-            help,
-            see,
-            ..
-        } = problem;
-        let sign = match level {
-            Level::Error => "WRONG",
-            Level::Warning => "look ",
-        };
-        let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
-        let nodes = nodes.join(", ");
-        push(
-            &mut text,
-            format_args!("{sign}  {what} (says node {nodes})\n       {help}; see {see}\n"),
-        );
-    }
-    text.push('\n');
-    text
+    let problems = response.and_then(|response| read::<Problems>(matches, response));
+    let exit_code = match matches.try_get_one::<bool>(CHECK_FLAG) {
+        Ok(Some(true)) => exit_code(problems.as_ref().ok()),
+        _ => 0,
+    };
+    let text = match matches.get_flag("json") {
+        true => format!("{value:#}"),
+        false => {
+            let table = table(&read(matches, value)?);
+            format!("{}\n{table}", listed(problems.as_ref()))
+        }
+    };
+    Ok(StatusOutput { text, exit_code })
 }
 
 fn table(answer: &Answer) -> String {
@@ -130,6 +115,7 @@ fn table(answer: &Answer) -> String {
         (None, false) => text.push_str(", not ready"),
     }
     nodes(&mut text, node);
+    round_trips(&mut text, node, &answer.round_trips);
     gateways(&mut text, &node.gateways);
     groups(&mut text, &node.groups);
     settings(&mut text, &node.settings);
@@ -177,6 +163,25 @@ fn nodes(text: &mut String, node: &NodeReport) {
         }
         if let Some(error) = &peer.error {
             push(text, format_args!(", does not answer: {error}"));
+        }
+    }
+}
+
+/// One line for each member, and one for the node that was asked if it is a gateway.
+fn round_trips(text: &mut String, node: &NodeReport, all: &[RoundTrip]) {
+    for trips in all.chunk_by(|a, b| a.from == b.from) {
+        let RoundTrip { from, max_ms, .. } = trips[0];
+        if from != node.node_id && node.nodes.iter().all(|member| member.id != from) {
+            continue;
+        }
+        let one = |trip: &RoundTrip| format!("{:.1} ms to node {}", trip.ms, trip.to);
+        let trips = trips.iter().map(one).collect::<Vec<_>>().join(", ");
+        push(
+            text,
+            format_args!("\nround trips from node {from}: {trips}"),
+        );
+        if let Some(max_ms) = max_ms {
+            push(text, format_args!(" (peer-round-trip is {max_ms} ms)"));
         }
     }
 }
@@ -260,6 +265,11 @@ mod tests {
                 { "id": 2, "address": "b:5001", "up": true, "last_contact_ms": 0, "error": null },
                 { "id": 3, "address": "c:5001", "up": true, "last_contact_ms": 99, "error": null },
             ],
+            "round_trips": [
+                { "from": 2, "to": 1, "ms": 220.04, "max_ms": 100.0 },
+                { "from": 2, "to": 3, "ms": 0.31, "max_ms": 100.0 },
+                { "from": 9_437_184, "to": 2, "ms": 1.0, "max_ms": null },
+            ],
             "gateways": [{ "id": 9_437_184, "address": "g:5001", "connected": 120 }],
             "backends": [{
                 "id": "x", "name": "chat", "node": 3, "namespaces": ["/chat", "/b"],
@@ -282,6 +292,8 @@ mod tests {
                 1  a.example:5001  32.1 s ago, does not answer: Connection refused\n   \
                 2  b:5001          this node\n   \
                 3  c:5001          0.0 s ago\n\
+             round trips from node 2: 220.0 ms to node 1, 0.3 ms to node 3 \
+             (peer-round-trip is 100 ms)\n\
              gateway  address  connected\n\
              9437184  g:5001         120\n\
              group  leader  term  applied  first  connected  away  hash\n    \
@@ -308,19 +320,5 @@ mod tests {
              group  leader  term  applied  first  connected  away\n    \
                  0       2     3       12      1          2     1"
         );
-    }
-
-    #[test]
-    fn what_is_wrong_comes_first_with_what_helps() {
-        let problems = json!({ "problems": [{
-            "level": "error", "name": "PeerDown", "nodes": [1, 2], "what": "node 3 does not answer",
-            "help": "start it again", "see": "docs/operations.md#members",
-        }]});
-        assert_eq!(
-            listed(&serde_json::from_value(problems).unwrap()),
-            "WRONG  node 3 does not answer (says node 1, 2)\n       \
-                    start it again; see docs/operations.md#members\n\n"
-        );
-        assert_eq!(listed(&Problems::default()), "all is well\n\n");
     }
 }

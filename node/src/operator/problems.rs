@@ -1,0 +1,134 @@
+//! The first part of `roomcast status`: the problems of the cluster, and the exit code they give.
+
+use super::OperatorError;
+use super::words::push;
+use crate::insight::{Level, Problem, Problems};
+
+/// Exit codes of `status --check`. Code 2 is a usage error.
+const EXIT_ERROR: u8 = 1;
+const EXIT_WARNING: u8 = 3;
+/// As wide as a label and the space after it.
+const INDENT: &str = "         ";
+
+/// The exit code of `status --check`. `None`: the problems could not be read.
+pub(super) fn exit_code(all: Option<&Problems>) -> u8 {
+    let Some(all) = all else {
+        return EXIT_ERROR;
+    };
+    match all.problems.iter().map(|problem| problem.level).min() {
+        Some(Level::Error) => EXIT_ERROR,
+        None if all.unreached.is_empty() => 0,
+        Some(Level::Warning) | None => EXIT_WARNING,
+    }
+}
+
+/// Each root cause with its advice, and its consequences indented under it.
+pub(super) fn listed(all: Result<&Problems, &OperatorError>) -> String {
+    let all = match all {
+        Ok(all) => all,
+        Err(error) => return format!("WARNING  the cluster's problems are unknown: {error}\n"),
+    };
+    if all.problems.is_empty() && all.unreached.is_empty() {
+        return "all is well\n".to_owned();
+    }
+    let mut text = String::new();
+    for problem in &all.problems {
+        match problem.caused_by {
+            None => root_cause(&mut text, problem),
+            Some(_) => consequence(&mut text, problem),
+        }
+    }
+    // An earlier version does not list a node that it could not reach as a problem.
+    for missing in &all.unreached {
+        let why = &missing.message;
+        if !all.problems.iter().any(|of| of.details.contains(why)) {
+            push(&mut text, format_args!("WARNING  {why}\n"));
+        }
+    }
+    text
+}
+
+fn root_cause(text: &mut String, problem: &Problem) {
+    let Problem {
+        what, help, see, ..
+    } = problem;
+    let label = match problem.level {
+        Level::Error => "ERROR  ",
+        Level::Warning => "WARNING",
+    };
+    let nodes: Vec<String> = problem.nodes.iter().map(ToString::to_string).collect();
+    let plural = if nodes.len() == 1 { "" } else { "s" };
+    let nodes = nodes.join(", ");
+    push(
+        text,
+        format_args!("{label}  {what} (reported by node{plural} {nodes})\n"),
+    );
+    for detail in &problem.details {
+        push(text, format_args!("{INDENT}{detail}\n"));
+    }
+    push(text, format_args!("{INDENT}{help}; see {see}\n"));
+}
+
+fn consequence(text: &mut String, problem: &Problem) {
+    let Problem { what, see, .. } = problem;
+    push(
+        text,
+        format_args!("{INDENT}- consequence: {what}; see {see}\n"),
+    );
+    for detail in &problem.details {
+        push(text, format_args!("{INDENT}  {detail}\n"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// The text and the exit code for a response of `/v1/problems`.
+    fn shown(response: Value) -> (String, u8) {
+        let all: Problems = serde_json::from_value(response).unwrap();
+        (listed(Ok(&all)), exit_code(Some(&all)))
+    }
+
+    #[test]
+    fn a_root_cause_has_a_label_and_advice_and_its_consequences_have_none() {
+        let (text, code) = shown(json!({ "problems": [
+            { "level": "error", "name": "PeerDown", "nodes": [1, 2], "what": "node 3 is down",
+              "help": "start it", "see": "a.md", "details": ["refused"] },
+            { "level": "error", "name": "NotReady", "nodes": [1], "what": "node 1 is not ready",
+              "help": "wait", "see": "b.md", "details": ["no lease"], "caused_by": 0 },
+            { "level": "warning", "name": "TwoVoters", "nodes": [1], "what": "two voters",
+              "help": "add one", "see": "c.md" },
+        ]}));
+        let expected = [
+            "ERROR    node 3 is down (reported by nodes 1, 2)",
+            "         refused",
+            "         start it; see a.md",
+            "         - consequence: node 1 is not ready; see b.md",
+            "           no lease",
+            "WARNING  two voters (reported by node 1)",
+            "         add one; see c.md",
+        ];
+        assert_eq!(text.lines().collect::<Vec<_>>(), expected);
+        assert_eq!(code, 1);
+    }
+
+    #[test]
+    fn all_is_well_only_when_every_node_has_responded() {
+        assert_eq!(
+            shown(json!({ "problems": [] })),
+            ("all is well\n".into(), 0)
+        );
+        let unreached = json!([{ "node": 9, "message": "node 9 does not answer" }]);
+        assert_eq!(
+            shown(json!({ "problems": [], "unreached": unreached })),
+            ("WARNING  node 9 does not answer\n".into(), 3)
+        );
+        let (status, message) = (401, "no token".to_owned());
+        let text = listed(Err(&OperatorError::Refused { status, message }));
+        assert!(text.starts_with("WARNING  the cluster's problems are unknown"));
+        assert_eq!(exit_code(None), 1);
+    }
+}
