@@ -60,11 +60,21 @@ export interface Problem {
   what: string;
   help: string;
   see: string;
+  details?: string[];
+  caused_by?: number | null;
+}
+
+export interface RoundTrip {
+  from: number;
+  to: number;
+  ms: number;
+  max_ms: number | null;
 }
 
 export interface Problems {
   problems: Problem[];
   unreached: { node: number; message: string }[];
+  round_trips: RoundTrip[];
 }
 
 export type Values = (number | null)[];

@@ -80,6 +80,8 @@ const keyOf = (node) => (node instanceof HTMLElement ? node.dataset.key : undefi
  * @param {Element} next
  */
 function update(old, next) {
+  // A fold that the operator has opened stays open.
+  if (old instanceof HTMLDetailsElement) next.toggleAttribute("open", old.open);
   for (const name of old.getAttributeNames()) {
     if (!next.hasAttribute(name)) old.removeAttribute(name);
   }

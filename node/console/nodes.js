@@ -5,7 +5,7 @@ import { drain } from "./actions.js";
 import { cluster } from "./cluster.js";
 import { drawn, element, note, section } from "./dom.js";
 import { table } from "./table.js";
-import { bytes, count, known, lasted, percent } from "./words.js";
+import { bytes, count, known, lasted, milliseconds, percent } from "./words.js";
 
 // From here on a bar warns, as the node itself does.
 const NEARLY_FULL = 0.9;
@@ -83,6 +83,22 @@ function processor({ about }) {
   return known(used) ? element("span", {}, percent(used), small("of a core")) : "–";
 }
 
+/** @param {Node} node its longest round trip to a member */
+function roundTrip({ id }) {
+  const trips = cluster.problems?.round_trips.filter(({ from }) => from === id) ?? [];
+  const longest = trips.sort((a, b) => b.ms - a.ms).at(0);
+  if (!longest) return "–";
+  const { to, ms, max_ms: max } = longest;
+  const isSlow = max !== null && ms > max;
+  const title = trips.map((trip) => `${milliseconds(trip.ms)} to node ${trip.to}`).join(", ");
+  return element(
+    "span",
+    { title },
+    isSlow ? element("b", { class: "state away" }, milliseconds(ms)) : milliseconds(ms),
+    small(`to node ${to}${isSlow ? `, limit ${milliseconds(max)}` : ""}`),
+  );
+}
+
 /** @param {Node} node */
 const drainButton = ({ id, member }) =>
   member?.up !== false &&
@@ -98,11 +114,12 @@ const FIGURES = [
   ["Connections", connections, "figure"],
   ["Memory", memory, "figure"],
   ["Processor", processor, "figure"],
+  ["Round trip", roundTrip, "figure"],
 ];
 
 /** @type {import("./table.js").Column<Node>[]} */
 const PLACE = [
-  ["Address", ({ address }) => element("code", {}, address), "two"],
+  ["Address", ({ address }) => element("code", { class: "address" }, address), "two"],
   ["Version", ({ about }) => about.status?.version ?? "–"],
   ["Zone", ({ about }) => about.status?.zone ?? "–"],
   ["", drainButton, "action"],

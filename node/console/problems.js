@@ -3,7 +3,7 @@
 
 import { cluster } from "./cluster.js";
 import { byId, element, patch } from "./dom.js";
-import { count, listed, several, time } from "./words.js";
+import { count, known, listed, several, time } from "./words.js";
 
 const TITLE = "Roomcast console";
 
@@ -28,29 +28,46 @@ function unreadable() {
   return other ? problem("this node cannot tell what is wrong", other.message) : [];
 }
 
-/** @param {number[]} nodes who tells it: they may say "this node" */
-function tellers(nodes) {
+/** @param {number[]} nodes */
+function reporters(nodes) {
   if (nodes.length === 0) return "";
-  if (nodes.length > 1 && nodes.length === cluster.status?.nodes.length) return "all nodes: ";
-  return `node${nodes.length === 1 ? "" : "s"} ${listed(nodes)}: `;
+  return `Reported by node${nodes.length === 1 ? "" : "s"} ${listed(nodes)}.`;
 }
 
 /** @param {Problem} problem */
-const item = ({ level, nodes, what, help, see }) =>
+const isRootCause = (problem) => !known(problem.caused_by);
+
+/** @param {Problem} problem */
+const consequence = (problem) =>
   element(
     "li",
-    { class: level, "data-key": what },
-    element("strong", {}, tellers(nodes), what),
-    element("p", {}, help),
-    see && element("small", {}, `See ${see}`),
+    { "data-key": problem.what },
+    element("p", {}, problem.what),
+    ...(problem.details ?? []).map((text) => element("small", {}, text)),
+    element("small", {}, `See ${problem.see}`),
   );
 
-/** Nodes that are there, and yet could not say what they see. */
-function unreached() {
-  const down = cluster.status?.nodes.filter(({ up }) => !up).map(({ id }) => id) ?? [];
-  const silent = cluster.problems?.unreached.filter(({ node }) => !down.includes(node)) ?? [];
-  return silent.map(({ node, message }) =>
-    element("p", {}, `Node ${node} could not be asked what it sees: ${message}`),
+/** @param {Problem[]} consequences collapsed until the operator opens them */
+function folded(consequences) {
+  if (consequences.length === 0) return null;
+  const title = element("summary", {}, several(consequences.length, "consequence"));
+  return element("details", {}, title, element("ol", {}, ...consequences.map(consequence)));
+}
+
+/** @param {Problem} problem a root cause */
+function item(problem) {
+  const { level, nodes, what, help, see } = problem;
+  const all = cluster.problems?.problems ?? [];
+  const consequences = all.filter((other) => all[other.caused_by ?? -1] === problem);
+  const footer = [see && `See ${see}.`, reporters(nodes)].filter(Boolean).join(" ");
+  return element(
+    "li",
+    { class: level, "data-key": what },
+    element("strong", {}, element("b", {}, level.toUpperCase()), " ", what),
+    ...(problem.details ?? []).map((text) => element("p", {}, text)),
+    element("p", {}, help),
+    footer && element("small", {}, footer),
+    folded(consequences),
   );
 }
 
@@ -68,13 +85,12 @@ function summary() {
 }
 
 export function showProblems() {
-  const all = [...unreadable(), ...(cluster.problems?.problems ?? [])];
+  const all = [...unreadable(), ...(cluster.problems?.problems.filter(isRootCause) ?? [])];
   const calm = !all.length && cluster.problems && !cluster.problemsFailure && !cluster.failure;
   document.title = all.length > 0 ? `(${all.length}) ${all[0].what}` : TITLE;
   patch(byId("problems"), [
     calm && element("p", { class: "calm" }, "All is well"),
     all.length > 0 && element("ul", {}, ...all.map(item)),
-    ...unreached(),
   ]);
   // It changes whenever a client comes, and is not read aloud each time.
   byId("summary").textContent = summary();

@@ -87,6 +87,11 @@ async function checkNumbers(window, clients) {
   await soon("the page says that all is well", async () =>
     (await shown(window, "#problems")).includes("All is well"),
   );
+  await soon(
+    "it shows round trips between nodes",
+    async () => /\d ms\s+to node \d/.test(await shown(window, "main")),
+    BACK_MS,
+  );
   await soon("it counts as many sockets as there are clients", async () =>
     (await shown(window, "#summary")).includes(`${count} sockets`),
   );
@@ -166,6 +171,34 @@ async function checkNames(window) {
   );
 }
 
+// Two of three nodes hang; the third one serves the page.
+async function checkRootCause(window, clients) {
+  await show(window, "cluster");
+  const places = await Promise.all(clients.slice(1).map((one) => one.emitWithAck("whereami")));
+  const pids = new Set(places.filter(({ node }) => node !== 1).map(({ pid }) => pid));
+  const problems = () => shown(window, "#problems");
+  const fold = `document.querySelector("#problems details")`;
+  const consequence = "takes no new clients";
+  try {
+    for (const pid of pids) process.kill(pid, "SIGSTOP");
+    const hasAll = () => window.run(`${fold}?.textContent.includes("${consequence}")`);
+    await soon("consequences are folded under their cause", hasAll, BACK_MS);
+    const text = await problems();
+    claim("the root cause comes first", /^ERROR node \d does not answer/.test(text));
+    claim("the fold is closed at first", !text.includes(consequence));
+    await window.run(`${fold}.querySelector("summary").click()`);
+    await pause(SHOWN_MS);
+    claim("an open fold stays open", (await problems()).includes(consequence));
+    if (options.out) await picture(window, "root-cause");
+  } finally {
+    for (const pid of pids) process.kill(pid, "SIGCONT");
+  }
+  const isWell = async () => (await problems()).includes("All is well");
+  const areBack = () => clients.slice(1).every((one) => one.connected);
+  await soon("all is well when the nodes respond again", isWell, BACK_MS);
+  await soon("and the clients are back", areBack, BACK_MS);
+}
+
 async function checkDeath(window, clients) {
   await show(window, "cluster");
   const places = await Promise.all(clients.slice(1).map((one) => one.emitWithAck("whereami")));
@@ -226,6 +259,7 @@ try {
   await checkNames(window);
   await checkPhone(chromium, url.href);
   await checkDisconnect(window, clients);
+  await checkRootCause(window, clients);
   await checkDeath(window, clients);
   claim("the page broke no rule of its own policy", (await window.run("violations.length")) === 0);
   await chromium.call("Browser.close");
