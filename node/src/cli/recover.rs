@@ -9,7 +9,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
-use super::restore::{Failure, members, random_word, refuse, to, told};
+use super::restore::{Failure, members, random_word, refuse, to, told, wait};
 use super::{SOURCES_HELP, TO_FLAG, flag, known, sources};
 use crate::backup::{self, Disk, Founding};
 use crate::config::RecoverConfig;
@@ -19,6 +19,7 @@ use crate::peers::PeerAddress;
 /// What says where the node is, as for `serve`.
 const PLACE: [&str; 4] = ["data-dir", "initial-cluster", "peer-addr", "advertise-peer"];
 const ACCEPT: &str = "accept-missing-events";
+const PAUSE: &str = "pause";
 
 pub(super) fn command() -> Command {
     let accept = Arg::new(ACCEPT)
@@ -26,6 +27,10 @@ pub(super) fn command() -> Command {
         .action(ArgAction::SetTrue)
         .help("Found a new cluster, though acknowledged events may be missing");
     let to = to().help("With it: write a backup of the disk, for `roomcast restore`, instead");
+    let pause = Arg::new(PAUSE)
+        .long(PAUSE)
+        .action(ArgAction::SetTrue)
+        .help("For an init container: wait for SIGTERM, so that the node stays stopped");
     Command::new("recover")
         .about(
             "Tells what the disk of a stopped node has; founds a new cluster from it if asked to",
@@ -34,6 +39,7 @@ pub(super) fn command() -> Command {
         .arg(flag(&FILE_KEY))
         .args(PLACE.map(|name| flag(known(name))))
         .arg(accept)
+        .arg(pause.conflicts_with(ACCEPT))
         .arg(to.requires(ACCEPT))
 }
 
@@ -43,6 +49,9 @@ pub(super) fn command() -> Command {
 /// The configuration, or the disk. Then the directory is as it was.
 pub fn recover(matches: &ArgMatches) -> Result<String, Failure> {
     let config = RecoverConfig::check(sources(matches))?;
+    if matches.get_flag(PAUSE) {
+        return wait::pause();
+    }
     let disk = Disk::read(&config.data_dir)?;
     let dir = config.data_dir.display().to_string();
     let mut said = report(&dir, &disk);

@@ -1,14 +1,16 @@
 //! `roomcast restore`: founds a new cluster from a backup, one node's directory at a time.
 
+pub(super) mod wait;
+
 use std::fs::File;
-use std::io::BufReader;
+use std::io::{BufReader, Read};
 
 use clap::{Arg, ArgMatches, Command};
 
 use super::{SOURCES_HELP, flag, known, sources, value};
 use crate::backup::{self, BackupError, Founding, Restored};
 use crate::config::keys::FILE_KEY;
-use crate::config::{InitialCluster, Place};
+use crate::config::{InitialCluster, Place, host_port};
 use crate::ids::{Entropy, NodeId};
 use crate::peers::PeerAddress;
 use crate::raft::offline::{Reserved, founders};
@@ -24,6 +26,7 @@ const PLACE: [&str; 7] = [
     "advertise-peer",
 ];
 const FROM: &str = "from";
+const WAIT: &str = "wait-unless-serving";
 const NEW_CLUSTER: &str = "new-cluster";
 /// Characters of the nodes' common word: nobody should come to think of it twice.
 const WORD_LENGTH_MIN: usize = 16;
@@ -32,7 +35,17 @@ const WORD_LENGTH_MIN: usize = 16;
 pub(super) type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 pub(super) fn command() -> Command {
-    let from = value(FROM, "FILE", "What `roomcast backup` wrote");
+    let from = value(
+        FROM,
+        "FILE",
+        "What `roomcast backup` wrote, or - for standard input",
+    );
+    let wait = value(
+        WAIT,
+        "HOST:PORT",
+        "For an init container: restore nothing, but wait until the directory has a node's data \
+         or this address accepts connections",
+    );
     let word = value(
         NEW_CLUSTER,
         "WORD",
@@ -44,7 +57,8 @@ pub(super) fn command() -> Command {
         .after_help(SOURCES_HELP)
         .arg(flag(&FILE_KEY))
         .args(PLACE.map(|name| flag(known(name))))
-        .arg(from.required(true))
+        .arg(from.required_unless_present(WAIT))
+        .arg(wait.conflicts_with_all([FROM, NEW_CLUSTER]))
         .arg(word)
 }
 
@@ -59,6 +73,10 @@ pub(super) fn refuse(flag: &str, wrong: &str, right: &str) -> Failure {
 /// The configuration, the backup, or the directory. Then the directory is as it was.
 pub fn restore(matches: &ArgMatches) -> Result<String, Failure> {
     let node = Place::check(sources(matches))?;
+    if let Some(service) = matches.get_one::<String>(WAIT) {
+        let checked = host_port(service).map_err(|(wrong, right)| refuse(WAIT, &wrong, &right));
+        return wait::for_data(&node.data_dir, &checked?);
+    }
     let word = matches.get_one::<String>(NEW_CLUSTER);
     if word.is_some_and(|word| word.len() < WORD_LENGTH_MIN) {
         let right = "at least 16 characters that are random: openssl rand -hex 16";
@@ -71,7 +89,10 @@ pub fn restore(matches: &ArgMatches) -> Result<String, Failure> {
         word: word.cloned().unwrap_or_else(random_word),
     };
     let from = matches.get_one::<String>(FROM).expect("it is required");
-    let file = File::open(from).map_err(|error| format!("{from}: {error}"))?;
+    let file: Box<dyn Read> = match from.as_str() {
+        "-" => Box::new(std::io::stdin()),
+        path => Box::new(File::open(path).map_err(|error| format!("{path}: {error}"))?),
+    };
     let place = Reserved::empty(&node.data_dir).map_err(BackupError::from)?;
     let restored = backup::restore(BufReader::new(file), place, &founding);
     let restored = restored.map_err(|error| match error {

@@ -1,0 +1,76 @@
+//! Keeps a node from starting while an operator restores or recovers its disk. These functions run
+//! in an init container, where the operator runs the command with `kubectl exec`.
+
+use std::path::Path;
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use super::Failure;
+use crate::process::EndSignals;
+use crate::raft::offline::{OfflineError, Reserved};
+
+/// A restore writes this file last, and every node's directory has it.
+const IDENTITY_FILE: &str = "node.json";
+/// Pause between two checks, and the time allowed for a connection.
+const STEP: Duration = Duration::from_secs(1);
+
+/// Waits until `dir` has a node's data, or until `service` accepts connections. In the second case
+/// a cluster exists, and the node joins it with its empty disk.
+pub(super) fn for_data(dir: &Path, service: &str) -> Result<String, Failure> {
+    until_signal(async {
+        if has_data(dir)? {
+            return Ok(format!("{} has data; nothing is restored", dir.display()));
+        }
+        eprintln!("waiting for `roomcast restore --from -` here, or for a cluster at {service}");
+        loop {
+            if let Ok(Ok(_)) = timeout(STEP, TcpStream::connect(service)).await {
+                return Ok(format!("a cluster serves at {service}; this node joins it"));
+            }
+            // The directory is locked until the restore has finished.
+            let is_restored = has_data(dir).unwrap_or(false);
+            // After a restore, this lets it print its report before the container ends.
+            sleep(STEP).await;
+            if is_restored {
+                return Ok(format!("{} was restored", dir.display()));
+            }
+        }
+    })
+}
+
+/// Waits for SIGINT or SIGTERM.
+pub(in crate::cli) fn pause() -> Result<String, Failure> {
+    until_signal(async {
+        eprintln!("the node is paused; run `roomcast recover` here to inspect its disk");
+        std::future::pending().await
+    })
+}
+
+fn has_data(dir: &Path) -> Result<bool, OfflineError> {
+    // Locking an empty directory could make the operator's restore fail.
+    if !dir.join(IDENTITY_FILE).exists() {
+        return Ok(false);
+    }
+    match Reserved::empty(dir) {
+        Ok(_) => Ok(false),
+        Err(OfflineError::HasData { .. }) => Ok(true),
+        Err(error) => Err(error),
+    }
+}
+
+/// A signal is a failure: after a success, Kubernetes would start the node.
+fn until_signal(work: impl Future<Output = Result<String, Failure>>) -> Result<String, Failure> {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_all().build()?;
+    let outcome = runtime.block_on(async {
+        let mut signals = EndSignals::take()?;
+        tokio::select! {
+            outcome = work => outcome,
+            signal = signals.next() => Err(format!("{signal} ended the wait").into()),
+        }
+    });
+    // A name lookup may still be running.
+    runtime.shutdown_background();
+    outcome
+}
