@@ -248,12 +248,16 @@ pub(crate) fn host_port(text: &str) -> Result<String, Wrong> {
     let bracketed = host
         .strip_prefix('[')
         .and_then(|rest| rest.strip_suffix(']'));
-    let numeric = bracketed.is_some_and(|ip| ip.parse::<std::net::Ipv6Addr>().is_ok());
+    let numeric = bracketed.is_some_and(|ip| ip.parse::<std::net::IpAddr>().is_ok());
     let port_ok = port.parse::<u16>().is_ok_and(|port| port != 0);
     if host.is_empty() || !(named || numeric) || !port_ok {
         return Err(wrong());
     }
-    Ok(text.to_owned())
+    // A template such as `[$(POD_IP)]:5000` cannot know the address family.
+    match bracketed.filter(|ip| !ip.contains(':')) {
+        Some(ipv4) => Ok(format!("{ipv4}:{port}")),
+        None => Ok(text.to_owned()),
+    }
 }
 
 fn known(flag: &str) -> &'static Key {
@@ -285,4 +289,16 @@ pub(super) fn within<T: PartialOrd + Copy>(
         format!("`{}` is out of bounds", show(value)),
         range(bounds, |bound| show(*bound)),
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::host_port;
+
+    #[test]
+    fn brackets_may_hold_an_address_of_either_family() {
+        assert_eq!(host_port("[10.0.0.7]:5000").unwrap(), "10.0.0.7:5000");
+        assert_eq!(host_port("[fd00::7]:5000").unwrap(), "[fd00::7]:5000");
+        assert!(host_port("[node-1]:5000").is_err());
+    }
 }
