@@ -137,7 +137,7 @@ fn serve() -> Command {
     let keys = KEYS.iter().filter(|key| key.section != Section::Dev);
     Command::new("serve")
         .about("Runs one node")
-        .after_help(SOURCES_HELP)
+        .after_help(format!("{SOURCES_HELP}\n\n{STATEFULSET_HELP}"))
         .arg(flag(&FILE_KEY))
         .args(keys.map(flag))
 }
@@ -177,6 +177,10 @@ const SOURCES_HELP: &str = "Flags win over variables, variables over the file, t
     defaults. An empty variable counts as not given. Every flag has a variable, ROOMCAST_ and its \
     name, and a key in the file. ROOMCAST_LOG filters the log, for example \
     info,roomcast::raft=debug.";
+
+const STATEFULSET_HELP: &str = "In a Kubernetes StatefulSet, ROOMCAST_LEAVE_TIMEOUT makes the \
+    nodes remove members whose pods were scaled away. Its value, for example 30s, is the time that \
+    a stopping node may spend on that.";
 
 fn flag(key: &Key) -> Arg {
     let mut help = key.help.to_owned();

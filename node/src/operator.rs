@@ -3,7 +3,6 @@
 mod asking;
 mod backup;
 mod explain;
-mod own_set;
 mod pre_stop;
 mod problems;
 mod status;
@@ -15,9 +14,9 @@ use serde_json::{Value, json};
 use crate::api::client::RequestError;
 use crate::config::{host_port, parse};
 
+pub use crate::api::client::own_set::PodError;
 use asking::{Asking, ask, refused};
 pub use backup::{BackupCommandError, backup};
-pub use own_set::PodError;
 pub use status::{StatusOutput, status};
 
 /// Why a command failed.

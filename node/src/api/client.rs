@@ -1,5 +1,7 @@
 //! A small HTTP client for our own ports: operators' commands and readiness probes.
 
+pub(crate) mod own_set;
+
 use std::time::Duration;
 
 use bytes::Bytes;

@@ -1,5 +1,7 @@
 //! A node with an application in it: built, started, asked, ended.
 
+mod statefulset;
+
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -469,12 +471,14 @@ impl Server {
         };
         tokio::select! {
             () = reload => {}
+            () = statefulset::remove_leftovers(&self.adapter) => {}
             signal = signals.next() => tracing::info!(signal, "draining"),
             () = self.node.admin.drain_asked() => {
                 tracing::info!("draining, as the API was asked to");
             }
             () = self.adapter.consensus().removed() => tracing::info!("draining for the last time"),
         }
+        statefulset::finish_scale_down(&self.adapter).await;
         self.shutdown().await;
     }
 

@@ -5,8 +5,9 @@ use super::keys::{FILE_KEY, KEYS, Key};
 use super::sources::edits;
 
 const PREFIX: &str = "ROOMCAST_";
-/// What is read elsewhere: by the log, by `roomcast dev` for its children, by the project's tests.
-const OTHERS: [&str; 3] = ["LOG", "PARENT_PIPE", "BIN"];
+/// What is read elsewhere: by the log, by `roomcast dev` for its children, by a node in a
+/// StatefulSet, by the project's tests.
+const OTHERS: [&str; 4] = ["LOG", "PARENT_PIPE", "LEAVE_TIMEOUT", "BIN"];
 /// How Kubernetes and Docker end the names of what they tell of a service called `roomcast`.
 const LINKS: [&str; 7] = [
     "_SERVICE_HOST",

@@ -1,21 +1,24 @@
-//! `roomcast pre-stop`: what Kubernetes runs in a pod before it ends it. It waits until nobody is
-//! led there any more, and takes a node out of its cluster that is not to come back.
+//! `roomcast pre-stop`: the preStop hook of a pod. It waits until the Service has stopped sending
+//! new clients. With `--leave-if-scaled-down` it then removes a scaled-down node through the API
+//! port; a node that has `ROOMCAST_LEAVE_TIMEOUT` leaves without this hook.
 
-use std::path::Path;
 use std::time::Duration;
 
 use clap::ArgMatches;
 use serde_json::{Value, json};
+use tokio::time::{Instant, sleep, timeout_at};
 
-use super::own_set::{ACCOUNT_DIR, Pod};
+use super::asking::address;
 use super::{OperatorError, ask};
+use crate::api::client::RequestError;
+use crate::api::client::own_set::Pod;
 use crate::cli::{DELAY_FLAG, LEAVE_FLAG};
 use crate::config::parse;
 
-/// How often Kubernetes and the cluster are asked, and with which pause: both may be busy with the
-/// same change.
-const ATTEMPTS: u32 = 10;
-const PAUSE: Duration = Duration::from_secs(2);
+/// Time for everything after the delay. The rest of the grace period belongs to the drain.
+const DEADLINE: Duration = Duration::from_secs(10);
+/// Pause between two attempts: other nodes may be leaving at the same time.
+const PAUSE: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(matches: &ArgMatches) -> Result<String, OperatorError> {
     let delay = matches.get_one::<String>(DELAY_FLAG);
@@ -23,15 +26,17 @@ pub(super) async fn run(matches: &ArgMatches) -> Result<String, OperatorError> {
     let delay = parse::duration(delay).ok_or_else(|| OperatorError::Delay {
         wrong: format!("`{delay}` is no time"),
     })?;
-    tokio::time::sleep(delay).await;
+    sleep(delay).await;
     if !matches.get_flag(LEAVE_FLAG) {
         return Ok("waited".to_owned());
     }
-    let pod = Pod::own(&|name| std::env::var_os(name), Path::new(ACCOUNT_DIR))?;
-    if !persistently(async || Ok(pod.is_scaled_down().await?)).await? {
+    let deadline = Instant::now() + DEADLINE;
+    let pod = Pod::current()?;
+    if !pod.size().await?.excludes(pod.ordinal()) {
         return Ok("this pod is to come back; its node stays a member".to_owned());
     }
-    persistently(async || remove_own_node(matches).await).await?;
+    let remove = async || remove_own_node(matches).await;
+    retry_until(deadline, address(matches), remove).await?;
     Ok("this pod is not to come back; its node has left the cluster".to_owned())
 }
 
@@ -42,14 +47,54 @@ async fn remove_own_node(matches: &ArgMatches) -> Result<(), OperatorError> {
     ask(matches, "/v1/remove-node", Some(body)).await.map(drop)
 }
 
-async fn persistently<T>(
-    attempt: impl AsyncFn() -> Result<T, OperatorError>,
-) -> Result<T, OperatorError> {
-    for _ in 1..ATTEMPTS {
-        if let Ok(done) = attempt().await {
-            return Ok(done);
+/// Repeats a request to `address`, unless its token is rejected. Fails with the last error.
+async fn retry_until(
+    deadline: Instant,
+    address: String,
+    attempt: impl AsyncFn() -> Result<(), OperatorError>,
+) -> Result<(), OperatorError> {
+    let after = DEADLINE;
+    let mut last = OperatorError::from(RequestError::Timeout { address, after });
+    while let Ok(outcome) = timeout_at(deadline, attempt()).await {
+        let Err(error) = outcome else {
+            return Ok(());
+        };
+        last = error;
+        let is_denied = matches!(
+            last,
+            OperatorError::Refused {
+                status: 401 | 403,
+                ..
+            }
+        );
+        if is_denied || Instant::now() + PAUSE >= deadline {
+            break;
         }
-        tokio::time::sleep(PAUSE).await;
+        sleep(PAUSE).await;
     }
-    attempt().await
+    Err(last)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_rejected_token_is_not_retried_and_all_attempts_share_one_deadline() {
+        for (status, seconds, expected) in [(401, 0, 1), (403, 0, 1), (503, 4, 3), (503, 60, 1)] {
+            let attempts = Cell::new(0);
+            let attempt = async || {
+                attempts.set(attempts.get() + 1);
+                sleep(Duration::from_secs(seconds)).await;
+                let message = String::new();
+                Err(OperatorError::Refused { status, message })
+            };
+            let deadline = Instant::now() + DEADLINE;
+            assert!(retry_until(deadline, String::new(), attempt).await.is_err());
+            assert_eq!(attempts.get(), expected, "{status} after {seconds} s");
+            assert!(Instant::now() < deadline + PAUSE);
+        }
+    }
 }

@@ -1,19 +1,25 @@
-//! What Kubernetes says of the StatefulSet that this pod belongs to. A pod may read no other
+//! Reads the size of this pod's StatefulSet from the Kubernetes API. A pod may read no other
 //! object.
 
 use std::ffi::OsString;
+use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
 use serde::Deserialize;
+use tokio::time::{Instant, sleep};
 
 use crate::api::Trust;
 use crate::api::client::{self, Asked, RequestError};
 
 /// Where Kubernetes puts what a pod needs to ask it.
-pub(super) const ACCOUNT_DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+const ACCOUNT_DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// Time for all attempts to read the StatefulSet. A stopping pod waits this long for an API server
+/// that it cannot reach.
+const DEADLINE: Duration = Duration::from_secs(5);
+/// Pause between two attempts.
+const PAUSE: Duration = Duration::from_millis(500);
 
 /// Why it is unknown what becomes of this pod.
 #[derive(Debug, thiserror::Error)]
@@ -39,6 +45,17 @@ pub enum PodError {
     },
 }
 
+impl PodError {
+    /// Whether another attempt can succeed.
+    fn is_temporary(&self) -> bool {
+        match self {
+            Self::Outside { .. } => false,
+            Self::Request(_) => true,
+            Self::Refused { status, .. } => !matches!(status, 401 | 403),
+        }
+    }
+}
+
 /// The part of a StatefulSet that counts here.
 #[derive(Debug, Default, Deserialize)]
 struct StatefulSet {
@@ -58,18 +75,21 @@ struct Ordinals {
     start: u64,
 }
 
-impl Spec {
-    /// Whether the set no longer has a pod of this ordinal. A set without pods was stopped, not
-    /// made smaller: its cluster is to come back.
-    fn is_without(&self, ordinal: u64) -> bool {
-        let kept = self.ordinals.start..self.ordinals.start + self.replicas;
-        self.replicas > 0 && !kept.contains(&ordinal)
+/// The ordinals of the pods that a StatefulSet has.
+#[derive(Debug)]
+pub(crate) struct Size(pub(crate) Range<u64>);
+
+impl Size {
+    /// Whether the pod with this ordinal was scaled away. A set without pods was stopped or
+    /// uninstalled: its cluster keeps all members.
+    pub(crate) fn excludes(&self, ordinal: u64) -> bool {
+        !self.0.is_empty() && !self.0.contains(&ordinal)
     }
 }
 
 /// A pod, and whom to ask about its set.
 #[derive(Debug)]
-pub(super) struct Pod {
+pub(crate) struct Pod {
     /// `HOST:PORT` of Kubernetes' API.
     server: String,
     /// None only where a test stands in for Kubernetes.
@@ -81,11 +101,13 @@ pub(super) struct Pod {
 }
 
 impl Pod {
-    /// The pod that this process runs in: its name is `POD_NAME`, or else that of its machine.
-    pub(super) fn own(
-        variable: &dyn Fn(&str) -> Option<OsString>,
-        account: &Path,
-    ) -> Result<Self, PodError> {
+    /// The pod that this process runs in. Its token expires, so do not keep the result.
+    pub(crate) fn current() -> Result<Self, PodError> {
+        Self::own(&|name| std::env::var_os(name), Path::new(ACCOUNT_DIR))
+    }
+
+    /// The pod's name is `POD_NAME`, or else the host name.
+    fn own(variable: &dyn Fn(&str) -> Option<OsString>, account: &Path) -> Result<Self, PodError> {
         let outside = |what: &str, wrong: &str| PodError::Outside {
             what: what.to_owned(),
             wrong: wrong.to_owned(),
@@ -126,8 +148,30 @@ impl Pod {
         })
     }
 
-    /// Whether its set was made smaller than to have this pod again.
-    pub(super) async fn is_scaled_down(&self) -> Result<bool, PodError> {
+    /// The pod's position in its StatefulSet.
+    pub(crate) fn ordinal(&self) -> u64 {
+        self.ordinal
+    }
+
+    /// The current size of the StatefulSet. Retries temporary failures until [`DEADLINE`].
+    pub(crate) async fn size(&self) -> Result<Size, PodError> {
+        self.size_within(DEADLINE).await
+    }
+
+    async fn size_within(&self, time: Duration) -> Result<Size, PodError> {
+        let deadline = Instant::now() + time;
+        loop {
+            let left = deadline.saturating_duration_since(Instant::now());
+            match self.request_size(left).await {
+                Err(error) if error.is_temporary() && Instant::now() + PAUSE < deadline => {
+                    sleep(PAUSE).await;
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
+    async fn request_size(&self, timeout: Duration) -> Result<Size, PodError> {
         let (namespace, set) = (&self.namespace, &self.set);
         let path = format!("/apis/apps/v1/namespaces/{namespace}/statefulsets/{set}");
         let asked = Asked {
@@ -135,14 +179,17 @@ impl Pod {
             ..Asked::get(&path)
         };
         let trust = self.trust.as_ref();
-        let (status, body) = client::request_trusting(&self.server, trust, asked, TIMEOUT).await?;
+        let (status, body) = client::request_trusting(&self.server, trust, asked, timeout).await?;
         // The whole release is going: its disks stay, and the cluster with them.
         if status == http::StatusCode::NOT_FOUND {
-            return Ok(false);
+            return Ok(Size(0..0));
         }
         let found: Option<StatefulSet> = serde_json::from_slice(&body).ok();
         match found.filter(|_| status.is_success()) {
-            Some(found) => Ok(found.spec.is_without(self.ordinal)),
+            Some(StatefulSet { spec }) => {
+                let start = spec.ordinals.start;
+                Ok(Size(start..start + spec.replicas))
+            }
             None => Err(PodError::Refused {
                 name: set.clone(),
                 status: status.as_u16(),
@@ -153,6 +200,9 @@ impl Pod {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicBool, Ordering};
+
     use axum::Router;
     use axum::http::{HeaderMap, StatusCode, header};
     use axum::routing::get;
@@ -173,9 +223,13 @@ mod tests {
             }
         };
         let path = "/apis/apps/v1/namespaces/rooms/statefulsets/chat-roomcast";
+        serve(Router::new().route(path, get(answer))).await
+    }
+
+    async fn serve(router: Router) -> String {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let served = axum::serve(listener, Router::new().route(path, get(answer))).into_future();
+        let served = axum::serve(listener, router).into_future();
         drop(tokio::spawn(served));
         address
     }
@@ -210,18 +264,40 @@ mod tests {
             (json!({ "replicas": 0 }), 0, false),
         ] {
             let server = kubernetes(StatusCode::OK, spec.clone()).await;
-            let answer = pod(server, ordinal).is_scaled_down().await.unwrap();
+            let answer = pod(server, ordinal).size().await.unwrap().excludes(ordinal);
             assert_eq!(answer, expected, "{spec} and {ordinal}");
         }
     }
 
     #[tokio::test]
-    async fn a_set_that_is_gone_keeps_its_nodes_and_a_refusal_says_nothing() {
+    async fn a_set_that_is_gone_keeps_its_nodes() {
         let gone = kubernetes(StatusCode::NOT_FOUND, json!(null)).await;
-        assert!(!pod(gone, 7).is_scaled_down().await.unwrap());
-        let refused = kubernetes(StatusCode::FORBIDDEN, json!(null)).await;
-        let refused = pod(refused, 7).is_scaled_down().await.unwrap_err();
-        assert!(matches!(refused, PodError::Refused { status: 403, .. }));
+        assert!(!pod(gone, 7).size().await.unwrap().excludes(7));
+    }
+
+    #[tokio::test]
+    async fn only_temporary_failures_are_retried() {
+        for (first, is_retried) in [(401, false), (403, false), (429, true), (503, true)] {
+            // Fails once, then succeeds.
+            let has_failed = Arc::new(AtomicBool::new(false));
+            let answer = move || async move {
+                match has_failed.swap(true, Ordering::Relaxed) {
+                    false => (StatusCode::from_u16(first).unwrap(), "{}"),
+                    true => (StatusCode::OK, r#"{"spec":{"replicas":3}}"#),
+                }
+            };
+            let pod = pod(serve(Router::new().fallback(answer)).await, 0);
+            let size = pod.size_within(Duration::from_secs(60)).await;
+            assert_eq!(size.is_ok(), is_retried, "{first}: {size:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_api_server_costs_one_deadline() {
+        let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let pod = pod(silent.local_addr().unwrap().to_string(), 0);
+        let size = tokio::time::timeout(DEADLINE + PAUSE, pod.size()).await;
+        assert!(matches!(size, Ok(Err(PodError::Request(_)))), "{size:?}");
     }
 
     #[test]
