@@ -1,5 +1,11 @@
 # Every key is checked by values.schema.json; an unknown key is refused.
 
+# For the `condition` of a parent chart. This chart does not read it.
+enabled: true
+
+# Labels for all objects and pods, except the volume claims.
+commonLabels: {}
+
 # Part of the names of all objects; empty: <release>-roomcast, or <release> if it says roomcast.
 nameOverride: ""
 fullnameOverride: ""
@@ -24,14 +30,24 @@ core:
   # replaced.
   # static: as the first version of this chart: `replicas` is fixed at the first install.
   membership: seeds
-  # With seeds: how many pods found the cluster, and are asked for it later. null: three, or fewer if
-  # there are fewer.
+  # With seeds: how many pods bootstrap a new cluster. null: three, or fewer if there are fewer.
   bootstrapExpect: null
-  # With seeds: a pod that is scaled away takes its node out of the cluster before it ends. It may
-  # read its own StatefulSet for that, and nothing else.
+  # With seeds: the nodes remove members whose pods were scaled away. They read their own StatefulSet
+  # from the Kubernetes API for that. With false, an upgrade cannot lower `replicas`.
   leaveWhenScaledDown: true
-  # all: they serve clients, too. core: they do not. Empty: core with gateways, else all.
+  # all: they serve clients, too. core: they do not. Empty: all without gateways, and core with them,
+  # but a running release changes to core only when an upgrade finds the gateways ready.
   role: ""
+
+restore:
+  # A pod with an empty disk waits until you send it a backup, or until a cluster serves. A disk with
+  # data is never touched. Helm prints the steps; see "Backup, restore and recover" in README.md.
+  enabled: false
+
+recover:
+  # After the loss of a majority: pods that restart stay paused, so that `roomcast recover` can read
+  # their disks. Helm prints the steps.
+  enabled: false
 
 gateway:
   # Pods without disks that only serve clients; then the pods with disks do not. Small clusters need
@@ -85,6 +101,10 @@ cluster:
   retentionBytes: null     # "256MiB": per namespace
   resumeWindow: null       # "2m": how long a dropped client may take to come back
 
+# The longest expected round trip between pods, for example "300ms" across regions. It scales
+# heartbeats, election timeouts and leases. null: the binary's own default.
+peerRoundTrip: null
+
 # Filter of the log on stderr (ROOMCAST_LOG), for example "warn" or "info,roomcast::raft=debug".
 # Empty: the binary's own default.
 log: ""
@@ -106,7 +126,7 @@ extraContainers: []
 # Any other objects of the release; templates work within.
 extraObjects: []
 
-# Where the listeners bind. "[::]" on an IPv6-only cluster.
+# Where the listeners bind. "[::]" on an IPv6-only or dual-stack cluster.
 listenHost: "0.0.0.0"
 
 ports:
@@ -144,6 +164,9 @@ tls:
 trustedProxies: []
 
 clients:
+  # Origins of web pages that may use long-polling (CORS): ["https://app.example.com"], or ["*"].
+  # Empty: only the same origin in production, any origin in development.
+  origins: []
   # Who may connect in production: providers of tokens (JWT), each exactly as the `iss` of its tokens,
   # ["https://acme.eu.auth0.com/"], and what their tokens are for.
   issuers: []
@@ -181,6 +204,10 @@ service:
   # For LoadBalancer: who may connect, ["203.0.113.0/24"], and which kind of balancer it is.
   loadBalancerSourceRanges: []
   loadBalancerClass: ""
+  # SingleStack, PreferDualStack or RequireDualStack, and for example [IPv6, IPv4]. Empty: the
+  # cluster's default. IPv6 needs listenHost "[::]".
+  ipFamilyPolicy: ""
+  ipFamilies: []
 
 # Both lead to the service; any request may go to any pod, so neither needs affinity. An idle client
 # is silent for 45 s at most: time-outs must be longer. See README.md for those of some controllers.
@@ -220,6 +247,8 @@ persistence:
   size: 10Gi
   # null: the cluster's default class. Take a class whose disks honour fdatasync.
   storageClassName: null
+  # Annotations of the claims. Like the size, they are fixed at the first install.
+  annotations: {}
 
 drain:
   # Between "take me off the service" and SIGTERM: no new client arrives while the node drains.
@@ -229,8 +258,9 @@ drain:
   # Sockets closed per second; null: the binary's default. pace times timeout covers a full node.
   pace: null
   # From the pod's deletion to SIGKILL; at least 15 s more than the delay and the timeout
-  # together: the streams of backends end last.
-  terminationGracePeriodSeconds: 60
+  # together: the streams of backends end last. In a scale-down, a node may use the time beyond that
+  # to leave the cluster, and at least 10 s.
+  terminationGracePeriodSeconds: 90
 
 probes:
   startup:
@@ -285,6 +315,9 @@ test:
   # Who they are, in production: a Secret of yours whose key `token` has a client's token. Without it
   # a refusal counts as an answer there.
   tokenSecret: ""
+  # For the test pod and for the pod that checks a scale-down. Both must exit, so turn off the sidecar
+  # of a service mesh here: {sidecar.istio.io/inject: "false"}
+  podAnnotations: {}
 
 serviceAccount:
   # Its token is mounted only where pods leave the cluster when they are scaled away.
@@ -300,6 +333,7 @@ resources:
   limits:
     memory: 2Gi
 
+# On OpenShift, set runAsUser, runAsGroup and fsGroup to null.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -322,6 +356,7 @@ antiAffinity: soft
 # pod. hard: it does. false: left to you.
 zoneSpread: true
 
+# The term of antiAffinity is added to your podAntiAffinity.
 affinity: {}
 nodeSelector: {}
 tolerations: []

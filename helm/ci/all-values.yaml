@@ -1,4 +1,8 @@
 # Every value that is empty by default, and other ports, so that no branch stays unrendered.
+enabled: true
+commonLabels:
+  team: realtime
+  cost-center: "7"
 nameOverride: cast
 fullnameOverride: chat-eu
 image:
@@ -13,6 +17,7 @@ cluster:
   retention: 30m
   retentionBytes: 512MiB
   resumeWindow: 5m
+peerRoundTrip: 300ms
 log: info,roomcast=debug
 extraArgs: ["--ping-interval-ms", "10000"]
 extraEnv:
@@ -56,7 +61,10 @@ tls:
   peerSecret: node-certificate
   peers: optional
 trustedProxies: [10.0.0.7, "fd00::/8"]
+restore:
+  enabled: true
 clients:
+  origins: ["https://app.example.com"]
   issuers: ["https://login.example.com/"]
   audience: rooms.example.com
   tokenSecret: client-secrets
@@ -78,6 +86,8 @@ service:
   type: NodePort
   port: 80
   nodePort: 30080
+  ipFamilyPolicy: PreferDualStack
+  ipFamilies: [IPv6, IPv4]
 clusterDomain: k8s.example.com
 drain:
   endpointDelaySeconds: 15
@@ -87,6 +97,8 @@ drain:
 persistence:
   size: 100Gi
   storageClassName: fast
+  annotations:
+    example.com/snapshot: daily
 serviceAccount:
   create: false
   name: existing
@@ -105,5 +117,8 @@ podAnnotations:
   example.com/owner: chat
 podLabels:
   team: chat
+test:
+  podAnnotations:
+    sidecar.istio.io/inject: "false"
 updateStrategy:
   type: OnDelete

@@ -16,6 +16,10 @@
 - {{ .Values.mode }}
 - --drain-timeout
 - {{ printf "%ds" (int .Values.drain.timeoutSeconds) | quote }}
+{{- with .Values.peerRoundTrip }}
+- --peer-round-trip
+- {{ . | quote }}
+{{- end }}
 {{- with .Values.drain.pace }}
 - --drain-pace
 - {{ . | quote }}
@@ -45,6 +49,10 @@
 {{- end }}
 {{- with .Values.trustedProxies }}
 - --trusted-proxies
+- {{ join "," . | quote }}
+{{- end }}
+{{- with .Values.clients.origins }}
+- --cors-origins
 - {{ join "," . | quote }}
 {{- end }}
 {{- with .Values.clients.issuers }}

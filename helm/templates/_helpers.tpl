@@ -27,6 +27,9 @@ app.kubernetes.io/component: {{ default "node" .Component }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
+{{- with .Values.commonLabels }}
+{{ toYaml . }}
+{{- end }}
 {{- end -}}
 
 {{- define "roomcast.headlessName" -}}
@@ -82,12 +85,11 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end -}}
 
 {{/*
-The same, as the pods are told. A cluster that shrinks keeps its number: with another one, the pods that stay would
-restart while the others leave, which takes a majority.
+The value of --bootstrap-expect. A cluster that shrinks keeps its value, so that the remaining pods do not restart.
 */}}
 {{- define "roomcast.bootstrapExpect" -}}
 {{- $expect := int (include "roomcast.founders" .) -}}
-{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "roomcast.fullname" .) -}}
+{{- $running := include "roomcast.runningSet" . | fromJson -}}
 {{- if and $running (not .Values.core.bootstrapExpect) -}}
 {{- $args := default list (index $running.spec.template.spec.containers 0).args -}}
 {{- range $place, $word := $args -}}
@@ -99,12 +101,16 @@ restart while the others leave, which takes a majority.
 {{- $expect -}}
 {{- end -}}
 
-{{/* The pods that found the cluster, as those to ask for it: always the same, so that none restarts when others come. */}}
+{{/*
+The pods that bootstrap the cluster, then the headless Service. The Service resolves to every pod, so a pod with an empty
+disk finds an existing cluster at any scale. The list does not depend on the scale, so scaling restarts no pod.
+*/}}
 {{- define "roomcast.seeds" -}}
 {{- $seeds := list -}}
 {{- range $ordinal := until (int (ternary (include "roomcast.bootstrapExpect" .) .Values.replicas (eq .Values.core.membership "seeds"))) -}}
 {{- $seeds = append $seeds (printf "%s-%d%s" (include "roomcast.fullname" $) $ordinal (include "roomcast.peerSuffix" $)) -}}
 {{- end -}}
+{{- $seeds = append $seeds (include "roomcast.peerSuffix" . | trimPrefix ".") -}}
 {{- join "," $seeds -}}
 {{- end -}}
 
@@ -173,16 +179,18 @@ restart while the others leave, which takes a majority.
 {{- end -}}
 {{- end -}}
 {{- end -}}
-{{- /* Answers only where Helm talks to a cluster; elsewhere the binary refuses the unknown node itself. */ -}}
-{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "roomcast.fullname" .) -}}
-{{- if $running -}}
-{{- if and (eq .Values.core.membership "static") (ne (int $running.spec.replicas) (int .Values.replicas)) -}}
-{{- fail (printf "replicas: this release has %d nodes for good; only with core.membership=seeds may that change" (int $running.spec.replicas)) -}}
+{{- $isIPv6 := or (has "IPv6" (default list .Values.service.ipFamilies)) (hasSuffix "DualStack" (default "" .Values.service.ipFamilyPolicy)) -}}
+{{- if and $isIPv6 (ne .Values.listenHost "[::]") -}}
+{{- fail "listenHost: must be \"[::]\" if the Service has an IPv6 address" -}}
 {{- end -}}
-{{- range (index $running.spec.template.spec.containers 0).ports -}}
-{{- if and (eq .name "peer") (ne (int .containerPort) (int $.Values.ports.peer)) -}}
-{{- fail (printf "ports.peer: this release was installed with %d, and its nodes know each other by it" (int .containerPort)) -}}
+{{- if and (.Values.restore).enabled (.Values.recover).enabled -}}
+{{- fail "restore.enabled: cannot be combined with recover.enabled" -}}
 {{- end -}}
+{{- if and (or (.Values.restore).enabled (.Values.recover).enabled) (ne .Values.core.membership "seeds") -}}
+{{- fail "core.membership: restore and recover need `seeds`, because the other pods join the restored node" -}}
 {{- end -}}
+{{- if and (.Values.restore).enabled .Values.updateStrategy.partition -}}
+{{- fail "updateStrategy.partition: must be 0 with restore.enabled, or some pods would not wait for the restore" -}}
 {{- end -}}
+{{- include "roomcast.upgradeGuards" . -}}
 {{- end -}}

@@ -8,7 +8,7 @@
 metadata:
   labels:
     {{- include "roomcast.selectorLabels" . | nindent 4 }}
-    {{- with .Values.podLabels }}{{ toYaml . | nindent 4 }}{{ end }}
+    {{- with merge (dict) .Values.podLabels (default dict .Values.commonLabels) }}{{ toYaml . | nindent 4 }}{{ end }}
   {{- with .Values.podAnnotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
@@ -32,7 +32,7 @@ spec:
   tolerations: {{- toYaml . | nindent 4 }}
   {{- end }}
   {{- include "roomcast.placement" . | nindent 2 }}
-  {{- with .Values.initContainers }}
+  {{- with concat .Values.initContainers (include "roomcast.repair" . | fromYamlArray) }}
   initContainers: {{- toYaml . | nindent 4 }}
   {{- end }}
   containers:
@@ -60,6 +60,12 @@ spec:
               fieldPath: metadata.labels['topology.kubernetes.io/zone']
         - name: ROOMCAST_LOG
           value: {{ .Values.log | quote }}
+        {{- if include "roomcast.leaves" . }}
+        # The part of the grace period that the drain does not need.
+        - name: ROOMCAST_LEAVE_TIMEOUT
+          {{- $drain := add .Values.drain.endpointDelaySeconds .Values.drain.timeoutSeconds 15 }}
+          value: {{ sub .Values.drain.terminationGracePeriodSeconds $drain | max 10 }}s
+        {{- end }}
         {{- with .Values.extraEnv }}{{ toYaml . | nindent 8 }}{{ end }}
       {{- with .Values.extraEnvFrom }}
       envFrom: {{- toYaml . | nindent 8 }}
@@ -122,12 +128,14 @@ spec:
 gateway
 {{- else if .Values.core.role -}}
 {{ .Values.core.role }}
+{{- else if and .Values.gateway.enabled (not (include "roomcast.awaitsGateways" .)) -}}
+core
 {{- else -}}
-{{ ternary "core" "all" .Values.gateway.enabled }}
+all
 {{- end -}}
 {{- end -}}
 
-{{/* Not empty where a pod takes its node out of the cluster when it is scaled away. */}}
+{{/* Not empty if the nodes remove members whose pods were scaled away. */}}
 {{- define "roomcast.leaves" -}}
 {{- if and (ne (include "roomcast.role" .) "gateway") (eq .Values.core.membership "seeds") .Values.core.leaveWhenScaledDown -}}
 true
@@ -138,11 +146,7 @@ true
 {{- define "roomcast.preStop" -}}
 {{- $delay := int .Values.drain.endpointDelaySeconds -}}
 {{- $command := list "roomcast" "pre-stop" "--delay" (printf "%ds" $delay) -}}
-{{- if include "roomcast.leaves" . -}}
-{{- $command = concat (append $command "--leave-if-scaled-down") (include "roomcast.operatorFlags" . | fromJsonArray) -}}
-exec:
-  command: {{- toYaml $command | nindent 4 }}
-{{- else if not $delay -}}
+{{- if not $delay -}}
 {{- else if semverCompare ">=1.30-0" .Capabilities.KubeVersion.Version -}}
 sleep:
   seconds: {{ $delay }}
@@ -190,13 +194,77 @@ topologySpreadConstraints:
 {{ end -}}
 {{- $affinity := deepCopy .Values.affinity -}}
 {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "roomcast.selectorLabels" . | fromYaml)) -}}
-{{- if eq .Values.antiAffinity "hard" -}}
-{{- $_ := set $affinity "podAntiAffinity" (dict "requiredDuringSchedulingIgnoredDuringExecution" (list $term)) -}}
-{{- else if eq .Values.antiAffinity "soft" -}}
-{{- $weighted := dict "weight" 100 "podAffinityTerm" $term -}}
-{{- $_ := set $affinity "podAntiAffinity" (dict "preferredDuringSchedulingIgnoredDuringExecution" (list $weighted)) -}}
+{{- if ne .Values.antiAffinity "none" -}}
+{{- $isHard := eq .Values.antiAffinity "hard" -}}
+{{- $kind := printf "%sDuringSchedulingIgnoredDuringExecution" (ternary "required" "preferred" $isHard) -}}
+{{- $anti := default dict $affinity.podAntiAffinity -}}
+{{- $own := ternary $term (dict "weight" 100 "podAffinityTerm" $term) $isHard -}}
+{{- $_ := set $anti $kind (append (default list (get $anti $kind)) $own) -}}
+{{- $_ := set $affinity "podAntiAffinity" $anti -}}
 {{- end -}}
 {{- if $affinity -}}
 affinity: {{- toYaml $affinity | nindent 2 }}
 {{- end -}}
+{{- end -}}
+
+{{/*
+The init container that keeps a node stopped for a restore or a recovery, as a list. Its variables describe a cluster of
+this node alone, so `roomcast restore` and `roomcast recover` need no further flags in it.
+*/}}
+{{- define "roomcast.repair" -}}
+{{- if and (ne (default "node" .Component) "gateway") (or (.Values.restore).enabled (.Values.recover).enabled) -}}
+{{- $address := printf "$(POD_NAME)%s" (include "roomcast.peerSuffix" .) -}}
+{{- if (.Values.recover).enabled -}}
+- name: recover
+  command: [roomcast, recover, --pause]
+{{- else -}}
+- name: restore
+  command:
+    - roomcast
+    - restore
+    - --wait-unless-serving
+    - {{ printf "%s.%s.svc.%s:%d" (include "roomcast.fullname" .) .Release.Namespace .Values.clusterDomain (int .Values.service.port) }}
+{{- end }}
+  image: {{ include "roomcast.image" . | quote }}
+  imagePullPolicy: {{ .Values.image.pullPolicy }}
+  env:
+    - name: POD_NAME
+      valueFrom:
+        fieldRef:
+          fieldPath: metadata.name
+    - {name: ROOMCAST_DATA_DIR, value: /var/lib/roomcast/node}
+    - {name: ROOMCAST_ADVERTISE_PEER, value: {{ $address | quote }}}
+    - {name: ROOMCAST_SEEDS, value: {{ $address | quote }}}
+  {{- with .Values.resources }}
+  resources: {{- toYaml . | nindent 4 }}
+  {{- end }}
+  securityContext: {{- toYaml .Values.securityContext | nindent 4 }}
+  volumeMounts:
+    - {name: data, mountPath: /var/lib/roomcast}
+{{- end -}}
+{{- end -}}
+
+{{/* What the pods of Helm hooks have in common. */}}
+{{- define "roomcast.hookPod" -}}
+restartPolicy: Never
+enableServiceLinks: false
+securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.nodeSelector }}
+nodeSelector: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end -}}
+
+{{- define "roomcast.hookContainer" -}}
+image: {{ include "roomcast.image" . | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext: {{- toYaml .Values.securityContext | nindent 2 }}
+resources:
+  requests: {cpu: 50m, memory: 32Mi}
+  limits: {memory: 128Mi}
 {{- end -}}

@@ -17,6 +17,11 @@ metadata:
 spec:
   {{- if not .Values.gateway.autoscaling.enabled }}
   replicas: {{ .Values.gateway.replicas }}
+  {{- else }}
+  {{- with include "roomcast.runningGateways" . | fromJson }}
+  # The running number: if an upgrade drops this field, Kubernetes resets it to 1.
+  replicas: {{ max 1 (int .spec.replicas) }}
+  {{- end }}
   {{- end }}
   minReadySeconds: {{ .Values.minReadySeconds }}
   strategy:

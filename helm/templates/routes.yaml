@@ -55,8 +55,11 @@ spec:
             type: PathPrefix
             value: {{ .path }}
       backendRefs:
-        - name: {{ include "roomcast.fullname" $ }}
+        - group: ""
+          kind: Service
+          name: {{ include "roomcast.fullname" $ }}
           port: {{ $.Values.service.port }}
+          weight: 1
       {{- with .timeouts }}
       timeouts: {{- toYaml . | nindent 8 }}
       {{- end }}

@@ -12,7 +12,7 @@ automountServiceAccountToken: false
 {{- end }}
 {{- if include "roomcast.leaves" . }}
 ---
-# A pod that ends asks whether its StatefulSet was made smaller, and nothing else.
+# The nodes read the size of their StatefulSet, and nothing else.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

@@ -12,8 +12,10 @@ spec:
   podManagementPolicy: Parallel
   minReadySeconds: {{ .Values.minReadySeconds }}
   updateStrategy:
-    type: {{ .Values.updateStrategy.type }}
-    {{- if eq .Values.updateStrategy.type "RollingUpdate" }}
+    {{- /* A rollout would stop at the first paused pod, so the operator deletes the pods. */}}
+    {{- $strategy := ternary "OnDelete" .Values.updateStrategy.type (not (empty (.Values.recover).enabled)) }}
+    type: {{ $strategy }}
+    {{- if eq $strategy "RollingUpdate" }}
     rollingUpdate:
       partition: {{ .Values.updateStrategy.partition }}
     {{- end }}
@@ -25,9 +27,14 @@ spec:
     matchLabels: {{- include "roomcast.selectorLabels" . | nindent 6 }}
   template: {{- include "roomcast.podTemplate" . | nindent 4 }}
   volumeClaimTemplates:
-    - metadata:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
         labels: {{- include "roomcast.selectorLabels" . | nindent 10 }}
+        {{- with .Values.persistence.annotations }}
+        annotations: {{- toYaml . | nindent 10 }}
+        {{- end }}
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.persistence.storageClassName }}

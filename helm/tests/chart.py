@@ -9,8 +9,11 @@ from __future__ import annotations
 import copy
 import importlib
 import itertools
+import re
+import shutil
 import subprocess
 import sys
+import tempfile
 from collections.abc import Callable
 from functools import lru_cache
 from pathlib import Path
@@ -22,6 +25,8 @@ from command import check_flags, check_start, check_values, flag, later_flags
 from links import check_links
 from monitoring import check_monitoring
 from objects import Doc, box, find, of_kind, pod
+from repair import check_repair
+from upgrades import check_upgrades
 
 schemas: Any = importlib.import_module("kubernetes_validate.utils")
 # Else it reads a large file anew for each object.
@@ -29,6 +34,8 @@ schemas.schema_contents = lru_cache(maxsize=None)(schemas.schema_contents)
 
 CHART = Path(__file__).resolve().parent.parent
 RELEASE, NAMESPACE = "rel", "rooms"
+# Add each version when it is released.
+RELEASED_VERSIONS = {"0.1.0"}
 VALUES = [None, *sorted((CHART / "ci").glob("*-values.yaml"))]
 
 # What must be refused, and a word of the reason that the reader must get.
@@ -54,6 +61,11 @@ REFUSED = [
     (["service.loadBalancerSourceRanges={10.0.0.0/8}"], "loadBalancerSourceRanges"),
     (["core.bootstrapExpect=3", "replicas=1"], "bootstrapExpect"),
     (["core.role=core"], "gateway.enabled"),
+    (["restore.enabled=true", "recover.enabled=true"], "recover.enabled"),
+    (["restore.enabled=true", "core.membership=static"], "core.membership"),
+    (["restore.enabled=true", "updateStrategy.partition=1"], "partition"),
+    (["service.ipFamilyPolicy=PreferDualStack"], "listenHost"),
+    (["clients.origins={app.example.com}"], "origins"),
     (["gateway.pods.replicas=3"], "replicas"),
     (["ingress.enabled=true"], "ingress.hosts"),
     (["httpRoute.enabled=true"], "parentRefs"),
@@ -148,6 +160,10 @@ def check_released(report: Report, helm: str, kube: str) -> None:
         docs = read(template(helm, kube, sets=[*case["sets"], *membership]).stdout)
         workload = find(docs, "StatefulSet")
         arguments = box(workload)["args"]
+        # Kubernetes adds these two fields by itself, so they are not a change.
+        for claim in workload["spec"]["volumeClaimTemplates"]:
+            kind = (claim.pop("apiVersion", ""), claim.pop("kind", ""))
+            report.claim("claim template", "has its kind", kind == ("v1", "PersistentVolumeClaim"))
         now = {
             "name": workload["metadata"]["name"],
             "fixed": {key: workload["spec"][key] for key in case["fixed"]},
@@ -158,6 +174,39 @@ def check_released(report: Report, helm: str, kube: str) -> None:
         for key, value in now.items():
             text = f"{key} is as it was in the first chart: {value}"
             report.claim(" ".join(case["sets"]) or "default values", text, value == case[key])
+
+
+def check_version(report: Report, docs: list[Doc]) -> None:
+    """Machines cache images by tag, so a new build must never reuse a released version."""
+    chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
+    crate = re.findall(r'(?m)^version = "(.+)"', (CHART.parent / "Cargo.toml").read_text())
+    tag = container(docs)["image"].rpartition(":")[2]
+    versions = {chart["version"], chart["appVersion"], tag}
+    report.claim("version", f"{versions} equals the crate's {crate}", versions == set(crate))
+    report.claim("version", f"{versions} is not released yet", not versions & RELEASED_VERSIONS)
+
+
+def check_platforms(report: Report, helm: str, kube: str) -> None:
+    """Values that other charts and platforms rely on."""
+    kind = "requiredDuringSchedulingIgnoredDuringExecution"
+    sets = [f"affinity.podAntiAffinity.{kind}[0].topologyKey=rack", "antiAffinity=hard",
+            "commonLabels.team=chat", "gateway.enabled=true"]
+    docs = read(template(helm, kube, sets=sets).stdout)
+    keys = [term["topologyKey"] for term in nodes(docs)["affinity"]["podAntiAffinity"][kind]]
+    report.claim("affinity", f"is merged: {keys}", keys == ["rack", "kubernetes.io/hostname"])
+    labelled = [*docs, workload(docs)["template"], find(docs, "Deployment")["spec"]["template"]]
+    report.claim("commonLabels", "are on every object and pod",
+                 all(doc["metadata"]["labels"].get("team") == "chat" for doc in labelled))
+    policy = find(docs, "Pod")["metadata"]["annotations"]["helm.sh/hook-delete-policy"]
+    report.claim("test pod", "stays for `helm test --logs`", "hook-succeeded" not in policy)
+    with tempfile.TemporaryDirectory() as parent:
+        shutil.copytree(CHART, Path(parent) / "charts" / "roomcast")
+        needs = [{"name": "roomcast", "version": "*", "condition": "roomcast.enabled"}]
+        chart = {"apiVersion": "v2", "name": "app", "version": "1.0.0", "dependencies": needs}
+        (Path(parent) / "Chart.yaml").write_text(yaml.safe_dump(chart))
+        done = run([helm, "template", parent, "--kube-version", kube,
+                    "--set", "roomcast.enabled=true"])
+    report.claim("subchart", f"renders\n{done.stderr}", "kind: StatefulSet" in done.stdout)
 
 
 def check_refusals(report: Report, helm: str, kube: str) -> None:
@@ -302,6 +351,14 @@ def main() -> None:
     rendered = check_matrix(report, helm, lint_version, kubes)
     check_refusals(report, helm, kubes[-1])
     check_released(report, helm, kubes[-1])
+    check_version(report, read(template(helm, kubes[-1]).stdout))
+    check_platforms(report, helm, kubes[-1])
+    rendered["a scale-down"] = check_upgrades(helm, CHART, kubes[-1], report.claim)
+    problems = schema_problems(kubes[-1], rendered["a scale-down"])
+    report.claim("a scale-down", f"fits the schemas: {problems}", not problems)
+    restoring, recovering = (read(template(helm, kubes[-1], sets=[f"{name}.enabled=true"]).stdout)
+                             for name in ("restore", "recover"))
+    check_repair(restoring, recovering, binary, report.claim)
     for where, docs in rendered.items():
         problems = check_links(docs) + start_problems(docs)
         report.claim(where, f"links and start command: {problems}", not problems)

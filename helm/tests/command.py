@@ -68,7 +68,9 @@ def membership_problems(workload: Doc, arguments: list[str], ordinal: int) -> li
     if not own.startswith(f"{name}-{ordinal}.{service}."):
         return [f"advertises {own}, which Kubernetes will not resolve"]
     if "--seeds" in arguments:
-        seeds = flag(arguments, "--seeds").split(",")
+        *seeds, last = flag(arguments, "--seeds").split(",")
+        if last != own.split(".", 1)[1]:
+            return [f"the last seed is {last}, not the headless Service"]
         expected = int(flag(arguments, "--bootstrap-expect"))
         is_seed = ordinal < expected
         fits = len(seeds) == expected and (own in seeds) == is_seed
@@ -100,7 +102,8 @@ def commands(docs: list[Doc]) -> list[list[str]]:
     """Every command line of `roomcast` in all pods: services, hooks, tests."""
     pods = [pod(workload) for workload in of_kind(docs, *WORKLOADS)]
     pods += [test["spec"] for test in of_kind(docs, "Pod")]
-    boxes = [container for spec in pods for container in spec["containers"]]
+    boxes = [container for spec in pods
+             for container in spec["containers"] + spec.get("initContainers", [])]
     lines = [b.get("command", []) + b.get("args", []) for b in boxes]
     hooks = [b.get("lifecycle", {}).get("preStop", {}) for b in boxes]
     lines += [hook["exec"]["command"] for hook in hooks if "exec" in hook]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from objects import WORKLOADS, Doc, box, labels, of_kind, pod, port_names, selects
+from objects import LEAVE_TIMEOUT, WORKLOADS, Doc, box, labels, of_kind, pod, port_names, selects
 
 TCP = "TCP"
 
@@ -83,8 +83,7 @@ def account_problems(workload: Doc, docs: list[Doc]) -> list[str]:
     accounts = {d["metadata"]["name"] for d in of_kind(docs, "ServiceAccount")}
     if accounts and spec["serviceAccountName"] not in accounts:
         problems.append("the pods name another service account")
-    hook = box(workload).get("lifecycle", {}).get("preStop", {}).get("exec", {}).get("command", [])
-    asks = "--leave-if-scaled-down" in hook
+    asks = any(entry["name"] == LEAVE_TIMEOUT for entry in box(workload)["env"])
     if spec.get("automountServiceAccountToken") is not asks:
         problems.append("the service account's token is mounted without need, or missing")
     rules = [rule for role in of_kind(docs, "Role") for rule in role["rules"]]

@@ -10,6 +10,9 @@ Doc = dict[str, Any]
 # Kinds that have pods of Roomcast.
 WORKLOADS = ("StatefulSet", "Deployment")
 
+# With this variable, a node reads its StatefulSet and removes scaled-down members.
+LEAVE_TIMEOUT = "ROOMCAST_LEAVE_TIMEOUT"
+
 
 def of_kind(docs: list[Doc], *kinds: str) -> list[Doc]:
     return [doc for doc in docs if doc["kind"] in kinds]

@@ -10,27 +10,18 @@ metadata:
   labels:
     # Not those of the release: it is no node.
     app.kubernetes.io/name: {{ $name }}-test
+    {{- with .Values.commonLabels }}{{ toYaml . | nindent 4 }}{{ end }}
   annotations:
     helm.sh/hook: test
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    # The pod stays after a success: Helm 3 reads its log for --logs only afterwards.
+    helm.sh/hook-delete-policy: before-hook-creation
+    {{- with .Values.test.podAnnotations }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
-  restartPolicy: Never
   automountServiceAccountToken: false
-  enableServiceLinks: false
-  securityContext: {{- toYaml .Values.podSecurityContext | nindent 4 }}
-  {{- with .Values.image.pullSecrets }}
-  imagePullSecrets: {{- toYaml . | nindent 4 }}
-  {{- end }}
-  {{- with .Values.nodeSelector }}
-  nodeSelector: {{- toYaml . | nindent 4 }}
-  {{- end }}
-  {{- with .Values.tolerations }}
-  tolerations: {{- toYaml . | nindent 4 }}
-  {{- end }}
+  {{- include "roomcast.hookPod" . | nindent 2 }}
   containers:
     - name: check
-      image: {{ include "roomcast.image" . | quote }}
-      imagePullPolicy: {{ .Values.image.pullPolicy }}
+      {{- include "roomcast.hookContainer" . | nindent 6 }}
       command: [roomcast, check]
       args:
         - --url
@@ -47,10 +38,6 @@ spec:
         {{- else if eq .Values.mode "production" }}
         - --refusal-is-an-answer
         {{- end }}
-      securityContext: {{- toYaml .Values.securityContext | nindent 8 }}
-      resources:
-        requests: {cpu: 50m, memory: 32Mi}
-        limits: {memory: 128Mi}
       {{- if .Values.tls.clientSecret }}
       # The CA of the clients' Secret counts beside those of the image.
       env:

@@ -1,0 +1,95 @@
+{{/* What an upgrade finds in the cluster, and the changes that it must reject. */}}
+
+{{- define "roomcast.runningSet" -}}
+{{- include "roomcast.lookup" (list . "apps/v1" "StatefulSet" (include "roomcast.fullname" .)) -}}
+{{- end -}}
+
+{{- define "roomcast.runningGateways" -}}
+{{- include "roomcast.lookup" (list . "apps/v1" "Deployment" (printf "%s-gateway" (include "roomcast.fullname" .))) -}}
+{{- end -}}
+
+{{/* Not empty if this pod spec has the port that the clients' Service targets. */}}
+{{- define "roomcast.servesClients" -}}
+{{- range .containers }}{{ range .ports }}{{ if eq (toString .name) "client" }}true{{ end }}{{ end }}{{ end -}}
+{{- end -}}
+
+{{/* Not empty if the running nodes serve clients and the gateways cannot take over yet. */}}
+{{- define "roomcast.awaitsGateways" -}}
+{{- $set := include "roomcast.runningSet" . | fromJson -}}
+{{- if and $set (include "roomcast.servesClients" $set.spec.template.spec) -}}
+{{- $gateways := include "roomcast.runningGateways" . | fromJson -}}
+{{- if lt (int (dig "status" "readyReplicas" 0 $gateways)) (int (max 1 (int (dig "spec" "replicas" 1 $gateways)))) -}}
+true
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/*
+Counts among the first N pods of the StatefulSet, given (list CONTEXT N), as JSON: ready pods, ready pods that serve
+clients, and pods that cannot take part in a scale-down with the service account of this upgrade.
+*/}}
+{{- define "roomcast.runningPods" -}}
+{{- $root := index . 0 -}}
+{{- $ready := 0 }}{{ $serving := 0 }}{{ $unprepared := 0 -}}
+{{- range $ordinal := until (int (index . 1)) -}}
+{{- $pod := include "roomcast.lookup" (list $root "v1" "Pod" (printf "%s-%d" (include "roomcast.fullname" $root) $ordinal)) | fromJson -}}
+{{- if $pod -}}
+{{- range dig "status" "conditions" list $pod -}}
+{{- if and (eq .type "Ready") (eq .status "True") -}}
+{{- $ready = add1 $ready -}}
+{{- if include "roomcast.servesClients" $pod.spec }}{{ $serving = add1 $serving }}{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- $leaves := contains "\"ROOMCAST_LEAVE_TIMEOUT\"" (toJson $pod.spec.containers) -}}
+{{- if not (and $leaves (eq $pod.spec.serviceAccountName (include "roomcast.serviceAccountName" $root))) -}}
+{{- $unprepared = add1 $unprepared -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- dict "ready" $ready "serving" $serving "unprepared" $unprepared | toJson -}}
+{{- end -}}
+
+{{/* Not empty if this upgrade takes away half of the pods or more: the rest has a majority only after they have left. */}}
+{{- define "roomcast.removesMajority" -}}
+{{- $set := include "roomcast.runningSet" . | fromJson -}}
+{{- if le (int (mul 2 .Values.replicas)) (int (dig "spec" "replicas" 0 $set)) -}}
+true
+{{- end -}}
+{{- end -}}
+
+{{- define "roomcast.upgradeGuards" -}}
+{{- with $set := include "roomcast.runningSet" . | fromJson -}}
+{{- $running := int $set.spec.replicas -}}
+{{- $wanted := int $.Values.replicas -}}
+{{- if and (eq $.Values.core.membership "static") (ne $running $wanted) -}}
+{{- fail (printf "replicas: this release has %d nodes for good; only with core.membership=seeds may that change" $running) -}}
+{{- end -}}
+{{- range (index $set.spec.template.spec.containers 0).ports -}}
+{{- if and (eq .name "peer") (ne (int .containerPort) (int $.Values.ports.peer)) -}}
+{{- fail (printf "ports.peer: this release was installed with %d, and its nodes know each other by it" (int .containerPort)) -}}
+{{- end -}}
+{{- end -}}
+
+{{- if lt $wanted $running -}}
+{{- if not (include "roomcast.leaves" $) -}}
+{{- fail "replicas: with core.leaveWhenScaledDown=false, the nodes of the removed pods would stay voters. Turn it on first, or remove one pod at a time with `kubectl scale` and `roomcast remove-node`" -}}
+{{- end -}}
+{{- $ready := int (include "roomcast.runningPods" (list $ $wanted) | fromJson).ready -}}
+{{- if le (int (mul 2 $ready)) $wanted -}}
+{{- fail (printf "replicas: only %d of the %d pods that would remain are ready, which is not a majority. Repair them first; if the cluster has never started, uninstall and install again" $ready $wanted) -}}
+{{- end -}}
+{{- if and (include "roomcast.removesMajority" $) (include "roomcast.runningPods" (list $ $running) | fromJson).unprepared -}}
+{{- fail (printf "replicas: some running pods come from an older chart or other values, and may fail to leave. Upgrade with replicas=%d first, wait for the rollout, then scale down" $running) -}}
+{{- end -}}
+{{- end -}}
+
+{{- if and (eq $.Values.core.role "core") (include "roomcast.awaitsGateways" $) -}}
+{{- fail "core.role: the gateways are not ready, so no pod would serve clients. Upgrade with core.role=all first, and wait for the gateways" -}}
+{{- end -}}
+{{- if and (not $.Values.gateway.enabled) (dig "status" "readyReplicas" 0 (include "roomcast.runningGateways" $ | fromJson)) -}}
+{{- if le (int (mul 2 (include "roomcast.runningPods" (list $ $running) | fromJson).serving)) $running -}}
+{{- fail "gateway.enabled: the nodes do not serve clients yet. Upgrade with core.role=all first, wait for the rollout, then turn the gateways off" -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}

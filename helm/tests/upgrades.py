@@ -1,0 +1,123 @@
+"""Upgrades of a running release. A copy of the chart reads the live objects from a file."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+import yaml
+
+from command import flag
+from objects import WORKLOADS, Doc, box, find, of_kind, pod, port_names
+
+LOOKUP = """{{- define "roomcast.lookup" -}}
+{{- $live := (index . 0).Values.global.live -}}
+{{- default dict (get $live (printf "%s/%s" (index . 2) (index . 3))) | toJson -}}
+{{- end -}}
+"""
+
+GATEWAYS = "gateway.enabled=true"
+SCALED = "gateway.autoscaling.enabled=true"
+
+
+def nodes_serve(docs: list[Doc]) -> bool:
+    return "client" in port_names(find(docs, "StatefulSet"))
+
+
+def checks_first(docs: list[Doc]) -> bool:
+    hooks = [doc["metadata"]["annotations"]["helm.sh/hook"] for doc in of_kind(docs, "Pod")]
+    return "pre-upgrade" in hooks
+
+
+def expects(docs: list[Doc]) -> str:
+    return flag(box(find(docs, "StatefulSet"))["args"], "--bootstrap-expect")
+
+
+@dataclass
+class Upgrade:
+    """The values before and after, and a word of the expected error or a test of the result."""
+
+    name: str
+    before: list[str]
+    after: list[str]
+    outcome: str | Callable[[list[Doc]], bool]
+    # Endings of the names of pods, or of the Deployment, that are not ready.
+    unready: tuple[str, ...] = ()
+
+
+UPGRADES = [
+    Upgrade("5 to 3", ["replicas=5"], [], lambda d: not checks_first(d)),
+    Upgrade("5 to 3 with the last pods down", ["replicas=5"], [], nodes_serve, ("-3", "-4")),
+    Upgrade("5 to 3 with the first pods down", ["replicas=5"], [], "majority", ("-0", "-1")),
+    Upgrade("3 to 1", [], ["replicas=1"], lambda d: checks_first(d) and expects(d) == "3"),
+    Upgrade("3 to 1 with pod 0 down", [], ["replicas=1"], "majority", ("-0",)),
+    Upgrade("3 to 1 from pods that cannot leave", ["core.leaveWhenScaledDown=false"],
+            ["replicas=1"], "may fail to leave"),
+    Upgrade("3 to 1 with another account", [], ["replicas=1", "serviceAccount.name=other"],
+            "may fail to leave"),
+    Upgrade("5 to 3 without leaving", ["replicas=5"], ["core.leaveWhenScaledDown=false"],
+            "would stay voters"),
+    Upgrade("3 to 5 with fixed members", ["core.membership=static"],
+            ["core.membership=static", "replicas=5"], "core.membership=seeds"),
+    Upgrade("another peer port", [], ["ports.peer=5001"], "ports.peer"),
+    Upgrade("gateways on", [], [GATEWAYS], nodes_serve),
+    Upgrade("gateways that do not start", [GATEWAYS, "core.role=all"], [GATEWAYS], nodes_serve,
+            ("-gateway",)),
+    Upgrade("gateways that are ready", [GATEWAYS, "core.role=all"], [GATEWAYS],
+            lambda d: not nodes_serve(d)),
+    Upgrade("core nodes keep their role", [GATEWAYS], [GATEWAYS], lambda d: not nodes_serve(d),
+            ("-gateway",)),
+    Upgrade("the role core before the gateways", [], [GATEWAYS, "core.role=core"], "not ready"),
+    Upgrade("gateways off in one step", [GATEWAYS], [], "core.role=all"),
+    Upgrade("gateways off in two steps", [GATEWAYS, "core.role=all"], [], nodes_serve),
+    Upgrade("broken gateways off", [GATEWAYS], [], nodes_serve, ("-gateway",)),
+    Upgrade("autoscaling on", [GATEWAYS, "gateway.replicas=4"], [GATEWAYS, SCALED],
+            lambda d: bool(find(d, "Deployment")["spec"].get("replicas") == 4)),
+]
+
+
+def live_objects(docs: list[Doc], unready: tuple[str, ...]) -> dict[str, Doc]:
+    """The objects that Kubernetes would have for this rendering, by kind and name."""
+    live = {}
+    for workload in of_kind(docs, *WORKLOADS):
+        name, replicas = workload["metadata"]["name"], workload["spec"]["replicas"]
+        status = {} if name.endswith(unready) else {"readyReplicas": replicas}
+        live[f"{workload['kind']}/{name}"] = {**workload, "status": status}
+        for member in (f"{name}-{ordinal}" for ordinal in range(replicas)):
+            ready = {"type": "Ready", "status": str(not member.endswith(unready))}
+            live[f"Pod/{member}"] = {"spec": pod(workload), "status": {"conditions": [ready]}}
+    return live
+
+
+def check_upgrades(helm: str, chart: Path, kube: str,
+                   claim: Callable[[str, str, bool], None]) -> list[Doc]:
+    """Judges every upgrade. Returns the objects of a scale-down that has the pre-upgrade hook."""
+    with tempfile.TemporaryDirectory() as scratch:
+        copy, values = Path(scratch) / "chart", Path(scratch) / "live.json"
+        shutil.copytree(chart, copy)
+        (copy / "templates" / "_lookup.tpl").write_text(LOOKUP)
+
+        def render(sets: list[str], live: dict[str, Doc]) -> tuple[list[Doc], str]:
+            values.write_text(json.dumps({"global": {"live": live}}))
+            line = [helm, "template", "rel", str(copy), "--kube-version", kube, "-f", str(values)]
+            line += [word for pair in sets for word in ("--set", pair)]
+            done = subprocess.run(line, capture_output=True, text=True, timeout=120, check=False)
+            return [doc for doc in yaml.safe_load_all(done.stdout) if doc], done.stderr
+
+        hooked: list[Doc] = []
+        for case in UPGRADES:
+            before, _ = render(case.before, {})
+            after, error = render(case.after, live_objects(before, case.unready))
+            if isinstance(case.outcome, str):
+                holds = not after and case.outcome in error
+            else:
+                holds = bool(after) and case.outcome(after)
+            claim(f"upgrade: {case.name}", f"has the expected outcome\n{error}",
+                  bool(before) and holds)
+            hooked = after if checks_first(after) else hooked
+        return hooked
