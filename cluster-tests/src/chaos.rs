@@ -1,8 +1,9 @@
 //! Random trouble for a running cluster and its clients, from a seed: connections are cut, frozen
 //! and made half-open, nodes are killed, paused and drained, their disks fill, hang and are
-//! restored, and everything comes back.
+//! restored, members and gateways come and go, and everything comes back.
 
 mod disks;
+mod members;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,8 +14,10 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use tokio::time::{Instant, sleep};
 
+pub use self::members::INDEXES;
 use crate::cluster::Cluster;
 use crate::link::Route;
+use crate::operator::Operator;
 use crate::seat::Seat;
 
 /// A drained node of a busy cluster ends within this.
@@ -22,7 +25,7 @@ const DRAINED_WITHIN: Duration = Duration::from_secs(40);
 
 /// One kind of trouble, how often it is chosen, and the word that asks for it; connections always
 /// have theirs.
-const TROUBLES: [(Trouble, u32, &str); 13] = [
+const TROUBLES: [(Trouble, u32, &str); 21] = [
     (Trouble::Cut, 30, ""),
     (Trouble::CloseByClient, 10, ""),
     (Trouble::HalfOpen, 15, ""),
@@ -36,6 +39,14 @@ const TROUBLES: [(Trouble, u32, &str); 13] = [
     (Trouble::FullDisk, 5, FULL),
     (Trouble::OldDisk, 4, OLD),
     (Trouble::FrozenDisk, 5, FROZEN),
+    (Trouble::AddNode, 12, MEMBERS),
+    (Trouble::RemoveNode, 12, MEMBERS),
+    (Trouble::WipeNode, 14, MEMBERS),
+    (Trouble::ReplaceNode, 8, MEMBERS),
+    (Trouble::AddGateway, 4, GATEWAYS),
+    (Trouble::RemoveGateway, 4, GATEWAYS),
+    (Trouble::WipeGateway, 4, GATEWAYS),
+    (Trouble::ReplaceGateway, 4, GATEWAYS),
 ];
 /// Asks for disks that fill; each node needs one of its own.
 pub const FULL: &str = "full";
@@ -43,8 +54,14 @@ pub const FULL: &str = "full";
 pub const OLD: &str = "old";
 /// Asks for disks that hang; each node needs one of its own.
 pub const FROZEN: &str = "frozen";
+/// Asks for nodes that are added, removed, wiped and replaced.
+const MEMBERS: &str = "members";
+/// Asks for gateways that are added, removed, wiped and replaced.
+const GATEWAYS: &str = "gateways";
+/// A kind that has not happened yet is this much more likely, so that a short run has all kinds.
+const FIRST_TIME_FACTOR: u32 = 20;
 
-/// What can happen; from `Kill` on to nodes.
+/// What can happen; from `Kill` on to nodes, from `AddNode` on to the membership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Trouble {
     /// Some connections end.
@@ -65,7 +82,7 @@ pub enum Trouble {
     Pause,
     /// SIGTERM of a node, and a restart.
     Drain,
-    /// Two nodes die at once and come back after seconds.
+    /// All members but one die at once and come back after seconds.
     LoseQuorum,
     /// A node's disk is full for a while.
     FullDisk,
@@ -73,6 +90,26 @@ pub enum Trouble {
     OldDisk,
     /// A node's disk hangs for a while.
     FrozenDisk,
+    /// A new node joins.
+    AddNode,
+    /// A member is removed.
+    RemoveNode,
+    /// A member loses its disk, and an empty node starts at its address.
+    WipeNode,
+    /// A new node joins at another address, then a running or dead member is removed.
+    ReplaceNode,
+    /// A new gateway starts.
+    AddGateway,
+    /// A gateway is stopped or killed, and does not return.
+    RemoveGateway,
+    /// A gateway is killed, and an empty one starts at its address at once.
+    WipeGateway,
+    /// A new gateway starts at another address, and an old one is stopped or killed.
+    ReplaceGateway,
+}
+
+fn pick(rng: &mut StdRng, indexes: &[usize]) -> usize {
+    indexes[rng.random_range(0..indexes.len())]
 }
 
 /// The breaker: one trouble after the other, so that never more than it says is broken.
@@ -81,11 +118,12 @@ pub struct Chaos {
     rng: StdRng,
     /// What it chooses from, with weights.
     troubles: Vec<(Trouble, u32)>,
-    /// How often each happened.
+    /// How often each kind that was asked for happened.
     pub counts: BTreeMap<Trouble, u64>,
     /// Rooms that seats move between.
     rooms: Vec<String>,
-    nodes: usize,
+    /// Changes the membership, and knows which indexes are members and gateways.
+    pub operator: Operator,
 }
 
 impl Chaos {
@@ -93,7 +131,12 @@ impl Chaos {
     ///
     /// # Errors
     /// When a kind is unknown.
-    pub fn new(seed: u64, nodes: usize, rooms: Vec<String>, kinds: &[String]) -> io::Result<Self> {
+    pub fn new(
+        seed: u64,
+        operator: Operator,
+        rooms: Vec<String>,
+        kinds: &[String],
+    ) -> io::Result<Self> {
         let known = |kind: &&String| TROUBLES.iter().any(|(_, _, word)| word == kind);
         if let Some(kind) = kinds.iter().find(|kind| !known(kind)) {
             return Err(io::Error::other(format!("there is no trouble `{kind}`")));
@@ -102,12 +145,15 @@ impl Chaos {
         let troubles = TROUBLES.iter().filter(|(_, _, word)| asked(word));
         Ok(Self {
             rng: rand::SeedableRng::seed_from_u64(seed),
+            counts: troubles
+                .clone()
+                .map(|(trouble, ..)| (*trouble, 0))
+                .collect(),
             troubles: troubles
                 .map(|(trouble, weight, _)| (*trouble, *weight))
                 .collect(),
-            counts: BTreeMap::new(),
             rooms,
-            nodes,
+            operator,
         })
     }
 
@@ -121,11 +167,23 @@ impl Chaos {
         seats: &[Seat],
         end: Instant,
     ) -> io::Result<()> {
+        let started = Instant::now();
         while Instant::now() < end {
             let trouble = self.choose();
             *self.counts.entry(trouble).or_default() += 1;
+            if trouble >= Trouble::Kill {
+                println!(
+                    "soak: {:>4} s, {trouble:?} with members at {:?}, gateways at {:?}",
+                    started.elapsed().as_secs(),
+                    self.operator.members(),
+                    self.operator.gateways()
+                );
+            }
             self.make(trouble, cluster, seats).await?;
-            sleep(Duration::from_millis(self.rng.random_range(200..1_500))).await;
+            // A pause after a membership change would hide readiness that comes too early.
+            if trouble < Trouble::AddNode {
+                sleep(Duration::from_millis(self.rng.random_range(200..1_500))).await;
+            }
         }
         for seat in seats {
             seat.link.route(Route::RoundRobin);
@@ -134,8 +192,13 @@ impl Chaos {
     }
 
     fn choose(&mut self) -> Trouble {
+        let weight = |(trouble, weight): &(Trouble, u32)| match self.counts[trouble] {
+            _ if !members::is_possible(*trouble, &self.operator) => 0,
+            0 => weight * FIRST_TIME_FACTOR,
+            _ => *weight,
+        };
         self.troubles
-            .choose_weighted(&mut self.rng, |(_, weight)| *weight)
+            .choose_weighted(&mut self.rng, weight)
             .map_or(Trouble::Cut, |(trouble, _)| *trouble)
     }
 
@@ -151,14 +214,18 @@ impl Chaos {
                 seat.link.route(Route::RoundRobin);
             }
         }
+        let members = self.operator.members();
         match trouble {
+            _ if trouble >= Trouble::AddNode => {
+                members::change(trouble, &mut self.rng, &mut self.operator, cluster).await
+            }
             Trouble::Kill | Trouble::Pause | Trouble::Drain => {
                 self.break_node(trouble, cluster).await
             }
             Trouble::LoseQuorum => self.lose_quorum(cluster).await,
-            Trouble::FullDisk => disks::fill(&mut self.rng, cluster).await,
-            Trouble::OldDisk => disks::restore(&mut self.rng, cluster).await,
-            Trouble::FrozenDisk => disks::freeze(&mut self.rng, cluster).await,
+            Trouble::FullDisk => disks::fill(&mut self.rng, cluster, &members).await,
+            Trouble::OldDisk => disks::restore(&mut self.rng, cluster, &members).await,
+            Trouble::FrozenDisk => disks::freeze(&mut self.rng, cluster, &members).await,
             Trouble::MoveRooms => {
                 for seat in self.some(seats) {
                     self.move_room(seat).await;
@@ -166,7 +233,8 @@ impl Chaos {
                 Ok(())
             }
             _ => {
-                self.break_connections(trouble, seats).await;
+                self.break_connections(trouble, seats, &cluster.running())
+                    .await;
                 Ok(())
             }
         }
@@ -177,14 +245,12 @@ impl Chaos {
         seats.choose_multiple(&mut self.rng, count).collect()
     }
 
-    async fn break_connections(&mut self, trouble: Trouble, seats: &[Seat]) {
-        let nodes = self.nodes;
+    async fn break_connections(&mut self, trouble: Trouble, seats: &[Seat], running: &[usize]) {
         let seats = self.some(seats);
         for seat in &seats {
-            seat.link.route(match self.rng.random_range(0..=nodes) {
-                node if node < nodes => Route::Only(node),
-                _ => Route::RoundRobin,
-            });
+            let only = running.get(self.rng.random_range(0..=running.len()));
+            seat.link
+                .route(only.map_or(Route::RoundRobin, |index| Route::Only(*index)));
             match trouble {
                 Trouble::Cut => seat.link.cut(),
                 Trouble::CloseByClient => seat.client.cut().await,
@@ -226,7 +292,7 @@ impl Chaos {
     }
 
     async fn break_node(&mut self, trouble: Trouble, cluster: &mut Cluster) -> io::Result<()> {
-        let index = self.rng.random_range(0..cluster.nodes.len());
+        let index = pick(&mut self.rng, &cluster.running());
         match trouble {
             Trouble::Pause => {
                 cluster.nodes[index].pause()?;
@@ -254,10 +320,8 @@ impl Chaos {
     }
 
     async fn lose_quorum(&mut self, cluster: &mut Cluster) -> io::Result<()> {
-        let kept = self.rng.random_range(0..cluster.nodes.len());
-        let lost: Vec<usize> = (0..cluster.nodes.len())
-            .filter(|index| *index != kept)
-            .collect();
+        let mut lost = self.operator.members();
+        lost.remove(self.rng.random_range(0..lost.len()));
         for index in &lost {
             cluster.nodes[*index].kill9()?;
         }

@@ -1,5 +1,6 @@
 //! A cluster of real node processes on loopback: started, asked for its leaders, broken, restarted.
 
+mod launch;
 mod spec;
 
 use std::collections::BTreeMap;
@@ -12,11 +13,12 @@ use serde::Deserialize;
 use tempfile::TempDir;
 use tokio::time::sleep;
 
+pub use self::launch::Role;
 pub use self::spec::ClusterSpec;
 use crate::disk::Disk;
 use crate::http;
 use crate::ports::PortBlock;
-use crate::process::{Launch, NodeProcess, roomcast_binary};
+use crate::process::NodeProcess;
 
 /// A node of a debug build on a busy machine is ready within this.
 const READY_WITHIN: Duration = Duration::from_secs(30);
@@ -33,9 +35,27 @@ const NODES_PER_BLOCK: usize = 5;
 pub struct Status {
     /// Who answered.
     pub node_id: u64,
+    /// Empty until the node belongs to a cluster.
+    #[serde(default)]
+    pub cluster_id: String,
+    /// The members that the node knows.
+    #[serde(default)]
+    pub nodes: Vec<NodeStatus>,
     /// One entry per Raft group.
     #[serde(default)]
     pub groups: Vec<GroupStatus>,
+}
+
+/// One member as the answering node sees it.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub struct NodeStatus {
+    /// Its node id.
+    pub id: u64,
+    /// Its peer address.
+    pub address: String,
+    /// Whether it is a voter.
+    pub votes: bool,
 }
 
 /// One Raft group as the answering node sees it.
@@ -95,6 +115,19 @@ pub struct Cluster {
     _ports: Vec<PortBlock>,
 }
 
+/// A folder that is removed on drop, unless the environment variable `KEEP` is set.
+///
+/// # Errors
+/// When it cannot be created.
+pub fn temporary_folder(within: Option<&Path>) -> io::Result<TempDir> {
+    let mut folder = within.map_or_else(tempfile::tempdir, tempfile::tempdir_in)?;
+    if std::env::var_os("KEEP").is_some() {
+        folder.disable_cleanup(true);
+        println!("keeping {}", folder.path().display());
+    }
+    Ok(folder)
+}
+
 impl Cluster {
     /// Starts all nodes and waits until each is ready.
     ///
@@ -112,8 +145,7 @@ impl Cluster {
     /// When a node cannot be started or is not ready in time.
     pub async fn run(&mut self, spec: &ClusterSpec) -> io::Result<()> {
         for index in 0..spec.founders.unwrap_or(spec.nodes + spec.gateways) {
-            let launch = self.launch(index, spec)?;
-            self.nodes.push(NodeProcess::start(launch)?);
+            self.start_as(index, spec, &Role::of(spec, index))?;
         }
         self.wait_all_ready().await
     }
@@ -124,8 +156,7 @@ impl Cluster {
     /// When it cannot be started or is not ready in time.
     pub async fn join(&mut self, spec: &ClusterSpec) -> io::Result<()> {
         let index = self.nodes.len();
-        let launch = self.launch(index, spec)?;
-        self.nodes.push(NodeProcess::start(launch)?);
+        self.start_as(index, spec, &Role::of(spec, index))?;
         self.wait_ready(index).await
     }
 
@@ -150,10 +181,7 @@ impl Cluster {
             })
         });
         let addrs = addrs.collect::<io::Result<Vec<_>>>()?;
-        let folder = match &spec.within {
-            Some(within) => tempfile::tempdir_in(within)?,
-            None => tempfile::tempdir()?,
-        };
+        let folder = temporary_folder(spec.within.as_deref())?;
         let (mut disks, mut node_within) = (Vec::new(), spec.node_within.clone());
         for (index, bytes) in (0..spec.nodes).filter_map(|index| Some((index, spec.disk_bytes?))) {
             let disk = Disk::that_freezes(bytes)?;
@@ -175,59 +203,29 @@ impl Cluster {
         })
     }
 
-    fn launch(&self, index: usize, spec: &ClusterSpec) -> io::Result<Launch> {
-        let id = index + 1;
-        let addrs = self.addrs[index];
-        let members = self.addrs.iter().take(spec.founders.unwrap_or(spec.nodes));
-        let data_dir = self.data_dir(index).display().to_string();
-        let place = if spec.founders.is_some() && index < spec.nodes {
-            let seeds: Vec<String> = members.map(|addrs| addrs.known.to_string()).collect();
-            vec![("--data-dir", data_dir), ("--seeds", seeds.join(","))]
-        } else if index < spec.nodes {
-            let member = |(addrs, id): (&NodeAddrs, i32)| format!("{id}={}", addrs.known);
-            let members: Vec<String> = members.zip(1..).map(member).collect();
-            vec![
-                ("--node-id", id.to_string()),
-                ("--data-dir", data_dir),
-                ("--initial-cluster", members.join(",")),
-            ]
-        } else {
-            let seeds: Vec<String> = members.map(|addrs| addrs.known.to_string()).collect();
-            vec![
-                ("--role", "gateway".to_owned()),
-                ("--seeds", seeds.join(",")),
-            ]
-        };
-        let ports = [
-            ("--client-addr", addrs.client.to_string()),
-            ("--api-addr", addrs.api.to_string()),
-            ("--peer-addr", addrs.peer.to_string()),
-        ];
-        let mut args = vec!["serve".to_owned()];
-        for (name, value) in place.into_iter().chain(ports) {
-            args.extend([name.to_owned(), value]);
+    /// Whether a process was started at an index and has not been waited for.
+    #[must_use]
+    pub fn is_up(&self, index: usize) -> bool {
+        self.nodes.get(index).is_some_and(NodeProcess::is_up)
+    }
+
+    /// The indexes that are up.
+    #[must_use]
+    pub fn running(&self) -> Vec<usize> {
+        let indexes = 0..self.nodes.len();
+        indexes.filter(|index| self.is_up(*index)).collect()
+    }
+
+    /// Kills a node and deletes its data directory, if it has one.
+    ///
+    /// # Errors
+    /// When either fails.
+    pub fn wipe(&mut self, index: usize) -> io::Result<()> {
+        self.nodes[index].kill9()?;
+        match std::fs::remove_dir_all(self.data_dir(index)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed,
         }
-        args.extend(spec.flags.iter().cloned());
-        args.extend(spec.node_flags.get(&index).into_iter().flatten().cloned());
-        let mut binary = spec.binary.clone().map_or_else(roomcast_binary, Ok)?;
-        if let Some(files) = spec.open_files {
-            let shell = ["-c".to_owned(), format!("ulimit -n {files}; exec \"$@\"")];
-            let program = ["sh".to_owned(), binary.display().to_string()];
-            args.splice(..0, shell.into_iter().chain(program));
-            binary = PathBuf::from("/bin/sh");
-        }
-        let launch = Launch {
-            name: format!("node {id}"),
-            binary,
-            args,
-            env: spec.env.clone(),
-            log: self.folder.path().join(format!("node-{id}.log")),
-        };
-        Ok(if spec.is_bound {
-            launch.bound_node()
-        } else {
-            launch
-        })
     }
 
     /// Where a node keeps its data.
@@ -310,10 +308,8 @@ impl Cluster {
     /// # Errors
     /// When one is not ready in time.
     pub async fn wait_all_ready(&self) -> io::Result<()> {
-        for index in 0..self.nodes.len() {
-            if self.nodes[index].is_up() {
-                self.wait_ready(index).await?;
-            }
+        for index in self.running() {
+            self.wait_ready(index).await?;
         }
         Ok(())
     }
@@ -323,7 +319,15 @@ impl Cluster {
     /// # Errors
     /// When it is not ready in time; the text holds the last answer.
     pub async fn wait_ready(&self, index: usize) -> io::Result<()> {
-        let deadline = Instant::now() + READY_WITHIN;
+        self.wait_ready_within(index, READY_WITHIN).await
+    }
+
+    /// The same with another time limit.
+    ///
+    /// # Errors
+    /// When it is not ready in time; the text holds the last answer.
+    pub async fn wait_ready_within(&self, index: usize, within: Duration) -> io::Result<()> {
+        let deadline = Instant::now() + within;
         loop {
             // The API port tells the same of a node whose client port has TLS.
             let (port, path, ready) = match self.has_client_tls {
@@ -413,9 +417,7 @@ impl Cluster {
                 }
             }
             let index = best.and_then(|(_, leader)| usize::try_from(leader).ok()?.checked_sub(1));
-            if let Some(index) =
-                index.filter(|index| self.nodes.get(*index).is_some_and(NodeProcess::is_up))
-            {
+            if let Some(index) = index.filter(|index| self.is_up(*index)) {
                 return Ok(index);
             }
             sleep(POLL).await;

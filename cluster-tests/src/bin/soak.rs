@@ -1,9 +1,11 @@
-//! `make soak MINUTES=n`: a cluster of three under random trouble with clients of every make,
-//! judged by the oracle. Prints its seed first, its totals and `N passed, N failed` last.
+//! `make soak MINUTES=n`: a cluster of three to five nodes and up to two gateways under random
+//! trouble with clients of every make, judged by the oracle. Prints its seed first, its totals and
+//! `N passed, N failed` last.
 //!
-//! Environment: `MINUTES` (5), `SEED` (random), and what may happen to nodes: `KINDS`, by default
-//! all of `kill,pause,drain,full,old,frozen`. `full` and `frozen` disks are skipped for users who
-//! may not mount any.
+//! Environment: `MINUTES` (5), `SEED` (random), `DISCOVERY` (`seeds` for an even seed, `static` for
+//! an odd one), and what may happen to nodes: `KINDS`, by default all of
+//! `kill,pause,drain,full,old,frozen,members,gateways`. `full` and `frozen` disks are skipped for
+//! users who may not mount any.
 
 use std::io;
 use std::process::ExitCode;
@@ -12,12 +14,13 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
-use roomcast_cluster_tests::chaos::{Chaos, FROZEN, FULL};
+use roomcast_cluster_tests::chaos::{Chaos, FROZEN, FULL, INDEXES};
 use roomcast_cluster_tests::client::{Client, State};
 use roomcast_cluster_tests::cluster::ClusterSpec;
 use roomcast_cluster_tests::disk::Disk;
 use roomcast_cluster_tests::follower::{Follower, FollowerSpec};
 use roomcast_cluster_tests::link::Route;
+use roomcast_cluster_tests::operator::{Discovery, Operator};
 use roomcast_cluster_tests::oracle::lifecycle::Lifecycle;
 use roomcast_cluster_tests::oracle::{Oracle, Report, Target};
 use roomcast_cluster_tests::payload::Body;
@@ -28,6 +31,7 @@ use roomcast_cluster_tests::stage::{Stage, calm, lifecycle_calm};
 use roomcast_cluster_tests::visitor::{VisitorSpec, Visitors};
 use tokio::time::{Instant, interval};
 
+/// The nodes that bootstrap the cluster.
 const NODES: usize = 3;
 const ROOMS: usize = 6;
 /// Of each make, in the first namespace.
@@ -41,11 +45,13 @@ const TOLD_WITHIN: Duration = Duration::from_secs(30);
 /// A follower goes to the next node after this, if nothing has driven it there.
 const FOLLOWER_STAY: Duration = Duration::from_secs(5);
 /// What may happen to nodes unless `KINDS` says it.
-const KINDS: &str = "kill,pause,drain,full,old,frozen";
+const KINDS: &str = "kill,pause,drain,full,old,frozen,members,gateways";
 /// Of each node's own disk, where they have one; nothing of it is taken before it is written.
 const DISK_BYTES: u64 = 4 << 30;
 /// Before there is any trouble.
 const CONNECTED_WITHIN: Duration = Duration::from_secs(20);
+/// Failed commands that the summary shows.
+const EXAMPLES_MAX: usize = 10;
 
 /// Who plays beside the seats and the publishers of the stage.
 #[derive(Default)]
@@ -218,7 +224,14 @@ async fn make_trouble(
         ended = chaos.run(&mut stage.cluster, &stage.seats, started + period) => ended,
         () = progress => unreachable!("progress is endless"),
     };
-    println!("soak: trouble {:?}", chaos.counts);
+    for (trouble, count) in &chaos.counts {
+        println!("soak: {count:>4} steps of {trouble:?}");
+    }
+    let retried = &chaos.operator.retried;
+    println!("soak: {} commands failed and were repeated", retried.len());
+    for failure in retried.iter().take(EXAMPLES_MAX) {
+        println!("  {failure}");
+    }
     ended
 }
 
@@ -303,17 +316,33 @@ fn kinds() -> Vec<String> {
     kinds
 }
 
+fn discovery(seed: u64) -> io::Result<Discovery> {
+    match std::env::var("DISCOVERY").ok().as_deref() {
+        Some("seeds") => Ok(Discovery::Seeds),
+        Some("static") => Ok(Discovery::Static),
+        Some(other) => Err(io::Error::other(format!(
+            "DISCOVERY is `{other}`; expected `seeds` or `static`"
+        ))),
+        None if seed.is_multiple_of(2) => Ok(Discovery::Seeds),
+        None => Ok(Discovery::Static),
+    }
+}
+
 async fn soak(seed: u64, period: Duration) -> io::Result<Vec<Check>> {
     let mut rng = StdRng::seed_from_u64(seed);
-    let kinds = kinds();
-    println!("soak: nodes have {}", kinds.join(", "));
-    let chaos = Chaos::new(seed, NODES, (0..ROOMS).map(room).collect(), &kinds)?;
+    let (kinds, discovery) = (kinds(), discovery(seed)?);
+    println!(
+        "soak: discovery {discovery:?}; nodes have {}",
+        kinds.join(", ")
+    );
     let window = format!("{}s", RESUME_WINDOW.as_secs());
-    let mut spec = ClusterSpec::new(NODES).flag("--resume-window", &window);
+    let mut spec = ClusterSpec::new(INDEXES).flag("--resume-window", &window);
     if kinds.iter().any(|kind| kind == FULL || kind == FROZEN) {
         spec.disk_bytes = Some(DISK_BYTES);
     }
-    let mut stage = Stage::open(&spec).await?;
+    let (operator, cluster) = Operator::bootstrap(spec, discovery, NODES).await?;
+    let chaos = Chaos::new(seed, operator, (0..ROOMS).map(room).collect(), &kinds)?;
+    let mut stage = Stage::on(cluster)?;
     let second = Oracle::new();
     let lifecycles = [
         ("/", stage.oracle.lifecycle.clone()),
@@ -325,6 +354,10 @@ async fn soak(seed: u64, period: Duration) -> io::Result<Vec<Check>> {
     }
     let cast = populate(&mut stage, &second, &mut rng).await;
     let ended = make_trouble(&mut stage, &second, chaos, period).await;
+    if let Err(error) = &ended {
+        // The publishers of a cluster that has stopped do not finish, so no summary may follow.
+        println!("soak: a step failed: {error}");
+    }
     let passed = ended.is_ok();
     let what = ended
         .err()
@@ -357,7 +390,7 @@ async fn main() -> ExitCode {
         |seed| seed as u64,
     );
     let minutes = number("MINUTES").unwrap_or(5.0);
-    println!("soak: seed {seed}, {minutes} min, {NODES} nodes");
+    println!("soak: seed {seed}, {minutes} min, {NODES} nodes at first");
     let checks = soak(seed, Duration::from_secs_f64(minutes * 60.0))
         .await
         .unwrap_or_else(|error| {

@@ -10,6 +10,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use tokio::process::Command;
 use tokio::time::sleep;
 
+use super::pick;
 use crate::cluster::Cluster;
 
 /// What a full disk may have left: nothing, less than a snapshot needs, less than the reserve.
@@ -21,8 +22,12 @@ fn some(rng: &mut StdRng, milliseconds: std::ops::Range<u64>) -> Duration {
 
 /// Something else takes the space of a node's disk, and gives it back. Sometimes the node is killed
 /// meanwhile, and has to start without space.
-pub(super) async fn fill(rng: &mut StdRng, cluster: &mut Cluster) -> io::Result<()> {
-    let node = rng.random_range(0..cluster.nodes.len());
+pub(super) async fn fill(
+    rng: &mut StdRng,
+    cluster: &mut Cluster,
+    members: &[usize],
+) -> io::Result<()> {
+    let node = pick(rng, members);
     let left = LEFT_BYTES.choose(rng).copied().unwrap_or_default();
     cluster.disks[node].fill(left)?;
     sleep(some(rng, 500..12_000)).await;
@@ -36,8 +41,12 @@ pub(super) async fn fill(rng: &mut StdRng, cluster: &mut Cluster) -> io::Result<
 }
 
 /// A node's disk takes and gives nothing for a while.
-pub(super) async fn freeze(rng: &mut StdRng, cluster: &mut Cluster) -> io::Result<()> {
-    let node = rng.random_range(0..cluster.nodes.len());
+pub(super) async fn freeze(
+    rng: &mut StdRng,
+    cluster: &mut Cluster,
+    members: &[usize],
+) -> io::Result<()> {
+    let node = pick(rng, members);
     let period = some(rng, 500..15_000);
     let changed = |done: bool| match done {
         true => Ok(()),
@@ -51,8 +60,12 @@ pub(super) async fn freeze(rng: &mut StdRng, cluster: &mut Cluster) -> io::Resul
 
 /// A node comes back with the data that it had some seconds ago: a restored volume. In the worse
 /// order the one that was away meanwhile comes back first, and who knows better comes last.
-pub(super) async fn restore(rng: &mut StdRng, cluster: &mut Cluster) -> io::Result<()> {
-    let mut order: Vec<usize> = (0..cluster.nodes.len()).collect();
+pub(super) async fn restore(
+    rng: &mut StdRng,
+    cluster: &mut Cluster,
+    members: &[usize],
+) -> io::Result<()> {
+    let mut order = members.to_vec();
     order.shuffle(rng);
     let node = order[0];
     let (data, copy) = (cluster.data_dir(node), cluster.folder().join("older"));

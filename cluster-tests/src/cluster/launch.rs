@@ -1,0 +1,125 @@
+//! The command line of a node: how it finds its cluster, its ports, its flags.
+
+use std::io;
+use std::path::PathBuf;
+
+use super::{Cluster, ClusterSpec};
+use crate::process::{Launch, NodeProcess, roomcast_binary};
+
+/// What a process is started as. Other nodes are named by their index in the cluster.
+#[derive(Debug, Clone)]
+pub enum Role {
+    /// A node with `--node-id` and `--initial-cluster`.
+    Listed {
+        /// Its node id.
+        id: u64,
+        /// The id and the index of each node in its list.
+        members: Vec<(u64, usize)>,
+    },
+    /// A node with `--seeds`.
+    Seeded {
+        /// Its seeds.
+        seeds: Vec<usize>,
+        /// Its `--bootstrap-expect`, if it has one.
+        expect: Option<usize>,
+    },
+    /// A gateway.
+    Gateway {
+        /// Its seeds.
+        seeds: Vec<usize>,
+    },
+}
+
+impl Role {
+    /// The role that a specification gives to an index.
+    pub(super) fn of(spec: &ClusterSpec, index: usize) -> Self {
+        let seeds: Vec<usize> = (0..spec.founders.unwrap_or(spec.nodes)).collect();
+        if index >= spec.nodes {
+            Self::Gateway { seeds }
+        } else if spec.founders.is_some() {
+            let expect = None;
+            Self::Seeded { seeds, expect }
+        } else {
+            let (id, members) = (index as u64 + 1, (1..).zip(seeds).collect());
+            Self::Listed { id, members }
+        }
+    }
+}
+
+impl Cluster {
+    /// Starts a process at an index whose process is down, or at the first index that has had none.
+    /// Does not wait until it is ready.
+    ///
+    /// # Errors
+    /// When it cannot be started.
+    ///
+    /// # Panics
+    /// When the index is in use, or an earlier index has never been used.
+    pub fn start_as(&mut self, index: usize, spec: &ClusterSpec, role: &Role) -> io::Result<()> {
+        assert!(index <= self.nodes.len(), "index {index} leaves a gap");
+        assert!(!self.is_up(index), "index {index} is in use");
+        let process = NodeProcess::start(self.launch(index, spec, role)?)?;
+        match self.nodes.get_mut(index) {
+            Some(earlier) => *earlier = process,
+            None => self.nodes.push(process),
+        }
+        Ok(())
+    }
+
+    fn role_flags(&self, index: usize, role: &Role) -> Vec<(&'static str, String)> {
+        let address = |index: &usize| self.addrs[*index].known.to_string();
+        let list = |seeds: &[usize]| seeds.iter().map(address).collect::<Vec<_>>().join(",");
+        let data_dir = ("--data-dir", self.data_dir(index).display().to_string());
+        match role {
+            Role::Listed { id, members } => {
+                let member = |(id, index): &(u64, usize)| format!("{id}={}", address(index));
+                let members: Vec<String> = members.iter().map(member).collect();
+                let members = ("--initial-cluster", members.join(","));
+                vec![("--node-id", id.to_string()), data_dir, members]
+            }
+            Role::Seeded { seeds, expect } => {
+                let mut flags = vec![data_dir, ("--seeds", list(seeds))];
+                flags.extend(expect.map(|count| ("--bootstrap-expect", count.to_string())));
+                flags
+            }
+            Role::Gateway { seeds } => {
+                vec![("--role", "gateway".to_owned()), ("--seeds", list(seeds))]
+            }
+        }
+    }
+
+    fn launch(&self, index: usize, spec: &ClusterSpec, role: &Role) -> io::Result<Launch> {
+        let number = index + 1;
+        let addrs = self.addrs[index];
+        let ports = [
+            ("--client-addr", addrs.client.to_string()),
+            ("--api-addr", addrs.api.to_string()),
+            ("--peer-addr", addrs.peer.to_string()),
+        ];
+        let mut args = vec!["serve".to_owned()];
+        for (name, value) in self.role_flags(index, role).into_iter().chain(ports) {
+            args.extend([name.to_owned(), value]);
+        }
+        args.extend(spec.flags.iter().cloned());
+        args.extend(spec.node_flags.get(&index).into_iter().flatten().cloned());
+        let mut binary = spec.binary.clone().map_or_else(roomcast_binary, Ok)?;
+        if let Some(files) = spec.open_files {
+            let shell = ["-c".to_owned(), format!("ulimit -n {files}; exec \"$@\"")];
+            let program = ["sh".to_owned(), binary.display().to_string()];
+            args.splice(..0, shell.into_iter().chain(program));
+            binary = PathBuf::from("/bin/sh");
+        }
+        let launch = Launch {
+            name: format!("node {number}"),
+            binary,
+            args,
+            env: spec.env.clone(),
+            log: self.folder.path().join(format!("node-{number}.log")),
+        };
+        Ok(if spec.is_bound {
+            launch.bound_node()
+        } else {
+            launch
+        })
+    }
+}
