@@ -8,6 +8,7 @@ MODE ?= development
 MINUTES ?= 5
 SECONDS ?= 600
 EXAMPLES ?= 300
+TIMES ?= 10
 # Cluster tests start three processes each; so many at a time suit two cores.
 CLUSTER_THREADS ?= 2
 UNIT_THREADS ?= 4
@@ -72,12 +73,12 @@ endef
 
 .PHONY: help run example quick build test verify fix deny unit cluster interop rust-client balancers chart e2e-k8s static \
 	guard image-files image dist page page-backend page-console page-polling page-stream picture bench peers flood restarts soak fuzz api-fuzz autobahn npm \
-	example-stream bench-programs release test-programs first-version
+	example-stream operations bench-programs release test-programs first-version
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 	@echo "  PORT=$(PORT) and MODE=$(MODE) for run; MINUTES=$(MINUTES) for soak and page-polling; SECONDS=$(SECONDS) for fuzz; EXAMPLES=$(EXAMPLES) for api-fuzz;"
-	@echo "  CLUSTER_THREADS=$(CLUSTER_THREADS) for test and cluster; KINDS=kill,pause for a soak without drains and bad disks"
+	@echo "  CLUSTER_THREADS=$(CLUSTER_THREADS) for test and cluster; KINDS=kill,pause for a soak with only these failures; TIMES=$(TIMES) for operations"
 
 run: quick $(OFFICIAL) ## Start three nodes, a balancer and the demo page on PORT; with MODE=production also tokens
 	@echo "It says soon which page to open, in two windows. Ctrl-C stops everything; data stays in roomcast-data."
@@ -298,9 +299,12 @@ $(NATS_VENV)/ready: $(INTEROP)/nats-requirements.txt
 	$(install-venv)
 	@touch $@
 
-soak: $(INTEROP)/node_modules ## Random kills and reconnects for MINUTES; demands zero lost, doubled, swapped
+soak: $(INTEROP)/node_modules ## Random kills, membership changes and reconnects for MINUTES; demands zero lost, doubled, swapped
 	$(CARGO) build -p roomcast -p roomcast-cluster-tests --bins
 	ROOMCAST_BIN=$(BIN) MINUTES=$(MINUTES) $(TARGET)/debug/soak
+
+operations: build ## Run the commands of docs/operations.md as printed, TIMES in a row
+	ROOMCAST_BIN=$(BIN) ROUNDS=$(TIMES) $(CARGO) test -p roomcast-cluster-tests --test operations -- --nocapture
 
 fuzz: ## Fuzz every decoder, one after the other, SECONDS each (proto/fuzz/README.md)
 	@$(CARGO) fuzz --version >/dev/null 2>&1 \
