@@ -336,10 +336,8 @@ impl Adapter {
             Some(trouble) => return Err(trouble),
             None => self.serves()?,
         }
-        match self.consensus.stands_in_for() {
-            Some(lost) => Err(format!(
-                "this node waits for the vote of node {lost}, whose place it takes"
-            )),
+        match self.consensus.awaited_vote() {
+            Some(what) => Err(format!("this node waits for {what}")),
             None => Ok(()),
         }
     }

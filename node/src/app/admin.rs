@@ -5,6 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use roomcast_proto::peer::AskResponse;
+use serde_json::{Value, json};
 use tokio::sync::Notify;
 
 use crate::adapter::{Adapter, Digest, MembersError, Unasked};
@@ -66,6 +67,27 @@ impl Admin {
         self.adapter.get().ok_or_else(waiting)
     }
 
+    /// Forwards a leadership transfer to the leader. Each hop knows a later term, so it ends.
+    async fn transfer_at(
+        &self,
+        leader: NodeId,
+        group: GroupId,
+        to: NodeId,
+    ) -> Result<(), AdminError> {
+        let body = json!({ "group": group, "to": to }).to_string();
+        let path = "/v1/transfer-leader".to_owned();
+        let answer = self.ask(leader, path, Some(body.into())).await?;
+        let Some(answer) = answer.filter(|answer| answer.status != 200) else {
+            return Ok(());
+        };
+        let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let message = body["error"]["message"].as_str().unwrap_or_default();
+        Err(match answer.status {
+            400 => AdminError::Invalid(message.to_owned()),
+            _ => AdminError::Unavailable(format!("node {leader}: {message}")),
+        })
+    }
+
     /// A group of the cluster.
     fn known(adapter: &Adapter, group: GroupId) -> Result<GroupId, AdminError> {
         let last = adapter.groups().len() - 1;
@@ -86,7 +108,10 @@ impl Readiness for Admin {
         adapter.ready().map_err(|reason| {
             let nodes = adapter.consensus().contacts().into_iter();
             let missing = nodes.filter_map(|node| Some(format!("; {}", node.complaint()?)));
-            reason + &missing.collect::<String>()
+            let other = adapter.consensus().other_cluster();
+            let other = other.filter(|other| *other != reason);
+            let other = other.map(|other| format!("; {other}"));
+            reason + &missing.chain(other).collect::<String>()
         })
     }
 }
@@ -241,6 +266,16 @@ impl AdminSource for Admin {
             .any(|peer| peer.id == to)
         {
             return Err(AdminError::Invalid(format!("there is no node {to}")));
+        }
+        match adapter.consensus().leader(group) {
+            None => {
+                return Err(AdminError::Unavailable(format!(
+                    "no node leads group {group}"
+                )));
+            }
+            Some(leader) if leader == adapter.consensus().node_id() => {}
+            Some(leader) if leader == to => return Ok(()),
+            Some(leader) => return self.transfer_at(leader, group, to).await,
         }
         if let Some(reason) = adapter.consensus().transfer_obstacle(group, to) {
             return Err(AdminError::Invalid(reason));

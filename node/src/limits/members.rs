@@ -12,3 +12,8 @@ pub const VOTERS_MAX: usize = 7;
 pub const VOTER_SILENT_AFTER: Duration = Duration::from_secs(5);
 /// After so long any member in reserve takes its place. Longer than a machine's restart.
 pub const VOTER_GONE_AFTER: Duration = Duration::from_secs(300);
+/// A node that finds no cluster, or is the only voter, waits this much longer for calls if one of
+/// its seeds is silent. Nodes that start together after a power failure come up within it.
+pub(crate) const STARTING_NODES_WAIT: Duration = Duration::from_secs(4);
+/// A call by a member of some cluster keeps an empty node from bootstrapping for this long.
+pub(crate) const CALLER_REMEMBERED: Duration = Duration::from_secs(30);

@@ -24,6 +24,7 @@ use super::peers::{Class, Peers, client_over, connect_lazily};
 use super::settings::QUESTION_TIMEOUT;
 use crate::files::replace_json;
 use crate::ids::NodeId;
+use crate::limits::NODE_ID_MAX;
 use crate::tls::MemberTls;
 
 /// How often every other node is asked whether it is there.
@@ -122,12 +123,36 @@ struct Contact {
     told: Vec<String>,
     /// The durations of its last responses to the contact check, oldest first.
     round_trips: Vec<Duration>,
+    /// Where it says itself that it is.
+    advertises: Vec<String>,
+    /// Whether it has ever responded to the contact check of this run.
+    responded: bool,
+    /// The address that it has for this node.
+    dials: Option<String>,
 }
 
 impl Contacts {
     /// A message of a node has come.
     pub(crate) fn heard(&self, node: NodeId) {
         self.nodes.lock().entry(node).or_default().heard = Some(Instant::now());
+    }
+
+    /// The members of any cluster that were heard within this time, with the addresses that they
+    /// advertise. Gateways do not count: they outlive a cluster that is replaced on purpose.
+    pub(crate) fn callers(&self, within: Duration) -> Vec<(NodeId, Vec<String>)> {
+        let nodes = self.nodes.lock();
+        let members = nodes.range(..=NODE_ID_MAX);
+        members
+            .filter(|(_, contact)| contact.heard.is_some_and(|at| at.elapsed() < within))
+            .map(|(id, contact)| (*id, contact.advertises.clone()))
+            .collect()
+    }
+
+    /// The addresses at which the responding nodes reach this one.
+    pub(crate) fn own_addresses(&self) -> Vec<String> {
+        let nodes = self.nodes.lock();
+        let up = nodes.values().filter(|contact| contact.failure.is_none());
+        up.filter_map(|contact| contact.dials.clone()).collect()
     }
 
     /// Where a node was found after it had moved.
@@ -141,7 +166,11 @@ impl Contacts {
         addresses.truncate(TOLD_MAX);
         let mut nodes = self.nodes.lock();
         let contact = nodes.entry(node).or_default();
-        if !addresses.is_empty() && contact.told != addresses {
+        if addresses.is_empty() {
+            return;
+        }
+        contact.advertises.clone_from(&addresses);
+        if contact.told != addresses {
             contact.told = addresses;
             self.news.notify_one();
         }
@@ -181,7 +210,7 @@ impl Contacts {
         let mut nodes = self.nodes.lock();
         let contact = nodes.entry(node).or_default();
         if failure.is_none() {
-            contact.heard = Some(Instant::now());
+            (contact.heard, contact.responded) = (Some(Instant::now()), true);
         }
         contact.failure = failure;
     }
@@ -242,6 +271,15 @@ impl Contacts {
 }
 
 impl Peers {
+    /// The address at which a node responds, if the node also advertises it. An address that only
+    /// this node uses, such as that of a tunnel, must not get into the membership.
+    pub(crate) fn confirmed_address(&self, id: NodeId) -> Option<String> {
+        let contact = self.contacts.get(id);
+        let is_up = contact.failure.is_none() && contact.responded;
+        let address = self.address(id)?;
+        (is_up && contact.advertises.contains(&address)).then_some(address)
+    }
+
     /// A node of the cluster, for people.
     pub(crate) fn contact(&self, id: NodeId) -> PeerContact {
         let contact = self.contacts.get(id);
@@ -364,9 +402,12 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Watch<Members> {
         let answer = tokio::time::timeout(QUESTION_TIMEOUT, client.contact(request)).await;
         match answer.map_err(|_| "no answer in time")? {
             Ok(answer) => {
-                let others = answer.into_inner().addresses.into_iter();
-                for (other, address) in others.filter(|(other, _)| *other != self.peers.node_id()) {
-                    self.peers.contacts.hinted(other, address);
+                let contacts = &self.peers.contacts;
+                let mut addresses = answer.into_inner().addresses;
+                let dials = addresses.remove(&self.peers.node_id());
+                contacts.nodes.lock().entry(node).or_default().dials = dials;
+                for (other, address) in addresses {
+                    contacts.hinted(other, address);
                 }
                 Ok(Answer::Named)
             }

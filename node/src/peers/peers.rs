@@ -25,7 +25,7 @@ use super::settings::{
 };
 use crate::ids::NodeId;
 use crate::late::Late;
-use crate::limits::PEER_MESSAGE_BYTES_MAX;
+use crate::limits::{NODE_ID_MAX, PEER_MESSAGE_BYTES_MAX};
 use crate::tls::{Link, MemberTls};
 
 /// A peer of the cluster.
@@ -205,6 +205,8 @@ impl Peers {
         let header = header.ok_or_else(|| Status::invalid_argument("header is missing"))?;
         let ours = self.cluster_id();
         if ours.is_empty() {
+            // Evidence that a cluster exists, and that this node must not bootstrap another.
+            self.called_without_cluster(header.from, Vec::new());
             return Err(Status::unavailable("this node has no cluster yet"));
         }
         if header.cluster_id != ours {
@@ -225,6 +227,14 @@ impl Peers {
         }
         self.contacts.heard(header.from);
         Ok(header.from)
+    }
+
+    /// Notes a call by a member of some cluster, if this node has no cluster yet.
+    pub(crate) fn called_without_cluster(&self, from: NodeId, addresses: Vec<String>) {
+        if self.cluster_id().is_empty() && from <= NODE_ID_MAX {
+            self.contacts.heard(from);
+            self.contacts.told(from, addresses);
+        }
     }
 
     /// A connection to a node; not tried before it is used. `None` when its address is not known.

@@ -67,6 +67,10 @@ impl Peer for PeerPort {
         request: Request<pb::ContactRequest>,
     ) -> Result<Response<pb::ContactResponse>, Status> {
         let request = request.into_inner();
+        if let Some(header) = &request.header {
+            let addresses = request.addresses.clone();
+            self.peers.called_without_cluster(header.from, addresses);
+        }
         let from = self.peers.check(request.header.as_ref())?;
         self.peers.contacts.told(from, request.addresses);
         Ok(Response::new(pb::ContactResponse {

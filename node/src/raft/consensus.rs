@@ -19,10 +19,11 @@ use super::founding;
 use super::group::Group;
 use super::healing;
 use super::identity::{self, Identity};
+use super::local::Local;
+use super::meeting;
 use super::members;
 use super::progress;
 use super::seeds::{Seeds, set_aside};
-use super::service::Local;
 use super::space;
 use super::start;
 use super::state_machine::blocking;
@@ -154,8 +155,14 @@ impl Consensus {
         let peers = Arc::new(peers.telling(outside.waits).secured(outside.tls));
         peers.contacts.load(&config.data_dir);
         let lives = start::begin_life(&config, stored.as_ref()).await?;
-        let local = start::local(&config, peers.clone(), lives.clone(), stored.as_ref());
+        let local = Local::new(&config, &outside.advertised, peers.clone(), lives.clone());
         let local = Arc::new(local);
+        // Before the peer port is served: a node that lost its disk must meet members, or it would
+        // take part in a bootstrap.
+        if let Some(stored) = &stored {
+            meeting::load(&local)?;
+            local.becomes(stored);
+        }
         let port = PeerPort {
             peers: peers.clone(),
             raft: local.clone(),
@@ -167,7 +174,7 @@ impl Consensus {
         let identity = founding::enter(&config, &local, stored, seeds).await?;
         config.node_id = identity.node_id;
         peers.is_now(identity.node_id);
-        start::become_member(&local, &identity);
+        local.becomes(&identity);
         let reading = || "the log to be read".to_owned();
         let opened = start::open_log(&config, &identity);
         let wal = progress::told(&peers.waits, reading, opened).await?;
@@ -175,7 +182,9 @@ impl Consensus {
             lives.gate.shut();
         }
         let groups = start_groups(&config, &identity, &wal, &local, machine).await?;
+        healing::allow_elections(&lives.gate, &groups, identity.initialized);
         local.groups.get_or_init(|| groups.clone());
+        tokio::spawn(meeting::watch(local.clone(), token.clone()));
         tokio::spawn(space::watch(wal.clone(), token.clone()));
         tokio::spawn(healing::watch(local.clone(), wal.clone(), token.clone()));
         tokio::spawn(members::watch(local.clone(), token.clone()));
@@ -221,8 +230,8 @@ impl Consensus {
 
     /// Whether this node was there when the cluster was founded.
     pub(crate) fn is_founder(&self) -> bool {
-        let founders = self.inner().and_then(|inner| inner.local.founders.get());
-        founders.is_some_and(|founders| founders.contains(&self.node_id()))
+        self.inner()
+            .is_some_and(|inner| inner.local.is_founder(self.node_id()))
     }
 
     /// This node's id.

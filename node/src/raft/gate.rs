@@ -2,7 +2,10 @@
 //! (docs/design.md, "Old disks"): its log has lost its end, or its disk is an old one or a copy.
 //! What it needs is worked out in [`super::healing`].
 
+use std::sync::OnceLock;
+
 use parking_lot::Mutex;
+use roomcast_proto::peer as pb;
 use tokio::sync::watch;
 
 use super::types::LogId;
@@ -14,11 +17,15 @@ pub(crate) struct Gate {
     state: watch::Sender<State>,
     /// For people: what this node waits for.
     waiting: Mutex<String>,
+    /// The cluster in whose favour this one has stopped serving, see [`super::meeting`].
+    pub(crate) superseded_by: OnceLock<pb::OtherCluster>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 enum State {
     Open,
+    /// A sole voter asks at its start whether the cluster has grown. Nothing is in doubt yet.
+    Checking,
     /// What the others have is not known: entries are not taken either. Such a node may have voted
     /// against the leader that sends them.
     Shut,
@@ -31,6 +38,7 @@ impl Default for Gate {
         Self {
             state: watch::Sender::new(State::Open),
             waiting: Mutex::default(),
+            superseded_by: OnceLock::new(),
         }
     }
 }
@@ -40,6 +48,33 @@ impl Gate {
     pub(crate) fn shut(&self) {
         self.state.send_replace(State::Shut);
         "the other nodes to say what they have".clone_into(&mut self.waiting.lock());
+    }
+
+    /// Holds an open gate closed until [`Self::checked`].
+    pub(crate) fn check(&self) {
+        if self.change(&State::Open, State::Checking) {
+            self.says("calls from other members");
+        }
+    }
+
+    /// Ends the check; false when the gate has been shut meanwhile.
+    pub(crate) fn checked(&self) -> bool {
+        self.change(&State::Checking, State::Open)
+    }
+
+    fn change(&self, from: &State, to: State) -> bool {
+        self.state.send_if_modified(|state| {
+            let applies = state == from;
+            if applies {
+                *state = to;
+            }
+            applies
+        })
+    }
+
+    /// Whether there is evidence that the disk may lack acknowledged entries.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        matches!(*self.state.borrow(), State::Shut | State::Needs(_))
     }
 
     /// The others have said what they have.
@@ -72,7 +107,12 @@ impl Gate {
 
     /// Whether this node may take entries of a leader.
     pub(crate) fn takes_entries(&self) -> bool {
-        *self.state.borrow() != State::Shut
+        matches!(*self.state.borrow(), State::Open | State::Needs(_))
+    }
+
+    /// Whether this node may act as a leader, if Raft has made it one.
+    pub(crate) fn may_lead(&self) -> bool {
+        self.takes_entries() && self.superseded_by.get().is_none()
     }
 
     /// Whether it may vote for a candidate whose log ends with `last`: one that has everything can
@@ -80,7 +120,7 @@ impl Gate {
     pub(crate) fn votes_for(&self, group: GroupId, last: Option<&LogId>) -> bool {
         match &*self.state.borrow() {
             State::Open => true,
-            State::Shut => false,
+            State::Checking | State::Shut => false,
             State::Needs(ends) => ends
                 .get(group as usize)
                 .is_some_and(|end| last >= end.as_ref()),

@@ -21,6 +21,7 @@ use super::api::{
     Config, GroupStatus, ProposeError, ReadError, SnapshotError, StartError, StateMachine,
 };
 use super::clocks::Heard;
+use super::gate::Gate;
 use super::identity::{create_durably, group_dir};
 use super::install;
 use super::lives::Lives;
@@ -56,6 +57,10 @@ pub(crate) struct Group {
     pub(crate) wal: Wal,
     /// Its leader, while this node follows one.
     pub(crate) heard: Arc<Heard>,
+    /// Whether this node may lead.
+    gate: Arc<Gate>,
+    /// Held during a membership change of this group.
+    pub(super) changing: tokio::sync::Mutex<()>,
     /// Snapshots are installed one after the other.
     installs: Arc<tokio::sync::Mutex<()>>,
     /// Last applied index; ahead of `status`.
@@ -120,7 +125,9 @@ impl Group {
             sendings: sendings.clone(),
             lives: lives.clone(),
         };
-        let raft_config = raft_config(&config.timings)?;
+        let mut raft_config = raft_config(&config.timings)?;
+        // `healing::allow_elections` turns them on.
+        Arc::make_mut(&mut raft_config).enable_elect = false;
         let end = log.end().1.map_or(0, |last| last.index);
         let replayed = || {
             let applied = agreement.applied.load(Ordering::Relaxed);
@@ -129,9 +136,9 @@ impl Group {
         let raft = Raft::new(config.node_id, raft_config, network, log.clone(), machine);
         let raft = progress::told(&peers.waits, replayed, raft).await;
         let raft = raft.map_err(|e| failed(e.to_string()))?;
-        if lives.gate.is_closed() {
-            raft.runtime_config().elect(false);
-        }
+        // After this call the metrics have the membership of the log.
+        let running = raft.with_raft_state(|_| ()).await;
+        running.map_err(|e| failed(e.to_string()))?;
         let (publish, status) = watch::channel(GroupStatus::default());
         let stopping = Arc::new(AtomicBool::new(false));
         let watcher = Watcher {
@@ -157,6 +164,8 @@ impl Group {
             agreement,
             wal: wal.clone(),
             heard: Arc::default(),
+            gate: lives.gate.clone(),
+            changing: tokio::sync::Mutex::default(),
             installs: Arc::default(),
             status,
             stopping,
@@ -170,6 +179,9 @@ impl Group {
         let mut status = *self.status.borrow();
         status.applied = self.applied();
         status.first = self.log.first();
+        if status.leading && !self.gate.may_lead() {
+            (status.leading, status.leader) = (false, None);
+        }
         status
     }
 
@@ -183,6 +195,9 @@ impl Group {
     pub(crate) async fn propose(&self, command: Bytes) -> Result<(), ProposeError> {
         if command.len() > ENTRY_BYTES_MAX {
             return Err(ProposeError::TooLarge);
+        }
+        if !self.gate.may_lead() {
+            return Err(ProposeError::NotLeader(None));
         }
         let (accepted, index) = oneshot::channel();
         let proposal = Proposal {
@@ -326,7 +341,7 @@ impl Group {
     }
 
     /// How much of the log each node has, when this one leads.
-    fn matched(&self) -> BTreeMap<NodeId, u64> {
+    pub(super) fn matched(&self) -> BTreeMap<NodeId, u64> {
         let replication = self.raft.metrics().borrow_watched().replication.clone();
         let matched = replication.into_iter().flatten();
         let matched = matched.filter_map(|(node, id)| Some((node, id?.index)));
@@ -371,7 +386,8 @@ impl Group {
         members
     }
 
-    fn membership(&self) -> Arc<StoredMembership> {
+    /// The newest membership in the log.
+    pub(super) fn membership(&self) -> Arc<StoredMembership> {
         let metrics = self.raft.metrics();
         metrics.borrow_watched().membership_config.clone()
     }

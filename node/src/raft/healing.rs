@@ -1,24 +1,25 @@
-//! How a node whose disk is in doubt comes to vote again. It asks the others what they have. So
-//! many have to answer that one of them surely has each entry that was ever acknowledged, and one
-//! of them knows of each election that this node may have taken part in. Then it takes no leader of
-//! an earlier term, votes only for who has everything, and is as good as the others once its own
-//! log has it. When all disks were put back together, the one that goes furthest is elected.
+//! How a node whose disk is in doubt comes to vote again. [`super::rules::rejoin`] decides from the
+//! responses of its peers what it needs. After that it follows no leader of an earlier term, votes
+//! only for a candidate that has everything, and is trusted again once its own log has everything.
+//! When all disks were put back together, the node with the furthest log is elected.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::raft::VoteRequest;
-use roomcast_proto::peer as pb;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::consensus::Consensus;
-use super::convert::log_id_from_wire;
-use super::founding::{Answers, ROUND, Waiting, ask};
+use super::founding::{ROUND, Waiting};
+use super::gate::Gate;
 use super::group::Group;
-use super::service::Local;
+use super::local::Local;
+use super::rules::Answers;
+use super::rules::rejoin::{self, Needs, SoleVoter};
 use super::state_machine::blocking;
-use super::types::{LeaderId, LogId, Vote};
+use super::survey::{ask, survey};
+use super::types::{LeaderId, LogId, Vote, log_id};
 use crate::peers::QUESTION_TIMEOUT;
 use crate::wal::Wal;
 
@@ -36,9 +37,51 @@ struct Furthest {
     last: Option<LogId>,
 }
 
+impl From<Needs> for Furthest {
+    fn from(needs: Needs) -> Self {
+        Self {
+            term: needs.term,
+            last: needs.last.map(|(term, index)| log_id(term, index)),
+        }
+    }
+}
+
+/// Lets the groups of a node that starts hold elections, unless it has to ask its peers first.
+pub(super) fn allow_elections(gate: &Gate, groups: &[Arc<Group>], has_run_before: bool) {
+    if has_run_before && groups.iter().any(|group| group.voters().len() == 1) {
+        gate.check();
+    }
+    elect(groups, !gate.is_closed());
+}
+
+fn elect(groups: &[Arc<Group>], is_allowed: bool) {
+    for group in groups {
+        group.raft.runtime_config().elect(is_allowed);
+    }
+}
+
+/// Holds a sole voter back until it knows that its cluster has not grown.
+async fn check_sole_voter(local: &Local) {
+    let gate = &local.lives.gate;
+    while gate.is_closed() && !gate.is_in_doubt() {
+        let listened = local.listened();
+        let answers = survey(local, QUESTION_TIMEOUT).await;
+        let logs = local.log_ends();
+        match rejoin::sole_voter(local.disk(&logs), &answers, &local.called_by(), listened) {
+            SoleVoter::Wait => sleep(ROUND).await,
+            SoleVoter::Doubt => {
+                tracing::warn!("a peer knows a later membership: this node's disk is an old one");
+                gate.shut();
+            }
+            SoleVoter::Lead => elect(local.started(), gate.checked()),
+        }
+    }
+}
+
 /// Keeps the gate until the node stops.
 pub(super) async fn watch(local: Arc<Local>, wal: Wal, stop: CancellationToken) {
     let heal = async {
+        check_sole_voter(&local).await;
         loop {
             local.lives.gate.closed().await;
             heal(&local, &wal).await;
@@ -74,7 +117,7 @@ async fn go_on(local: &Arc<Local>) {
             _ = every.tick() => {
                 local.lives.go_on();
                 store(local).await;
-                compare(local, &ask(&local.others(), local, QUESTION_TIMEOUT).await);
+                compare(local, &ask(local, &local.other_voters(), QUESTION_TIMEOUT).await);
             }
         }
     }
@@ -120,23 +163,13 @@ async fn heal(local: &Arc<Local>, wal: &Wal) {
     let (gate, groups) = (&local.lives.gate, local.started());
     let gauge = crate::metrics::disk_in_doubt();
     gauge.set(1.0);
-    for group in groups {
-        group.raft.runtime_config().elect(false);
-    }
+    elect(groups, false);
+    // If this node leads a group, its silence lets the others elect a leader.
+    heartbeat(groups, false);
     // The others remember this life before it counts.
     store(local).await;
-    let mut waiting = Waiting::default();
-    let furthest = loop {
-        let others = local.others();
-        match weigh(&ask(&others, local, QUESTION_TIMEOUT).await, groups.len()) {
-            Ok(furthest) => break furthest,
-            Err(what) => {
-                gate.says(&what);
-                waiting.says(what);
-            }
-        }
-        sleep(ROUND).await;
-    };
+    let furthest = learn(local).await;
+    heartbeat(groups, true);
     for (group, furthest) in groups.iter().zip(&furthest) {
         if let Err(error) = pass(group, furthest).await {
             tracing::debug!(group = group.id, error, "the term was not taken");
@@ -160,6 +193,30 @@ async fn heal(local: &Arc<Local>, wal: &Wal) {
     gauge.set(0.0);
 }
 
+fn heartbeat(groups: &[Arc<Group>], is_allowed: bool) {
+    for group in groups {
+        group.raft.runtime_config().heartbeat(is_allowed);
+    }
+}
+
+/// Asks until the responses show what this node needs of each group.
+async fn learn(local: &Local) -> Vec<Furthest> {
+    let mut waiting = Waiting::default();
+    loop {
+        let listened = local.listened();
+        let answers = survey(local, QUESTION_TIMEOUT).await;
+        let logs = local.log_ends();
+        match rejoin::needs(local.disk(&logs), &answers, &local.called_by(), listened) {
+            Ok(needs) => return needs.into_iter().map(Furthest::from).collect(),
+            Err(what) => {
+                local.lives.gate.says(&what);
+                waiting.says(what);
+            }
+        }
+        sleep(ROUND).await;
+    }
+}
+
 /// Lets this node be elected in each group of which it has everything; whether that is all of them.
 /// When all disks are in doubt, the furthest log of one group may be here and that of another
 /// elsewhere: nobody would ever have everything if none of them led.
@@ -171,47 +228,6 @@ fn stand(groups: &[Arc<Group>], furthest: &[Furthest]) -> bool {
         has_all &= has_it;
     }
     has_all
-}
-
-/// What the answers say of each group; or whom to wait for. Half of all voters, without this one,
-/// have somebody of every majority that this one was part of.
-fn weigh(answers: &Answers, groups: usize) -> Result<Vec<Furthest>, String> {
-    let enough = answers.len().min(answers.len() / 2 + 1);
-    let mut furthest = vec![Furthest::default(); groups];
-    let (mut said, mut silent) = (0, None);
-    for (peer, answer) in answers {
-        let reason = match answer {
-            // Addresses may have changed hands: nobody counts twice, least of all this node.
-            Ok(answer) if answer.node_id != peer.id => "another node answers there",
-            // Lives are told within a cluster only.
-            Ok(answer) if answer.lives.is_some() && answer.log_ends.len() == groups => {
-                said += 1;
-                furthest
-                    .iter_mut()
-                    .zip(&answer.log_ends)
-                    .for_each(|(f, end)| f.add(end));
-                continue;
-            }
-            Ok(_) => "it has not read its log, or is of an earlier version",
-            Err(error) => error.as_str(),
-        };
-        let what = format!(
-            "node {} at {} to say what it has ({reason})",
-            peer.id, peer.address
-        );
-        silent = silent.or(Some(what));
-    }
-    match silent {
-        Some(what) if said < enough => Err(what),
-        _ => Ok(furthest),
-    }
-}
-
-impl Furthest {
-    fn add(&mut self, end: &pb::LogEnd) {
-        self.term = self.term.max(end.term);
-        self.last = self.last.max(end.last.as_ref().map(log_id_from_wire));
-    }
 }
 
 /// Makes a group follow no leader of a term before the others' highest one, and vote for nobody in
@@ -246,10 +262,14 @@ impl Consensus {
     pub fn doubt(&self) -> Option<String> {
         let inner = self.inner()?;
         let gate = &inner.local.lives.gate;
+        if gate.superseded_by.get().is_some() {
+            return self.other_cluster();
+        }
         if let Some(what) = gate.waiting() {
-            return Some(format!(
-                "this node's disk may be an old one: it waits for {what}"
-            ));
+            return Some(match gate.is_in_doubt() {
+                true => format!("this node's disk may be an old one: it waits for {what}"),
+                false => format!("this node is the only voter: it waits for {what}"),
+            });
         }
         let differs = inner.groups.iter().find(|group| group.agreement.differs());
         differs.map(|group| {
@@ -258,70 +278,5 @@ impl Consensus {
                 group.id
             )
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::raft::PeerAddress;
-    use crate::raft::convert::log_id_to_wire;
-    use crate::raft::types::log_id;
-
-    fn answer(
-        id: u64,
-        ends: Option<[(u64, u64, u64); 2]>,
-    ) -> (PeerAddress, Result<pb::IdentifyResponse, String>) {
-        let address = PeerAddress {
-            id,
-            address: format!("h:{id}"),
-        };
-        let end = |(vote, term, index)| pb::LogEnd {
-            term: vote,
-            last: Some(log_id_to_wire(&log_id(term, index))),
-            hashes: Vec::new(),
-        };
-        let answer = ends.map(|ends| pb::IdentifyResponse {
-            node_id: id,
-            log_ends: ends.map(end).to_vec(),
-            lives: Some(pb::Lives::default()),
-            ..pb::IdentifyResponse::default()
-        });
-        (address, answer.ok_or("no route".to_owned()))
-    }
-
-    #[test]
-    fn enough_have_to_answer_and_the_furthest_counts() {
-        let up = |id| answer(id, Some([(id, 3, 10 - id), (9, id, 1)]));
-        let down = |id| answer(id, None);
-        assert_eq!(
-            weigh(&vec![], 2).unwrap(),
-            [Furthest::default(); 2],
-            "alone"
-        );
-        let error = weigh(&vec![up(1), down(3)], 2).unwrap_err();
-        assert!(
-            error.contains("node 3 at h:3") && error.contains("no route"),
-            "{error}"
-        );
-        assert!(weigh(&vec![down(2)], 2).is_err());
-        let of_three = weigh(&vec![up(1), up(3)], 2).unwrap();
-        let expected = [(3, log_id(3, 9)), (9, log_id(3, 1))];
-        let expected = expected.map(|(term, last)| Furthest {
-            term,
-            last: Some(last),
-        });
-        assert_eq!(of_three, expected);
-        assert!(weigh(&vec![up(1), up(2), down(3)], 2).is_ok(), "of four");
-        assert!(weigh(&vec![up(1), down(2), down(3)], 2).is_err());
-        assert!(
-            weigh(&vec![up(1), up(2), up(3), down(4)], 2).is_ok(),
-            "of five"
-        );
-        assert!(weigh(&vec![up(1), up(2), down(3), down(4)], 2).is_err());
-        let mut twice = vec![up(1), up(1)];
-        twice[1].0.id = 3;
-        let error = weigh(&twice, 2).unwrap_err();
-        assert!(error.contains("another node answers"), "{error}");
     }
 }

@@ -5,6 +5,7 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use roomcast_proto::peer as pb;
 use serde::{Deserialize, Serialize};
 
 use super::api::StartError;
@@ -45,6 +46,32 @@ pub(crate) struct Identity {
     pub(crate) initialized: bool,
     /// Founding members; empty for a node that was added later.
     pub(crate) founders: Vec<Founder>,
+    /// The random number with which this node became ready to bootstrap.
+    #[serde(default)]
+    pub(crate) token: u64,
+    /// How the cluster came to be; zero and empty if version 0.1 created it.
+    #[serde(default)]
+    pub(crate) origin: Origin,
+}
+
+/// How a cluster came to be. Every member stores it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Origin {
+    /// When it was bootstrapped or restored, in milliseconds since 1970.
+    pub(crate) created_ms: u64,
+    /// The tokens of its founders; none if it was restored.
+    pub(crate) founder_tokens: Vec<u64>,
+}
+
+impl Origin {
+    /// The origin that a member reports.
+    pub(crate) fn of(member: &pb::IdentifyResponse) -> Self {
+        let cluster = member.cluster.clone().unwrap_or_default();
+        Self {
+            created_ms: cluster.created_ms,
+            founder_tokens: cluster.founder_tokens,
+        }
+    }
 }
 
 /// A founding member.
@@ -74,16 +101,26 @@ impl Identity {
             groups,
             initialized: false,
             founders: members.iter().map(founder).collect(),
+            token: 0,
+            origin: Origin {
+                created_ms: crate::clock::unix_ms(),
+                founder_tokens: Vec::new(),
+            },
         }
     }
 
-    /// Of a node that was added to a cluster.
-    pub(crate) fn added(node_id: NodeId, groups: u32, cluster_id: String) -> Self {
-        let ready = Self::ready(node_id, groups, &[]);
+    /// Of a node that was added to this member's cluster.
+    pub(crate) fn added(node_id: NodeId, member: &pb::IdentifyResponse) -> Self {
+        Self::ready(node_id, member.groups, &[]).entering(&member.cluster_id, Origin::of(member))
+    }
+
+    /// The same node as a member of a cluster.
+    pub(crate) fn entering(self, cluster_id: &str, origin: Origin) -> Self {
         Self {
             stage: Stage::Member,
-            cluster_id,
-            ..ready
+            cluster_id: cluster_id.to_owned(),
+            origin,
+            ..self
         }
     }
 

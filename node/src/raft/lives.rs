@@ -53,6 +53,16 @@ struct Life {
     number: u64,
 }
 
+impl Life {
+    fn to_wire(self) -> pb::Life {
+        pb::Life {
+            run: self.run,
+            number: self.number,
+            since: 0,
+        }
+    }
+}
+
 #[derive(Debug)]
 struct State {
     stored: Stored,
@@ -116,7 +126,7 @@ impl Lives {
         let _turn = self.writing.lock();
         let (mut stored, since) = {
             let mut state = self.state.lock();
-            state.stored.doubtful = self.gate.is_closed();
+            state.stored.doubtful = self.gate.is_in_doubt();
             state.stored.outdated &= state.stored.doubtful;
             (state.stored.clone(), state.since)
         };
@@ -145,15 +155,33 @@ impl Lives {
             number: state.told.0,
             since: state.told.1,
         };
-        let known = state.stored.peers.get(&to).map(|life| pb::Life {
-            run: life.run,
-            number: life.number,
-            since: 0,
-        });
+        let known = state.stored.peers.get(&to).map(|life| life.to_wire());
         pb::Lives {
             own: Some(own),
             known,
         }
+    }
+
+    /// What a request to an address carries. Any node may respond there, so each known life names
+    /// its node.
+    pub(crate) fn add_to(&self, request: &mut pb::IdentifyRequest) {
+        request.lives = Some(pb::Lives {
+            known: None,
+            ..self.tell(request.from)
+        });
+        let state = self.state.lock();
+        let known = state.stored.peers.iter();
+        request.known_lives = known.map(|(id, life)| (*id, life.to_wire())).collect();
+    }
+
+    /// The other side of [`Self::add_to`]. `lives.known` of version 0.1 names no node, and is
+    /// ignored: it may be about an earlier node at this address.
+    pub(crate) fn asked(&self, own: NodeId, request: &pb::IdentifyRequest) {
+        let lives = pb::Lives {
+            own: request.lives.and_then(|lives| lives.own),
+            known: request.known_lives.get(&own).copied(),
+        };
+        self.heard(request.from, Some(&lives));
     }
 
     /// Another node has said the same. False: that node runs on an old disk. Nothing said (by an
@@ -340,6 +368,32 @@ mod tests {
             "the other way round"
         );
         assert!(one.heard(2, None), "an earlier version says nothing");
+    }
+
+    #[test]
+    fn a_life_counts_only_for_the_node_that_it_is_about() {
+        let root = tempfile::tempdir().unwrap();
+        let dirs = [1, 3, 4].map(|n| root.path().join(n.to_string()));
+        dirs.iter().for_each(|dir| fs::create_dir(dir).unwrap());
+        let (one, three) = (start(&dirs[0], 1), put_back(&dirs[1], 2, 50));
+        one.heard(3, Some(&three.tell(1)));
+        let mut request = pb::IdentifyRequest {
+            from: 1,
+            ..pb::IdentifyRequest::default()
+        };
+        one.add_to(&mut request);
+        let successor = start(&dirs[2], 3);
+        successor.asked(4, &request);
+        let of_version_0_1 = pb::IdentifyRequest {
+            from: 1,
+            lives: Some(one.tell(3)),
+            ..pb::IdentifyRequest::default()
+        };
+        successor.asked(4, &of_version_0_1);
+        assert!(!successor.gate.is_closed(), "node 4 has node 3's address");
+        let old = put_back(&dirs[1], 4, 1);
+        old.asked(3, &request);
+        assert!(old.gate.is_closed());
     }
 
     #[test]

@@ -6,7 +6,7 @@
 //! `network` (one pipelined stream per peer and group) - commit - `state_machine` - the
 //! [`StateMachine`] of the floor above.
 //!
-//! In reading order: what there is for the floors above; how a node starts and comes into its
+//! In reading order: what there is for the floors above; the pure rules of membership; how a node starts and comes into its
 //! cluster; one group, its log and its state; what nodes say to each other for it, and clocks that
 //! rest meanwhile; gateways, which follow without a log; snapshots and history on their way;
 //! leadership that is handed over, also because a disk is full; members that come and go; disks
@@ -18,7 +18,11 @@ mod settings;
 mod consensus;
 mod first_release;
 
+mod rules;
+
+mod local;
 mod start;
+mod survey;
 
 mod founding;
 mod identity;
@@ -58,6 +62,7 @@ mod lives;
 
 mod gate;
 mod healing;
+mod meeting;
 
 mod agreement;
 

@@ -8,13 +8,13 @@ use std::time::Duration;
 use roomcast_proto::peer as pb;
 
 use super::api::{Config, StartError};
-use super::founding::Answers;
 use super::identity::{self, Identity};
 use super::lives;
-use super::service::Local;
+use super::meeting;
+use super::rules::bootstrap::Member;
 use super::state_machine::blocking;
 use crate::ids::NodeId;
-use crate::peers::{Outside, PeerAddress, client_over, connect_lazily, innermost};
+use crate::peers::{Outside, PeerAddress, Peers, client_over, connect_lazily, innermost};
 
 /// How long the leader may take to admit a node.
 const ADMIT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -63,56 +63,32 @@ impl Seeds {
         };
     }
 
-    /// The seeds besides this node, with ids that say nothing but which is which.
-    pub(super) fn others(&self) -> Vec<PeerAddress> {
-        numbered(&self.addresses)
-            .filter(|seed| seed.address != self.own)
-            .collect()
-    }
-
-    /// Asks those that have a cluster to be a member. `None`: nobody has one, and this node may
-    /// found it. An error says for people what to wait for.
-    pub(super) async fn admitted(
+    /// Asks these members, one after the other, to admit this node. The error completes "waiting
+    /// for".
+    pub(super) async fn apply(
         &self,
-        local: &Local,
-        answers: &Answers,
-    ) -> Result<Option<Identity>, String> {
-        let has_cluster = |answer: &pb::IdentifyResponse| answer.stage() == pb::Stage::Member;
-        let members = answers.iter().filter(|(_, answer)| {
-            let answer = answer.as_ref();
-            answer.is_ok_and(has_cluster)
-        });
-        let names = self.addresses.join(" or ");
-        let mut obstacle = match local.peers.node_id() {
-            0 => Err(format!(
-                "{names} to have a cluster (this node is {}, none of the {} seeds that found it)",
-                self.own, self.expect
-            )),
-            _ => Ok(None),
-        };
-        for (member, _) in members {
-            match self.ask(local, &member.address).await {
-                Ok(admitted) => {
-                    let pb::AdmitResponse {
-                        cluster_id,
-                        node_id,
-                        groups,
-                    } = admitted;
-                    tracing::info!(node = node_id, cluster = cluster_id, "admitted");
-                    return Ok(Some(Identity::added(node_id, groups, cluster_id)));
+        peers: &Peers,
+        members: &[Member<'_>],
+    ) -> Result<Identity, String> {
+        let mut obstacle = String::new();
+        for (address, member) in members {
+            match self.ask(peers, address).await {
+                Ok(admitted) if admitted.cluster_id == member.cluster_id => {
+                    let (node, cluster) = (admitted.node_id, admitted.cluster_id);
+                    tracing::info!(node, cluster, "admitted");
+                    return Ok(Identity::added(node, member));
                 }
+                Ok(_) => obstacle = format!("{address} to stay in one cluster"),
                 Err(error) => {
-                    let address = &member.address;
-                    let what = format!("the cluster of {address} to admit this node ({error})");
-                    obstacle = Err(what);
+                    obstacle = format!("the cluster of {address} to admit this node ({error})");
                 }
             }
         }
-        obstacle
+        Err(obstacle)
     }
 
-    async fn ask(&self, local: &Local, address: &str) -> Result<pb::AdmitResponse, String> {
-        let channel = connect_lazily(address, local.peers.tls.as_ref());
+    async fn ask(&self, peers: &Peers, address: &str) -> Result<pb::AdmitResponse, String> {
+        let channel = connect_lazily(address, peers.tls.as_ref());
         let mut client = client_over(channel.ok_or("the address is not usable")?);
         let request = pb::AdmitRequest {
             address: self.own.clone(),
@@ -151,7 +127,13 @@ fn numbered(addresses: &[String]) -> impl Iterator<Item = PeerAddress> {
 pub(super) async fn set_aside(dir: &Path, node: NodeId) -> Result<PathBuf, StartError> {
     let (from, to) = (dir.to_owned(), dir.join(format!("removed-node-{node}")));
     let kept = to.clone();
-    let names = ["log", "groups", lives::FILE_NAME, identity::FILE_NAME];
+    let names = [
+        "log",
+        "groups",
+        lives::FILE_NAME,
+        meeting::FILE_NAME,
+        identity::FILE_NAME,
+    ];
     let moved = blocking(move || identity::move_aside(&from, &to, &names));
     let failed = |source| StartError::DataDir {
         dir: dir.to_owned(),

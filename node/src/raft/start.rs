@@ -1,28 +1,21 @@
-//! The steps of a start: what is refused before anything is opened, what this node is at first, its
+//! The steps of a start: what is refused before anything is opened, the
 //! log, and the first entry of each group.
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use openraft::errors::RaftError;
-use parking_lot::Mutex;
-use roomcast_proto::peer as pb;
-use tokio_util::sync::CancellationToken;
 
 use super::api::{Config, StartError};
-use super::founding;
 use super::group::Group;
-use super::identity::{Identity, Stage, create_durably, log_dir};
+use super::identity::{Identity, create_durably, log_dir};
 use super::lives::Lives;
 use super::seeds::Seeds;
-use super::service::Local;
 use super::settings::raft_config;
 use super::state_machine::blocking;
 use super::types::PeerNode;
 use crate::ids::NodeId;
-use crate::peers::Peers;
 use crate::wal::{self, Wal};
 
 /// Refuses what cannot work before anything is opened.
@@ -94,49 +87,6 @@ pub(super) async fn begin_life(
         dir: config.data_dir.clone(),
         source,
     })
-}
-
-/// What this node is at first.
-pub(super) fn local(
-    config: &Config,
-    peers: Arc<Peers>,
-    lives: Arc<Lives>,
-    stored: Option<&Identity>,
-) -> Local {
-    let standing = match stored {
-        Some(identity) => (pb::Stage::Ready, identity.groups),
-        None => (pb::Stage::Empty, config.groups),
-    };
-    let local = Local {
-        peers,
-        initial_cluster: founding::canonical(&config.initial_cluster),
-        standing: Mutex::new(standing),
-        founders: OnceLock::new(),
-        groups: OnceLock::new(),
-        lives,
-        changing: tokio::sync::Mutex::default(),
-        leaving: Mutex::default(),
-        is_complete: AtomicBool::default(),
-        removed: CancellationToken::new(),
-    };
-    // At once, before the peer port is served: in a cluster that starts, a node that lost its disk
-    // must meet members, or it would take part in a founding.
-    if let Some(identity) = stored
-        && identity.stage == Stage::Member
-    {
-        become_member(&local, identity);
-    }
-    local
-}
-
-/// From now on this node answers as a member and takes its cluster's messages.
-pub(super) fn become_member(local: &Local, identity: &Identity) {
-    debug_assert_eq!(identity.stage, Stage::Member);
-    local
-        .founders
-        .get_or_init(|| identity.founders.iter().map(|founder| founder.id).collect());
-    local.peers.enter(identity.cluster_id.clone());
-    *local.standing.lock() = (pb::Stage::Member, identity.groups);
 }
 
 /// Opens the log of all groups.

@@ -147,6 +147,12 @@ impl Adapter {
             let reason = format!("{address} is where a node listens, not where others reach it");
             return Err(MembersError::Refused(reason));
         }
+        // Such a group could not add the node, and each attempt would use up an id.
+        let mut groups = 0..self.consensus().group_count();
+        if let Some(group) = groups.find(|group| self.consensus().leader(*group).is_none()) {
+            let reason = format!("no node leads group {group}");
+            return Err(MembersError::Unavailable(reason));
+        }
         let contacts = self.consensus().contacts();
         let there = contacts.iter().find(|member| member.address == address);
         if let Some(there) = there.filter(|there| there.failure.is_none()) {

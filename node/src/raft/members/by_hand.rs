@@ -1,5 +1,6 @@
 //! Members that are added to every group at once, or removed, and why openraft refuses that.
 
+use futures_util::future::join_all;
 use openraft::ChangeMembers;
 use openraft::errors::{ClientWriteError, RaftError};
 
@@ -19,7 +20,7 @@ impl Consensus {
         let Some(inner) = self.inner() else {
             return Err(not_here());
         };
-        let _turn = inner.local.changing.lock().await;
+        let _turns = join_all(inner.groups.iter().map(|it| it.changing.lock())).await;
         for group in &inner.groups {
             let learner = PeerNode {
                 address: node.address.clone(),
@@ -42,7 +43,7 @@ impl Consensus {
         let Some(inner) = self.inner() else {
             return Err(not_here());
         };
-        let _turn = inner.local.changing.lock().await;
+        let _turns = join_all(inner.groups.iter().map(|it| it.changing.lock())).await;
         for group in &inner.groups {
             let removed = ChangeMembers::RemoveVoters([node].into());
             let changed = group.raft.change_membership(removed, false).await;

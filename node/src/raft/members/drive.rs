@@ -1,163 +1,201 @@
-//! Steps that a leader takes by itself: it gives votes, finishes changes that a leader before it
-//! has begun, and brings its group's members to what the first group says.
+//! The steps that a leader takes automatically. It finishes a change that an earlier leader began.
+//! In group 0 it records new addresses, completes removals and assigns votes. In any other group it
+//! follows group 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+use futures_util::future::join_all;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::plan::{Seen, plan};
-use super::removal;
-use super::roll::Roll;
-use crate::ids::{GroupId, NodeId};
-use crate::peers::{PeerAddress, QUESTION_TIMEOUT};
+use super::evidence::change_voters;
+use super::roll::rolls;
+use super::{joining, removal};
+use crate::ids::NodeId;
+use crate::peers::QUESTION_TIMEOUT;
 use crate::raft::api::ChangeError;
-use crate::raft::founding::ask;
 use crate::raft::group::Group;
-use crate::raft::service::Local;
+use crate::raft::local::Local;
+use crate::raft::rules::change::{Roll, pending};
+use crate::raft::rules::plan::{Seen, plan};
+use crate::raft::survey::ask_members;
 
-/// How often a leader looks at its group's members. That costs nothing while they are settled.
+/// How often a leader looks at its group's members while no change is in progress.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// A change that was refused is not tried again sooner.
-const RETRY_AFTER: Duration = Duration::from_secs(3);
+/// The same during a change.
+const LOOK_DURING_CHANGE: Duration = Duration::from_millis(50);
+/// A rejected step is not retried sooner. Other groups do not wait for it.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// A group that this node leads.
+#[derive(Debug, Clone, Copy)]
+struct Led {
+    since: Instant,
+    next_try: Instant,
+}
 
 /// Runs until the node stops.
 pub(in crate::raft) async fn watch(local: Arc<Local>, stop: CancellationToken) {
     let steps = async {
-        let mut every = interval(LOOK_EVERY);
-        every.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        // Since when this node leads each group.
-        let mut leads: BTreeMap<GroupId, Instant> = BTreeMap::new();
+        let mut led: Vec<Option<Led>> = vec![None; local.started().len()];
         loop {
-            every.tick().await;
-            for group in local.started() {
-                if !group.status().leading {
-                    leads.remove(&group.id);
-                    continue;
-                }
-                let since = *leads.entry(group.id).or_insert_with(Instant::now);
-                if let Err(error) = step(&local, group, since).await {
-                    tracing::warn!(%error, "the members were not changed; tried again");
-                    sleep(RETRY_AFTER).await;
-                }
-            }
+            let groups = local.started().iter().zip(&mut led);
+            join_all(groups.map(|(group, led)| drive(&local, group, led))).await;
+            let pending = u32::try_from(pending(&rolls(&local)).len()).unwrap_or(u32::MAX);
+            crate::metrics::membership_change_pending().set(f64::from(pending));
+            let is_idle = pending == 0 && local.leaving.lock().is_empty();
+            sleep(if is_idle {
+                LOOK_EVERY
+            } else {
+                LOOK_DURING_CHANGE
+            })
+            .await;
         }
     };
-    let both = async { tokio::join!(steps, removal::notice(&local)) };
-    stop.run_until_cancelled(both).await;
+    let all = async { tokio::join!(steps, removal::notice(&local), joining::wait(&local)) };
+    stop.run_until_cancelled(all).await;
 }
 
-/// The next step of a group that this node leads, if there is one.
-async fn step(local: &Local, group: &Group, since: Instant) -> Result<(), ChangeError> {
-    let roll = group.roll();
-    if roll.is_settled && group.id > 0 && roll.is_like(&local.started()[0].roll()) {
-        return Ok(());
+async fn drive(local: &Local, group: &Group, led: &mut Option<Led>) {
+    if !group.status().leading {
+        if group.id == 0 {
+            local.leaving.lock().clear();
+        }
+        *led = None;
+        return;
     }
-    // One change at a time, whoever asks for it.
-    let _turn = local.changing.lock().await;
-    let roll = group.roll();
-    if !roll.is_settled {
-        // Its leader was lost on the way.
-        return group.give_votes(roll.voters).await;
+    let now = Instant::now();
+    let led = led.get_or_insert(Led {
+        since: now,
+        next_try: now,
+    });
+    if now < led.next_try {
+        return;
     }
-    match group.id {
-        0 => lead(local, group, &roll, since).await,
+    // A request by an operator is making a change.
+    let Ok(_turn) = group.changing.try_lock() else {
+        return;
+    };
+    let roll = group.roll();
+    let outcome = match group.id {
+        _ if !roll.is_settled => group.give_votes(roll.voters).await,
+        0 => lead(local, group, &roll, led.since).await,
         _ => follow(local, group, &roll).await,
+    };
+    if let Err(error @ ChangeError::Refused { .. }) = outcome {
+        tracing::warn!(%error, "a membership change was rejected; retrying");
+        led.next_try = Instant::now() + RETRY_AFTER;
     }
 }
 
-/// Gives votes in the first group, once the other groups have come after it.
+/// The next step in group 0.
 async fn lead(
     local: &Local,
     group: &Group,
     roll: &Roll,
     since: Instant,
 ) -> Result<(), ChangeError> {
-    let has_newcomers = roll.nodes.len() > roll.voters.len();
-    if !has_newcomers
-        || !local
-            .started()
-            .iter()
-            .all(|other| other.roll().is_like(roll))
-    {
+    // First, because a newcomer replaces the voter that is recorded at its address.
+    let moved = moved(local, roll);
+    if !moved.is_empty() {
+        tracing::info!(?moved, "recording new addresses in the membership");
+        return group.set_addresses(moved).await;
+    }
+    let is_learner = |id: &NodeId| roll.nodes.contains_key(id) && !roll.voters.contains(id);
+    local.leaving.lock().retain(is_learner);
+    if roll.nodes.len() == roll.voters.len() || !pending(&rolls(local)).is_empty() {
         return Ok(());
+    }
+    let leaving = local.leaving.lock().clone();
+    if !leaving.is_empty() {
+        crate::metrics::members_changed("removed").increment(leaving.len() as u64);
+        return group.forget(leaving).await;
     }
     let Some(change) = plan(&seen(local, group, roll, since).await) else {
         return Ok(());
     };
-    let (voters, gone) = (&change.voters, &change.forgotten);
-    tracing::info!(?voters, ?gone, "the votes of the cluster are given anew");
+    let (voters, removed) = (&change.voters, &change.forgotten);
+    tracing::info!(?voters, ?removed, "changing the voters");
+    change_voters(local, group, change.voters).await?;
     crate::metrics::members_changed("votes").increment(1);
-    group.give_votes(change.voters).await?;
     match change.forgotten.is_empty() {
         true => Ok(()),
         false => group.forget(change.forgotten).await,
     }
 }
 
+/// The members that respond at an advertised address other than the recorded one.
+fn moved(local: &Local, roll: &Roll) -> BTreeMap<NodeId, String> {
+    let current = |id: NodeId, recorded: &String| {
+        if id != local.peers.node_id() {
+            return local.peers.confirmed_address(id);
+        }
+        let dialed = local.peers.contacts.own_addresses();
+        let mut confirmed = local.advertised.iter().filter(|it| dialed.contains(it));
+        confirmed
+            .next()
+            .filter(|_| !dialed.contains(recorded))
+            .cloned()
+    };
+    let members = roll.nodes.iter();
+    members
+        .filter_map(|(id, recorded)| {
+            Some((*id, current(*id, recorded).filter(|it| it != recorded)?))
+        })
+        .collect()
+}
+
 /// The members as this leader sees them.
 async fn seen(local: &Local, group: &Group, roll: &Roll, since: Instant) -> Vec<Seen> {
-    let newcomers = roll
-        .nodes
-        .iter()
-        .filter(|(id, _)| !roll.voters.contains(id));
-    let address = |(id, address): (&NodeId, &String)| PeerAddress {
-        id: *id,
-        address: local.peers.address(*id).unwrap_or_else(|| address.clone()),
-    };
-    let newcomers: Vec<PeerAddress> = newcomers.map(address).collect();
-    let answers = ask(&newcomers, local, QUESTION_TIMEOUT).await;
-    let complete = answers.iter().filter_map(|(peer, answer)| {
-        let answer = answer.as_ref().ok()?;
-        (answer.node_id == peer.id && answer.is_complete).then_some(peer.id)
-    });
-    let complete: BTreeSet<NodeId> = complete.collect();
+    let complete = joining::complete_learners(local).await;
     let silences = group.silences();
     let silence = |id: &NodeId| match *id == local.peers.node_id() {
         true => Duration::ZERO,
         // A new leader has not heard anybody yet.
         false => silences.get(id).copied().unwrap_or(since.elapsed()),
     };
-    let leaving = local.leaving.lock().clone();
     let members = roll.nodes.iter().map(|(id, address)| Seen {
         id: *id,
         address: address.clone(),
         votes: roll.voters.contains(id),
         silent: silence(id),
-        is_complete: complete.contains(id) && !leaving.contains(id),
+        is_complete: complete.contains(id),
     });
     members.collect()
 }
 
-/// Brings another group one step nearer to the members of the first one.
+/// Brings another group to the membership of group 0.
 async fn follow(local: &Local, group: &Group, roll: &Roll) -> Result<(), ChangeError> {
     let first = &local.started()[0];
+    let is_due = |wanted: &Roll| {
+        wanted.is_settled && (wanted.voters != roll.voters || wanted.nodes != roll.nodes)
+    };
+    if !is_due(&first.roll()) || !is_current(local, first).await {
+        return Ok(());
+    }
+    // Read after the wait, which may have brought a newer one.
     let wanted = first.roll();
-    if !wanted.is_settled || wanted.is_like(roll) || !is_current(local, first).await {
+    if !is_due(&wanted) {
         return Ok(());
     }
-    let own = local.peers.node_id();
-    if !wanted.voters.contains(&own) {
-        // Who leads on is to be somebody who stays.
-        let next = group.successors().into_iter();
-        if let Some(next) = next.into_iter().find(|id| wanted.voters.contains(id)) {
+    if !wanted.voters.contains(&local.peers.node_id()) {
+        let mut next = group.successors().into_iter();
+        // Without a successor that stays, this node makes the change and steps down after it.
+        if let Some(next) = next.find(|id| wanted.voters.contains(id)) {
             group.hand_to(next).await.ok();
-        }
-        return Ok(());
-    }
-    for (id, address) in &wanted.nodes {
-        if !roll.nodes.contains_key(id) {
-            group.take_in(*id, address.clone()).await?;
-        }
-    }
-    if wanted.voters != roll.voters {
-        let mut new = wanted.voters.difference(&roll.voters);
-        if !new.all(|id| group.has_caught_up(*id)) {
+            sleep(LOOK_EVERY).await;
             return Ok(());
         }
-        group.give_votes(wanted.voters).await?;
+    }
+    let mut news = wanted.nodes.clone();
+    news.retain(|id, address| roll.nodes.get(id) != Some(address));
+    if !news.is_empty() {
+        group.set_addresses(news).await?;
+    }
+    if wanted.voters != roll.voters {
+        change_voters(local, group, wanted.voters).await?;
     }
     let gone = roll
         .nodes
@@ -175,15 +213,10 @@ async fn is_current(local: &Local, first: &Group) -> bool {
     if first.status().leading {
         return true;
     }
-    let Some(leader) = first.status().leader else {
-        return false;
-    };
-    let leader = PeerAddress {
-        id: leader,
-        address: local.peers.address(leader).unwrap_or_default(),
-    };
-    let answers = ask(&[leader], local, QUESTION_TIMEOUT).await;
-    let Some((_, Ok(answer))) = answers.first() else {
+    let mut leader = local.other_members();
+    leader.retain(|member| Some(member.id) == first.status().leader);
+    let responses = ask_members(local, &leader, QUESTION_TIMEOUT).await;
+    let Some(answer) = responses.first() else {
         return false;
     };
     let end = answer.log_ends.first().and_then(|end| end.last.as_ref());

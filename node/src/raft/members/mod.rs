@@ -1,10 +1,17 @@
-//! Who is a member, and who votes (docs/design.md, "Members"). The first group decides: its leader
-//! takes nodes in and lets them go, as operators and newcomers ask, and gives votes by itself. The
-//! leaders of the other groups do the same after it.
+//! Membership changes (docs/design.md, "Members"). Group 0 decides: its leader adds and removes
+//! nodes on request, and assigns votes automatically. The leader of each other group follows it.
+//!
+//! - `roll`: the membership of one group, and single changes to it.
+//! - `evidence`: the check before a change of voters.
+//! - `drive`: the steps that leaders take automatically.
+//! - `joining`: when a node that has started may report ready.
+//! - `removal`: how a node learns that it was removed.
+//! - `by_hand`: changes to all groups by one node that leads them all.
 
 mod by_hand;
 mod drive;
-mod plan;
+mod evidence;
+mod joining;
 mod removal;
 mod roll;
 
@@ -18,25 +25,24 @@ use tokio::time::{Instant, sleep};
 use super::api::ChangeError;
 use super::consensus::{Consensus, Inner, Part};
 use super::group::Group;
-use crate::ids::NodeId;
-use crate::limits::VOTER_SILENT_AFTER;
+use super::rules::change::{Roll, has_vote, pending};
+use super::rules::plan::stands_in_for;
+use crate::ids::{GroupId, NodeId};
 use crate::peers::PeerAddress;
 
 use by_hand::not_here;
 pub(super) use drive::watch;
-pub(super) use removal::was_removed;
+use roll::rolls;
 
-/// How long the other groups may take to come after the first one.
-const FOLLOW_DEADLINE: Duration = Duration::from_secs(10);
-const FOLLOW_STEP: Duration = Duration::from_millis(50);
-/// How long a new leader may take to hear of everybody.
-const HEARD_DEADLINE: Duration = Duration::from_secs(1);
+/// How long all groups may take to commit one step of a change.
+const COMMIT_DEADLINE: Duration = Duration::from_secs(10);
+const COMMIT_POLL: Duration = Duration::from_millis(50);
 
 impl Consensus {
-    /// Takes a node in, without a vote at first, if this node leads the first group.
+    /// Adds a node as a learner, if this node leads group 0. Returns after every group has it.
     pub(crate) async fn admit(&self, node: PeerAddress) -> Result<(), ChangeError> {
         let inner = self.inner().ok_or_else(not_here)?;
-        let _turn = inner.local.changing.lock().await;
+        let turn = inner.group(0).changing.lock().await;
         let first = inner.first_led()?;
         // One that was admitted there before, and has never heard of it.
         let roll = first.roll();
@@ -48,12 +54,17 @@ impl Consensus {
             first.forget(stale).await?;
         }
         crate::metrics::members_changed("added").increment(1);
-        first.take_in(node.id, node.address).await
+        first
+            .set_addresses([(node.id, node.address)].into())
+            .await?;
+        drop(turn);
+        let has_it = |roll: &Roll| roll.is_settled && roll.nodes.contains_key(&node.id);
+        inner.committed(|rolls| rolls.iter().all(has_it)).await
     }
 
-    /// Lets a node go, if this node leads the first group. Done when no group counts its vote any
-    /// more: until then they need it for their majorities. A leader that is to go hands over first:
-    /// ask the next one.
+    /// Removes a node, if this node leads group 0. Returns after every group has committed that.
+    /// The node first loses its vote in every group, and keeps running until then. A leader that is
+    /// to be removed transfers its leadership first, and the caller asks the next one.
     pub(crate) async fn dismiss(&self, node: NodeId) -> Result<(), ChangeError> {
         let inner = self.inner().ok_or_else(not_here)?;
         let first = inner.first_led()?;
@@ -63,46 +74,56 @@ impl Consensus {
             }
             return Err(not_here());
         }
-        // One removal after the other.
-        inner.all_follow(first).await?;
-        inner.spared_by_all(node).await?;
-        inner.local.leaving.lock().insert(node);
+        inner.committed(|rolls| pending(rolls).is_empty()).await?;
         {
-            let _turn = inner.local.changing.lock().await;
-            let mut voters = first.roll().voters;
+            let _turn = first.changing.lock().await;
+            let mut voters = inner.first_led()?.roll().voters;
             if voters.remove(&node) {
-                first.give_votes(voters).await?;
+                evidence::change_voters(&inner.local, first, voters).await?;
             }
+            // `drive` does the rest, also if the caller stops waiting.
+            inner.local.leaving.lock().insert(node);
         }
-        inner.all_follow(first).await?;
-        let _turn = inner.local.changing.lock().await;
-        crate::metrics::members_changed("removed").increment(1);
-        first.forget([node].into()).await?;
-        inner.local.leaving.lock().remove(&node);
-        Ok(())
+        let is_gone = |rolls: &[Roll]| {
+            let mut rolls = rolls.iter();
+            rolls.all(|roll| roll.is_settled && !roll.nodes.contains_key(&node))
+        };
+        // The next leader of group 0 does not know of the removal, so the caller has to repeat it.
+        let is_deposed = |rolls: &[Roll]| {
+            !inner.local.leaving.lock().contains(&node) && rolls[0].nodes.contains_key(&node)
+        };
+        let outcome = inner.committed(|rolls| is_gone(rolls) || is_deposed(rolls));
+        outcome.await?;
+        match first.roll().nodes.contains_key(&node) {
+            true => Err(not_here()),
+            false => Ok(()),
+        }
     }
 
-    /// Members without a vote, as far as this node knows them.
+    /// The members whose vote is not committed in every group, as far as this node knows.
     #[must_use]
     pub fn without_vote(&self) -> Vec<NodeId> {
         match &self.part {
-            Part::Member(inner) => inner.group(0).without_vote(),
+            Part::Member(inner) => {
+                let rolls = rolls(&inner.local);
+                let members = rolls[0].nodes.keys().copied();
+                members.filter(|id| !has_vote(*id, &rolls)).collect()
+            }
             Part::Gateway(gateway) => gateway.group(0).without_vote(),
         }
+    }
+
+    /// A description of the membership change that is not committed in every group, if there is
+    /// one.
+    pub(crate) fn pending_change(&self) -> Option<String> {
+        describe_pending(&rolls(&self.inner()?.local))
     }
 
     /// The lost voter whose place this node is to take: it has come to its address, and has no vote
     /// yet. Until it has, the cluster bears one loss less.
     #[must_use]
     pub fn stands_in_for(&self) -> Option<NodeId> {
-        let roll = self.group(0)?.roll();
-        let own = self.node_id();
-        let address = roll
-            .nodes
-            .get(&own)
-            .filter(|_| !roll.voters.contains(&own))?;
-        let mut voters = roll.voters.iter().copied();
-        voters.find(|id| roll.nodes.get(id) == Some(address))
+        stands_in_for(self.node_id(), &self.group(0)?.roll())
     }
 
     /// Waits until the cluster has let this node go.
@@ -123,62 +144,41 @@ impl Consensus {
     }
 }
 
+fn describe_pending(rolls: &[Roll]) -> Option<String> {
+    let groups = pending(rolls);
+    let members: Vec<&NodeId> = rolls[0].nodes.keys().collect();
+    (!groups.is_empty()).then(|| {
+        format!(
+            "the change to members {members:?} with voters {:?} is not committed in groups \
+             {groups:?}",
+            Vec::from_iter(&rolls[0].voters)
+        )
+    })
+}
+
 impl Inner {
-    /// Waits until every group has the first one's voters.
-    async fn all_follow(&self, first: &Group) -> Result<(), ChangeError> {
-        let deadline = Instant::now() + FOLLOW_DEADLINE;
+    /// Waits until the memberships of the groups fulfil a condition.
+    async fn committed(&self, holds: impl Fn(&[Roll]) -> bool) -> Result<(), ChangeError> {
+        let deadline = Instant::now() + COMMIT_DEADLINE;
         loop {
-            let wanted = first.roll();
-            let late = self.groups.iter().find(|group| {
-                let roll = group.roll();
-                !wanted.is_settled || !roll.is_settled || roll.voters != wanted.voters
-            });
-            let Some(late) = late else {
+            let rolls = rolls(&self.local);
+            if holds(&rolls) {
                 return Ok(());
-            };
-            if Instant::now() >= deadline {
-                let reason = "it has not come after group 0 yet: an earlier change is on its way";
+            }
+            if let Some(change) = describe_pending(&rolls).filter(|_| Instant::now() >= deadline) {
+                let late = pending(&rolls).first().copied().unwrap_or_default();
                 return Err(ChangeError::Refused {
-                    group: late.id,
-                    reason: format!("group {}: {reason}; try again", late.id),
+                    group: GroupId::try_from(late).unwrap_or_default(),
+                    reason: format!(
+                        "{change} yet. It continues in the background; `roomcast status` shows \
+                         when it is finished"
+                    ),
                 });
             }
-            sleep(FOLLOW_STEP).await;
-        }
-    }
-
-    /// Whether a majority of the others answers. Only a leader hears them, and a new one not at
-    /// once.
-    async fn spared_by_all(&self, node: NodeId) -> Result<(), ChangeError> {
-        let deadline = Instant::now() + HEARD_DEADLINE;
-        loop {
-            let spared = self.spared_now(self.first_led()?, node);
-            if spared.is_ok() || Instant::now() >= deadline {
-                return spared;
+            if Instant::now() >= deadline + COMMIT_DEADLINE {
+                return Err(not_here());
             }
-            sleep(FOLLOW_STEP).await;
-        }
-    }
-
-    fn spared_now(&self, first: &Group, node: NodeId) -> Result<(), ChangeError> {
-        let mut rest = first.roll().voters;
-        if !rest.remove(&node) {
-            return Ok(());
-        }
-        let silences = first.silences();
-        let own = self.local.peers.node_id();
-        let answers = |id: &NodeId| silences.get(id).is_some_and(|at| *at < VOTER_SILENT_AFTER);
-        let there = rest.iter().filter(|id| **id == own || answers(id)).count();
-        match there * 2 > rest.len() {
-            true => Ok(()),
-            false => Err(ChangeError::Refused {
-                group: 0,
-                reason: format!(
-                    "without node {node} only {there} of {} voters would answer, which is no \
-                     majority",
-                    rest.len()
-                ),
-            }),
+            sleep(COMMIT_POLL).await;
         }
     }
 
@@ -199,9 +199,12 @@ impl Inner {
 pub(super) mod test {
     use super::*;
 
-    /// What a removal finds when it has waited for its turn.
+    /// The check before a removal.
     pub(in crate::raft) async fn spared(at: &Consensus, node: NodeId) -> Result<(), ChangeError> {
-        at.inner().expect("it has groups").spared_by_all(node).await
+        let inner = at.inner().expect("it has groups");
+        let mut voters = inner.group(0).roll().voters;
+        voters.remove(&node);
+        evidence::check(&inner.local, inner.group(0), &voters).await
     }
 
     /// Who votes, by group.

@@ -7,8 +7,9 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use crate::peers::QUESTION_TIMEOUT;
-use crate::raft::founding::{Answers, ask};
-use crate::raft::service::Local;
+use crate::raft::local::Local;
+use crate::raft::rules::rejoin::was_removed;
+use crate::raft::survey::survey;
 
 /// A leader is heard many times a second.
 const SILENT_AFTER: Duration = Duration::from_secs(2);
@@ -23,18 +24,11 @@ pub(super) async fn notice(local: &Arc<Local>) {
         if first.status().leading || first.heard.is_within(SILENT_AFTER) {
             continue;
         }
-        if was_removed(&ask(&local.others(), local, QUESTION_TIMEOUT).await) {
+        let answers = survey(local, QUESTION_TIMEOUT).await;
+        if was_removed(local.disk(&local.log_ends()), &answers) {
             tracing::warn!("this node was removed from its cluster: it ends");
             local.removed.cancel();
             return;
         }
     }
-}
-
-/// Whether a leader of this node's cluster does not count it among the members.
-pub(in crate::raft) fn was_removed(answers: &Answers) -> bool {
-    let mut answers = answers
-        .iter()
-        .filter_map(|(_, answer)| answer.as_ref().ok());
-    answers.any(|answer| answer.was_removed)
 }

@@ -11,29 +11,16 @@ use super::by_hand::{ChangeFailure, change_error};
 use crate::ids::NodeId;
 use crate::raft::api::ChangeError;
 use crate::raft::group::Group;
+use crate::raft::local::Local;
+use crate::raft::rules::change::Roll;
 use crate::raft::types::PeerNode;
 
 /// A change that is not committed by then is looked at again.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Entries that a newcomer may lack when it gets its vote; they are on their way.
-const LAG_ENTRIES_MAX: u64 = 1_000;
 
-/// See the module's text.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Roll {
-    pub(super) voters: BTreeSet<NodeId>,
-    /// Those without a vote, too.
-    pub(super) nodes: BTreeMap<NodeId, String>,
-    /// No change is on its way.
-    pub(super) is_settled: bool,
-}
-
-impl Roll {
-    /// Whether two groups have the same members with the same votes.
-    pub(super) fn is_like(&self, other: &Self) -> bool {
-        let are_settled = self.is_settled && other.is_settled;
-        are_settled && self.voters == other.voters && self.nodes.keys().eq(other.nodes.keys())
-    }
+/// The membership of every group, by number.
+pub(super) fn rolls(local: &Local) -> Vec<Roll> {
+    local.started().iter().map(|group| group.roll()).collect()
 }
 
 impl Group {
@@ -42,11 +29,19 @@ impl Group {
         let metrics = metrics.borrow_watched();
         let effective = &metrics.membership_config;
         let configs = effective.get_joint_config();
-        let is_committed = effective.log_id() == metrics.committed_membership_config.log_id();
+        let committed = &metrics.committed_membership_config;
+        let is_committed = effective.log_id() == committed.log_id();
+        let in_all = |id: &NodeId| {
+            committed
+                .get_joint_config()
+                .iter()
+                .all(|it| it.contains(id))
+        };
         let address = |(id, node): (&NodeId, &PeerNode)| (*id, node.address.clone());
         Roll {
             // Of two configurations the later one is where the change goes.
             voters: configs.last().cloned().unwrap_or_default(),
+            committed_voters: committed.voter_ids().filter(in_all).collect(),
             nodes: effective.nodes().map(address).collect(),
             is_settled: is_committed && configs.len() == 1,
         }
@@ -69,20 +64,29 @@ impl Group {
             .collect()
     }
 
-    /// Whether a member has nearly all that this leader has.
-    pub(super) fn has_caught_up(&self, node: NodeId) -> bool {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let replication = metrics.replication.as_ref();
-        let matched = replication.and_then(|all| all.get(&node)?.as_ref().map(|id| id.index));
-        let last = metrics.last_log_index.unwrap_or_default();
-        matched.is_some_and(|matched| matched + LAG_ENTRIES_MAX >= last)
+    /// The members that have stored this leader's log up to an index.
+    pub(super) fn stored(&self, index: u64) -> BTreeSet<NodeId> {
+        let matched = self.matched().into_iter();
+        let stored = matched.filter(|(_, matched)| *matched >= index);
+        stored.map(|(id, _)| id).collect()
     }
 
-    /// Takes a node in, without a vote.
-    pub(super) async fn take_in(&self, node: NodeId, address: String) -> Result<(), ChangeError> {
-        let taken = self.raft.add_learner(node, PeerNode { address }, false);
-        self.bounded(taken).await
+    /// Commits an empty entry, and returns its index.
+    pub(super) async fn write_blank(&self) -> Result<u64, ChangeError> {
+        let written = self.within_timeout(self.raft.write_blank()).await?;
+        Ok(written.log_id.index)
+    }
+
+    /// Records the addresses of these members. A node that is not a member becomes a learner.
+    pub(super) async fn set_addresses(
+        &self,
+        nodes: BTreeMap<NodeId, String>,
+    ) -> Result<(), ChangeError> {
+        let nodes = nodes.into_iter();
+        let nodes = nodes.map(|(id, address)| (id, PeerNode { address }));
+        let change = ChangeMembers::SetNodes(nodes.collect());
+        self.bounded(self.raft.change_membership(change, true))
+            .await
     }
 
     /// Gives exactly these members a vote; who had one and has it no more stays a member.
@@ -103,8 +107,15 @@ impl Group {
         &self,
         change: impl Future<Output = Result<T, ChangeFailure>>,
     ) -> Result<(), ChangeError> {
+        self.within_timeout(change).await.map(drop)
+    }
+
+    async fn within_timeout<T>(
+        &self,
+        change: impl Future<Output = Result<T, ChangeFailure>>,
+    ) -> Result<T, ChangeError> {
         match timeout(CHANGE_TIMEOUT, change).await {
-            Ok(Ok(_)) => Ok(()),
+            Ok(Ok(outcome)) => Ok(outcome),
             Ok(Err(error)) => Err(change_error(self.id, error)),
             Err(_) => Err(ChangeError::Refused {
                 group: self.id,

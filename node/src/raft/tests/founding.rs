@@ -1,153 +1,18 @@
 //! Nodes that come into a cluster, and those that must not.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use roomcast_proto::peer as pb;
-
-use super::super::founding::{Answers, Candidate, Step, canonical, decide};
-use super::super::identity::{Identity, Stage};
-use super::super::lives::Lives;
-use super::super::start::local;
-use super::{Cluster, GROUPS, LIMIT, PeerAddress, Seat, start};
-use crate::peers::Peers;
-use crate::raft::{StartError, Timings};
-
-const LIST: &str = "1=a:1,2=b:2,3=c:3";
-
-fn peer(id: u64) -> PeerAddress {
-    PeerAddress {
-        id,
-        address: format!("{}:{id}", ["a", "b", "c"][id as usize - 1]),
-    }
-}
-
-fn me(node_id: u64, ready: bool) -> Candidate<'static> {
-    Candidate {
-        node_id,
-        initial_cluster: LIST,
-        groups: 4,
-        ready,
-        was_unknown: false,
-    }
-}
-
-fn answer(id: u64, stage: pb::Stage) -> (PeerAddress, Result<pb::IdentifyResponse, String>) {
-    let cluster_id = if stage == pb::Stage::Member { "c1" } else { "" };
-    let answer = pb::IdentifyResponse {
-        node_id: id,
-        cluster_id: cluster_id.to_owned(),
-        initial_cluster: LIST.to_owned(),
-        knows_sender: true,
-        stage: stage.into(),
-        groups: 4,
-        leads: false,
-        ..pb::IdentifyResponse::default()
-    };
-    (peer(id), Ok(answer))
-}
-
-fn waits(step: Step, what: &str) {
-    match step {
-        Step::Wait(text) => assert!(text.contains(what), "{text}"),
-        other => panic!("{other:?}"),
-    }
-}
+use super::super::founding::canonical;
+use super::{Cluster, GROUPS, LIMIT, PeerAddress, Seat, start, until};
+use crate::raft::StartError;
 
 #[test]
 fn equal_lists_have_equal_text() {
-    assert_eq!(canonical(&[peer(3), peer(1), peer(2)]), LIST);
-}
-
-#[test]
-fn a_cluster_is_founded_only_when_all_are_ready_and_by_the_lowest() {
-    use pb::Stage::{Empty, Ready};
-    let of = |a, b| vec![answer(2, a), answer(3, b)];
-    assert_eq!(decide(me(1, false), &of(Empty, Empty)), Step::Ready);
-    assert_eq!(decide(me(1, false), &of(Ready, Empty)), Step::Ready);
-    waits(decide(me(1, true), &of(Ready, Empty)), "node 3 to be ready");
-    assert_eq!(decide(me(1, true), &of(Ready, Ready)), Step::Found);
-    let others = vec![answer(1, Ready), answer(3, Ready)];
-    waits(decide(me(2, true), &others), "node 1 to found");
-    assert_eq!(decide(me(1, true), &Vec::new()), Step::Found, "alone");
-}
-
-#[test]
-fn whoever_is_of_another_mind_is_waited_for() {
-    use pb::Stage::Empty;
-    let with = |change: fn(&mut pb::IdentifyResponse)| -> Answers {
-        let mut changed = answer(3, Empty);
-        change(changed.1.as_mut().unwrap());
-        vec![answer(2, Empty), changed]
+    let peer = |id, address: &str| PeerAddress {
+        id,
+        address: address.to_owned(),
     };
-    waits(
-        decide(me(1, false), &with(|a| a.initial_cluster = "x".into())),
-        "the same initial",
-    );
-    waits(
-        decide(me(1, false), &with(|a| a.groups = 5)),
-        "number of groups",
-    );
-    waits(
-        decide(me(1, false), &with(|a| a.node_id = 7)),
-        "node 7 answers there",
-    );
-    let silent = vec![answer(2, Empty), (peer(3), Err("refused".to_owned()))];
-    waits(
-        decide(me(1, false), &silent),
-        "node 3 at c:3 to answer (refused)",
-    );
-}
-
-#[test]
-fn a_known_id_with_an_empty_directory_is_refused_and_a_ready_one_enters() {
-    use pb::Stage::{Empty, Member};
-    let answers = vec![answer(1, Member), answer(3, Empty)];
-    let refused = Step::Refuse {
-        cluster_id: "c1".to_owned(),
-        peer: 1,
-    };
-    assert_eq!(decide(me(2, false), &answers), refused);
-    let enters = Step::Enter {
-        cluster_id: "c1".to_owned(),
-    };
-    assert_eq!(decide(me(2, true), &answers), enters);
-}
-
-#[test]
-fn only_an_id_that_a_leader_did_not_know_is_new() {
-    use pb::Stage::Member;
-    let mut answers = vec![answer(1, Member), answer(3, Member)];
-    let change = |answers: &mut Answers, place: usize, knows: bool, leads: bool| {
-        let answer = answers[place].1.as_mut().unwrap();
-        (answer.knows_sender, answer.leads) = (knows, leads);
-    };
-    change(&mut answers, 0, false, false);
-    change(&mut answers, 1, false, false);
-    waits(decide(me(2, false), &answers), "node 2 to be added");
-    change(&mut answers, 1, false, true);
-    assert!(matches!(
-        decide(me(2, false), &answers),
-        Step::WaitToBeAdded(_)
-    ));
-    change(&mut answers, 0, true, false);
-    assert!(
-        matches!(decide(me(2, false), &answers), Step::Refuse { .. }),
-        "one knows it"
-    );
-    let was_unknown = Candidate {
-        was_unknown: true,
-        ..me(2, false)
-    };
-    let joins = Step::Join {
-        cluster_id: "c1".to_owned(),
-        groups: 4,
-    };
-    assert_eq!(
-        decide(was_unknown, &answers),
-        joins,
-        "it was added meanwhile"
-    );
+    assert_eq!(canonical(&[peer(2, "b:2"), peer(1, "a:1")]), "1=a:1,2=b:2");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -197,34 +62,6 @@ async fn a_node_that_lost_its_disk_is_refused_with_what_to_do() {
     cluster.kill_all().await;
 }
 
-#[test]
-fn a_node_with_a_cluster_is_a_member_before_anybody_can_ask() {
-    let members = [peer(1), peer(2), peer(3)];
-    let ready = Identity::ready(2, 4, &members);
-    let identity = Identity {
-        stage: Stage::Member,
-        cluster_id: "c1".to_owned(),
-        ..ready.clone()
-    };
-    let config = super::config(2, "unused".into(), members.to_vec(), Timings::regional());
-    let lives = Arc::new(Lives::begin("unused".as_ref(), 1).unwrap());
-    let standing = |stored: Option<&Identity>| {
-        let local = local(
-            &config,
-            Arc::new(Peers::new(2, &members, 1)),
-            lives.clone(),
-            stored,
-        );
-        (
-            local.standing.lock().0,
-            local.founders.get().map_or(0, Vec::len),
-        )
-    };
-    assert_eq!(standing(None), (pb::Stage::Empty, 0));
-    assert_eq!(standing(Some(&ready)), (pb::Stage::Ready, 0));
-    assert_eq!(standing(Some(&identity)), (pb::Stage::Member, 3));
-}
-
 /// All members start at once, so that none of them has a leader to ask.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_disk_is_noticed_in_a_cluster_that_starts() {
@@ -253,7 +90,7 @@ async fn a_lost_disk_is_noticed_in_a_cluster_that_starts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn data_of_another_node_or_cluster_or_process_is_refused() {
+async fn data_of_another_node_or_process_is_refused_and_a_stranger_stops_no_start() {
     let mut cluster = Cluster::running(1).await;
     let mut other = Cluster::seats(2).await;
     other.start_all().await;
@@ -297,11 +134,30 @@ async fn data_of_another_node_or_cluster_or_process_is_refused() {
         id: 2,
         address: other.seats[1].address.clone(),
     });
-    let foreign = start(&seat, mixed, cluster.timings).await.err().unwrap();
+    let beside = start(&seat, mixed, cluster.timings)
+        .await
+        .unwrap()
+        .consensus;
+    until("it leads", || beside.status(0).leading).await;
+    let stranger = &other.node(1).consensus;
     assert!(
-        matches!(foreign, StartError::OtherCluster { node: 2, .. }),
-        "{foreign}"
+        beside
+            .other_cluster()
+            .unwrap()
+            .contains(stranger.cluster_id())
     );
+    assert!(
+        stranger
+            .other_cluster()
+            .unwrap()
+            .contains(beside.cluster_id())
+    );
+    assert_eq!(
+        stranger.doubt(),
+        None,
+        "no member of the older cluster is there"
+    );
+    beside.shutdown().await;
 
     std::fs::remove_dir_all(seat.dir.join("log")).unwrap();
     let halved = cluster.start_one(0).await.unwrap_err();
@@ -325,7 +181,7 @@ async fn a_node_that_was_added_takes_part_and_one_that_was_removed_does_not_coun
     let (seat, timings) = (new.clone(), cluster.timings);
     let joining = tokio::spawn(async move { start(&seat, known, timings).await });
     // Added before it has asked, it would be taken for a node that has lost its disk.
-    super::until("it has asked", || new.waits.what().contains("to be added")).await;
+    until("it has asked", || new.waits.what().contains("to be added")).await;
     tokio::time::sleep(Duration::from_millis(800)).await;
     assert!(!joining.is_finished(), "it waits to be added");
 

@@ -17,8 +17,10 @@ mod recovery;
 mod suite;
 mod transfer;
 
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -181,7 +183,12 @@ pub(super) struct Seat {
 
 impl Seat {
     pub(super) async fn new(id: NodeId, dir: PathBuf) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        // A loopback address of its own: nodes keep calling a dead member, and another test's node
+        // on that port would take the calls for its own cluster's.
+        static SEATS: AtomicU16 = AtomicU16::new(1);
+        let [high, low] = SEATS.fetch_add(1, Ordering::Relaxed).to_be_bytes();
+        let own = (Ipv4Addr::new(127, 1, high, low), 0);
+        let listener = TcpListener::bind(own).await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         Self {
             id,

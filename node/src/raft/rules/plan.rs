@@ -3,35 +3,36 @@
 //! A newcomer gets a vote once it has everything, when that takes the place of somebody who is
 //! gone, or makes the number of voters odd: a fourth voter would bear no more losses than three.
 
+use core::time::Duration;
 use std::collections::BTreeSet;
-use std::time::Duration;
 
+use super::change::{Roll, has_vote, pending};
 use crate::ids::NodeId;
 use crate::limits::{VOTER_GONE_AFTER, VOTER_SILENT_AFTER, VOTERS_MAX};
 
 /// A member as that leader sees it.
 #[derive(Debug, Clone)]
-pub(super) struct Seen {
-    pub(super) id: NodeId,
-    pub(super) address: String,
-    pub(super) votes: bool,
+pub(in crate::raft) struct Seen {
+    pub(in crate::raft) id: NodeId,
+    pub(in crate::raft) address: String,
+    pub(in crate::raft) votes: bool,
     /// How long it has not answered.
-    pub(super) silent: Duration,
+    pub(in crate::raft) silent: Duration,
     /// It has everything that a voter needs.
-    pub(super) is_complete: bool,
+    pub(in crate::raft) is_complete: bool,
 }
 
 /// One change of the members.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Change {
+pub(in crate::raft) struct Change {
     /// Who votes from then on.
-    pub(super) voters: BTreeSet<NodeId>,
+    pub(in crate::raft) voters: BTreeSet<NodeId>,
     /// Who is no member any more.
-    pub(super) forgotten: BTreeSet<NodeId>,
+    pub(in crate::raft) forgotten: BTreeSet<NodeId>,
 }
 
 /// The next change, if there is one to make.
-pub(super) fn plan(members: &[Seen]) -> Option<Change> {
+pub(in crate::raft) fn plan(members: &[Seen]) -> Option<Change> {
     let voters: BTreeSet<NodeId> = ids(members, |member| member.votes);
     let ready = |member: &&Seen| !member.votes && member.is_complete && is_there(member);
     let ready: Vec<&Seen> = members.iter().filter(ready).collect();
@@ -78,8 +79,48 @@ pub(super) fn plan(members: &[Seen]) -> Option<Change> {
     has_majority(members, &change.voters).then_some(change)
 }
 
+/// Why a node must not report ready yet: the cluster would tolerate one
+/// failure less than the operator expects. `None` when its vote is committed in every group, or
+/// when no vote is due to it. `complete` lists the learners that have everything.
+pub(in crate::raft) fn awaited_vote(
+    node: NodeId,
+    groups: &[Roll],
+    complete: &BTreeSet<NodeId>,
+) -> Option<String> {
+    if has_vote(node, groups) {
+        return None;
+    }
+    let first = &groups[0];
+    if let Some(lost) = stands_in_for(node, first) {
+        return Some(format!("the vote of node {lost}, whose place it takes"));
+    }
+    if !pending(groups).is_empty() || !first.nodes.contains_key(&node) {
+        return Some("its membership to be committed in every group".to_owned());
+    }
+    if !complete.contains(&node) {
+        return Some("a copy of all retained events".to_owned());
+    }
+    let members = first.nodes.iter().map(|(id, address)| Seen {
+        id: *id,
+        address: address.clone(),
+        votes: first.voters.contains(id),
+        silent: Duration::ZERO,
+        is_complete: complete.contains(id),
+    });
+    let change = plan(&members.collect::<Vec<_>>())?;
+    Some(format!("the voters to become {:?}", change.voters))
+}
+
+/// The voter at whose address this learner runs.
+pub(in crate::raft) fn stands_in_for(node: NodeId, roll: &Roll) -> Option<NodeId> {
+    let address = roll.nodes.get(&node)?;
+    let mut voters = roll.voters.iter().copied();
+    let lost = voters.find(|id| roll.nodes.get(id) == Some(address));
+    lost.filter(|_| !roll.voters.contains(&node))
+}
+
 /// Whether more than half of these nodes answer.
-pub(super) fn has_majority(members: &[Seen], voters: &BTreeSet<NodeId>) -> bool {
+fn has_majority(members: &[Seen], voters: &BTreeSet<NodeId>) -> bool {
     let there = ids(members, |member| {
         voters.contains(&member.id) && is_there(member)
     });

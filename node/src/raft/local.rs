@@ -1,0 +1,276 @@
+//! What this node is, and its response when another node asks. Other nodes ask from before this
+//! node has a cluster.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use roomcast_proto::peer as pb;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tonic::Status;
+
+use super::api::{Config, Timings};
+use super::convert::{log_id_to_wire, membership_to_wire};
+use super::founding::canonical;
+use super::group::Group;
+use super::identity::{Identity, Stage};
+use super::lives::Lives;
+use super::meeting::{self, Meeting};
+use super::rules::Listened;
+use super::rules::rejoin::Disk;
+use super::space;
+use crate::ids::{GroupId, NodeId};
+use crate::limits::{CALLER_REMEMBERED, NODE_ID_MAX, STARTING_NODES_WAIT};
+use crate::peers::{PeerAddress, Peers};
+
+/// The state that the start of a node, its peer service and its handle share.
+pub(crate) struct Local {
+    /// The other nodes, and our cluster's id.
+    pub(crate) peers: Arc<Peers>,
+    /// `--initial-cluster`, or the founders if the node has seeds.
+    pub(super) configured: Vec<PeerAddress>,
+    /// The same in canonical form.
+    pub(crate) initial_cluster: String,
+    /// `--seeds`.
+    pub(super) seeds: Vec<String>,
+    /// Where other nodes can reach this one, best first.
+    pub(super) advertised: Vec<String>,
+    pub(super) data_dir: PathBuf,
+    /// What the data directory says; `None` while it is empty.
+    identity: Mutex<Option<Identity>>,
+    /// The number of groups that this node would bootstrap a cluster with.
+    bootstrap_groups: u32,
+    timings: Timings,
+    /// Since when the peer port is served.
+    listens_since: Instant,
+    /// Set once all groups have started.
+    pub(crate) groups: OnceLock<Vec<Arc<Group>>>,
+    /// Whether this node's disk is the newest it had.
+    pub(crate) lives: Arc<Lives>,
+    /// Another cluster that this node has met recently.
+    pub(super) meeting: Mutex<Option<Meeting>>,
+    /// The nodes that this one is removing, as long as it leads group 0.
+    pub(crate) leaving: Mutex<BTreeSet<NodeId>>,
+    /// What a node without a vote waits for before it is ready.
+    pub(super) awaited_vote: Mutex<Option<String>>,
+    /// See `Consensus::is_complete`.
+    pub(crate) is_complete: AtomicBool,
+    /// The cluster has removed this node.
+    pub(crate) removed: CancellationToken,
+}
+
+impl Local {
+    /// A node with an empty data directory, until [`Self::becomes`].
+    pub(super) fn new(
+        config: &Config,
+        advertised: &[String],
+        peers: Arc<Peers>,
+        lives: Arc<Lives>,
+    ) -> Self {
+        let mut advertised = advertised.to_vec();
+        if advertised.is_empty() {
+            let own = config.initial_cluster.iter();
+            let own = own.filter(|member| member.id == config.node_id);
+            advertised.extend(own.map(|member| member.address.clone()));
+        }
+        Self {
+            peers,
+            configured: config.initial_cluster.clone(),
+            initial_cluster: canonical(&config.initial_cluster),
+            seeds: config.seeds.clone(),
+            advertised,
+            data_dir: config.data_dir.clone(),
+            identity: Mutex::default(),
+            bootstrap_groups: config.groups,
+            timings: config.timings,
+            listens_since: Instant::now(),
+            groups: OnceLock::new(),
+            lives,
+            meeting: Mutex::default(),
+            leaving: Mutex::default(),
+            awaited_vote: Mutex::new(Some("its vote in every group".to_owned())),
+            is_complete: AtomicBool::default(),
+            removed: CancellationToken::new(),
+        }
+    }
+
+    /// Takes over what the data directory now says. A member accepts its cluster's messages.
+    pub(super) fn becomes(&self, identity: &Identity) {
+        if identity.stage == Stage::Member {
+            self.peers.enter(identity.cluster_id.clone());
+        }
+        *self.identity.lock() = Some(identity.clone());
+    }
+
+    /// Whether a node bootstrapped the cluster, as far as this one knows.
+    pub(super) fn is_founder(&self, node: NodeId) -> bool {
+        let identity = self.identity.lock();
+        let member = identity.iter().filter(|it| it.stage == Stage::Member);
+        let mut founders = member.flat_map(|it| &it.founders);
+        founders.any(|founder| founder.id == node)
+    }
+
+    /// A started group.
+    pub(crate) fn group(&self, id: GroupId) -> Result<&Arc<Group>, Status> {
+        let groups = self
+            .groups
+            .get()
+            .ok_or_else(|| Status::unavailable("starting"))?;
+        let unknown = || Status::invalid_argument(format!("there is no group {id}"));
+        groups.get(id as usize).ok_or_else(unknown)
+    }
+
+    /// All groups once they have started, none before.
+    pub(crate) fn started(&self) -> &[Arc<Group>] {
+        self.groups.get().map_or(&[], Vec::as_slice)
+    }
+
+    /// The other voters of group 0, at the addresses that this node would dial.
+    pub(super) fn other_voters(&self) -> Vec<PeerAddress> {
+        self.dialed(self.started().first().map(|group| group.voters()))
+    }
+
+    /// The same with the learners.
+    pub(super) fn other_members(&self) -> Vec<PeerAddress> {
+        self.dialed(self.started().first().map(|group| group.members()))
+    }
+
+    fn dialed(&self, members: Option<Vec<(NodeId, String)>>) -> Vec<PeerAddress> {
+        let members = members.into_iter().flatten();
+        let others = members.filter(|(id, _)| *id != self.peers.node_id());
+        let address = |(id, address)| PeerAddress {
+            id,
+            address: self.peers.address(id).unwrap_or(address),
+        };
+        others.map(address).collect()
+    }
+
+    /// How long this node has listened for calls. A leader calls with every heartbeat, and a voter
+    /// without a leader at least once per election timeout.
+    pub(super) fn listened(&self) -> Listened {
+        let (elapsed, running) = (self.listens_since.elapsed(), self.timings.election_max * 2);
+        if elapsed < running {
+            Listened::NotEnough
+        } else if elapsed < running + STARTING_NODES_WAIT {
+            Listened::ForRunningNodes
+        } else {
+            Listened::ForStartingNodes
+        }
+    }
+
+    /// The members that have called recently.
+    pub(super) fn called_by(&self) -> Vec<NodeId> {
+        let callers = self.peers.contacts.callers(CALLER_REMEMBERED).into_iter();
+        callers.map(|(id, _)| id).collect()
+    }
+
+    /// What this node has of each group.
+    pub(super) fn log_ends(&self) -> Vec<pb::LogEnd> {
+        self.started().iter().map(|group| log_end(group)).collect()
+    }
+
+    /// The input of [`super::rules::rejoin`].
+    pub(super) fn disk<'a>(&'a self, logs: &'a [pb::LogEnd]) -> Disk<'a> {
+        Disk {
+            node_id: self.peers.node_id(),
+            cluster_id: self.peers.cluster_id(),
+            logs,
+        }
+    }
+
+    /// This node's cluster, if it has one.
+    pub(super) fn cluster(&self) -> Option<pb::ClusterInfo> {
+        let identity = self.identity.lock().clone();
+        let origin = identity.filter(|it| it.stage == Stage::Member)?.origin;
+        let first = self.started().first();
+        let voters = first.map_or(0, |first| first.voters().len());
+        let recently: Duration = self.timings.election_max * 2;
+        let is_led = |first: &Arc<Group>| first.status().leading || first.heard.is_within(recently);
+        Some(pb::ClusterInfo {
+            created_ms: origin.created_ms,
+            founder_tokens: origin.founder_tokens,
+            voters: u32::try_from(voters).unwrap_or(u32::MAX),
+            has_quorum: first.is_some_and(is_led),
+            superseded_by: self.lives.gate.superseded_by.get().cloned(),
+        })
+    }
+
+    /// Responds to a node that may have no cluster, or another one.
+    pub(super) fn identify(
+        &self,
+        request: &pb::IdentifyRequest,
+    ) -> Result<pb::IdentifyResponse, Status> {
+        let (from, own, cluster_id) = (request.from, self.peers.node_id(), self.peers.cluster_id());
+        let groups = self.started();
+        if groups.is_empty() && !cluster_id.is_empty() && from > NODE_ID_MAX {
+            // A gateway should follow another member.
+            return Err(Status::unavailable("starting"));
+        }
+        let is_ours = !cluster_id.is_empty() && request.cluster_id == cluster_id;
+        if is_ours && from != own {
+            // First, because it can end this node's leadership.
+            self.lives.asked(own, request);
+            self.peers.contacts.heard(from);
+            self.peers.contacts.told(from, request.addresses.clone());
+        } else if !request.cluster_id.is_empty() && may_claim(request) {
+            let addresses = request.addresses.clone();
+            self.peers.called_without_cluster(from, addresses);
+        }
+        meeting::on_request(self, request);
+
+        let has = |nodes: Vec<(NodeId, String)>| nodes.iter().any(|(id, _)| *id == from);
+        let is_member = groups.iter().any(|group| has(group.members()));
+        let votes = groups.iter().any(|group| has(group.voters()));
+        let leads = groups.first().is_some_and(|first| first.status().leading);
+        let identity = self.identity.lock().clone();
+        let stage = identity.as_ref().map(|it| match it.stage {
+            Stage::Ready => pb::Stage::Ready,
+            Stage::Member => pb::Stage::Member,
+        });
+        let members = self.other_members().into_iter();
+        let gate = &self.lives.gate;
+        Ok(pb::IdentifyResponse {
+            node_id: own,
+            cluster_id: identity.iter().map(|it| it.cluster_id.as_str()).collect(),
+            initial_cluster: self.initial_cluster.clone(),
+            knows_sender: is_member || self.is_founder(from),
+            stage: stage.unwrap_or(pb::Stage::Empty).into(),
+            groups: identity
+                .as_ref()
+                .map_or(self.bootstrap_groups, |it| it.groups),
+            leads,
+            lives: is_ours.then(|| self.lives.tell(from)),
+            log_ends: self.log_ends(),
+            was_removed: leads && is_ours && !is_member && !gate.is_closed(),
+            may_be_empty: is_member && !votes,
+            is_complete: self.is_complete.load(Ordering::Relaxed),
+            cluster: self.cluster(),
+            addresses: self.advertised.clone(),
+            members: members.map(|member| (member.id, member.address)).collect(),
+            token: identity.map_or(0, |it| it.token),
+            in_doubt: gate.is_in_doubt(),
+            cannot_store: groups.first().is_some_and(|it| !space::can_store(&it.wal)),
+        })
+    }
+}
+
+/// Whether the sender's cluster may have a member at the address that was dialed. A node that has
+/// not read its log does not know yet.
+fn may_claim(request: &pb::IdentifyRequest) -> bool {
+    request.dialed_member || request.cluster.as_ref().is_none_or(|it| it.voters == 0)
+}
+
+fn log_end(group: &Group) -> pb::LogEnd {
+    let membership = group.membership();
+    pb::LogEnd {
+        term: group.term(),
+        last: group.last().as_ref().map(log_id_to_wire),
+        hashes: group.agreement.hashes(),
+        membership: Some(membership_to_wire(membership.membership())),
+        membership_log_id: membership.log_id().as_ref().map(log_id_to_wire),
+    }
+}

@@ -1,0 +1,200 @@
+//! What a node with an empty data directory does: join an existing cluster, or bootstrap one.
+//!
+//! A founder that finds no cluster stores that it is *ready*, with a random token. When all
+//! founders are ready, the one with the lowest id creates the cluster from their tokens. The other
+//! founders enter the cluster that has their token. Any other node without a cluster on its disk
+//! is a newcomer, even if the cluster knows its id: the earlier owner of that id may have voted.
+
+use roomcast_proto::peer as pb;
+
+use super::{Answer, Listened};
+use crate::ids::NodeId;
+use crate::peers::PeerAddress;
+
+/// What this node knows about itself.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::raft) struct Candidate<'a> {
+    /// Its id; with seeds, the id that it would have as a founder, or 0.
+    pub(in crate::raft) node_id: NodeId,
+    /// The founders, this node included. Empty if this node cannot bootstrap a cluster.
+    pub(in crate::raft) founders: &'a [PeerAddress],
+    /// The same list in canonical form.
+    pub(in crate::raft) initial_cluster: &'a str,
+    /// The number of groups that it would bootstrap a cluster with.
+    pub(in crate::raft) groups: u32,
+    /// Its token, after it has stored that it is ready.
+    pub(in crate::raft) ready: Option<u64>,
+    /// Whether the cluster assigns its id (`seeds`), or the operator does.
+    pub(in crate::raft) uses_seeds: bool,
+    /// Whether a leader did not know its id earlier in this run, which proves that the id is new.
+    pub(in crate::raft) was_unknown: bool,
+    /// A member of some cluster that has called this node recently.
+    pub(in crate::raft) called_by: Option<NodeId>,
+    pub(in crate::raft) listened: Listened,
+}
+
+/// What to do after a round of requests.
+#[derive(Debug, PartialEq)]
+pub(in crate::raft) enum Step<'a> {
+    /// Ask again. The text completes "waiting for".
+    Wait(String),
+    /// Ask again: the leader does not know this node's id, so an operator may add it.
+    WaitToBeAdded(String),
+    /// Store that this node is ready to bootstrap.
+    Ready,
+    /// Create the cluster from the founders' tokens.
+    Bootstrap { tokens: Vec<u64> },
+    /// Enter this member's cluster as one of its founders.
+    Enter(&'a pb::IdentifyResponse),
+    /// Join this member's cluster under the id that an operator has added.
+    Join(&'a pb::IdentifyResponse),
+    /// Ask these members of one cluster to admit this node under a new id.
+    Apply(Vec<Member<'a>>),
+    /// Do not start: this member knows the node's id, and the data of that id is lost.
+    Refuse(&'a pb::IdentifyResponse),
+}
+
+/// A node that has a cluster, and the address at which it responded.
+pub(in crate::raft) type Member<'a> = (&'a str, &'a pb::IdentifyResponse);
+
+/// Decides from the answers of every address that this node knows.
+pub(in crate::raft) fn decide<'a>(me: Candidate<'_>, answers: &'a [Answer]) -> Step<'a> {
+    let members = members_of_one_cluster(answers);
+    if !members.is_empty() {
+        return join(me, members);
+    }
+    if let Some(node) = me.called_by {
+        return Step::Wait(format!(
+            "node {node} of an existing cluster, which has called this node, to respond"
+        ));
+    }
+    if me.founders.is_empty() {
+        return Step::Wait(
+            "a seed to have a cluster (this node's address is not among the seeds that bootstrap \
+             it)"
+            .to_owned(),
+        );
+    }
+    let others = me.founders.iter().filter(|peer| peer.id != me.node_id);
+    let others: Result<Vec<_>, _> = others.map(|peer| founder(me, peer, answers)).collect();
+    let others = match others {
+        Ok(others) => others,
+        Err(obstacle) => return Step::Wait(obstacle),
+    };
+    if !me.listened.is_enough_for(answers) {
+        return Step::Wait("calls from the members of an existing cluster".to_owned());
+    }
+    let Some(token) = me.ready else {
+        return Step::Ready;
+    };
+    if let Some(late) = others.iter().find(|one| one.stage() != pb::Stage::Ready) {
+        return Step::Wait(format!("node {} to be ready", late.node_id));
+    }
+    match others.iter().map(|one| one.node_id).min() {
+        Some(lowest) if lowest < me.node_id => {
+            Step::Wait(format!("node {lowest} to bootstrap the cluster"))
+        }
+        _ => Step::Bootstrap {
+            tokens: others.iter().map(|one| one.token).chain([token]).collect(),
+        },
+    }
+}
+
+/// The members that responded. Of several clusters, one that serves wins, and then the oldest.
+fn members_of_one_cluster(answers: &[Answer]) -> Vec<Member<'_>> {
+    let mut members: Vec<Member<'_>> = answers
+        .iter()
+        .filter_map(|(peer, answer)| Some((peer.address.as_str(), answer.as_ref().ok()?)))
+        .filter(|(_, answer)| answer.stage() == pb::Stage::Member)
+        .collect();
+    let rank = |answer: &pb::IdentifyResponse| match &answer.cluster {
+        Some(it) => (it.superseded_by.is_some(), !it.has_quorum, it.created_ms),
+        None => (false, !answer.leads, 0),
+    };
+    let best = members.iter().map(|(_, answer)| *answer);
+    if let Some(best) = best.min_by_key(|answer| rank(answer)) {
+        members.retain(|(_, answer)| answer.cluster_id == best.cluster_id);
+    }
+    members
+}
+
+fn join<'a>(me: Candidate<'_>, members: Vec<Member<'a>>) -> Step<'a> {
+    let find = |which: &dyn Fn(&pb::IdentifyResponse) -> bool| {
+        members.iter().copied().find(|(_, answer)| which(answer))
+    };
+    if let Some(token) = me.ready
+        && let Some((_, member)) = find(&|answer| was_bootstrapped_with(answer, token))
+    {
+        return Step::Enter(member);
+    }
+    if me.uses_seeds {
+        return Step::Apply(members);
+    }
+    let leader = find(&|answer| answer.leads);
+    if let Some((_, member)) = find(&|answer| answer.knows_sender) {
+        // Only the leader knows for sure that the id has no vote.
+        if me.was_unknown || leader.is_some_and(|(_, leader)| leader.may_be_empty) {
+            return Step::Join(member);
+        }
+        return match member.may_be_empty {
+            true => Step::Wait("the cluster's leader to confirm that this node is new".to_owned()),
+            false => Step::Refuse(member),
+        };
+    }
+    let (address, member) = leader.unwrap_or(members[0]);
+    let (node, cluster, peer) = (me.node_id, &member.cluster_id, member.node_id);
+    let what = format!(
+        "node {node} to be added to cluster {cluster} of node {peer} at {address}: roomcast \
+         add-node {node}=HOST:PORT --api ADDR"
+    );
+    match leader {
+        Some(_) => Step::WaitToBeAdded(what),
+        None => Step::Wait(what),
+    }
+}
+
+/// Version 0.1 has no tokens and no creation time: there the founder's id has to do.
+fn was_bootstrapped_with(member: &pb::IdentifyResponse, token: u64) -> bool {
+    match member.cluster.as_ref().filter(|it| it.created_ms > 0) {
+        Some(cluster) => cluster.founder_tokens.contains(&token),
+        None => member.knows_sender,
+    }
+}
+
+/// The response of another founder, or why it does not allow a bootstrap.
+fn founder<'a>(
+    me: Candidate<'_>,
+    peer: &PeerAddress,
+    answers: &'a [Answer],
+) -> Result<&'a pb::IdentifyResponse, String> {
+    let PeerAddress { id, address } = peer;
+    let answer = answers.iter().find(|(asked, _)| asked.address == *address);
+    let answer = match answer.map(|(_, answer)| answer) {
+        Some(Ok(answer)) => answer,
+        Some(Err(error)) => return Err(format!("node {id} at {address} to answer ({error})")),
+        None => {
+            return Err(format!(
+                "node {id} to have an address of its own, not {address}"
+            ));
+        }
+    };
+    if answer.node_id != *id {
+        let found = answer.node_id;
+        return Err(format!(
+            "{address} to be node {id}: node {found} answers there"
+        ));
+    }
+    if answer.initial_cluster != me.initial_cluster {
+        return Err(format!(
+            "node {id} to have the same initial cluster: it has {}, this node has {}",
+            answer.initial_cluster, me.initial_cluster
+        ));
+    }
+    if answer.groups != me.groups {
+        return Err(format!(
+            "node {id} to have the same number of groups: it has {}, this node has {}",
+            answer.groups, me.groups
+        ));
+    }
+    Ok(answer)
+}

@@ -1,0 +1,303 @@
+//! Single decisions that the models do not reach: messages, waiting times, and version 0.1.
+
+use roomcast_proto::peer as pb;
+
+use super::super::bootstrap::{Candidate, Step, decide};
+use super::super::meeting::{Side, yields};
+use super::super::rejoin::{Disk, Needs, SoleVoter, needs, sole_voter, was_removed};
+use super::super::{Answer, Listened};
+use super::address;
+use crate::peers::PeerAddress;
+
+fn peer(id: u64) -> PeerAddress {
+    let address = address(id as usize);
+    PeerAddress { id, address }
+}
+
+fn silent(id: u64) -> Answer {
+    (peer(id), Err("refused".to_owned()))
+}
+
+fn empty(id: u64, change: impl Fn(&mut pb::IdentifyResponse)) -> Answer {
+    let mut response = pb::IdentifyResponse {
+        node_id: id,
+        ..pb::IdentifyResponse::default()
+    };
+    change(&mut response);
+    (peer(id), Ok(response))
+}
+
+fn member(id: u64, change: impl Fn(&mut pb::IdentifyResponse)) -> Answer {
+    empty(id, |it| {
+        it.set_stage(pb::Stage::Member);
+        it.cluster_id = "c".to_owned();
+        it.cluster = Some(cluster(5, 3, true));
+        change(it);
+    })
+}
+
+fn cluster(created_ms: u64, voters: u32, has_quorum: bool) -> pb::ClusterInfo {
+    pb::ClusterInfo {
+        created_ms,
+        founder_tokens: vec![7],
+        voters,
+        has_quorum,
+        superseded_by: None,
+    }
+}
+
+fn first(founders: &[PeerAddress]) -> Candidate<'_> {
+    Candidate {
+        node_id: 1,
+        founders,
+        initial_cluster: "",
+        groups: 0,
+        ready: None,
+        uses_seeds: false,
+        was_unknown: false,
+        called_by: None,
+        listened: Listened::ForRunningNodes,
+    }
+}
+
+fn waits(step: &Step<'_>, what: &str) {
+    assert!(
+        matches!(step, Step::Wait(text) if text.contains(what)),
+        "{step:?}"
+    );
+}
+
+/// A log whose last entry is a membership.
+fn log(index: u64, voters: &[u64]) -> pb::LogEnd {
+    let (term, node_id) = (1, 0);
+    let id = Some(pb::LogId {
+        term,
+        node_id,
+        index,
+    });
+    let nodes = voters.iter().map(|id| (*id, pb::Node::default())).collect();
+    let voters = voters.to_vec();
+    let configs = vec![pb::membership::Config { voters }];
+    pb::LogEnd {
+        term: index,
+        last: id,
+        hashes: Vec::new(),
+        membership: Some(pb::Membership { configs, nodes }),
+        membership_log_id: id,
+    }
+}
+
+fn disk(logs: &[pb::LogEnd]) -> Disk<'_> {
+    Disk {
+        node_id: 1,
+        cluster_id: "c",
+        logs,
+    }
+}
+
+#[test]
+fn a_founder_waits_for_a_founder_with_another_configuration() {
+    let founders = [peer(1), peer(2)];
+    let beside = |answer, what| waits(&decide(first(&founders), &[answer]), what);
+    beside(
+        empty(2, |it| it.initial_cluster = "x".into()),
+        "the same initial",
+    );
+    beside(empty(2, |it| it.groups = 5), "number of groups");
+    beside(empty(2, |it| it.node_id = 7), "node 7 answers there");
+    beside(silent(2), "node 2 at host2:1 to answer (refused)");
+}
+
+#[test]
+fn a_lone_node_listens_for_calls_and_longer_if_a_seed_is_silent() {
+    let founders = [peer(1)];
+    let after = |listened| Candidate {
+        listened,
+        ..first(&founders)
+    };
+    waits(&decide(after(Listened::NotEnough), &[]), "calls");
+    assert_eq!(decide(after(Listened::ForRunningNodes), &[]), Step::Ready);
+    let seed = [silent(2)];
+    waits(&decide(after(Listened::ForRunningNodes), &seed), "calls");
+    assert_eq!(
+        decide(after(Listened::ForStartingNodes), &seed),
+        Step::Ready
+    );
+}
+
+#[test]
+fn only_an_id_that_a_leader_vouches_for_joins_with_an_empty_disk() {
+    let founders = [peer(1), peer(2)];
+    let me = first(&founders);
+    let beside = |knows_sender, may_be_empty, leads| {
+        [member(2, |it| {
+            (it.knows_sender, it.may_be_empty, it.leads) = (knows_sender, may_be_empty, leads)
+        })]
+    };
+    waits(
+        &decide(me, &beside(false, false, false)),
+        "node 1 to be added",
+    );
+    assert!(matches!(
+        decide(me, &beside(false, false, true)),
+        Step::WaitToBeAdded(_)
+    ));
+    waits(&decide(me, &beside(true, true, false)), "leader to confirm");
+    assert!(matches!(
+        decide(me, &beside(true, true, true)),
+        Step::Join(_)
+    ));
+    let voter = beside(true, false, true);
+    assert!(matches!(decide(me, &voter), Step::Refuse(_)));
+    let was_unknown = true;
+    assert!(matches!(
+        decide(Candidate { was_unknown, ..me }, &voter),
+        Step::Join(_)
+    ));
+}
+
+#[test]
+fn a_ready_founder_enters_only_the_cluster_that_has_its_token() {
+    let founders = [peer(1), peer(2)];
+    let with = |token| Candidate {
+        ready: Some(token),
+        ..first(&founders)
+    };
+    let current = [member(2, |it| it.knows_sender = true)];
+    assert!(matches!(decide(with(7), &current), Step::Enter(_)));
+    assert!(matches!(decide(with(8), &current), Step::Refuse(_)));
+    let released = [member(2, |it| (it.knows_sender, it.cluster) = (true, None))];
+    assert!(matches!(decide(with(8), &released), Step::Enter(_)));
+}
+
+#[test]
+fn a_newcomer_applies_to_the_oldest_cluster_that_serves() {
+    let me = Candidate {
+        uses_seeds: true,
+        ..first(&[])
+    };
+    let of = |id: u64, info: pb::ClusterInfo| {
+        member(id, |it| {
+            (it.cluster_id, it.cluster) = (id.to_string(), Some(info.clone()))
+        })
+    };
+    let answers = [
+        of(2, cluster(9, 1, true)),
+        of(3, cluster(5, 3, true)),
+        of(4, cluster(1, 3, false)),
+    ];
+    let Step::Apply(members) = decide(me, &answers) else {
+        panic!("it does not apply");
+    };
+    assert_eq!(Vec::from_iter(members.iter().map(|it| it.0)), [address(3)]);
+}
+
+#[test]
+fn a_copy_of_a_sole_voter_waits_for_every_address_and_every_caller() {
+    let own = [log(1, &[1])];
+    let late = Listened::ForStartingNodes;
+    assert_eq!(
+        needs(disk(&own), &[], &[], late),
+        Ok(vec![Needs::default()])
+    );
+    assert!(needs(disk(&own), &[], &[], Listened::ForRunningNodes).is_err());
+    assert!(needs(disk(&own), &[], &[2], late).is_err());
+    let error = needs(disk(&own), &[silent(2)], &[], late).unwrap_err();
+    assert!(
+        error.contains("host2:1") && error.contains("refused"),
+        "{error}"
+    );
+}
+
+#[test]
+fn a_disk_in_doubt_counts_nodes_and_not_addresses() {
+    let own = [log(1, &[1, 2, 3])];
+    let at = |address: u64, id: u64| {
+        let (_, response) = member(id, |it| it.log_ends = vec![log(id * 2, &[1, 2, 3])]);
+        (peer(address), response)
+    };
+    let learn = |answers: &[Answer]| needs(disk(&own), answers, &[], Listened::NotEnough);
+    let error = learn(&[at(2, 2), at(3, 2)]).unwrap_err();
+    assert!(
+        error.contains("node 3 at host3:1") && error.contains("another node"),
+        "{error}"
+    );
+    let (term, last) = (6, Some((1, 6)));
+    assert_eq!(learn(&[at(3, 2), at(2, 3)]), Ok(vec![Needs { term, last }]));
+}
+
+#[test]
+fn a_sole_voter_doubts_its_disk_when_a_peer_knows_a_later_membership() {
+    let own = [log(1, &[1])];
+    let check = |answers: &[Answer], callers: &[u64], listened| {
+        sole_voter(disk(&own), answers, callers, listened)
+    };
+    let grown = [member(2, |it| it.log_ends = vec![log(4, &[1, 2, 3])])];
+    assert_eq!(check(&grown, &[], Listened::NotEnough), SoleVoter::Doubt);
+    assert_eq!(check(&[], &[], Listened::NotEnough), SoleVoter::Wait);
+    assert_eq!(check(&[], &[], Listened::ForRunningNodes), SoleVoter::Lead);
+    assert_eq!(
+        check(&[], &[2], Listened::ForStartingNodes),
+        SoleVoter::Wait
+    );
+    assert_eq!(
+        check(&[silent(2)], &[], Listened::ForRunningNodes),
+        SoleVoter::Wait
+    );
+    assert_eq!(
+        check(&[silent(2)], &[], Listened::ForStartingNodes),
+        SoleVoter::Lead
+    );
+}
+
+#[test]
+fn a_leader_with_an_older_membership_removes_no_node() {
+    let leader = |at| {
+        member(2, move |it| {
+            (it.was_removed, it.log_ends) = (true, vec![log(at, &[2])])
+        })
+    };
+    let own = [log(5, &[1, 2, 3])];
+    assert!(was_removed(disk(&own), &[leader(6)]));
+    assert!(!was_removed(disk(&own), &[leader(1)]));
+    let third = member(3, |it| it.log_ends = own.to_vec());
+    assert!(
+        !was_removed(disk(&[]), &[leader(1), third]),
+        "before its log is read"
+    );
+}
+
+#[test]
+fn neither_a_leftover_disk_nor_a_stranger_stops_a_cluster() {
+    let stops = |own: &pb::ClusterInfo, cluster, claims| {
+        yields(
+            own,
+            Side {
+                cluster: &cluster,
+                claims,
+            },
+        )
+    };
+    let (three, lone) = (cluster(5, 3, true), cluster(5, 1, true));
+    assert!(stops(&three, cluster(1, 3, true), true));
+    assert!(
+        !stops(&three, cluster(1, 3, false), true),
+        "a leftover disk"
+    );
+    assert!(
+        !stops(&three, cluster(1, 1, true), false),
+        "it knows nothing of this one"
+    );
+    assert!(!stops(&three, cluster(9, 3, true), true), "younger");
+    assert!(stops(&lone, cluster(1, 3, false), false), "a lost disk");
+    let restored = pb::ClusterInfo {
+        founder_tokens: Vec::new(),
+        ..lone
+    };
+    assert!(!stops(&restored, cluster(1, 3, false), true));
+    let starting = cluster(1, 1, false);
+    assert!(
+        stops(&starting, three, true),
+        "an old disk in a member's place"
+    );
+}

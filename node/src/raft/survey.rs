@@ -1,0 +1,148 @@
+//! Asks other nodes what they are. An address only says where to ask: the response says which node
+//! of which cluster is there.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use roomcast_proto::peer as pb;
+use tokio::net::lookup_host;
+use tokio::time::timeout;
+
+use super::founding::ask_one;
+use super::local::Local;
+use super::meeting;
+use super::rules::Answers;
+use crate::limits::CALLER_REMEMBERED;
+use crate::peers::PeerAddress;
+
+/// Asks every address that this node can know: its members, its configuration, every address of
+/// each seed's name, and recent callers. After that it asks the members that the responses name.
+pub(super) async fn survey(local: &Local, limit: Duration) -> Answers {
+    let mut known = local.other_members();
+    // With seeds, the founders' addresses are among the seeds or out of date.
+    let configured = local.configured.iter().filter(|_| local.seeds.is_empty());
+    known.extend(
+        configured
+            .filter(|it| it.id != local.peers.node_id())
+            .cloned(),
+    );
+    let resolved = join_all(local.seeds.iter().map(|seed| resolve(seed, limit))).await;
+    let seeds = local.seeds.iter().cloned();
+    let seeds = seeds.chain(resolved.into_iter().flatten());
+    known.extend(seeds.map(|address| PeerAddress { id: 0, address }));
+    for (id, addresses) in local.peers.contacts.callers(CALLER_REMEMBERED) {
+        known.extend(
+            addresses
+                .into_iter()
+                .map(|address| PeerAddress { id, address }),
+        );
+    }
+    let mut asked: BTreeSet<String> = local.advertised.iter().cloned().collect();
+    known.retain(|peer| asked.insert(peer.address.clone()));
+    let mut answers = ask(local, &known, limit).await;
+
+    let mut referred = referrals(local.peers.cluster_id(), &answers);
+    referred.retain(|peer| asked.insert(peer.address.clone()));
+    answers.extend(ask(local, &referred, limit).await);
+    answers
+}
+
+/// The members that the responses name and that have not responded themselves. A node that has a
+/// cluster follows only the referrals of that cluster.
+fn referrals(cluster_id: &str, answers: &Answers) -> Vec<PeerAddress> {
+    let responses = answers
+        .iter()
+        .filter_map(|(_, answer)| answer.as_ref().ok());
+    let responses: Vec<_> = responses
+        .filter(|answer| cluster_id.is_empty() || answer.cluster_id == cluster_id)
+        .collect();
+    let mut referred = Vec::new();
+    for answer in &responses {
+        for (id, address) in &answer.members {
+            let mut responders = responses.iter();
+            if !responders.any(|it| it.node_id == *id && it.cluster_id == answer.cluster_id) {
+                let (id, address) = (*id, address.clone());
+                referred.push(PeerAddress { id, address });
+            }
+        }
+    }
+    referred
+}
+
+/// The nodes behind a name that stands for several, such as a headless Service.
+async fn resolve(seed: &str, limit: Duration) -> Vec<String> {
+    match timeout(limit, lookup_host(seed)).await {
+        Ok(Ok(addresses)) => several(addresses.collect()),
+        // The request to the name itself reports the error.
+        _ => Vec::new(),
+    }
+}
+
+/// One IPv4 and one IPv6 address are one node, which the name itself reaches.
+fn several(addresses: BTreeSet<SocketAddr>) -> Vec<String> {
+    let (v4, v6): (Vec<_>, Vec<_>) = addresses.into_iter().partition(SocketAddr::is_ipv4);
+    let families = [v4, v6].into_iter().filter(|family| family.len() > 1);
+    families.flatten().map(|it| it.to_string()).collect()
+}
+
+/// Asks each of these addresses once, and notes what the responses say about disks and clusters.
+pub(super) async fn ask(local: &Local, nodes: &[PeerAddress], limit: Duration) -> Answers {
+    let (own, cluster_id) = (local.peers.node_id(), local.peers.cluster_id());
+    let mut request = pb::IdentifyRequest {
+        from: own,
+        initial_cluster: local.initial_cluster.clone(),
+        cluster_id: cluster_id.to_owned(),
+        cluster: local.cluster(),
+        addresses: local.advertised.clone(),
+        ..pb::IdentifyRequest::default()
+    };
+    local.lives.add_to(&mut request);
+    let members = local.other_members();
+    join_all(nodes.iter().map(|peer| {
+        let request = pb::IdentifyRequest {
+            dialed: peer.address.clone(),
+            dialed_member: members.iter().any(|it| it.address == peer.address),
+            ..request.clone()
+        };
+        async move {
+            let answer = ask_one(&peer.address, &local.peers, request, limit).await;
+            if let Ok(answer) = &answer {
+                if answer.cluster_id == cluster_id && answer.node_id != own {
+                    local.lives.heard(answer.node_id, answer.lives.as_ref());
+                }
+                meeting::on_response(local, &peer.address, answer);
+            }
+            (peer.clone(), answer)
+        }
+    }))
+    .await
+}
+
+/// The responses of those of these nodes that responded under their own id, in this cluster.
+pub(super) async fn ask_members(
+    local: &Local,
+    nodes: &[PeerAddress],
+    limit: Duration,
+) -> Vec<pb::IdentifyResponse> {
+    let answers = ask(local, nodes, limit).await.into_iter();
+    answers
+        .filter_map(|(peer, answer)| answer.ok().filter(|it| it.node_id == peer.id))
+        .filter(|answer| answer.cluster_id == local.peers.cluster_id())
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_with_several_addresses_of_one_family_stands_for_several_nodes() {
+        let of =
+            |addresses: &[&str]| several(addresses.iter().map(|a| a.parse().unwrap()).collect());
+        assert!(of(&["127.0.0.1:5000", "[::1]:5000"]).is_empty());
+        let pods = ["127.0.0.2:5000", "127.0.0.3:5000"];
+        assert_eq!(of(&pods), pods);
+    }
+}
