@@ -170,6 +170,10 @@ impl Insight {
         match rule {
             "NotReady" => Vec::from_iter(adapter.ready().err()),
             "DiskInDoubt" => Vec::from_iter(adapter.consensus().doubt()),
+            "OtherCluster" | "OtherClusterIsOlder" => {
+                Vec::from_iter(adapter.consensus().other_cluster())
+            }
+            "MembershipChangePending" => Vec::from_iter(adapter.consensus().pending_change()),
             "GatewayDown" => self.gateways.lost(),
             "SlowPeer" => round_trips.iter().filter_map(RoundTrip::excess).collect(),
             _ => Vec::new(),
