@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// How long a backup waits until its node has what the leaders had when it was asked for; then it
-/// is refused as `unavailable`. A renewal of a lease shows it, which comes twice a second.
+/// is refused as `unavailable`.
 pub const BACKUP_CATCH_UP_DEADLINE: Duration = Duration::from_secs(5);
 /// Bytes of entries, or of a state, that a backup reads and sends at once; one larger entry fits.
 pub const BACKUP_PAGE_BYTES: usize = 1024 * 1024;

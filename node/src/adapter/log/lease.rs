@@ -105,11 +105,6 @@ impl Lease {
         renewed.is_some_and(|last| last.elapsed() < within)
     }
 
-    /// Whether this node had, at this time or later, everything that the group's leader had.
-    pub(crate) fn is_proven_since(&self, since: Instant) -> bool {
-        self.holds() && self.held.lock().renewed >= Some(since)
-    }
-
     /// Gives the lease up if it is overdue; true when it was held.
     pub(crate) fn expire(&self, length: Duration) -> bool {
         let mut held = self.held.lock();
@@ -158,10 +153,7 @@ mod tests {
         lease.granted();
         pass(3900).await;
         assert!(!lease.expire(length) && lease.holds());
-        let asked = Instant::now();
-        assert!(!lease.is_proven_since(asked));
         lease.renewed(renewal(0), 0);
-        assert!(lease.is_proven_since(asked));
         pass(3900).await;
         assert!(!lease.expire(length) && lease.holds());
         pass(100).await;

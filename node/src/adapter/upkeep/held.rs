@@ -4,15 +4,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
+use roomcast_proto::command::{Acknowledge, op::Kind};
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
 
 use crate::adapter::adapter::Adapter;
+use crate::adapter::group::Group;
+use crate::adapter::log::completion::{Completion, Outcome};
 use crate::limits;
 use crate::state::GroupState;
 
-/// How often it is looked whether this node has caught up.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// The pause before a barrier that failed is submitted again.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// What is held; shared with whoever removes files.
 pub(in crate::adapter) type Held = Arc<Mutex<Option<Vec<GroupState>>>>;
@@ -51,20 +56,34 @@ impl Adapter {
         })
     }
 
-    /// Waits until this node has what the leaders of its groups have now.
+    /// Waits until this node has applied everything that is committed now, in every group.
     async fn catch_up(&self) -> Result<(), String> {
-        let asked = Instant::now();
-        while self
-            .groups()
-            .iter()
-            .any(|of| !of.lease.is_proven_since(asked))
+        let barriers = join_all(self.groups().iter().map(|group| pass_barrier(group)));
+        if timeout(limits::BACKUP_CATCH_UP_DEADLINE, barriers)
+            .await
+            .is_ok()
         {
-            if asked.elapsed() > limits::BACKUP_CATCH_UP_DEADLINE {
-                let reason = self.serves().err();
-                return Err(reason.unwrap_or_else(|| "this node lags behind its leaders".into()));
-            }
-            sleep(LOOK_EVERY).await;
+            return Ok(());
         }
-        Ok(())
+        let reason = self.serves().err();
+        Err(reason.unwrap_or_else(|| "this node lags behind its leaders".into()))
+    }
+}
+
+/// Sends an operation without an effect through the log, and waits until this node has applied it.
+/// A leader's word would not be enough: it may have been replaced without knowing it yet.
+async fn pass_barrier(group: &Group) {
+    loop {
+        let (reply, outcome) = oneshot::channel();
+        let completion = Completion::Call(Box::new(move |outcome| drop(reply.send(outcome))));
+        // It names no socket, so every version rejects it when it is applied.
+        group.submit(Kind::Acknowledge(Acknowledge::default()), completion);
+        if outcome
+            .await
+            .is_ok_and(|outcome| !matches!(outcome, Outcome::Failed(_)))
+        {
+            return;
+        }
+        sleep(RETRY_PAUSE).await;
     }
 }
