@@ -177,12 +177,12 @@ impl ServeConfig {
         let peer_addr = reader.listen("peer-addr");
         let place = Place::read(reader, role, peer_addr);
         let rates = limits::TRANSFER_BYTES_PER_SECOND_MIN..=1 << 40;
-        let round_trips = Duration::from_millis(1)..=Duration::from_millis(500);
+        let round_trips = Duration::from_millis(1)..=limits::PEER_ROUND_TRIP_MAX;
         let mode = reader.value("mode", mode);
         let cluster = ClusterSettings::read(reader);
         let http = HttpConfig::read(reader);
         let (policy_file, permissions) = reader.optional("policy-file", policy_file).unzip();
-        let config = Self {
+        let mut config = Self {
             node_id: place.node_id,
             data_dir: place.data_dir,
             disk_reserve_bytes: reader.bytes("disk-reserve-bytes", 0..=1 << 40),
@@ -219,6 +219,7 @@ impl ServeConfig {
             backends: BackendConfig::read(reader),
             observing: ObservingConfig::read(reader),
         };
+        config.extend_default_lease();
         config.refuse_equal_ports(reader);
         if let Some(permissions) = permissions {
             config.refuse_a_policy_for_nobody(reader, &permissions);
@@ -229,6 +230,20 @@ impl ServeConfig {
             reader.refuse_beside("page-dir", &["mode"], (wrong, right));
         }
         config
+    }
+
+    /// The lease must outlast a failover, which takes about ten round trips longer between distant
+    /// nodes. It is proposed like a given setting, because a node and the leader that detaches it
+    /// must use the same length. A gateway's distance does not lengthen failovers.
+    fn extend_default_lease(&mut self) {
+        let excess = self
+            .peer_round_trip
+            .saturating_sub(limits::REGIONAL_ROUND_TRIP);
+        let is_given = self.cluster_given.contains(&"lease");
+        if !excess.is_zero() && !is_given && self.role != Role::Gateway {
+            self.cluster.lease += excess * 10;
+            self.cluster_given.push("lease");
+        }
     }
 
     /// Without anything that checks tokens, guests alone come in.

@@ -13,6 +13,11 @@ pub const LEADERS_REST: Duration = Duration::from_secs(600);
 /// How long a node that could not keep a group gets none. Twice as long each time that it happens
 /// again soon, up to [`LEADERS_REST`].
 pub const LEADER_SHY: Duration = Duration::from_secs(10);
+/// The round trip between nodes that the shortest timeouts allow for; the default of
+/// `peer_round_trip`.
+pub(crate) const REGIONAL_ROUND_TRIP: Duration = Duration::from_millis(100);
+/// The largest `peer_round_trip`. Connects and pings between nodes time out at twice this.
+pub(crate) const PEER_ROUND_TRIP_MAX: Duration = Duration::from_millis(500);
 /// How long a group may take to get its new leader; then nobody waits for that any more.
 pub const HAND_OVER_DEADLINE: Duration = Duration::from_secs(1);
 /// How long a session of a node that ends goes on as before, until its client waits for no answer.

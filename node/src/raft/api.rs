@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use crate::ids::{Entropy, GroupId, NodeId};
+use crate::limits::REGIONAL_ROUND_TRIP;
 use crate::peers::PeerAddress;
 
 /// What consensus drives: one per group. Implemented above this floor.
@@ -69,12 +70,13 @@ pub struct GroupStatus {
     pub first: u64,
 }
 
-/// Raft's clocks. All nodes of a cluster should have the same.
+/// Raft's clocks. All nodes of a cluster should have the same, but safety does not depend on it.
 #[derive(Debug, Clone, Copy)]
 pub struct Timings {
     /// A leader is heard at least this often.
     pub heartbeat: Duration,
-    /// Shortest wait of a follower before it stands for election, beyond the leader's lease.
+    /// Shortest wait of a follower before it stands for election, beyond the leader's lease. Also
+    /// how long a candidate waits for a vote, so it must exceed the round trip.
     pub election_min: Duration,
     /// Longest such wait; also the leader's lease.
     pub election_max: Duration,
@@ -83,26 +85,29 @@ pub struct Timings {
 }
 
 impl Timings {
-    /// For nodes in one region: a failover takes 0.9 to 1.2 s.
+    /// For nodes in one region: a failover takes about 1 to 1.2 s.
     #[must_use]
     pub const fn regional() -> Self {
         Self {
             heartbeat: Duration::from_millis(150),
-            election_min: Duration::from_millis(300),
+            election_min: Duration::from_millis(360),
             election_max: Duration::from_millis(600),
             install_snapshot: Duration::from_secs(120),
         }
     }
 
     /// For nodes whose round trip is at most `round_trip`. Never faster than [`Self::regional`],
-    /// whose timeouts also allow for slow disks and busy hosts.
+    /// whose timeouts also allow for slow disks and busy hosts. The timeouts grow only as much as a
+    /// vote needs, because a failover waits for them and for several round trips.
     #[must_use]
     pub(crate) fn for_round_trip(round_trip: Duration) -> Self {
         let regional = Self::regional();
+        let excess = round_trip.saturating_sub(REGIONAL_ROUND_TRIP);
+        let election_max = regional.election_max + excess * 3 / 2;
         Self {
-            heartbeat: regional.heartbeat.max(round_trip * 3 / 2),
-            election_min: regional.election_min.max(round_trip * 3),
-            election_max: regional.election_max.max(round_trip * 6),
+            heartbeat: election_max / 4,
+            election_min: election_max * 3 / 5,
+            election_max,
             ..regional
         }
     }

@@ -33,9 +33,8 @@ impl Heard {
 /// Runs until the node stops.
 pub(super) async fn run(groups: Vec<Arc<Group>>, timings: Timings, stop: CancellationToken) {
     // Both together are less than the leader's lease.
-    let fresh = timings.election_min;
-    let look_every = timings.election_max.saturating_sub(fresh) / 2;
-    let look_every = look_every.min(timings.heartbeat);
+    let fresh = timings.election_max / 2;
+    let look_every = timings.heartbeat.min(fresh / 2);
     while stop.run_until_cancelled(sleep(look_every)).await.is_some() {
         for group in &groups {
             let stands = match group.status().leading {

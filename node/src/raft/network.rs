@@ -20,6 +20,7 @@ use openraft::raft::{
 use openraft::{OptionalSend, RaftNetworkFactory};
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
+use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
@@ -43,7 +44,7 @@ pub(crate) struct Network {
     pub(crate) peers: Arc<Peers>,
     /// The group.
     pub(crate) group: GroupId,
-    /// Deadline of a vote: shorter than the shortest election timeout, or elections never end.
+    /// Deadline of a vote.
     pub(crate) vote_timeout: Duration,
     /// The group's snapshots on their way.
     pub(crate) sendings: Arc<Sendings>,
@@ -136,6 +137,16 @@ impl Link {
         vote_response_from_wire(&answer).map_err(|status| self.failed(&status))
     }
 
+    /// Whether to ignore a pre-vote from a node with the same log, which could win just as well.
+    ///
+    /// Two candidates that stand within half a round trip of each other split the vote, and on a
+    /// slow link most rounds would end that way. So the node with the higher id usually lets the
+    /// other one go first. It does not always, because the other one may be unable to stand.
+    fn gives_way(&self, round_trip: Duration) -> bool {
+        let is_slow = round_trip > self.vote_timeout / 4;
+        is_slow && self.target < self.peers.node_id() && rand::random_ratio(3, 4)
+    }
+
     /// Another node at the target's address is normal while a node is replaced. The contact check
     /// reports the target as unreachable, with this reason.
     fn failed(&self, status: &Status) -> RpcError {
@@ -176,7 +187,13 @@ impl NetVote<TypeConfig> for Link {
         request: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.ask_vote(request, true).await
+        let (asked, last) = (Instant::now(), request.last_log_id);
+        let response = self.ask_vote(request, true).await?;
+        let is_rival = response.vote_granted && response.last_log_id == last;
+        if is_rival && self.gives_way(asked.elapsed()) {
+            return Err(unreachable("a node with a lower id may stand first"));
+        }
+        Ok(response)
     }
 }
 
@@ -245,10 +262,17 @@ impl Link {
 
     /// Sends a heartbeat and waits for what became of it. Boxed, for the compiler does not see
     /// through the generic future around it that this one may change threads.
-    fn beat(&mut self, heartbeat: AppendEntriesRequest<TypeConfig>) -> BoxFuture<'_, AppendResult> {
+    fn beat(
+        &mut self,
+        heartbeat: AppendEntriesRequest<TypeConfig>,
+        patience: Duration,
+    ) -> BoxFuture<'_, AppendResult> {
         let heartbeat = append_to_wire(self.peers.header(self.target), self.group, &heartbeat);
         Box::pin(async move {
-            let answer = self.pulse.beat(&self.peers, self.target, heartbeat).await;
+            let answer = self
+                .pulse
+                .beat(&self.peers, self.target, heartbeat, patience)
+                .await;
             let outcome = answer.and_then(|answer| outcome_from_wire(&answer));
             outcome.map_err(|status| self.failed(&status))
         })
@@ -280,7 +304,7 @@ impl NetStreamAppend<TypeConfig> for Link {
     fn stream_append<'s, S>(
         &'s mut self,
         mut input: S,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> BoxFuture<'s, Result<RaftStream<'s, AppendResult>, RpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
@@ -290,8 +314,9 @@ impl NetStreamAppend<TypeConfig> for Link {
                 let answers: RaftStream<'s, AppendResult> = self.open_append(input).await?;
                 return Ok(answers);
             }
+            let patience = option.hard_ttl() / 2;
             let outcome = match input.next().await {
-                Some(heartbeat) => Some(Ok(self.beat(heartbeat).await?)),
+                Some(heartbeat) => Some(Ok(self.beat(heartbeat, patience).await?)),
                 None => None,
             };
             let answers: RaftStream<'s, AppendResult> = stream::iter(outcome).boxed();

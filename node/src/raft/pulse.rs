@@ -1,88 +1,134 @@
 //! Heartbeats of one group to one node, over one call that stays open: a call for each would cost
 //! several times as much, and an idle cluster does nothing else.
+//!
+//! Openraft sends one heartbeat at a time and abandons it after one interval, so it would never see
+//! a response from a node whose round trip is longer. Here the heartbeats are pipelined: when the
+//! response to the current one is slow, a recent response to an earlier one is reported instead.
+//! The leader's lease then runs from about the time at which a response arrived. That is safe
+//! because the lease only decides when a leader stops accepting work. Nothing may take the
+//! lease or a heartbeat as proof of leadership, as openraft's linearizable reads do.
 
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt, TryFutureExt};
+use parking_lot::Mutex;
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::append_response::Outcome;
 use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::{Response, Status};
 
 use crate::ids::NodeId;
 use crate::peers::{Class, Peers};
 
-/// Heartbeats that may be on their way. Openraft gives one up before it sends the next, so more are
-/// unanswered only if the call is stuck: then it is made anew.
+/// Heartbeats that may be in flight. With more, the call is considered stuck and is replaced.
 const UNANSWERED_MAX: usize = 8;
+/// The response to a heartbeat older than this does not show that the node still follows.
+const AGE_MAX: Duration = Duration::from_secs(1);
+
+type Responses = BoxStream<'static, Result<pb::AppendResponse, Status>>;
 
 /// The open call, if there is one.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Pulse(Option<Call>);
 
-#[derive(Debug)]
 struct Call {
     requests: mpsc::Sender<pb::AppendRequest>,
-    answers: Streaming<pb::AppendResponse>,
-    /// Heartbeats that were sent and whose answers were not read.
-    unanswered: usize,
+    /// Never locked: the mutex only makes the stream `Sync`, which openraft requires.
+    responses: Mutex<Responses>,
+    /// Heartbeats whose responses have not been read, oldest first.
+    unanswered: VecDeque<Sent>,
+}
+
+struct Sent {
+    at: Instant,
+    prev_log_id: Option<pb::LogId>,
 }
 
 impl Pulse {
-    /// Sends a heartbeat and waits for its answer. May be dropped at any time.
+    /// Sends a heartbeat and waits for its response, or, after `patience`, for the response to any
+    /// recent heartbeat. May be dropped at any time.
     pub(super) async fn beat(
         &mut self,
         peers: &Peers,
         target: NodeId,
         heartbeat: pb::AppendRequest,
+        patience: Duration,
     ) -> Result<pb::AppendResponse, Status> {
-        let answer = match self.0.as_mut().filter(|call| call.is_open()) {
-            Some(call) => call.beat(heartbeat).await,
-            None => {
-                self.0 = None;
-                let mut client = peers.reach(target, Class::Control)?;
-                let (requests, later) = mpsc::channel(UNANSWERED_MAX);
-                requests.try_send(heartbeat).map_err(|_| ended())?;
-                let later = ReceiverStream::new(later);
-                let answers = client.append(later).await?.into_inner();
-                let call = Call {
-                    requests,
-                    answers,
-                    unanswered: 1,
-                };
-                self.0.insert(call).answer().await
-            }
+        let call = match self.0.take().filter(Call::is_open) {
+            Some(call) => call,
+            None => Call::open(peers, target)?,
         };
-        // Behind a refusal the other end sends nothing more.
-        let goes_on = |answer: &pb::AppendResponse| answer.outcome() == Outcome::Success;
-        if !answer.as_ref().is_ok_and(goes_on) {
+        let response = self.0.insert(call).beat(heartbeat, patience).await;
+        // After a rejection the other end sends nothing more.
+        if !response.as_ref().is_ok_and(is_success) {
             self.0 = None;
         }
-        answer
+        response
     }
 }
 
 impl Call {
-    fn is_open(&self) -> bool {
-        self.unanswered < UNANSWERED_MAX && !self.requests.is_closed()
+    /// Opening takes a round trip, so it is part of the stream and outlives the first heartbeat.
+    fn open(peers: &Peers, target: NodeId) -> Result<Self, Status> {
+        let mut client = peers.reach(target, Class::Control)?;
+        let (requests, queued) = mpsc::channel(UNANSWERED_MAX);
+        let opened = async move { client.append(ReceiverStream::new(queued)).await };
+        let responses = opened.map_ok(Response::into_inner).try_flatten_stream();
+        Ok(Self::new(requests, responses.boxed()))
     }
 
-    async fn beat(&mut self, heartbeat: pb::AppendRequest) -> Result<pb::AppendResponse, Status> {
-        // There is room for all that may be unanswered.
-        self.requests.try_send(heartbeat).map_err(|_| ended())?;
-        self.unanswered += 1;
-        self.answer().await
-    }
-
-    /// The answer to the last heartbeat; those to earlier ones, which were given up, are passed
-    /// over.
-    async fn answer(&mut self) -> Result<pb::AppendResponse, Status> {
-        loop {
-            let answer = self.answers.message().await?.ok_or_else(ended)?;
-            self.unanswered -= 1;
-            if self.unanswered == 0 {
-                return Ok(answer);
-            }
+    fn new(requests: mpsc::Sender<pb::AppendRequest>, responses: Responses) -> Self {
+        Self {
+            requests,
+            responses: Mutex::new(responses),
+            unanswered: VecDeque::new(),
         }
     }
+
+    fn is_open(&self) -> bool {
+        self.unanswered.len() < UNANSWERED_MAX && !self.requests.is_closed()
+    }
+
+    async fn beat(
+        &mut self,
+        heartbeat: pb::AppendRequest,
+        patience: Duration,
+    ) -> Result<pb::AppendResponse, Status> {
+        let (at, prev_log_id) = (Instant::now(), heartbeat.prev_log_id);
+        // The queue has room for all heartbeats that may be in flight.
+        self.requests.try_send(heartbeat).map_err(|_| ended())?;
+        self.unanswered.push_back(Sent { at, prev_log_id });
+        let mut earlier = None;
+        loop {
+            let next = self.responses.get_mut().next();
+            let next = match earlier {
+                None => next.await,
+                Some(earlier) => match timeout_at(at + patience, next).await {
+                    Ok(next) => next,
+                    Err(_) => return Ok(earlier),
+                },
+            };
+            let response = next.ok_or_else(ended)??;
+            let sent = self.unanswered.pop_front().ok_or_else(ended)?;
+            if self.unanswered.is_empty() {
+                return Ok(response);
+            }
+            if !is_success(&response) {
+                // Openraft takes a conflict to be about the entry that the current heartbeat names.
+                let applies = sent.prev_log_id == prev_log_id;
+                return applies.then_some(response).ok_or_else(ended);
+            }
+            earlier = (sent.at.elapsed() < AGE_MAX).then_some(response);
+        }
+    }
+}
+
+fn is_success(response: &pb::AppendResponse) -> bool {
+    response.outcome() == Outcome::Success
 }
 
 fn ended() -> Status {

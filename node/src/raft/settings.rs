@@ -54,9 +54,9 @@ const _: () = assert!(
     "the largest entry must pass before its receiver gives up"
 );
 
-/// How long a candidate waits for the response to a vote request.
+/// How long a candidate waits for the response to a vote request: as long as openraft allows.
 pub(crate) fn vote_timeout(timings: &Timings) -> Duration {
-    timings.election_min * 2 / 3
+    timings.election_min
 }
 
 /// openraft's configuration for one group.
