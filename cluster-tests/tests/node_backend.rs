@@ -72,6 +72,11 @@ async fn servers_that_keep_their_sockets_share_one_order_and_their_sessions() {
 }
 
 #[tokio::test]
+async fn guards_hold_and_no_client_gets_what_belongs_to_another() {
+    pass("security.test.mjs").await;
+}
+
+#[tokio::test]
 async fn an_emitter_publishes_once_and_in_order() {
     pass("emitter.test.mjs").await;
 }

@@ -6,9 +6,10 @@ import type { Link } from "./link.js";
 import type { Event, Event__Output } from "./protocol/roomcast/v1/Event.js";
 import type { Target } from "./protocol/roomcast/v1/Target.js";
 import { ownSockets, read } from "./own.js";
+import { isJoinable, privateRoom, visible } from "./rooms.js";
 import { encode } from "./text.js";
 
-type Packet = { type: number; data: unknown[]; id?: number };
+type Packet = { type: number; data: unknown[] };
 type Callback = (error: Error | null, answers: unknown[]) => void;
 
 /** Names in one target. */
@@ -50,14 +51,16 @@ export const adapterOf = (application: Application): typeof Adapter => class ext
   }
 
   override addAll(id: string, rooms: Set<Room>): Promise<void> | void {
-    void super.addAll(id, rooms);
-    const others = names(rooms).filter((room) => room !== id);
+    const joinable = new Set([...rooms].filter(isJoinable));
+    void super.addAll(id, joinable);
+    const others = names(joinable).filter((room) => room !== id);
     if (!others.length) return undefined;
     this.connection(id)?.join(others);
     return this.link.settled();
   }
 
   override del(id: string, room: Room): Promise<void> | void {
+    if (!isJoinable(room)) return undefined;
     void super.del(id, room);
     this.connection(id)?.leave(names([room]));
     return this.link.settled();
@@ -72,7 +75,7 @@ export const adapterOf = (application: Application): typeof Adapter => class ext
   /** Whom this means, in as many parts as the nodes want. */
   private targets(options: BroadcastOptions): Target[] {
     const except = names(options.except ?? []);
-    const rooms = options.flags?.local ? ownSockets(this, options).map(({ id }) => id) : names(options.rooms);
+    const rooms = options.flags?.local ? ownSockets(this, options).map(({ id }) => privateRoom(id)) : names(options.rooms);
     if (options.flags?.local && !rooms.length) return [];
     const targets: Target[] = [];
     for (let at = 0; at === 0 || at < rooms.length; at += NAMES_MAX) targets.push({ rooms: rooms.slice(at, at + NAMES_MAX), except });
@@ -88,13 +91,6 @@ export const adapterOf = (application: Application): typeof Adapter => class ext
 
   override broadcast(packet: Packet, options: BroadcastOptions): void {
     const event = this.event(packet, options);
-    // With `connectionStateRecovery` a socket's own events come this way, too.
-    const [only] = options.rooms;
-    const connection = packet.id === undefined || only === undefined ? undefined : this.connection(only);
-    if (connection && packet.id !== undefined) {
-      void connection.ask(event, packet.id, options.flags?.timeout);
-      return;
-    }
     const kind = options.flags?.volatile ? "VOLATILE" : "LOGGED";
     for (const target of this.targets(options)) void this.link.operate(this.nsp.name, { emit: { target, event, class: kind } });
   }
@@ -122,7 +118,8 @@ export const adapterOf = (application: Application): typeof Adapter => class ext
     for (const target of this.targets(options)) {
       for await (const { id, data, rooms, connected } of application.sockets(this.nsp.name, target)) {
         if (!connected) continue;
-        found.push(this.nsp.sockets.get(id) ?? { id, rooms, data: data ? JSON.parse(data) as unknown : {}, handshake: {} });
+        const own = this.nsp.sockets.get(id);
+        found.push(own ?? { id, rooms: visible(rooms), data: data ? JSON.parse(data) as unknown : {}, handshake: {} });
       }
     }
     return found;
@@ -134,15 +131,16 @@ export const adapterOf = (application: Application): typeof Adapter => class ext
   }
 
   override addSockets(options: BroadcastOptions, rooms: Room[]): void {
-    this.change(JOINED, options, names(rooms));
+    this.change(JOINED, options, names(rooms).filter(isJoinable));
   }
 
   override delSockets(options: BroadcastOptions, rooms: Room[]): void {
-    this.change(LEFT, options, names(rooms));
+    this.change(LEFT, options, names(rooms).filter(isJoinable));
   }
 
   /** Here, in the log, and at the other processes. */
   private change(what: string, options: BroadcastOptions, rooms: string[]): void {
+    if (!rooms.length) return;
     const targets = this.targets(options);
     this.heardOf(what, options, rooms);
     for (const target of targets) {

@@ -1,6 +1,7 @@
 import { EventEmitter } from "node:events";
 import type { Namespace, Server, Socket } from "socket.io";
 import { Connection, dataOf, type Answer } from "./connection.js";
+import { DataChanges } from "./data.js";
 import type { Call, Link } from "./link.js";
 import type { NodesOptions } from "./nodes.js";
 import type { Admit__Output } from "./protocol/roomcast/v1/Admit.js";
@@ -12,7 +13,8 @@ import type { FromBackend } from "./protocol/roomcast/v1/FromBackend.js";
 import type { RemoteSocket__Output } from "./protocol/roomcast/v1/RemoteSocket.js";
 import type { Target } from "./protocol/roomcast/v1/Target.js";
 import { quietly } from "./quiet.js";
-import { runMiddlewares, type EngineMiddleware } from "./request.js";
+import { middlewaresOf, runMiddlewares, type EngineMiddleware, type Guards } from "./request.js";
+import { privateRoom, visible } from "./rooms.js";
 import { findLost } from "./sweep.js";
 import { Streams } from "./streams.js";
 
@@ -45,7 +47,7 @@ const ANSWERS_MS = 3000;
 /** What Socket.IO uses of an engine. */
 class Engine extends EventEmitter {
   clientsCount = 0;
-  readonly opts = {};
+  readonly opts: NonNullable<Guards["opts"]> = {};
   readonly middlewares: EngineMiddleware[] = [];
 
   constructor(readonly close: () => void) {
@@ -70,6 +72,8 @@ export interface Hearer {
 /** A Socket.IO server whose clients' sockets are Roomcast's. */
 export class Application {
   readonly engine = new Engine(() => { void this.streams.close(); });
+  /** The engines that would have served the clients. Their guards still run for each handshake. */
+  readonly replacedEngines = new Set<Guards>();
   /** By Roomcast's id: those that are served here. */
   readonly connections = new Map<string, Connection>();
   /** By the same id: those whose middlewares run, or that are accepted and not there yet. */
@@ -79,8 +83,13 @@ export class Application {
   private readonly doubted = new Set<Connection>();
   private readonly accepted = new Map<string, Connection>();
   readonly streams: Streams;
+  private readonly recovers: boolean;
 
   constructor(private readonly io: Server, private readonly options: RoomcastOptions) {
+    // The nodes recover sessions. Socket.IO's own recovery would send `socket.emit` to the room named after the socket.
+    const { connectionStateRecovery, ...opts } = io._opts;
+    this.recovers = Boolean(connectionStateRecovery);
+    Object.assign(io, { opts });
     const hear = (link: Link, call: Call) => { this.heard(link, call); };
     this.streams = new Streams(options, options.name ?? "socket.io", hear, (link) => { this.doubt(link); });
     for (const pattern of options.namespaces ?? []) this.streams.serve(pattern);
@@ -125,6 +134,7 @@ export class Application {
     const left = this.streams.close(Promise.all(answers));
     await quietly("everything", QUIET_MS, closeServer);
     await left;
+    for (const connection of [...this.entering.values()]) connection.gone("transport close");
   }
 
   /** The sockets of the whole cluster that are meant, as a node has them that has applied all that we have done. */
@@ -147,7 +157,7 @@ export class Application {
     const { admit, connected, event, disconnected, expired, backendEvent } = call.asked;
     const done = (outcome: NonNullable<FromBackend["done"]> = {}) => { call.reply({ done: { call: call.number, ...outcome } }); };
     if (admit) this.admit(link, call, admit);
-    else if (connected) this.connected(link, connected, done);
+    else if (connected) this.connected(link, call.number, connected, done);
     else if (event?.event) {
       const connection = this.connections.get(event.socket);
       if (this.streams.isClosing) done({ unread: {} });
@@ -175,7 +185,8 @@ export class Application {
 
   /** Runs the application's middlewares about a client. */
   private begin(connection: Connection, auth: string): void {
-    runMiddlewares(this.engine.middlewares, connection.request).then(() => {
+    const middlewares = middlewaresOf([...this.replacedEngines, this.engine, { opts: this.io._opts }]);
+    runMiddlewares(middlewares, connection.request).then(() => {
       this.engine.emit("connection", connection);
       connection.begin(auth);
     }, (wrong: unknown) => {
@@ -197,7 +208,7 @@ export class Application {
           if (this.accepted.get(asked.socket) === connection) this.accepted.delete(asked.socket);
         });
         // As the application has it for itself: without, its clients get no offsets.
-        const recovery = this.io._opts.connectionStateRecovery ? "ALWAYS" : "OFF";
+        const recovery = this.recovers ? "ALWAYS" : "OFF";
         reply({ admission: { call, accept: { data: decision.data, recovery } } });
       } else {
         reply({ admission: { call, reject: { message: decision.message, data: decision.about } } });
@@ -207,7 +218,7 @@ export class Application {
     this.begin(connection, asked.auth);
   }
 
-  private connected(link: Link, asked: Connected__Output, done: (outcome?: object) => void): void {
+  private connected(link: Link, call: number, asked: Connected__Output, done: (outcome?: object) => void): void {
     if (this.streams.isClosing) {
       done({ unread: {} });
       return;
@@ -233,7 +244,22 @@ export class Application {
     this.connections.set(sid, connection);
     connection.sid = sid;
     connection.connection = asked.connection;
-    const enter = () => { this.enter(connection, asked, done); };
+    const dismiss = (outcome: object) => {
+      if (this.connections.get(sid) === connection) this.connections.delete(sid);
+      done(outcome);
+      setImmediate(() => { connection.gone("transport close"); });
+    };
+    const enter = () => {
+      if (asked.socket?.rooms.includes(privateRoom(sid))) {
+        this.enter(connection, asked, done);
+        return;
+      }
+      void connection.joinPrivateRoom(call, !asked.recovered && !asked.known).then((hasJoined) => {
+        if (this.streams.isClosing) dismiss({ unread: {} });
+        else if (hasJoined && connection.readyState === "open") this.enter(connection, asked, done);
+        else dismiss({ reconnect: {} });
+      });
+    };
     if (admitted) {
       enter();
       return;
@@ -241,13 +267,8 @@ export class Application {
     // Another process has admitted it, or it is taken over: our middlewares have not seen it yet.
     connection.decide = (decision) => {
       connection.decide = undefined;
-      if ("data" in decision) {
-        enter();
-        return;
-      }
-      this.connections.delete(sid);
-      done({ reconnect: {} });
-      setImmediate(() => { connection.gone("transport close"); });
+      if ("data" in decision) enter();
+      else dismiss({ reconnect: {} });
     };
     this.begin(connection, asked.auth);
   }
@@ -259,11 +280,11 @@ export class Application {
     const data = asked.socket?.data ?? "";
     fileUnder(socket, connection.sid);
     Object.assign(socket, { recovered: asked.recovered || asked.known });
-    if (socket.recovered && data) socket.data = { ...(socket.data as object), ...(JSON.parse(data) as object) };
+    if (socket.recovered && data) connection.changes?.restore(data);
     this.entering.delete(connection.sid);
     const adapter = socket.nsp.adapter as unknown as Hearer;
     this.adapters.set(asked.namespace, adapter);
-    adapter.mirror(connection.sid, [...asked.socket?.rooms ?? [], ...connection.early]);
+    adapter.mirror(connection.sid, [...visible(asked.socket?.rooms ?? []), ...connection.early]);
     connection.place(data);
     if (asked.known) quietly("events", QUIET_MS, pass);
     else pass();
@@ -300,6 +321,7 @@ export class Application {
     connection.once("close", () => {
       if (this.entering.get(connection.sid) === connection) this.entering.delete(connection.sid);
     });
+    connection.changes = this.recovers || this.options.adopt ? new DataChanges(socket) : undefined;
     for (const middleware of middlewares.slice()) {
       const error = await new Promise<Error | undefined>((resolve) => { middleware(socket, resolve); });
       if (error) {
@@ -307,6 +329,7 @@ export class Application {
         return;
       }
     }
+    connection.changes?.finish();
     if (connection.readyState !== "open") {
       next();
       return;

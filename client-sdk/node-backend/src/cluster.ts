@@ -19,15 +19,22 @@ export interface AdapterOptions extends NodesOptions, ClusterAdapterOptions {
 }
 
 interface Packet { type: number; data: unknown[]; id?: number }
-interface Saved extends Omit<Session, "missedPackets"> { left?: boolean }
+interface Saved extends Omit<Session, "missedPackets"> {
+  /** Its client was disconnected and may recover. */
+  left?: boolean;
+  /** The server that had its client. */
+  uid?: string;
+}
 /** What servers say in the log. */
-interface Said { nsp: string; message?: ClusterMessage | ClusterResponse; mark?: number; saved?: Saved }
+interface Said { nsp: string; message?: ClusterMessage | ClusterResponse; mark?: number; saved?: Saved; ended?: string }
 type Missed = { packet: Packet; options: { rooms: Room[]; except: Room[]; flags?: BroadcastOptions["flags"] }; offset: string };
 
 /** A node that is behind is asked again. */
 const BEHIND_PAUSE_MS = 5, BEHIND_TRIES_MAX = 200;
 /** A server that ends while no node is there does not wait for ever. */
 const CLOSE_MS = 5000;
+/** How long the server of a session that still looks connected is given to report that the session has ended. */
+const ENDING_MS = 1000;
 
 /** One connection of a process to the log, for all its namespaces. */
 class Channel {
@@ -127,9 +134,13 @@ class RoomcastClusterAdapter extends ClusterAdapterWithHeartbeat {
   private readonly meant = new Map<number, { ids: Set<string>; options: Missed["options"] }>();
   private readonly unsaved = new Set<string>();
   private readonly returning = new Set<Missed[]>();
+  /** Sockets that are closing for a reason that allows recovery. */
+  private readonly persisted = new Set<string>();
+  private readonly heartbeatInterval: number;
 
-  constructor(nsp: Namespace, private readonly channel: Channel, options: ClusterAdapterOptions) {
+  constructor(nsp: Namespace, private readonly channel: Channel, options: Required<ClusterAdapterOptions>) {
     super(nsp, options);
+    this.heartbeatInterval = options.heartbeatInterval;
     channel.open(this);
     // A client that came sooner would miss what other servers broadcast meanwhile.
     nsp.use((_, next) => { void channel.follows().then(() => { next(); }); });
@@ -143,7 +154,7 @@ class RoomcastClusterAdapter extends ClusterAdapterWithHeartbeat {
 
   protected override doPublish(message: ClusterMessage | ClusterResponse): Promise<string> {
     // Others would count a server that speaks among those that are there.
-    return this.closed ? Promise.resolve("") : this.channel.say({ nsp: this.nsp.name, message });
+    return this.closed ? Promise.resolve("") : this.channel.say({ nsp: this.nsp.name, message }, `server:${this.uid}`);
   }
 
   protected override async doPublishResponse(_: string, message: ClusterResponse): Promise<void> {
@@ -187,16 +198,18 @@ class RoomcastClusterAdapter extends ClusterAdapterWithHeartbeat {
     });
   }
 
-  heard({ message, mark }: Said, offset: string): void {
+  heard({ message, mark, ended }: Said, offset: string): void {
+    // An earlier connection of the session may linger here, and would save it again when it times out.
+    if (ended !== undefined) this.nsp.sockets.get(ended)?.disconnect();
     if (!message) return;
     if (message.type === MessageType.BROADCAST && message.data.requestId === undefined) {
       const packet = message.data.packet as Packet;
       for (const missed of this.returning) missed.push({ packet: { ...packet, data: [...packet.data] }, options: message.data.opts, offset });
-      const rooms = mark !== undefined && message.uid === this.uid ? this.meant.get(mark)?.ids : undefined;
-      if (rooms && mark !== undefined) {
+      const ids = mark !== undefined && message.uid === this.uid ? this.meant.get(mark)?.ids : undefined;
+      if (ids && mark !== undefined) {
         this.meant.delete(mark);
         if (isKept(packet, message.data.opts.flags) && this.recovers()) packet.data.push(offset);
-        if (rooms.size) Adapter.prototype.broadcast.call(this, packet, { rooms, except: new Set<string>(), flags: message.data.opts.flags });
+        this.deliver(packet, ids, message.data.opts.flags);
         return;
       }
     }
@@ -207,6 +220,12 @@ class RoomcastClusterAdapter extends ClusterAdapterWithHeartbeat {
       return;
     }
     this.onMessage(message as ClusterMessage, offset);
+  }
+
+  /** Sends to exactly these sockets. The rooms that are named after them can have other members. */
+  private deliver(packet: Packet, ids: Set<string>, flags: BroadcastOptions["flags"]): void {
+    const view = Object.create(this, { rooms: { value: new Map([["", ids]]) } }) as this;
+    Adapter.prototype.broadcast.call(view, packet, { rooms: new Set([""]), except: new Set<string>(), flags });
   }
 
   private recovers(): boolean {
@@ -224,6 +243,22 @@ class RoomcastClusterAdapter extends ClusterAdapterWithHeartbeat {
     this.changed(id);
   }
 
+  /** Socket.IO calls this for every socket that ends, after `persistSession` if its client may recover. */
+  override delAll(id: string): void {
+    super.delAll(id);
+    if (this.persisted.delete(id)) return;
+    const socket = this.nsp.sockets.get(id);
+    const { pid } = (socket ?? {}) as { pid?: string };
+    if (!socket || !pid) return;
+    // `leaveAll` comes here, too; that socket is still connected afterwards.
+    queueMicrotask(() => {
+      if (socket.connected) this.changed(id);
+      else this.channel.say({ nsp: this.nsp.name, ended: id }, `session:${pid}`).catch((wrong: unknown) => {
+        warn(`roomcast: the end of a session is not stored: ${String(wrong)}`);
+      });
+    });
+  }
+
   private changed(id: string): void {
     if (!this.recovers()) return;
     this.unsaved.add(id);
@@ -234,7 +269,7 @@ class RoomcastClusterAdapter extends ClusterAdapterWithHeartbeat {
     for (const id of this.unsaved) {
       const socket = this.nsp.sockets.get(id);
       const { pid } = (socket ?? {}) as { pid?: string };
-      if (socket?.connected && pid) this.keep({ sid: id, pid, rooms: [...socket.rooms], data: socket.data as unknown });
+      if (socket?.connected && pid) this.keep({ sid: id, pid, uid: this.uid, rooms: [...socket.rooms], data: socket.data as unknown });
     }
     this.unsaved.clear();
   }
@@ -242,11 +277,13 @@ class RoomcastClusterAdapter extends ClusterAdapterWithHeartbeat {
   private keep(saved: Saved): void {
     this.channel.say({ nsp: this.nsp.name, saved }, `session:${saved.pid}`).catch((wrong: unknown) => {
       warn(`roomcast: \`socket.data\` is not stored: ${String(wrong)}`);
-      if (saved.data !== undefined) this.keep({ ...saved, data: undefined });
+      const hasEnded = !saved.left && !this.nsp.sockets.has(saved.sid);
+      if (saved.data !== undefined && !hasEnded) this.keep({ ...saved, data: undefined });
     });
   }
 
   override persistSession(session: Saved): void {
+    this.persisted.add(session.sid);
     this.keep({ ...session, left: true });
   }
 
@@ -257,9 +294,13 @@ class RoomcastClusterAdapter extends ClusterAdapterWithHeartbeat {
       // A place in the log: what came before it is read, what comes behind it is heard.
       const now = await this.channel.say({ nsp: this.nsp.name });
       const before = reaches(offset, now) ? undefined : await this.between(offset, now);
-      const session = before && await this.saved(pid, now);
+      const session = before && await this.recoverable(pid, now);
       if (!session) return null as unknown as Session; // As Socket.IO wants it.
       await this.channel.passes(now);
+      // One socket per id: otherwise the end of the earlier one would hide the end of this one.
+      const earlier = this.nsp.sockets.get(session.sid);
+      earlier?._onclose("transport close");
+      earlier?.conn.close();
       const behind = meanwhile.filter((one) => !reaches(now, one.offset));
       const missedPackets = [...before, ...behind].flatMap(({ packet, options, offset: at }) => (
         isKept(packet, options.flags) && isFor(session.rooms, options) ? [[...packet.data, at]] : []));
@@ -271,15 +312,32 @@ class RoomcastClusterAdapter extends ClusterAdapterWithHeartbeat {
     }
   }
 
-  /** A session as it was saved last before a place in the log. */
-  private async saved(pid: string, now: string): Promise<Saved | undefined> {
+  /** The saved session, unless it was ended on purpose or its client has been away for too long. */
+  private async recoverable(pid: string, now: string): Promise<Saved | undefined> {
+    let last = await this.lastIn(`session:${pid}`, now);
+    if (last?.saved && !last.saved.left) {
+      await sleep(ENDING_MS);
+      last = await this.lastIn(`session:${pid}`, await this.channel.say({ nsp: this.nsp.name }));
+    }
+    if (!last?.saved) return undefined;
+    const { saved } = last;
+    let leftAt = last.at;
+    if (!saved.left) {
+      // If its server was killed, that happened before the heartbeat that is missing.
+      const heartbeat = saved.uid === undefined ? undefined : await this.lastIn(`server:${saved.uid}`, now);
+      leftAt = heartbeat ? Math.max(last.at, heartbeat.at + this.heartbeatInterval) : Date.now();
+    }
+    const kept = this.nsp.server._opts.connectionStateRecovery?.maxDisconnectionDuration ?? 0;
+    return Date.now() - leftAt > kept ? undefined : saved;
+  }
+
+  /** The last record of a room and its time, from a node that has reached the offset `now`. */
+  private async lastIn(room: string, now: string): Promise<(Said & { at: number }) | undefined> {
     for (let tries = 0; tries < BEHIND_TRIES_MAX; tries++) {
-      const page = await this.channel.history(`session:${pid}`);
+      const page = await this.channel.history(room);
       if (page && reaches(page.offset, now)) {
         const [last] = page.events;
-        const { saved } = last?.event ? read(last.event)[0] as Said : { saved: undefined };
-        const kept = this.nsp.server._opts.connectionStateRecovery?.maxDisconnectionDuration ?? 0;
-        return saved?.left && Date.now() - (last?.at ?? 0) > kept ? undefined : saved;
+        return last?.event ? { ...read(last.event)[0] as Said, at: last.at } : undefined;
       }
       await sleep(BEHIND_PAUSE_MS);
     }

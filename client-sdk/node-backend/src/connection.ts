@@ -2,12 +2,15 @@ import { randomUUID } from "node:crypto";
 import { EventEmitter } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Socket } from "socket.io";
+import type { DataChanges } from "./data.js";
 import type { Call, Link } from "./link.js";
 import { warn } from "./nodes.js";
 import type { _roomcast_v1_Done_Answer as Answer } from "./protocol/roomcast/v1/Done.js";
 import type { Handshake__Output } from "./protocol/roomcast/v1/Handshake.js";
 import type { Event, Event__Output } from "./protocol/roomcast/v1/Event.js";
+import type { Target } from "./protocol/roomcast/v1/Target.js";
 import { requestOf, type HandshakeRequest } from "./request.js";
+import { privateRoom } from "./rooms.js";
 import { ACK, CONNECT, CONNECT_ERROR, DISCONNECT, EVENT, fromEvent, readPacket, toEvent, writePacket, type Packet } from "./text.js";
 
 export type { Answer };
@@ -39,6 +42,8 @@ export class Connection extends EventEmitter {
   readyState = "open";
   /** The application's socket, from its first middleware on. */
   socket: Socket | undefined;
+  /** What the middlewares did to `socket.data`, if stored data may follow. */
+  changes: DataChanges | undefined;
   /** Rooms that it has joined before it was connected. */
   readonly early = new Set<string>();
   /** Who waits for the middlewares. */
@@ -51,7 +56,7 @@ export class Connection extends EventEmitter {
   ending = false;
   /** When it was connected; 0: not yet. */
   placedAt = 0;
-  private kick: { target: { rooms: string[] }; close: boolean } | undefined;
+  private kick: { target: Target; close: boolean } | undefined;
   private partial: { packet: Packet; options: WriteOptions } | undefined;
   private readonly answers = new Map<number, (packet: Packet) => void>();
   private kept = "";
@@ -66,6 +71,22 @@ export class Connection extends EventEmitter {
   /** Begins the application's side: its middlewares run. `auth` is JSON. */
   begin(auth: string): void {
     this.receive(writePacket(CONNECT, this.namespace, auth));
+  }
+
+  /** This socket and no other. */
+  private get target(): Target {
+    return { rooms: [privateRoom(this.sid)] };
+  }
+
+  /** Puts the socket of an open call into its private room. Resolves to false if that failed. */
+  async joinPrivateRoom(call: number, isNew: boolean): Promise<boolean> {
+    const rooms = [privateRoom(this.sid)];
+    const { done } = await this.link.operate(this.namespace, { call, join: { rooms } });
+    if (done || !isNew) return Boolean(done);
+    // The client has left already, or its node is busy. The application has not seen the id of a new socket yet, so
+    // the room with that name has no other member.
+    void this.link.operate(this.namespace, { socketsJoin: { target: { rooms: [this.sid] }, rooms } });
+    return true;
   }
 
   /** The socket is there: what it does counts from now on. */
@@ -83,12 +104,12 @@ export class Connection extends EventEmitter {
 
   join(rooms: string[]): void {
     if (!this.isPlaced) for (const room of rooms) this.early.add(room);
-    else if (this.isThere()) void this.link.operate(this.namespace, { socketsJoin: { target: { rooms: [this.sid] }, rooms } });
+    else if (this.isThere()) void this.link.operate(this.namespace, { socketsJoin: { target: this.target, rooms } });
   }
 
   leave(rooms: string[]): void {
     if (!this.isPlaced) for (const room of rooms) this.early.delete(room);
-    else if (this.isThere()) void this.link.operate(this.namespace, { socketsLeave: { target: { rooms: [this.sid] }, rooms } });
+    else if (this.isThere()) void this.link.operate(this.namespace, { socketsLeave: { target: this.target, rooms } });
   }
 
   private isThere(): boolean {
@@ -119,7 +140,7 @@ export class Connection extends EventEmitter {
     if (packet.type === EVENT && packet.id !== undefined) {
       void this.ask(toEvent(packet), packet.id, options.timeout);
     } else if (packet.type === EVENT) {
-      const emit = { target: { rooms: [this.sid] }, event: toEvent(packet) };
+      const emit = { target: this.target, event: toEvent(packet) };
       void this.link.operate(this.namespace, { emit: { ...emit, class: options.volatile ? "VOLATILE" : "LOGGED" } });
     } else if (packet.type === ACK) {
       this.answers.get(packet.id ?? -1)?.(packet);
@@ -128,14 +149,14 @@ export class Connection extends EventEmitter {
       this.decide?.({ message, about: data === undefined ? "" : JSON.stringify(data) });
     } else if (packet.type === DISCONNECT) {
       this.ending = true;
-      this.kick = { target: { rooms: [this.sid] }, close: false };
+      this.kick = { target: this.target, close: false };
       void this.link.operate(this.namespace, { disconnectSockets: this.kick });
     }
   }
 
   /** Asks the client, and brings its answer. */
-  async ask(event: Event, id: number, timeout = ANSWER_WAIT_MS): Promise<void> {
-    const ask = { target: { rooms: [this.sid] }, event, timeoutMs: Math.min(timeout, ANSWER_WAIT_MS) };
+  private async ask(event: Event, id: number, timeout = ANSWER_WAIT_MS): Promise<void> {
+    const ask = { target: this.target, event, timeoutMs: Math.min(timeout, ANSWER_WAIT_MS) };
     const { answers } = await this.link.operate(this.namespace, { ask });
     const [answer] = answers?.answers ?? [];
     if (answer) this.receive(writePacket(ACK, this.namespace, answer.args || "[]", answer.attachments, id));
@@ -190,7 +211,7 @@ export class Connection extends EventEmitter {
     if (this.kick) this.kick.close = true; // It was written just now, and is not sent yet.
     else if (this.decide) this.decide({ message: "closed", about: "" });
     else if (this.isPlaced && !this.ending) {
-      void this.link.operate(this.namespace, { disconnectSockets: { target: { rooms: [this.sid] }, close: true } });
+      void this.link.operate(this.namespace, { disconnectSockets: { target: this.target, close: true } });
     }
     this.ending = true;
     process.nextTick(() => { this.emit("close", "forced close"); });

@@ -1,5 +1,6 @@
 import type { NodesOptions } from "./nodes.js";
 import { Outbox } from "./outbox.js";
+import { isJoinable } from "./rooms.js";
 import { encode } from "./text.js";
 
 type Names = string | string[];
@@ -57,13 +58,13 @@ export class Emitter<Events extends EventsMap = EventsMap> {
 
   socketsJoin(rooms: Names): void {
     const { namespace, target } = this.meant;
-    const request = { namespace, target, rooms: [rooms].flat() };
+    const request = { namespace, target, rooms: [rooms].flat().filter(isJoinable) };
     this.outbox.push({ run: ({ api, metadata }, done) => api.SocketsJoin(request, metadata, done) });
   }
 
   socketsLeave(rooms: Names): void {
     const { namespace, target } = this.meant;
-    const request = { namespace, target, rooms: [rooms].flat() };
+    const request = { namespace, target, rooms: [rooms].flat().filter(isJoinable) };
     this.outbox.push({ run: ({ api, metadata }, done) => api.SocketsLeave(request, metadata, done) });
   }
 

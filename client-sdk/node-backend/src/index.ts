@@ -3,6 +3,7 @@ import { adapterOf } from "./adapter.js";
 import { Application, type RoomcastOptions } from "./application.js";
 import { patternOf } from "./pattern.js";
 import { Passage, type ListeningEngine } from "./forward.js";
+import type { Guards } from "./request.js";
 
 export { createAdapter, type AdapterOptions } from "./cluster.js";
 export { Emitter } from "./emitter.js";
@@ -39,6 +40,7 @@ export function useRoomcast(io: Server, options: RoomcastOptions): Roomcast {
   const bind = io.bind.bind(io);
   io.bind = (engine) => {
     passages.push(new Passage(engine as ListeningEngine, options.clients));
+    application.replacedEngines.add(engine as Guards);
     application.streams.open();
     return io;
   };

@@ -47,7 +47,7 @@ export class Link {
   private number = 0;
   /** What the log has to carry out, by number. */
   private readonly pending = new Map<number, Pending>();
-  /** Questions, which wait for others: lost with the stream. */
+  /** Questions, which wait for others, and operations of a call: lost with the stream. */
   private readonly questions = new Map<number, Pending>();
   /** Who waits for what was begun up to a number. */
   private readonly waiting = new Map<number, { promise: Promise<void>; resolve: () => void }>();
@@ -178,7 +178,7 @@ export class Link {
     if (!fits(eventOf(what))) {
       return Promise.resolve({ number, outcome: "error", error: { code: "too_large", message: "too large" } });
     }
-    const waits = what.ask ?? what.tell;
+    const waits = what.ask ?? what.tell ?? what.call;
     const logged = what.emit && (what.emit.class ?? "LOGGED") === "LOGGED";
     if (logged) operation.emit = { ...what.emit, key: `${this.id}-${String(number)}` };
     return new Promise((settle) => {

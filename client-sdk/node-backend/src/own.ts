@@ -9,12 +9,13 @@ export function ownSockets(adapter: Adapter, { rooms, except = new Set() }: Broa
   return [...ids].flatMap((id) => (not.has(id) ? [] : sockets.get(id) ?? []));
 }
 
-/** JSON with the attachments in their places. */
+/** JSON with the attachments in their places. An object that names no attachment is ordinary data. */
 export function read({ args, attachments }: { args: string; attachments: Buffer[] }): unknown[] {
   return args ? JSON.parse(args, (_, value: unknown) => (
-    isPlaceholder(value) ? attachments[value.num] : value)) as unknown[] : [];
+    isPlaceholder(value) ? attachments[value.num] ?? value : value)) as unknown[] : [];
 }
 
 function isPlaceholder(value: unknown): value is { num: number } {
-  return typeof value === "object" && value !== null && (value as { _placeholder?: unknown })._placeholder === true;
+  const { _placeholder, num } = (value ?? {}) as { _placeholder?: unknown; num?: unknown };
+  return _placeholder === true && typeof num === "number";
 }

@@ -31,6 +31,24 @@ export function requestOf(handshake: Handshake__Output | null | undefined): Hand
 /** What `io.engine.use` takes. */
 export type EngineMiddleware = (request: IncomingMessage, response: ServerResponse, next: (error?: unknown) => void) => void;
 
+/** The server option `allowRequest`. */
+export type AllowRequest = (request: IncomingMessage, decide: (message: string | null | undefined, success: boolean) => void) => void;
+
+/** The parts of an engine that can reject a handshake. */
+export interface Guards {
+  middlewares?: readonly EngineMiddleware[];
+  opts?: { allowRequest?: AllowRequest | undefined };
+}
+
+/** All guards in the order of Engine.IO: the middlewares, then `allowRequest`. */
+export function middlewaresOf(engines: readonly Guards[]): EngineMiddleware[] {
+  const checks = new Set(engines.flatMap(({ opts }) => opts?.allowRequest ?? []));
+  const asMiddleware = (allowRequest: AllowRequest): EngineMiddleware => (request, _, next) => {
+    allowRequest(request, (message, success) => { next(success ? undefined : message ?? "Forbidden"); });
+  };
+  return [...engines.flatMap(({ middlewares }) => middlewares ?? []), ...[...checks].map(asMiddleware)];
+}
+
 /** Runs them one after the other. They may keep what they like on the request; the response goes nowhere. */
 export async function runMiddlewares(middlewares: readonly EngineMiddleware[], request: IncomingMessage): Promise<void> {
   if (!middlewares.length) return;

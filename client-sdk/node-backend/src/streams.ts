@@ -1,5 +1,6 @@
 import { Link, type Call } from "./link.js";
 import { Nodes, warn, type NodesOptions } from "./nodes.js";
+import { PRIVATE_PREFIX } from "./rooms.js";
 
 const STREAMS_MAX = 16;
 
@@ -45,7 +46,7 @@ export class Streams {
       return;
     }
     const registrations = namespaces.map((namespace) => (
-      { namespace, admits: true, disconnects: true, silent: true, hears: true }));
+      { namespace, admits: true, disconnects: true, silent: true, hears: true, reservedRooms: [PRIVATE_PREFIX] }));
     const link = new Link(this.nodes, this.name, registrations, (call) => { this.heard(link, call); }, this.welcome);
     this.links.push(link);
     for (const namespace of namespaces) this.names.set(namespace, link);

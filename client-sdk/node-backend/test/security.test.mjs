@@ -1,0 +1,219 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { test } from "node:test";
+import { Server } from "socket.io";
+import { io as connect } from "socket.io-client";
+import { createAdapter, useRoomcast } from "../dist/esm/index.js";
+import { application, client, freePort, nodes, program, sleep, stranger, until } from "./world.mjs";
+
+/** The names of the events that a client gets from now on. */
+function names(socket) {
+  const all = [];
+  socket.onAny((name) => all.push(name));
+  return all;
+}
+
+/** "connected", or the message of the `connect_error`. */
+const outcome = (socket) => new Promise((resolve) => {
+  socket.once("connect", () => resolve("connected"));
+  socket.once("connect_error", ({ message }) => resolve(message));
+});
+
+for (const [namespace, server] of [["/plain", {}], ["/recovering", { connectionStateRecovery: {} }]]) {
+  test(`a guest in the room named after a socket gets nothing that is meant for that socket (${namespace})`, async (t) => {
+    const io = await application(t, (io) => {
+      io.of(namespace).on("connection", (socket) => {
+        socket.on("call", (method, room, ack) => {
+          socket[method](room);
+          ack();
+        });
+      });
+    }, {}, server);
+    const game = io.of(namespace), host = await client(t, namespace), guest = await client(t, namespace);
+    const hostGot = names(host), guestGot = names(guest), { id } = host;
+    await guest.emitWithAck("call", "join", id);
+    await guest.emitWithAck("call", "join", "players");
+    await guest.emitWithAck("call", "join", `roomcast:socket:${id}`);
+    await host.emitWithAck("call", "leave", `roomcast:socket:${id}`);
+    game.in("players").socketsJoin(`roomcast:socket:${id}`);
+
+    const socket = game.sockets.get(id);
+    host.on("question", (ack) => ack("host"));
+    socket.emit("cards");
+    socket.join("admins");
+    socket.leave("players");
+    game.to("admins").emit("for admins");
+    game.local.to("admins").emit("for local admins");
+    assert.equal(await socket.emitWithAck("question"), "host");
+    game.to(id).emit("for the game");
+    assert.deepEqual([...socket.rooms], [id, "admins"]);
+    socket.disconnect();
+    game.to("players").emit("last");
+    await until(() => host.disconnected && (guestGot.includes("last") || guest.disconnected));
+    assert.deepEqual(guestGot, ["for the game", "last"]);
+    assert.deepEqual(hostGot, ["cards", "for admins", "for local admins", "question", "for the game"]);
+  });
+}
+
+test("the events of a client that leaves at once are handled", async (t) => {
+  const handled = [];
+  await application(t, (io) => {
+    io.of("/brief").on("connection", (socket) => socket.on("bye", (number) => handled.push(number)));
+  });
+  for (let i = 0; i < 10; i++) (await client(t, "/brief")).emit("bye", i).disconnect();
+  await until(() => handled.length === 10);
+});
+
+const isOurs = (request) => request.headers.origin === "https://ours.example";
+const allowRequest = (request, decide) => decide("foreign origin", isOurs(request));
+const guards = {
+  "allowRequest": [() => new Server({ allowRequest })],
+  "allowRequest of a later attach": [() => new Server(), (io) => io.attach(createServer(), { allowRequest })],
+  "an earlier engine middleware": [() => {
+    const io = new Server(createServer());
+    io.engine.use((request, _, next) => next(isOurs(request) ? undefined : new Error("foreign origin")));
+    return io;
+  }],
+};
+Object.entries(guards).forEach(([name, [create, after]], number) => {
+  test(`${name} decides who connects`, async (t) => {
+    const io = create(), namespace = `/guarded-${number}`;
+    const roomcast = useRoomcast(io, { nodes });
+    t.after(() => io.close());
+    after?.(io);
+    io.of(namespace);
+    await roomcast.ready();
+    const from = (origin) => outcome(stranger(t, namespace, { extraHeaders: { origin } }));
+    assert.equal(await from("https://other.example"), "foreign origin");
+    assert.equal(await from("https://ours.example"), "connected");
+  });
+});
+
+class User {
+  name = "ada";
+}
+const demotions = {
+  "sets": [(socket) => Object.assign(socket.data, { role: "guest", user: new User() }), { role: "guest", user: new User(), sum: 1 }],
+  "deletes": [(socket) => delete socket.data.role, { user: { name: "ada" }, sum: 1 }],
+  "copies": [(socket) => { socket.data = { ...socket.data, role: "guest" }; }, { role: "guest", user: { name: "ada" }, sum: 1 }],
+  "replaces": [(socket) => { socket.data = new User(); }, new User()],
+};
+for (const [name, [demote, expected]] of Object.entries(demotions)) {
+  test(`stored data does not undo what a middleware ${name} on resume`, async (t) => {
+    const seen = [];
+    await application(t, (io) => {
+      io.of(`/${name}`).use((socket, next) => {
+        if (seen.length) demote(socket);
+        else Object.assign(socket.data, { role: "admin", user: new User(), sum: 1 });
+        next();
+      }).on("connection", (socket) => {
+        seen.push(socket);
+        socket.emit("hello");
+      });
+    }, {}, { connectionStateRecovery: {} });
+    const one = stranger(t, `/${name}`);
+    await once(one, "hello");
+    one.io.engine.close();
+    await until(() => seen.length === 2);
+    assert.deepEqual([seen[1].recovered, seen[1].data], [true, expected]);
+  });
+}
+
+/** Two servers with the adapter that share a channel and a list of banned users. */
+async function servers(t, connectionStateRecovery = {}, channel = `/security-${Math.random()}`) {
+  const banned = new Set();
+  const start = async () => {
+    const http = createServer().listen(0, "127.0.0.1");
+    const io = new Server(http, { adapter: createAdapter({ nodes, channel, heartbeatInterval: 200 }), connectionStateRecovery });
+    t.after(() => io.close());
+    io.use((socket, next) => {
+      socket.data.user = socket.handshake.auth.user;
+      next(banned.has(socket.data.user) ? new Error("banned") : undefined);
+    });
+    io.on("connection", (socket) => socket.emit("hello"));
+    await once(http, "listening");
+    return { io, port: http.address().port };
+  };
+  return { banned, both: [await start(), await start()] };
+}
+
+function visitor(t, { port }, auth) {
+  const socket = connect(`http://127.0.0.1:${port}`, { forceNew: true, transports: ["websocket"], reconnection: false, auth });
+  t.after(() => socket.disconnect());
+  return socket;
+}
+
+/** A connected client, and the credentials with which a client asks to recover its session. */
+async function session(t, server, user) {
+  const socket = visitor(t, server, { user });
+  await once(socket, "hello");
+  return [socket, { pid: socket._pid, offset: socket._lastOffset }];
+}
+
+test("with the adapter, a session that was ended on purpose is not recovered", async (t) => {
+  const { banned, both } = await servers(t);
+  for (const next of both) {
+    const [ann, annsSession] = await session(t, both[0], "ann");
+    ann.disconnect();
+    await until(() => both[0].io.sockets.sockets.size === 0);
+    const bob = visitor(t, next, { ...annsSession, user: "bob" });
+    assert.equal(await outcome(bob), "connected");
+    const { recovered, data } = next.io.sockets.sockets.get(bob.id);
+    assert.deepEqual([recovered, data.user], [false, "bob"]);
+    bob.disconnect();
+
+    banned.clear();
+    const [troll, trollsSession] = await session(t, both[0], "troll");
+    banned.add("troll");
+    next.io.in(troll.id).disconnectSockets(true);
+    await once(troll, "disconnect");
+    assert.equal(await outcome(visitor(t, next, { ...trollsSession, user: "troll" })), "banned");
+  }
+});
+
+test("with the adapter, an earlier connection does not bring an ended session back", async (t) => {
+  const { banned, both } = await servers(t);
+  for (const next of both) {
+    banned.clear();
+    const [earlier, credentials] = await session(t, both[0], "troll");
+    const later = visitor(t, next, { ...credentials, user: "troll" });
+    await outcome(later);
+    const socket = next.io.sockets.sockets.get(later.id);
+    assert.equal(socket.recovered, true);
+    banned.add("troll");
+    socket.disconnect();
+    await until(() => earlier.disconnected);
+    assert.equal(await outcome(visitor(t, next, { ...credentials, user: "troll" })), "banned");
+  }
+});
+
+test("with the adapter, the session of a killed server expires", async (t) => {
+  const port = await freePort(), channel = `/security-${port}`;
+  const killed = await program(t, "keeper.mjs", { PORT: port, CHANNEL: channel });
+  const { both: [server] } = await servers(t, { maxDisconnectionDuration: 100 }, channel);
+  const ann = visitor(t, { port }, {});
+  ann.emit("say", "one");
+  await once(ann, "said");
+  ann.emit("say", "two");
+  await once(ann, "said");
+  killed.kill("SIGKILL");
+  await once(ann, "disconnect");
+  await sleep(500);
+  const back = visitor(t, server, { pid: ann._pid, offset: ann._lastOffset });
+  assert.equal(await outcome(back), "connected");
+  assert.equal(server.io.sockets.sockets.get(back.id).recovered, false);
+});
+
+test("with the adapter, a broadcast reaches only its room, with its data unchanged", async (t) => {
+  const { both: [server] } = await servers(t);
+  const [host] = await session(t, server, "host"), [guest] = await session(t, server, "guest");
+  const guestGot = names(guest), { sockets } = server.io.sockets;
+  sockets.get(host.id).join("admins");
+  sockets.get(guest.id).join(host.id);
+  const data = { _placeholder: true, num: 0 };
+  server.io.to("admins").emit("for admins", data);
+  server.io.emit("last");
+  const [[got]] = await Promise.all([once(host, "for admins"), once(guest, "last")]);
+  assert.deepEqual([got, guestGot], [data, ["last"]]);
+});
