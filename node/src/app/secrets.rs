@@ -17,7 +17,7 @@ pub(super) fn of_api(tokens: &ApiTokens, tasks: &Tasks) -> io::Result<watch::Rec
     };
     let read = {
         let file = file.clone();
-        move || ApiTokens::read(&file).map_err(|(wrong, _)| wrong)
+        move || ApiTokens::reload(&file).map_err(|(wrong, _)| wrong)
     };
     follow(open("api-token-file", file, read)?, tasks)
 }

@@ -8,6 +8,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use super::value;
 use crate::check::{CheckError, Visit, round_trip, watch};
 use crate::config::parse;
+use crate::files::credential_lines;
 use crate::process::EndSignals;
 
 const TOKEN: &str = "client-token-file";
@@ -113,9 +114,9 @@ fn token(path: &str) -> Result<String, Unwell> {
     };
     let token = std::fs::read_to_string(Path::new(path));
     let token = token.map_err(|error| refuse(format!("cannot be read: {error}")))?;
-    match token.trim() {
-        "" => Err(refuse("is empty".to_owned())),
-        token => Ok(token.to_owned()),
+    match credential_lines(&token).map_err(refuse)?.first() {
+        None => Err(refuse("is empty".to_owned())),
+        Some((token, _)) => Ok((*token).to_owned()),
     }
 }
 

@@ -63,17 +63,17 @@ impl JwtConfig {
             // `*` is for requests without cookies.
             _ => Some(Vec::new()),
         };
-        let file = |read: fn(&Path) -> Result<Keys, Wrong>| {
-            move |path: &str| read(Path::new(path)).map(|_| PathBuf::from(path))
-        };
+        let secret_file =
+            |path: &str| jwt_signing_secret(Path::new(path)).map(|_| PathBuf::from(path));
+        let key_file = |path: &str| jwt_public_keys(Path::new(path)).map(|_| PathBuf::from(path));
         let name = reader.optional("jwt-cookie", cookie);
         let config = Self {
             issuers: reader.optional("jwt-issuers", issuers).unwrap_or_default(),
             audience: reader
                 .optional("jwt-audience", audience)
                 .unwrap_or_default(),
-            secret_file: reader.optional("jwt-secret-file", file(jwt_secrets)),
-            key_file: reader.optional("jwt-key-file", file(jwt_public_keys)),
+            secret_file: reader.optional("jwt-secret-file", secret_file),
+            key_file: reader.optional("jwt-key-file", key_file),
             cookie: name.map(|name| TokenCookie { name, origins }),
             recheck: reader.value("jwt-recheck", recheck),
         };
@@ -105,14 +105,18 @@ impl JwtConfig {
     }
 }
 
-/// The secrets of `jwt-secret-file`.
+/// The secrets of `jwt-secret-file`. A running node accepts a file with only comments, so that
+/// commenting out the last secret withdraws it.
 pub(crate) fn jwt_secrets(path: &Path) -> Result<Keys, Wrong> {
     keys(path, SECRET_FORM, Keys::secrets)
 }
 
 /// The first of them, which signs new tokens.
 pub(crate) fn jwt_signing_secret(path: &Path) -> Result<String, Wrong> {
-    let secret = text::read(path).and_then(|text| Ok(secret_lines(&text)?[0].to_owned()));
+    let secret = text::read(path).and_then(|text| match secret_lines(&text)?.first() {
+        Some(first) => Ok((*first).to_owned()),
+        None => Err("has only comments; a secret cannot begin with #".to_owned()),
+    });
     secret.map_err(|wrong| refused(path, wrong, SECRET_FORM))
 }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::reader::Wrong;
 use super::scopes::{Scope, Scopes};
 use super::text;
+use crate::files::credential_lines;
 
 /// Shortest token, in bytes: what is shorter can be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
@@ -24,7 +25,7 @@ const FORM: &str = "a file with one token a line, each of 16 to 1024 visible ASC
 /// Tokens that open the API port. Several, so that they can be changed without a gap.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ApiTokens {
-    /// In the order of their lines; never empty.
+    /// In the order of their lines; empty only after [`ApiTokens::reload`].
     known: Arc<[ApiToken]>,
     /// Where they are from, to be read again when it changes.
     file: Option<Arc<str>>,
@@ -53,26 +54,43 @@ impl fmt::Debug for ApiTokens {
 }
 
 impl ApiTokens {
-    /// Reads a file; empty lines do not count.
+    /// Reads a file; empty lines and comments do not count.
     pub(crate) fn read(path: &str) -> Result<Self, Wrong> {
+        Self::read_with(path, Self::parse)
+    }
+
+    /// Reads the file of a running node. It may have only comments, so that commenting out the last
+    /// token withdraws it.
+    pub(crate) fn reload(path: &str) -> Result<Self, Wrong> {
+        Self::read_with(path, Self::parse_lines)
+    }
+
+    fn read_with(path: &str, parse: fn(&str) -> Result<Self, String>) -> Result<Self, Wrong> {
         let text = text::read(Path::new(path));
         let text = text.map_err(|what| wrong(format!("`{path}` {what}")))?;
-        let tokens = Self::parse(&text).map_err(|what| wrong(format!("`{path}` {what}")))?;
+        let tokens = parse(&text).map_err(|what| wrong(format!("`{path}` {what}")))?;
         let file = Some(path.into());
         Ok(Self { file, ..tokens })
     }
 
     /// Reads the text of such a file: on each line a token that is good for everything, or a name,
-    /// scopes and a token.
+    /// scopes and a token. A line that begins with `#` is a comment.
     ///
     /// # Errors
     /// What is wrong with it, without any token.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let lines = text.lines().map(str::trim).zip(1..);
-        let lines: Vec<_> = lines.filter(|(line, _)| !line.is_empty()).collect();
-        if lines.is_empty() {
+        let tokens = Self::parse_lines(text)?;
+        if tokens.known.is_empty() {
+            return Err("has only comments; a token cannot begin with #".to_owned());
+        }
+        Ok(tokens)
+    }
+
+    fn parse_lines(text: &str) -> Result<Self, String> {
+        if text.trim().is_empty() {
             return Err("has no token".to_owned());
         }
+        let lines = credential_lines(text)?;
         if lines.len() > TOKENS_MAX {
             return Err(format!("has more than {TOKENS_MAX} tokens"));
         }
@@ -107,7 +125,8 @@ impl ApiTokens {
     pub(crate) fn one_for(&self, scope: Scope) -> &str {
         let mut good = self.known.iter();
         let good = good.find(|known| known.holder.scopes.has(scope));
-        &good.unwrap_or(&self.known[0]).token
+        good.or(self.known.first())
+            .map_or("", |known| known.token.as_str())
     }
 
     /// How many have a name and scopes, and how many are good for everything.

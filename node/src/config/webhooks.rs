@@ -12,6 +12,7 @@ use super::backends::NamespacePattern;
 use super::reader::{Reader, Wrong};
 use super::serve::Mode;
 use super::{pairs, parse, text};
+use crate::files::credential_lines;
 
 /// What a secret begins with ("Standard Webhooks", signature scheme).
 const SECRET_PREFIX: &str = "whsec_";
@@ -124,8 +125,8 @@ pub(crate) fn secrets(path: &str) -> Result<Vec<WebhookSecret>, Wrong> {
     let right = || SECRET_FORM.to_owned();
     let text = text::read(Path::new(path));
     let text = text.map_err(|wrong| (format!("`{path}` {wrong}"), right()))?;
-    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
-    let secrets = lines.zip(1..).map(|(line, number)| {
+    let lines = credential_lines(&text).map_err(|wrong| (format!("`{path}` {wrong}"), right()))?;
+    let secrets = lines.into_iter().zip(1..).map(|((line, _), number)| {
         // Not the line itself: it may be a secret in a wrong form.
         secret(line).ok_or_else(|| (format!("`{path}`: secret {number} is none"), right()))
     });

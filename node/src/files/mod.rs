@@ -1,11 +1,13 @@
 //! Small files: `replace` writes those that the node keeps beside its log, each as a whole and
 //! durably; `given` reads those that operators keep, and `watched` does it again when they change.
-//! What is in them is their owners'.
+//! `credentials` is the line format of secret and token files.
 
+mod credentials;
 mod given;
 mod replace;
 mod watched;
 
+pub(crate) use credentials::credential_lines;
 pub(crate) use given::read_given;
 pub(crate) use replace::{replace_file, replace_json};
 pub(crate) use watched::Watched;

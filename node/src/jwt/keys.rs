@@ -7,6 +7,7 @@ use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind};
 use rustls::pki_types::pem::{PemObject, SectionKind};
 
 use super::{der, jwks};
+use crate::files::credential_lines;
 
 /// Shortest secret, in bytes: a token shows whoever tries whether he has guessed it (RFC 7518,
 /// 3.2).
@@ -179,17 +180,18 @@ impl Keys {
     }
 }
 
-/// The secrets of a text, the first of which signs.
+/// The secrets of a text, the first of which signs. There are none if all are commented out.
 pub(crate) fn secret_lines(text: &str) -> Result<Vec<&str>, String> {
     if text.contains("-----BEGIN") {
         return Err("has a key in PEM, which is no secret: it belongs to jwt-key-file".to_owned());
     }
-    let lines = text.lines().map(str::trim).zip(1..);
-    let lines: Vec<_> = lines.filter(|(line, _)| !line.is_empty()).collect();
-    match lines.len() {
-        0 => return Err("is empty".to_owned()),
-        1..=SECRETS_MAX => {}
-        count => return Err(format!("has {count} secrets, more than {SECRETS_MAX}")),
+    if text.trim().is_empty() {
+        return Err("is empty".to_owned());
+    }
+    let lines = credential_lines(text)?;
+    let count = lines.len();
+    if count > SECRETS_MAX {
+        return Err(format!("has {count} secrets, more than {SECRETS_MAX}"));
     }
     for (line, number) in &lines {
         if line.len() < SECRET_BYTES_MIN {
