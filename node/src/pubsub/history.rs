@@ -27,9 +27,11 @@ pub(crate) async fn answer(socket: &Socket, event: &Event, ack: Option<Ack>) {
     };
     match socket.history(&room, from, limit).await {
         Ok(mut page) => {
-            if socket.local.parser == Parser::Json {
-                cut(&mut page, socket.local.session.client().attachments_max());
-            }
+            let attachments_max = match socket.local.parser {
+                Parser::Json => socket.local.session.client().attachments_max(),
+                Parser::Msgpack => usize::MAX,
+            };
+            cut(&mut page, attachments_max);
             let (args, attachments) = page_json(&page);
             ack.send_raw(args.as_bytes(), attachments);
         }
@@ -57,11 +59,23 @@ fn read(event: &Event) -> Result<(String, HistoryFrom, usize), Refusal> {
 }
 
 /// A page is one packet: it ends before the event that would bring too many attachments.
+///
+/// A text event may hold an object that looks like a placeholder. In a packet with attachments a
+/// client would read it as one, so such an event never shares a page with a binary event.
 fn cut(page: &mut HistoryPage, attachments_max: usize) {
-    let mut count = 0;
+    if page
+        .events
+        .iter()
+        .all(|(_, event)| event.attachments.is_empty())
+    {
+        return;
+    }
+    let (mut count, mut needs_text) = (0, false);
     let fitting = page.events.iter().take_while(|(_, event)| {
         count += event.attachments.len();
-        count <= attachments_max
+        needs_text |=
+            event.attachments.is_empty() && binary::has_false_placeholder(&event.event, 0);
+        count <= attachments_max && !(needs_text && count > 0)
     });
     let kept = fitting.count().max(1);
     if kept < page.events.len() {
@@ -96,7 +110,10 @@ fn event_json(offset: &str, event: &state::Event, attachments: &mut Vec<Bytes>) 
     // A program may have emitted more arguments than a client may send, or what is no JSON.
     let unreadable = |_| (Bytes::from_static(b"null"), Bytes::from_static(b"[]"));
     let (name, args) = args::apart(&event.event).unwrap_or_else(unreadable);
-    let args = binary::renumbered(&args, event.attachments.len(), attachments.len());
+    let count = event.attachments.len();
+    // A false placeholder could otherwise name an attachment of another event.
+    let args = Bytes::from(binary::without_false_placeholders(&args, count).into_owned());
+    let args = binary::renumbered(&args, count, attachments.len());
     attachments.extend(event.attachments.iter().cloned());
     let (name, args) = (
         String::from_utf8_lossy(&name),

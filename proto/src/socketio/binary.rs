@@ -1,6 +1,8 @@
 //! Binary attachments: putting a packet and the binary messages after it together, and the
 //! placeholders that mark their places. (Socket.IO v5, "Binary".)
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use serde_json::{Value, json};
 
@@ -225,21 +227,58 @@ pub fn renumbered(json: &Bytes, count: usize, first: usize) -> Bytes {
     if count == 0 || first == 0 {
         return json.clone();
     }
+    let renumber = |container: Container| {
+        let number = container.stands_for?;
+        Some(placeholder(number + first).to_string())
+    };
+    replaced(text, measure(text, count), renumber).into()
+}
+
+/// Whether `json` has an object that some client would read as a placeholder in a binary packet,
+/// but that does not name one of `count` attachments. Such a client drops its connection.
+#[must_use]
+pub fn has_false_placeholder(json: &[u8], count: usize) -> bool {
+    let mut levels = Levels::default();
+    Tokens::new(std::str::from_utf8(json).unwrap_or_default())
+        .filter_map(|token| levels.take(token))
+        .any(|closed| closed.is_false_placeholder(count))
+}
+
+/// `json` as it is safe to send with `count` attachments: each false placeholder becomes `null`.
+/// Without attachments clients do not look for placeholders, and nothing changes.
+#[must_use]
+pub fn without_false_placeholders(json: &[u8], count: usize) -> Cow<'_, [u8]> {
+    if count == 0 || !has_false_placeholder(json, count) {
+        return json.into();
+    }
+    let text = std::str::from_utf8(json).unwrap_or_default();
+    let null = |container: Container| container.is_false_placeholder.then(|| "null".to_owned());
+    replaced(text, measure(text, count), null)
+        .into_bytes()
+        .into()
+}
+
+/// `text` with some of its `containers` replaced.
+fn replaced(
+    text: &str,
+    containers: Vec<Container>,
+    replacement: impl Fn(Container) -> Option<String>,
+) -> String {
     let (mut written, mut copied) = (String::with_capacity(text.len() + 16), 0);
-    let mut containers = measure(text, count).into_iter();
+    let mut containers = containers.into_iter();
     let mut tokens = Tokens::new(text);
     while let Some(token) = tokens.next() {
         let Token::Open(_) = token else { continue };
         let start = text.len() - tokens.rest().len() - 1;
-        if let Some(number) = containers.next().unwrap_or_default().stands_for {
+        if let Some(new) = replacement(containers.next().unwrap_or_default()) {
             skip(&mut tokens, &mut containers);
             written.push_str(text.get(copied..start).unwrap_or_default());
-            written.push_str(&placeholder(number + first).to_string());
+            written.push_str(&new);
             copied = text.len() - tokens.rest().len();
         }
     }
     written.push_str(text.get(copied..).unwrap_or_default());
-    written.into()
+    written
 }
 
 /// What the closing bracket of an array or object tells and msgpack wants at the opening one.
@@ -249,6 +288,8 @@ pub(crate) struct Container {
     pub(crate) item_count: usize,
     /// The attachment whose placeholder it is.
     pub(crate) stands_for: Option<usize>,
+    /// See [`has_false_placeholder`].
+    is_false_placeholder: bool,
 }
 
 /// Every array and object of `text`, in the order in which they open.
@@ -268,6 +309,7 @@ pub(crate) fn measure(text: &str, attachment_count: usize) -> Vec<Container> {
         if let Some(container) = containers.get_mut(place) {
             container.item_count = closed.item_count;
             container.stands_for = closed.attachment(attachment_count);
+            container.is_false_placeholder = closed.is_false_placeholder(attachment_count);
         }
     }
     containers
@@ -329,8 +371,14 @@ impl<'a> Levels<'a> {
         };
         level.item_count += 1;
         match std::mem::take(&mut level.member) {
-            Member::Placeholder => level.is_placeholder = scalar == Some("true"),
-            Member::Number => level.number = scalar.and_then(|number| number.parse().ok()),
+            Member::Placeholder => {
+                level.is_placeholder = scalar == Some("true");
+                level.is_truthy = !matches!(scalar, Some("false" | "null" | "0"));
+            }
+            Member::Number => {
+                level.number = scalar.and_then(|number| number.parse().ok());
+                level.is_index = Some(scalar.is_some_and(|text| text.parse::<usize>().is_ok()));
+            }
             Member::Other => {}
         }
     }
@@ -347,9 +395,19 @@ pub(crate) struct Level {
     is_placeholder: bool,
     /// `num`, when it is a number.
     number: Option<f64>,
+    /// `_placeholder` has a value that the Python client and older JavaScript clients take as true.
+    is_truthy: bool,
+    /// Whether `num` is written as an integer, as the Python client requires; `None` without `num`.
+    is_index: Option<bool>,
 }
 
 impl Level {
+    fn is_false_placeholder(&self, count: usize) -> bool {
+        let is_read_as_one = self.is_placeholder || (self.is_truthy && self.is_index.is_some());
+        let is_valid = self.is_index == Some(true) && self.attachment(count).is_some();
+        is_read_as_one && !is_valid
+    }
+
     /// Which of `count` attachments it stands for, if it is a placeholder of one.
     pub(crate) fn attachment(&self, count: usize) -> Option<usize> {
         let number = self.number.filter(|_| self.is_placeholder)?;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::engineio::Messages;
 use crate::error::DecodeError;
-use crate::socketio::binary::{Assembled, Assembler};
+use crate::socketio::binary::{Assembled, Assembler, without_false_placeholders};
 use crate::socketio::decode::{Limits, decode_or_mend, without_payload};
 use crate::socketio::encode;
 use crate::socketio::msgpack;
@@ -59,7 +59,7 @@ impl Parser {
             Self::Json => Messages {
                 text: encode::event(
                     event.namespace,
-                    &for_json(event.data),
+                    &without_false_placeholders(&for_json(event.data), event.attachments.len()),
                     event.offset,
                     event.id,
                     event.attachments.len(),
@@ -75,7 +75,12 @@ impl Parser {
     pub fn ack(self, namespace: &str, id: u64, data: &[u8], attachments: &[Bytes]) -> Messages {
         match self {
             Self::Json => Messages {
-                text: encode::ack(namespace, id, &for_json(data), attachments.len()),
+                text: encode::ack(
+                    namespace,
+                    id,
+                    &without_false_placeholders(&for_json(data), attachments.len()),
+                    attachments.len(),
+                ),
                 binary: attachments.to_vec(),
             },
             Self::Msgpack => binary(msgpack::encode::ack(namespace, id, data, attachments)),
