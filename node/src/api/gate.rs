@@ -1,9 +1,10 @@
 //! Who may use the API port, and how much of it at once. (docs/design.md, "Who may do what".)
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::body::HttpBody;
-use axum::extract::{Request, State};
+use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -20,6 +21,11 @@ use crate::{limits, messages, metrics};
 /// What gRPC's requests are, with or without their codec behind it.
 const GRPC_TYPE: &str = "application/grpc";
 const BEARER: &str = "Bearer ";
+/// The commands that any caller may send to a production node without tokens. All others, such as
+/// membership changes, are accepted from loopback only.
+const REMOTE_COMMANDS: [&str; 3] = ["/v1/drain", "/v1/transfer-leader", "/v1/snapshot"];
+/// Headers that proxies add, in addition to `x-forwarded-*`.
+const PROXY_HEADERS: [&str; 3] = ["forwarded", "via", "x-real-ip"];
 
 static SOCKETS: Seldom = Seldom::new();
 
@@ -28,7 +34,8 @@ static SOCKETS: Seldom = Seldom::new();
 pub enum Access {
     /// Everybody for everything: development.
     Open,
-    /// Operators for their commands, nobody for the application's operations.
+    /// Operators for their commands, nobody for the application's operations. Membership commands
+    /// are accepted from loopback only.
     #[default]
     Closed,
     /// Who brings one of these, for what it is good for.
@@ -113,6 +120,21 @@ impl Gate {
         }
     }
 
+    /// Rejects a membership command from another machine if this production node has no tokens.
+    /// It runs before `?node=` forwards a command, so the first node checks the real caller.
+    fn check_caller(&self, request: &Request) -> Result<(), Refusal> {
+        let path = request.uri().path();
+        let is_restricted = matches!(self.keys, Keys::Closed) && !REMOTE_COMMANDS.contains(&path);
+        if !is_restricted || is_from_loopback(request) {
+            return Ok(());
+        }
+        metrics::api_refusals("-", "closed").increment(1);
+        Err(Refusal::forbidden(format!(
+            "without --api-token-file, a production node accepts {path} only from loopback and \
+             not through a proxy; run the command on the node's machine, or configure API tokens"
+        )))
+    }
+
     /// A request of a program.
     fn request(&self, headers: &HeaderMap, scope: Scope) -> Result<Known, Refusal> {
         if let Keys::Closed = self.keys {
@@ -164,6 +186,16 @@ impl Gate {
             false => response.map(|body| until(body, over, trailers)),
         })
     }
+}
+
+/// Whether the caller is on this machine. A local proxy connects from loopback on behalf of other
+/// machines, so its requests do not count. Neither does a request whose peer address is unknown.
+fn is_from_loopback(request: &Request) -> bool {
+    let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
+    let is_proxied = request.headers().keys().any(|name| {
+        name.as_str().starts_with("x-forwarded-") || PROXY_HEADERS.contains(&name.as_str())
+    });
+    !is_proxied && peer.is_some_and(|peer| peer.0.ip().to_canonical().is_loopback())
 }
 
 fn authenticate(
@@ -261,7 +293,8 @@ pub(super) async fn open(State(gate): State<Gate>, request: Request, next: Next)
 /// Before operators' commands.
 pub(super) async fn commands(State(gate): State<Gate>, request: Request, next: Next) -> Response {
     let scope = right(request.uri().path()).scope;
-    match gate.command(request.headers(), scope) {
+    let allowed = gate.check_caller(&request);
+    match allowed.and_then(|()| gate.command(request.headers(), scope)) {
         Ok(known) => {
             note(known.as_ref(), &request, scope);
             next.run(request).await

@@ -1,20 +1,25 @@
 //! The server under the routes: HTTP/1 and HTTP/2 on one port, with TLS or without. Which one a
 //! client speaks is told by its first bytes.
 
-use axum::Router;
+use std::net::SocketAddr;
+
+use axum::extract::ConnectInfo;
+use axum::middleware::AddExtension;
+use axum::{Extension, Router};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
+use tower::Layer;
 
 use super::listener::ApiListener;
 use crate::limits;
 
 /// Serves until `stop`, then finishes the answers under way.
 pub async fn serve(listener: ApiListener, router: Router, stop: CancellationToken) {
-    let (router, tls) = (TowerToHyperService::new(router), listener.tls());
+    let tls = listener.tls();
     let connections = GracefulShutdown::new();
     loop {
         let (stream, remote) = tokio::select! {
@@ -22,7 +27,9 @@ pub async fn serve(listener: ApiListener, router: Router, stop: CancellationToke
             () = stop.cancelled() => break,
             accepted = listener.accept() => accepted,
         };
-        let (router, tls, watcher) = (router.clone(), tls.clone(), connections.watcher());
+        let router = Extension(ConnectInfo(remote)).layer(router.clone());
+        let router = TowerToHyperService::new(router);
+        let (tls, watcher) = (tls.clone(), connections.watcher());
         tokio::spawn(async move {
             let served = match tls {
                 None => serve_connection(stream, router, watcher).await,
@@ -42,7 +49,7 @@ pub async fn serve(listener: ApiListener, router: Router, stop: CancellationToke
 
 async fn serve_connection<S>(
     stream: S,
-    router: TowerToHyperService<Router>,
+    router: TowerToHyperService<AddExtension<Router, ConnectInfo<SocketAddr>>>,
     watcher: Watcher,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>>
 where
