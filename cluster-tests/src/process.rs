@@ -91,7 +91,7 @@ pub fn roomcast_binary() -> io::Result<PathBuf> {
     Err(io::Error::new(io::ErrorKind::NotFound, hint))
 }
 
-/// The program as version 0.1.0 had it: `.ci/released` builds it once, which takes minutes.
+/// The binary of the newest release: `.ci/released` builds it once, which takes minutes.
 ///
 /// # Errors
 /// When it is not there and cannot be built.

@@ -1,4 +1,4 @@
-//! A running cluster goes from the released version to today's, one node after the other.
+//! A running cluster goes from the newest release to today's build, one node after the other.
 
 #![allow(
     clippy::unwrap_used,
@@ -41,7 +41,6 @@ async fn a_rolling_update_from_the_released_version_costs_nothing_and_may_go_bac
         stage.cluster.restart(node).await.unwrap();
         stage.wait_acked(30, LATER).await;
     }
-    // It is ready once every node says that it knows gateways.
     stage.cluster.join(&updated).await.unwrap();
     stage.wait_acked(30, LATER).await;
     stage.finish("rolling update").await;

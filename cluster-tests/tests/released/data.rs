@@ -1,5 +1,5 @@
 //! The data directories of three released nodes open whole in today's build, and are still whole
-//! after a snapshot and a restart of all.
+//! after a snapshot and a restart of all. The backup of a release restores.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,12 +9,13 @@ use std::time::Duration;
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::payload::{BINARY, hex};
+use roomcast_cluster_tests::process::roomcast_binary;
 use roomcast_cluster_tests::session::Session;
 use roomcast_cluster_tests::wire::Packet;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::released;
+use super::{RELEASES, released};
 
 const LATER: Duration = Duration::from_secs(30);
 /// Who published everything, with a key for each.
@@ -74,6 +75,15 @@ impl Want {
     fn read(folder: &Path) -> Self {
         let text = std::fs::read_to_string(folder.join("want.json")).unwrap();
         serde_json::from_str(&text).unwrap()
+    }
+
+    /// A restored cluster keeps the position of each event, under a new epoch.
+    fn move_to_epoch_of(&mut self, offset: &str) {
+        let (epoch, _) = offset.split_once('.').unwrap();
+        let events = self.rooms.values_mut().flatten().map(|(_, offset)| offset);
+        for offset in events.chain([&mut self.resume.offset]) {
+            *offset = format!("{epoch}.{}", offset.split_once('.').unwrap().1);
+        }
     }
 
     /// Events of some rooms in the log's order, which is that of their numbers.
@@ -191,14 +201,60 @@ fn assert_resumed(connected: &Packet) {
     assert_eq!(connected.data["resume"]["ok"], json!(true), "{connected:?}");
 }
 
-#[tokio::test]
-async fn the_data_of_three_released_nodes_opens_whole() {
-    let spec = ClusterSpec::new(3);
-    let mut cluster = Cluster::prepare(&spec).unwrap();
+/// A cluster that is not started yet, with the archive of a release unpacked in its folder.
+fn unpacked(spec: &ClusterSpec, release: &str) -> Cluster {
+    println!("release {release}");
+    let cluster = Cluster::prepare(spec).unwrap();
     let mut unpack = Command::new("tar");
-    unpack.arg("-xzf").arg(released("data.tar.gz"));
+    unpack.arg("-xzf").arg(released(release, "data.tar.gz"));
     unpack.arg("-C").arg(cluster.folder());
     assert!(unpack.status().unwrap().success());
+    cluster
+}
+
+#[tokio::test]
+async fn the_data_of_every_release_opens_whole() {
+    for release in RELEASES {
+        opens_whole(release).await;
+    }
+}
+
+#[tokio::test]
+async fn the_backup_of_every_release_restores() {
+    // The first release could not write backups.
+    for release in &RELEASES[1..] {
+        let spec = ClusterSpec::new(3);
+        let mut cluster = unpacked(&spec, release);
+        (0..3).for_each(|node| restore(&cluster, node));
+        cluster.run(&spec).await.unwrap();
+        let mut want = Want::read(cluster.folder());
+        let page = ask(&cluster, 0, "/v1/history?room=lobby&limit=1").await;
+        want.move_to_epoch_of(page["offset"].as_str().unwrap());
+        want.all_is_there(&cluster).await;
+    }
+}
+
+fn restore(cluster: &Cluster, node: usize) {
+    let members = cluster.addrs.iter().zip(1..);
+    let members: Vec<_> = members
+        .map(|(addrs, id)| format!("{id}={}", addrs.peer))
+        .collect();
+    let output = Command::new(roomcast_binary().unwrap())
+        .args(["restore", "--new-cluster", "0123456789abcdef"])
+        .args(["--node-id", &(node + 1).to_string()])
+        .args(["--initial-cluster", &members.join(",")])
+        .arg("--data-dir")
+        .arg(cluster.data_dir(node))
+        .arg("--from")
+        .arg(cluster.folder().join("cluster.backup"))
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+async fn opens_whole(release: &str) {
+    let spec = ClusterSpec::new(3);
+    let mut cluster = unpacked(&spec, release);
     for node in 0..3 {
         let data = cluster.folder().join(format!("n{}", node + 1));
         std::fs::rename(data, cluster.data_dir(node)).unwrap();

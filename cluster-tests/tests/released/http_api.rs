@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 
-use super::{expect_kept, released_text};
+use super::{RELEASES, expect_kept, released_text};
 
 const TODAY: &str = include_str!("../../../node/src/api/json/openapi.json");
 /// Words for people, and what only forbids additions.
@@ -190,21 +190,24 @@ fn broken(released: Value, today: Value) -> Vec<String> {
     comparison.broken
 }
 
-fn released_document() -> Value {
-    serde_json::from_str(&released_text("openapi.json")).unwrap()
+fn document(release: &str) -> Value {
+    serde_json::from_str(&released_text(release, "openapi.json")).unwrap()
 }
 
 #[test]
 fn every_released_route_parameter_and_field_is_still_there() {
     let today: Value = serde_json::from_str(TODAY).unwrap();
-    expect_kept("HTTP routes", &broken(released_document(), today));
+    for release in RELEASES {
+        let broken = broken(document(release), today.clone());
+        expect_kept(&format!("HTTP routes of {release}"), &broken);
+    }
 }
 
 /// The comparison itself: what an honest addition is, and what would break programs.
 #[test]
 fn additions_pass_and_breaks_are_seen() {
     let changed = |pointer: &str, value: Value| {
-        let mut today = released_document();
+        let mut today = document(RELEASES[0]);
         let (parent, name) = pointer.rsplit_once('/').unwrap();
         let parent = today.pointer_mut(parent).unwrap();
         let parent = parent.as_object_mut().unwrap();
@@ -212,7 +215,7 @@ fn additions_pass_and_breaks_are_seen() {
             Value::Null => drop(parent.remove(name).unwrap()),
             value => drop(parent.insert(name.to_owned(), value)),
         }
-        broken(released_document(), today)
+        broken(document(RELEASES[0]), today)
     };
     let publish = "/components/schemas/Publish";
     let status = "/components/schemas/Status";

@@ -14,16 +14,20 @@ mod settings;
 
 use std::path::{Path, PathBuf};
 
-/// A file or folder of what was released.
-fn released(name: &str) -> PathBuf {
+/// The folders of `cluster-tests/released/`, oldest first.
+const RELEASES: [&str; 2] = ["fcde98f", "b9a3b6e"];
+
+/// A file or folder of a release.
+fn released(release: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("released")
+        .join(release)
         .join(name)
 }
 
 /// The same as text.
-fn released_text(name: &str) -> String {
-    std::fs::read_to_string(released(name)).unwrap()
+fn released_text(release: &str, name: &str) -> String {
+    std::fs::read_to_string(released(release, name)).unwrap()
 }
 
 /// Fails with everything that was released and is not there any more.

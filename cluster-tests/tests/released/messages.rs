@@ -6,13 +6,12 @@ use std::path::{Path, PathBuf};
 
 use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind};
 
-use super::{expect_kept, released};
-
-const FILES: [&str; 4] = ["api.proto", "backend.proto", "command.proto", "peer.proto"];
+use super::{RELEASES, expect_kept, released};
 
 /// Everything that whoever speaks by these files relies on, a sentence each.
 fn promises(folder: PathBuf) -> BTreeSet<String> {
-    let files = FILES.map(|file| folder.join(file));
+    let files = std::fs::read_dir(&folder).unwrap();
+    let files: Vec<PathBuf> = files.map(|file| file.unwrap().path()).collect();
     let set = protox::compile(files, [folder]).unwrap();
     let pool = DescriptorPool::from_file_descriptor_set(set).unwrap();
     let mut promises = BTreeSet::new();
@@ -63,8 +62,10 @@ fn promise(field: &FieldDescriptor) -> String {
 fn every_released_message_field_and_call_is_still_there() {
     let today = Path::new(env!("CARGO_MANIFEST_DIR")).join("../proto/proto");
     let today = promises(today);
-    let released = promises(released("proto"));
-    assert!(released.len() > 300, "{} promises", released.len());
-    let missing: Vec<String> = released.difference(&today).cloned().collect();
-    expect_kept("protobuf", &missing);
+    for release in RELEASES {
+        let released = promises(released(release, "proto"));
+        assert!(released.len() > 300, "{} promises", released.len());
+        let missing: Vec<String> = released.difference(&today).cloned().collect();
+        expect_kept(&format!("protobuf of {release}"), &missing);
+    }
 }

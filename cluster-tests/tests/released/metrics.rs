@@ -2,11 +2,13 @@
 
 use roomcast::metrics::METRICS;
 
-use super::{expect_kept, released_text};
+use super::{RELEASES, expect_kept, released_text};
 
 #[test]
 fn every_released_metric_is_still_counted() {
-    let text = released_text("metrics.txt");
+    let text = RELEASES
+        .map(|release| released_text(release, "metrics.txt"))
+        .concat();
     let lines = text.lines();
     assert!(lines.clone().count() > 60, "the list is not found");
     let kept = |line: &&str| {

@@ -1,5 +1,5 @@
 //! Every flag, variable and file key of the released `--help` is still taken, with the value that
-//! stands there.
+//! stands there. Every released command still has its flags.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -8,11 +8,12 @@ use std::path::Path;
 use roomcast::cli;
 use roomcast::config::keys::{FILE_KEY, Key};
 use roomcast::config::{CLIENT_BUNDLE_FILES, ConfigErrors, DevConfig, ServeConfig, Sources};
+use roomcast_cluster_tests::authority::Authority;
 
-use super::{expect_kept, released_text};
+use super::{RELEASES, expect_kept, released_text};
 
 /// Values for keys whose default is nothing or said in words; `FILES` is a folder of files.
-const VALUES: [(&str, &str); 18] = [
+const VALUES: &[(&str, &str)] = &[
     ("node-id", "1"),
     ("data-dir", "FILES/data"),
     ("initial-cluster", "1=127.0.0.1:5001,2=127.0.0.1:5002"),
@@ -34,9 +35,46 @@ const VALUES: [(&str, &str); 18] = [
     ("client-bundle-dir", "FILES"),
     ("http-compression", "off"),
     ("mode", "development"),
+    ("seeds", "127.0.0.1:5000,127.0.0.1:5002"),
+    ("bootstrap-expect", "2"),
+    ("jwt-issuers", "https://login.example.com/"),
+    ("jwt-audience", "rooms.example.com"),
+    ("jwt-secret-file", "FILES/tokens"),
+    (
+        "jwt-key-file",
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../node/testdata/jwt/set.json"),
+    ),
+    ("jwt-cookie", "token"),
+    ("policy-file", "FILES/policy.toml"),
+    ("client-tls-cert-file", "FILES/tls.crt"),
+    ("client-tls-key-file", "FILES/tls.key"),
+    ("api-tls-cert-file", "FILES/tls.crt"),
+    ("api-tls-key-file", "FILES/tls.key"),
+    ("peer-tls-cert-file", "FILES/tls.crt"),
+    ("peer-tls-key-file", "FILES/tls.key"),
+    ("peer-tls-ca-file", "FILES/ca.crt"),
+    ("peer-tls", "required"),
+    ("trusted-proxies", "10.0.0.0/8"),
+    ("trace-endpoint", "http://127.0.0.1:4318"),
+    ("admin-ui", "/admin"),
+    ("rooms-per-namespace", "1000000"),
 ];
-/// Refused in the released version, too.
-const LATER: [&str; 2] = ["seeds", "bootstrap-expect"];
+/// Flags that are valid only together; the first group that has a flag applies to it.
+const TOGETHER: [&[&str]; 6] = [
+    &["seeds", "bootstrap-expect"],
+    &["jwt-issuers", "jwt-audience"],
+    &["jwt-secret-file", "jwt-cookie"],
+    &["client-tls-cert-file", "client-tls-key-file"],
+    &["api-tls-cert-file", "api-tls-key-file"],
+    &[
+        "peer-tls-cert-file",
+        "peer-tls-key-file",
+        "peer-tls-ca-file",
+        "peer-tls",
+    ],
+];
+/// Flags that `seeds` replaces.
+const WITHOUT_SEEDS: [&str; 2] = ["node-id", "initial-cluster"];
 
 /// What one entry of `--help` promises.
 #[derive(Debug, Default)]
@@ -68,9 +106,17 @@ fn promises(help: &str) -> Vec<Promise> {
         promise.variable = note("env").unwrap_or(std::mem::take(&mut promise.variable));
         promise.file_key = note("file").unwrap_or(std::mem::take(&mut promise.file_key));
     }
-    let later = |promise: &Promise| LATER.contains(&promise.flag.as_str());
-    promises.retain(|promise| !promise.file_key.is_empty() && !later(promise));
     promises
+}
+
+/// The `--help` of each command of a release, by the command's name.
+fn helps(release: &str) -> BTreeMap<String, String> {
+    let text = released_text(release, "help.txt");
+    let sections = text.split("### roomcast ").skip(1);
+    let sections = sections.map(|section| section.split_once('\n').unwrap());
+    sections
+        .map(|(name, help)| (name.to_owned(), help.to_owned()))
+        .collect()
 }
 
 /// The place where a value is given.
@@ -101,9 +147,15 @@ impl Command<'_> {
     /// Gives `value` at one place, and what is needed beside it by flags.
     fn check(&self, promise: &Promise, place: Place, value: &str) -> Result<String, ConfigErrors> {
         let mut line = vec!["roomcast".to_owned(), self.name.to_owned()];
-        for flag in self.needed.iter().filter(|flag| **flag != promise.flag) {
+        let together = TOGETHER
+            .into_iter()
+            .find(|group| group.contains(&promise.flag.as_str()));
+        let together = together.unwrap_or_default();
+        let is_replaced = |flag: &&str| together.contains(&"seeds") && WITHOUT_SEEDS.contains(flag);
+        let needed = self.needed.iter().chain(together).copied();
+        for flag in needed.filter(|flag| *flag != promise.flag && !is_replaced(flag)) {
             let needed = Promise {
-                flag: (*flag).to_owned(),
+                flag: flag.to_owned(),
                 ..Promise::default()
             };
             line.push(format!("--{flag}={}", self.value(&needed)));
@@ -160,6 +212,12 @@ fn files() -> tempfile::TempDir {
         "secrets",
         "whsec_MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n",
     );
+    write("policy.toml", "[\"/\"]\n\"lobby\" = \"join\"\n");
+    let authority = Authority::new().unwrap();
+    let signed = authority.sign().unwrap();
+    write("ca.crt", &authority.pem);
+    write("tls.crt", &signed.cert.pem());
+    write("tls.key", &signed.signing_key.serialize_pem());
     CLIENT_BUNDLE_FILES.iter().for_each(|name| write(name, ""));
     files
 }
@@ -170,22 +228,47 @@ fn every_released_flag_variable_and_file_key_is_still_taken() {
     let commands = [
         (
             "serve",
-            "serve-help.txt",
             55,
             &["node-id", "data-dir", "initial-cluster", "mode"][..],
         ),
-        ("dev", "dev-help.txt", 30, &[]),
+        ("dev", 30, &[]),
     ];
     let mut broken = Vec::new();
-    for (name, help, count, needed) in commands {
-        let promises = promises(&released_text(help));
-        assert!(promises.len() > count, "{name}: {} keys", promises.len());
-        let command = Command {
-            name,
-            needed,
-            files: files.path(),
-        };
-        broken.extend(promises.iter().flat_map(|promise| command.broken(promise)));
+    for (name, count, needed) in commands {
+        for release in RELEASES {
+            let mut promises = promises(&helps(release)[name]);
+            promises.retain(|promise| !promise.file_key.is_empty());
+            assert!(promises.len() > count, "{name}: {} keys", promises.len());
+            let command = Command {
+                name,
+                needed,
+                files: files.path(),
+            };
+            broken.extend(promises.iter().flat_map(|promise| command.broken(promise)));
+        }
     }
     expect_kept("settings", &broken);
+}
+
+#[test]
+fn every_released_command_still_has_its_flags_and_variables() {
+    let mut missing = Vec::new();
+    for (name, help) in RELEASES.into_iter().flat_map(helps) {
+        let line = ["roomcast"].into_iter().chain(name.split(' '));
+        let today = cli::command().try_get_matches_from(line.chain(["--help"]));
+        let today = today.unwrap_err().to_string();
+        if !today.contains(&format!("Usage: roomcast {name}")) {
+            missing.push(name.clone());
+        }
+        let today = promises(&today);
+        for old in promises(&help) {
+            let is_kept = today.iter().any(|new| {
+                new.flag == old.flag && (old.variable.is_empty() || new.variable == old.variable)
+            });
+            if !is_kept {
+                missing.push(format!("{name} --{}", old.flag));
+            }
+        }
+    }
+    expect_kept("commands", &missing);
 }
