@@ -8,6 +8,7 @@
 
 use std::fs::File;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use nix::fcntl::{FallocateFlags, fallocate};
@@ -15,11 +16,13 @@ use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::disk::{Disk, free_bytes};
 use roomcast_cluster_tests::http::{self, Answer, metric};
 use roomcast_cluster_tests::payload::Body;
+use roomcast_cluster_tests::process::roomcast_binary;
 use roomcast_cluster_tests::publisher::PublishSpec;
 use roomcast_cluster_tests::stage::Stage;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
 const LATER: Duration = Duration::from_secs(30);
@@ -27,10 +30,10 @@ const GIB: u64 = 1 << 30;
 const LOW: &str = "roomcast_log_space_low";
 const WRITTEN: &str = "roomcast_log_written_bytes_total";
 
-async fn wait_low(stage: &Stage, node: usize, wanted: bool) {
+async fn wait_low(cluster: &Cluster, node: usize, wanted: bool) {
     let deadline = Instant::now() + 2 * LATER;
     loop {
-        let low = metric(&stage.cluster.metrics(node).await, LOW, &[]) > 0.0;
+        let low = metric(&cluster.metrics(node).await, LOW, &[]) > 0.0;
         if low == wanted {
             return;
         }
@@ -145,7 +148,7 @@ async fn a_full_disk_refuses_publishes_until_there_is_space() {
     let file = File::create(&hog).unwrap();
     fallocate(&file, FallocateFlags::empty(), 0, bytes).unwrap();
     for node in 0..3 {
-        wait_low(&stage, node, true).await;
+        wait_low(&stage.cluster, node, true).await;
     }
     // A leader's refusal reaches the other nodes with their next renewal.
     let deadline = Instant::now() + LATER;
@@ -169,7 +172,7 @@ async fn a_full_disk_refuses_publishes_until_there_is_space() {
     drop(file);
     std::fs::remove_file(&hog).unwrap();
     for node in 0..3 {
-        wait_low(&stage, node, false).await;
+        wait_low(&stage.cluster, node, false).await;
     }
     stage.wait_acked(100, LATER).await;
     stage.finish("a disk that was full").await;
@@ -221,8 +224,8 @@ async fn a_small_disk_that_fills_is_survived() {
         ..PublishSpec::new("lobby")
     });
     stage.wait_acked(300, 4 * LATER).await;
-    wait_low(&stage, 0, true).await;
-    wait_low(&stage, 0, false).await;
+    wait_low(&stage.cluster, 0, true).await;
+    wait_low(&stage.cluster, 0, false).await;
     stage.wait_acked(10, LATER).await;
     let written = metric(&stage.cluster.metrics(0).await, WRITTEN, &[]);
     println!("{:.0} MB written on each node", written / 1e6);
@@ -297,6 +300,81 @@ async fn a_follower_with_a_full_disk_sends_its_clients_away() {
     disk.empty().unwrap();
     stage.cluster.wait_ready(2).await.unwrap();
     stage.finish("a follower with a full disk").await;
+}
+
+/// The followers fall below half of the reserve first, so an event that they have rejected stands
+/// in the leader's log before the new setting.
+#[tokio::test]
+async fn a_shorter_retention_rescues_a_cluster_whose_disks_are_all_below_half_the_reserve() {
+    const LEFT: u64 = 24 << 20;
+    let disks = (0..3).map(|_| Disk::in_memory("300m").unwrap());
+    let Some(disks) = disks.collect::<Option<Vec<Disk>>>() else {
+        return may_not_mount();
+    };
+    let folder = tempfile::tempdir().unwrap();
+    let config = folder.path().join("node.toml");
+    let retain = |time: &str| {
+        let text = format!("[cluster]\nretention = \"{time}\"\nretention_min = \"{time}\"\n");
+        std::fs::write(&config, text).unwrap();
+    };
+    retain("10m");
+    let mut spec = ClusterSpec::new(3)
+        .flag("--groups", "1")
+        .flag("--disk-reserve-bytes", "64MiB")
+        .flag("--config", config.to_str().unwrap());
+    spec.node_within = disks.iter().map(Disk::path).enumerate().collect();
+    let cluster = Cluster::start(&spec).await.unwrap();
+    let text = "x".repeat(900_000);
+    for _ in 0..120 {
+        wait_published(&cluster, 0, &text).await;
+    }
+
+    let leader = cluster.leader(0).await.unwrap();
+    let follower = (leader + 1) % 3;
+    for node in [follower, (leader + 2) % 3] {
+        disks[node].fill(LEFT).unwrap();
+        wait_no_history(&cluster, node, &disks[node], LEFT).await;
+    }
+    let body = json!({"rooms": ["lobby"], "event": "chat", "args": []}).to_string();
+    let stuck = http::post(cluster.addrs[leader].api, "/v1/publish", &body).await;
+    assert!(!stuck.is_ok_and(|answer| answer.status == 200));
+    disks[leader].fill(LEFT).unwrap();
+    wait_not_ready(&cluster, leader, "this node's disk has").await;
+    wait_backed_up(&cluster, follower, &folder.path().join("backup")).await;
+
+    retain("1s");
+    cluster.nodes[follower].hang_up().unwrap();
+    for node in 0..3 {
+        wait_low(&cluster, node, false).await;
+        wait_published(&cluster, node, "after").await;
+    }
+}
+
+async fn wait_published(cluster: &Cluster, node: usize, text: &str) {
+    let deadline = Instant::now() + LATER;
+    loop {
+        let answer = publish(cluster, node, text).await;
+        if answer.status == 200 {
+            return;
+        }
+        assert!(Instant::now() < deadline, "{answer:?}");
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+async fn wait_backed_up(cluster: &Cluster, node: usize, file: &Path) {
+    let deadline = Instant::now() + 2 * LATER;
+    let api = cluster.addrs[node].api.to_string();
+    loop {
+        let mut backup = Command::new(roomcast_binary().unwrap());
+        backup.args(["backup", "--api", &api, "--to"]).arg(file);
+        let output = backup.output().await.unwrap();
+        if output.status.success() {
+            return;
+        }
+        assert!(Instant::now() < deadline, "{output:?}");
+        sleep(Duration::from_millis(100)).await;
+    }
 }
 
 /// Its memory must not take what the disk does not.

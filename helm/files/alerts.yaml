@@ -49,7 +49,7 @@ groups:
           severity: critical
         annotations:
           summary: "the disk is nearly full: nothing new is written to it"
-          description: "make room on the data directory's disk, or keep events for a shorter time (retention, retention-bytes); see docs/operations.md#full-disks"
+          description: "free or grow the data directory's disk, or lower retention or retention-bytes; if that frees no space within a minute, only freeing or growing the disk helps; see docs/operations.md#full-disks"
       - alert: RoomcastPeerDown
         expr: "roomcast_peer_up < 1"
         for: 5m

@@ -62,8 +62,9 @@ tests:
             exp_annotations:
               summary: "the disk is nearly full: nothing new is written to it"
               description: >-
-                make room on the data directory's disk, or keep events for a shorter time
-                (retention, retention-bytes); see docs/operations.md#full-disks
+                free or grow the data directory's disk, or lower retention or retention-bytes;
+                if that frees no space within a minute, only freeing or growing the disk helps;
+                see docs/operations.md#full-disks
 
   - name: memory that is nearly used up for five minutes, by each node's own limit
     interval: 1m

@@ -111,10 +111,6 @@ impl Sender {
         }
         while !rest.is_empty() {
             let consensus = self.adapter.consensus();
-            if !consensus.has_space() {
-                let reason = "this node's disk is nearly full, and a backup keeps old events on it";
-                return Err(Ended::Node(reason.to_owned()));
-            }
             let page = consensus.read_first(group, rest, limits::BACKUP_PAGE_BYTES);
             let page = page.await.map_err(|error| unreadable(group, &error))?;
             rest = &rest[page.len()..];

@@ -132,8 +132,8 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         what: "the disk is nearly full: nothing new is written to it",
-        help: "make room on the data directory's disk, or keep events for a shorter time \
-               (retention, retention-bytes)",
+        help: "free or grow the data directory's disk, or lower retention or retention-bytes; \
+               if that frees no space within a minute, only freeing or growing the disk helps",
         see: "operations.md#full-disks",
         effects: STALLS_GROUPS,
         local_effects: &["NoLeader", "NotReady", "DiskFilling"],

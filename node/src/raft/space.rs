@@ -1,10 +1,15 @@
-//! What a node does whose disk is nearly full, or does not keep up: it says so to whoever asks, and
-//! the floor above hands the leadership of its groups to nodes that do better. Below half of the
-//! reserve, and while the disk does not keep up, it takes no entries from leaders either, and its
-//! clients are sent away. All of it ends by itself with its cause.
+//! What a node does when its disk is nearly full or does not keep up (docs/disks.md). It reports
+//! the problem, and the adapter transfers its groups to healthier nodes.
+//!
+//! Below half of the reserve, a follower rejects entries with events and disconnects its clients.
+//! The exception is a leader that rejects new events itself, which happens when all disks are low.
+//! Its followers then keep up with it, because only committed entries can free space.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+use prost::Message;
+use roomcast_proto::command::{Batch, Command, command::Body, op::Kind};
 use roomcast_proto::peer as pb;
 use tokio::task::JoinHandle;
 use tokio::time::{MissedTickBehavior, interval};
@@ -21,6 +26,10 @@ use crate::wal::{Space, Wal};
 /// How often the disk is looked at. A segment is preallocated, so that what is written meanwhile
 /// has its place already.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// How long a leader's report that it rejects new events stays valid. Each renewal repeats it.
+const OVERDRAFT_FOR: Duration = Duration::from_secs(10);
+/// Events never take the last free bytes of a follower: a snapshot needs them to free space.
+const OVERDRAFT_FLOOR_BYTES: u64 = 4 << 20;
 
 /// Runs until the node stops.
 pub(super) async fn watch(wal: Wal, stop: CancellationToken) {
@@ -76,13 +85,51 @@ pub(super) fn can_store(wal: &Wal) -> bool {
     wal.space() > Space::Exhausted && !wal.is_stalled()
 }
 
-/// Rejects entries from a leader that this node's disk cannot store.
+/// Rejects entries from a leader that this node's disk must not store.
 pub(super) fn admit(group: &Group, entries: &[pb::Entry]) -> Result<(), Status> {
-    if entries.is_empty() || can_store(&group.wal) {
+    let wal = &group.wal;
+    if entries.is_empty() || can_store(wal) {
         return Ok(());
     }
-    let trouble = group.wal.trouble().unwrap_or_default();
+    let (free, _) = wal.free_and_reserve();
+    let overdraft = wal.may_overdraw(group.id).then_some(free);
+    if !wal.is_stalled() && fits_below_half(entries, overdraft) {
+        return Ok(());
+    }
+    let trouble = wal.trouble().unwrap_or_default();
     Err(Status::resource_exhausted(trouble))
+}
+
+/// Whether a disk below half of its reserve takes these entries. `overdraft` has the free bytes if
+/// the leader rejects new events.
+///
+/// A log has no holes, so events that the leader accepted earlier stand before the entries that
+/// make room. They are taken as long as they leave space for a snapshot.
+fn fits_below_half(entries: &[pb::Entry], overdraft: Option<u64>) -> bool {
+    let commands = entries.iter().filter_map(|entry| match &entry.payload {
+        Some(pb::entry::Payload::Command(command)) => Some(command),
+        _ => None,
+    });
+    let with_events = commands.filter(|command| has_events(command));
+    let bytes: u64 = with_events.map(|command| command.len() as u64).sum();
+    bytes == 0 || overdraft.is_some_and(|free| bytes <= free.saturating_sub(OVERDRAFT_FLOOR_BYTES))
+}
+
+/// Whether a command publishes an event.
+fn has_events(command: &Bytes) -> bool {
+    let body = Command::decode(command.clone()).ok().and_then(|of| of.body);
+    let Some(Body::Batch(batch)) = body else {
+        return false;
+    };
+    let ops = Batch::decode(batch).unwrap_or_default().ops;
+    ops.iter()
+        .any(|op| matches!(op.kind, Some(Kind::Publish(_))))
+}
+
+/// Whether this node has room for a leader's snapshot. A snapshot has no event payloads, and it
+/// tells a lagging node which events it may delete, so even an exhausted disk takes one that fits.
+pub(super) fn has_room_for_snapshot(wal: &Wal, bytes: u64) -> bool {
+    wal.space() > Space::Exhausted || bytes <= wal.free_and_reserve().0 / 2
 }
 
 impl Consensus {
@@ -100,6 +147,61 @@ impl Consensus {
             return true;
         };
         let wal = &inner.wal;
-        !wal.is_stalled() && (wal.space() > Space::Exhausted || self.status(group).leading)
+        let is_in_step = || self.status(group).leading || wal.may_overdraw(group);
+        !wal.is_stalled() && (wal.space() > Space::Exhausted || is_in_step())
+    }
+
+    /// Whether this node's disk has stopped completing writes.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.inner().is_some_and(|inner| inner.wal.is_stalled())
+    }
+
+    /// Records whether the leader of a group has just reported that it rejects new events.
+    pub(crate) fn leader_rejects_events(&self, group: GroupId, rejects: bool) {
+        if let Some(inner) = self.inner() {
+            let until = rejects.then(|| Instant::now() + OVERDRAFT_FOR);
+            inner.wal.allow_overdraft(group, until);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use roomcast_proto::command::{Configure, Join, Op, Publish};
+
+    use super::*;
+
+    fn entry(body: Option<Body>) -> pb::Entry {
+        let command = Command {
+            body,
+            ..Command::default()
+        };
+        pb::Entry {
+            log_id: None,
+            payload: Some(pb::entry::Payload::Command(command.encode_to_vec().into())),
+        }
+    }
+
+    fn batch(kind: Kind) -> pb::Entry {
+        let batch = Batch {
+            ops: vec![Op { kind: Some(kind) }],
+            ..Batch::default()
+        };
+        entry(Some(Body::Batch(batch.encode_to_vec().into())))
+    }
+
+    #[test]
+    fn an_exhausted_disk_takes_events_only_from_a_leader_that_rejects_new_ones() {
+        let mut entries = vec![
+            pb::Entry::default(),
+            entry(None),
+            entry(Some(Body::Configure(Configure::default()))),
+            batch(Kind::Join(Join::default())),
+        ];
+        assert!(fits_below_half(&entries, None));
+        entries.push(batch(Kind::Publish(Publish::default())));
+        assert!(!fits_below_half(&entries, None));
+        assert!(fits_below_half(&entries, Some(2 * OVERDRAFT_FLOOR_BYTES)));
+        assert!(!fits_below_half(&entries, Some(OVERDRAFT_FLOOR_BYTES)));
     }
 }

@@ -1,9 +1,14 @@
 //! The disk before it is full: below a reserve the log says so, and callers stop writing more.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::time::Instant;
+
+use parking_lot::Mutex;
 
 use super::log::Wal;
+use crate::ids::GroupId;
 
 /// A disk that was low has this much more than the reserve before it is no longer, or a quarter
 /// more.
@@ -12,7 +17,7 @@ const MARGIN_BYTES: u64 = 256 * 1024 * 1024;
 /// How much of the disk is left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Space {
-    /// Less than half of the reserve: not even what other nodes wrote should be taken.
+    /// Less than half of the reserve: new events of other nodes should not be stored either.
     Exhausted,
     /// Less than the reserve: nothing new should be written.
     Low,
@@ -25,6 +30,8 @@ pub(crate) enum Space {
 pub(super) struct Gauge {
     space: AtomicU8,
     free: AtomicU64,
+    /// The groups that may use the lower half of the reserve, and until when.
+    overdrafts: Mutex<BTreeMap<GroupId, Instant>>,
 }
 
 impl Default for Gauge {
@@ -32,6 +39,7 @@ impl Default for Gauge {
         Self {
             space: AtomicU8::new(Space::Enough as u8),
             free: AtomicU64::new(u64::MAX),
+            overdrafts: Mutex::default(),
         }
     }
 }
@@ -69,6 +77,21 @@ impl Wal {
     pub(crate) fn free_and_reserve(&self) -> (u64, u64) {
         let free = self.shared.space.free.load(Ordering::Acquire);
         (free, self.shared.options.reserve_bytes)
+    }
+
+    /// Lets a group use the lower half of the reserve until a deadline; `None` ends that now.
+    pub(crate) fn allow_overdraft(&self, group: GroupId, until: Option<Instant>) {
+        let mut overdrafts = self.shared.space.overdrafts.lock();
+        match until {
+            Some(until) => overdrafts.insert(group, until),
+            None => overdrafts.remove(&group),
+        };
+    }
+
+    /// Whether a group may use the lower half of the reserve now.
+    pub(crate) fn may_overdraw(&self, group: GroupId) -> bool {
+        let until = self.shared.space.overdrafts.lock().get(&group).copied();
+        until.is_some_and(|until| Instant::now() < until)
     }
 
     /// Looks how much of the disk is left. Blocks.

@@ -48,19 +48,21 @@ pub(crate) async fn run(adapter: Arc<Adapter>) {
 }
 
 fn renew_all(adapter: &Arc<Adapter>) {
+    if adapter.consensus().is_stalled() {
+        return;
+    }
     let mut by_leader: BTreeMap<NodeId, Vec<Arc<Group>>> = BTreeMap::new();
     for group in adapter.groups() {
         let status = adapter.consensus().status(group.id);
-        // What this node does not take in it does not know: its clients are better off elsewhere.
-        if !group.pending.is_registered() || !adapter.consensus().takes_entries(group.id) {
+        // A node with a low disk calls its leaders even without a lease to renew: the response
+        // tells it whether it may take entries.
+        if !is_renewable(adapter, group) && adapter.consensus().has_space() {
             continue;
         }
         if status.leading {
             let (sent, applied) = (Instant::now(), status.applied);
-            if group
-                .leadership
-                .renew(group.pending.incarnation(), FEATURE_LEVEL)
-            {
+            let incarnation = group.pending.incarnation();
+            if is_renewable(adapter, group) && group.leadership.renew(incarnation, FEATURE_LEVEL) {
                 group.lease.renewed(Renewal { sent, applied }, applied);
             }
             group.leader_refuses(adapter.consensus().disk_trouble());
@@ -73,6 +75,11 @@ fn renew_all(adapter: &Arc<Adapter>) {
     }
 }
 
+/// A node that takes no entries lets its lease expire, so that its clients move to other nodes.
+fn is_renewable(adapter: &Adapter, group: &Group) -> bool {
+    group.pending.is_registered() && adapter.consensus().takes_entries(group.id)
+}
+
 async fn renew_at(adapter: Arc<Adapter>, leader: NodeId, groups: Vec<Arc<Group>>) {
     let peers = adapter.consensus().peers();
     let Some(mut client) = peers.client(leader, Class::Traffic) else {
@@ -83,9 +90,10 @@ async fn renew_at(adapter: Arc<Adapter>, leader: NodeId, groups: Vec<Arc<Group>>
         incarnation: group.pending.incarnation(),
         applied: 0,
     };
+    let renewable = groups.iter().filter(|group| is_renewable(&adapter, group));
     let request = RenewRequest {
         header: Some(peers.header(leader)),
-        leases: groups.iter().map(lease).collect(),
+        leases: renewable.map(lease).collect(),
         feature_level: FEATURE_LEVEL,
         declines_leadership: adapter.leaders().declines(&adapter),
         leaders_rest_ms: adapter.leaders().rest_ms(),
@@ -103,6 +111,11 @@ async fn renew_at(adapter: Arc<Adapter>, leader: NodeId, groups: Vec<Arc<Group>>
     // In the leader's words "this node" is the leader.
     let refuses_events = refuses_events.replace("this node's", &format!("node {leader}'s"));
     let refuses = Some(refuses_events).filter(|reason| !reason.is_empty());
+    for group in &groups {
+        group.leader_refuses(refuses.clone());
+        let consensus = adapter.consensus();
+        consensus.leader_rejects_events(group.id, refuses.is_some());
+    }
     for lease in renewed {
         let of = |group: &&Arc<Group>| {
             group.id == lease.group && group.pending.incarnation() == lease.incarnation
@@ -111,7 +124,6 @@ async fn renew_at(adapter: Arc<Adapter>, leader: NodeId, groups: Vec<Arc<Group>>
             let applied = lease.applied;
             let renewal = Renewal { sent, applied };
             group.lease.renewed(renewal, applied_here(&adapter, group));
-            group.leader_refuses(refuses.clone());
         }
     }
 }

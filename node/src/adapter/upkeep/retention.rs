@@ -18,6 +18,8 @@ use crate::state::GroupState;
 
 /// How often one group is looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// The same on a low disk, where publishes wait for space to be freed.
+const LOOK_EVERY_LOW: Duration = Duration::from_secs(1);
 /// A node that applies no more than [`REST_BYTES`] for so long is at rest: what its groups' logs
 /// hold for nodes that were away goes, as far as it is worth a snapshot for them.
 const REST_AFTER: Duration = Duration::from_secs(60);
@@ -84,6 +86,9 @@ pub(crate) async fn run(adapter: Arc<Adapter>, every_entries: u64) {
     loop {
         for (group, kept) in adapter.groups().iter().zip(&mut kept) {
             every.tick().await;
+            if !adapter.consensus().has_space() {
+                every.reset_after(LOOK_EVERY_LOW);
+            }
             pace.look(adapter.groups(), Instant::now());
             look(&adapter, group, kept, &pace, every_entries).await;
         }
@@ -103,7 +108,9 @@ async fn look(adapter: &Adapter, group: &Group, kept: &mut Kept, pace: &Pace, ev
     };
     let rests = pace.is_at_rest(Instant::now())
         && pace.bytes - kept.purge.bytes >= u64::from(limits::LOG_SEGMENT_BYTES);
+    // After a restart it is not known how much of the log the snapshot on disk covers.
     let due = rests
+        || (low && kept.snapshot.index == 0)
         || pace.bytes - kept.snapshot.bytes >= every_bytes
         || status.applied.saturating_sub(kept.snapshot.index) >= every_entries;
     if due {

@@ -13,9 +13,9 @@ use super::arriving::{Offered, Ticket};
 use crate::ids::NodeId;
 use crate::raft::convert::{snapshot_meta_from_wire, vote_from_wire, vote_to_wire};
 use crate::raft::group::Group;
+use crate::raft::space::has_room_for_snapshot;
 use crate::raft::state_machine::blocking;
 use crate::raft::types::{LogId, Vote};
-use crate::wal::Space;
 
 /// A snapshot as it comes in.
 pub(in crate::raft) struct Incoming {
@@ -51,7 +51,7 @@ impl Incoming {
         let stage = if last <= group.applied() {
             // An earlier call ended while it was being installed.
             Stage::Known(meta.last_log_id)
-        } else if group.wal.space() == Space::Exhausted {
+        } else if !has_room_for_snapshot(&group.wal, offer.length) {
             return Err(Status::resource_exhausted(
                 "this node's disk is nearly full",
             ));
