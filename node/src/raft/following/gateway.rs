@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use tonic::{Status, Streaming};
 
 use super::followed::Followed;
-use super::pull;
+use super::{pull, replaced};
 use crate::ids::{Entropy, GroupId, NodeId};
 use crate::peers::{
     AppendStream, Class, FollowStream, Outside, PeerAddress, PeerHandler, PeerPort, Peers,
@@ -66,6 +66,14 @@ impl Gateway {
             let pull = pull::run(Arc::clone(group), Arc::clone(&peers));
             tokio::spawn(port.stop.clone().run_until_cancelled_owned(pull));
         }
+        let first = Arc::clone(&followed[0]);
+        let replaced = replaced::watch(
+            config.seeds,
+            Arc::clone(&peers),
+            Arc::clone(&first),
+            config.on_fatal,
+        );
+        tokio::spawn(port.stop.clone().run_until_cancelled_owned(replaced));
         for group in &followed {
             let what = || {
                 let (id, has, all) = (group.id, group.status().applied, group.source().applied);
@@ -73,7 +81,6 @@ impl Gateway {
             };
             progress::told(&peers.waits, what, group.caught_up()).await;
         }
-        let first = Arc::clone(&followed[0]);
         let watch = Watch {
             peers: Arc::clone(&peers),
             members: move || first.members().into_iter().collect(),

@@ -4,7 +4,7 @@
 //! (docs/design.md, "Gateways".)
 //!
 //! In reading order: what a replica sends; what a gateway has of a group; how it gets that, and
-//! from whom; the gateway as a whole.
+//! from whom; the gateway as a whole; how it detects that its cluster was replaced.
 
 mod feed;
 
@@ -15,6 +15,7 @@ mod pull;
 mod sources;
 
 mod gateway;
+mod replaced;
 
 pub(super) use feed::Feed;
 pub(super) use gateway::Gateway;

@@ -144,14 +144,16 @@ impl Pull {
 
     /// Whether a replica that does not lead answers, and has not failed lately.
     fn has_better(&self, leader: NodeId, sources: &Sources) -> bool {
-        let is_up = |node: NodeId| {
-            let contact = self.peers.contact(node);
-            let is_recent = contact
-                .silent
-                .is_some_and(|silent| silent < 2 * QUESTION_TIMEOUT);
-            is_recent && contact.failure.is_none()
-        };
         let mut others = self.followed.members().into_keys();
-        others.any(|node| node != leader && !sources.has_failed(node) && is_up(node))
+        others.any(|node| node != leader && !sources.has_failed(node) && is_up(&self.peers, node))
     }
+}
+
+/// Whether a member of the gateway's cluster has responded recently.
+pub(super) fn is_up(peers: &Peers, node: NodeId) -> bool {
+    let contact = peers.contact(node);
+    let is_recent = contact
+        .silent
+        .is_some_and(|silent| silent < 2 * QUESTION_TIMEOUT);
+    is_recent && contact.failure.is_none()
 }
