@@ -8,15 +8,17 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::follower::read_behind;
 use roomcast_cluster_tests::http;
+use roomcast_cluster_tests::oracle::lifecycle::Told;
 use roomcast_cluster_tests::process::roomcast_binary;
-use roomcast_cluster_tests::session::Session;
+use roomcast_cluster_tests::session::{Session, offset_of};
 use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::task::JoinSet;
@@ -88,7 +90,7 @@ async fn history(api: SocketAddr) -> Vec<String> {
 
 /// Restores a node of a cluster that was prepared, and whose nodes have numbers.
 async fn restore(cluster: &Cluster, node: usize, from: &Path) -> Result<String, String> {
-    let members = cluster.addrs.iter().zip(1..);
+    let members = cluster.addrs.iter().zip(1..=3);
     let members = members.map(|(addrs, id)| format!("{id}={}", addrs.peer));
     let members = members.collect::<Vec<_>>().join(",");
     let id = (node + 1).to_string();
@@ -201,12 +203,7 @@ async fn nodes_with_seeds_are_restored_and_others_join_them() {
     for key in &all {
         publish(old.addrs[0].api, key).await.unwrap();
     }
-    let file = old.folder().join("backup");
-    let api = old.addrs[0].api.to_string();
-    let to = file.to_str().unwrap();
-    roomcast(&["backup", "--api", &api, "--to", to])
-        .await
-        .unwrap();
+    let file = back_up(&old).await;
 
     let spec = ClusterSpec::new(3).founded_by(2);
     let mut new = Cluster::prepare(&spec).unwrap();
@@ -220,6 +217,123 @@ async fn nodes_with_seeds_are_restored_and_others_join_them() {
     for addrs in &new.addrs {
         assert_eq!(history(addrs.api).await, all);
     }
+}
+
+async fn back_up(cluster: &Cluster) -> PathBuf {
+    let file = cluster.folder().join("backup");
+    let (api, to) = (cluster.addrs[0].api.to_string(), file.to_str().unwrap());
+    let said = roomcast(&["backup", "--api", &api, "--to", to]).await;
+    said.unwrap();
+    file
+}
+
+/// Replaces the first `members` nodes with restored ones at the same addresses.
+async fn restore_in_place(cluster: &mut Cluster, members: usize, file: &Path) {
+    for node in 0..members {
+        cluster.nodes[node].kill9().unwrap();
+    }
+    for node in 0..members {
+        fs::remove_dir_all(cluster.data_dir(node)).unwrap();
+        let said = restore(cluster, node, file).await.unwrap();
+        assert!(said.contains("token revocations made after"), "{said}");
+    }
+    for node in 0..members {
+        cluster.nodes[node].restart().unwrap();
+    }
+    for node in 0..members {
+        cluster.wait_ready(node).await.unwrap();
+    }
+}
+
+async fn member(cluster: &Cluster) -> Session {
+    let session = Session::open(cluster.addrs[0].client, "", &json!({})).await;
+    let mut session = session.unwrap();
+    session.join(ROOM).await.unwrap();
+    session
+}
+
+/// The resumed session, or `None` if the client was not recovered.
+async fn resumed(cluster: &Cluster, auth: &Value) -> Option<Session> {
+    let session = Session::open(cluster.addrs[0].client, "", auth).await;
+    let session = session.unwrap();
+    let is_recovered = session.connected.data["resume"]["ok"] == json!(true);
+    assert_eq!(session.pid() == auth["pid"].as_str(), is_recovered);
+    is_recovered.then_some(session)
+}
+
+#[tokio::test]
+async fn after_a_restore_only_offsets_within_the_backup_are_resumed() {
+    let mut cluster = Cluster::start(&ClusterSpec::new(1)).await.unwrap();
+    let api = cluster.addrs[0].api;
+    let (mut within, mut beyond) = (member(&cluster).await, member(&cluster).await);
+    let without_offset = member(&cluster).await.auth();
+    for key in ["a", "b"] {
+        publish(api, key).await.unwrap();
+    }
+    let file = back_up(&cluster).await;
+    publish(api, "lost").await.unwrap();
+    within.wait_events(1, SOON).await.unwrap();
+    beyond.wait_events(3, SOON).await.unwrap();
+
+    restore_in_place(&mut cluster, 1, &file).await;
+    publish(api, "c").await.unwrap();
+    assert!(resumed(&cluster, &beyond.auth()).await.is_none());
+    assert!(resumed(&cluster, &without_offset).await.is_none());
+    let mut back = resumed(&cluster, &within.auth()).await.unwrap();
+    back.wait_events(2, SOON).await.unwrap();
+    assert_eq!([&back.events[0][1], &back.events[1][1]], ["b", "c"]);
+
+    for (session, is_within) in [(&within, true), (&beyond, false)] {
+        let after = offset_of(session.events.last().unwrap()).unwrap();
+        let told = read_behind(api, "/", after, 1).await.unwrap();
+        assert_eq!(matches!(told[0].1, Told::Gap), !is_within, "{told:?}");
+        let path = format!("/v1/history?namespace=/&room={ROOM}&after={after}");
+        let page = http::get(api, &path).await.unwrap();
+        let page: Value = serde_json::from_str(&page.body).unwrap();
+        assert_eq!(page["complete"], json!(is_within), "{page}");
+        assert_eq!(page["events"][0]["args"][0] == "b", is_within, "{page}");
+    }
+
+    // A second restore with the same backup and word reuses the positions of the first.
+    restore_in_place(&mut cluster, 1, &file).await;
+    for number in 0..20 {
+        publish(api, &format!("d{number}")).await.unwrap();
+    }
+    assert!(resumed(&cluster, &back.auth()).await.is_none());
+    let mut back = resumed(&cluster, &within.auth()).await.unwrap();
+    back.wait_events(21, SOON).await.unwrap();
+
+    // The restored cluster is recovered from its disk: offsets of both earlier logs stay valid.
+    cluster.nodes[0].kill9().unwrap();
+    let dir = cluster.data_dir(0);
+    let dir = dir.to_str().unwrap();
+    let recovered = roomcast(&["recover", "--data-dir", dir, "--accept-missing-events"]).await;
+    recovered.unwrap();
+    cluster.restart(0).await.unwrap();
+    publish(api, "e").await.unwrap();
+    for (auth, next) in [(within.auth(), "b"), (back.auth(), "e")] {
+        let mut session = resumed(&cluster, &auth).await.unwrap();
+        session.wait_events(1, SOON).await.unwrap();
+        assert_eq!(session.events[0][1], next);
+    }
+    assert!(resumed(&cluster, &beyond.auth()).await.is_none());
+}
+
+#[tokio::test]
+async fn a_gateway_exits_when_its_cluster_is_restored_and_then_joins_the_new_one() {
+    const GATEWAY: usize = 3;
+    let spec = ClusterSpec::new(3).gateways(1);
+    let mut cluster = Cluster::start(&spec).await.unwrap();
+    publish(cluster.addrs[GATEWAY].api, "a").await.unwrap();
+    let file = back_up(&cluster).await;
+    restore_in_place(&mut cluster, 3, &file).await;
+
+    let ended = cluster.nodes[GATEWAY].wait_exit(3 * SOON).await.unwrap();
+    let output = cluster.nodes[GATEWAY].output();
+    assert_eq!(ended.and_then(|status| status.code()), Some(70), "{output}");
+    assert!(output.contains("seeds now belong to cluster"), "{output}");
+    cluster.restart(GATEWAY).await.unwrap();
+    assert_eq!(history(cluster.addrs[GATEWAY].api).await, ["a"]);
 }
 
 async fn refuses_what_is_not_whole(cluster: &Cluster, file: &Path) {

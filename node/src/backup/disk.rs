@@ -28,6 +28,8 @@ pub(crate) struct Disk {
 /// What a disk has of a group.
 pub(crate) struct Group {
     state: GroupState,
+    /// The last entry that the node knew to be committed.
+    committed: u64,
     /// Where its log ends.
     pub(crate) end: Option<LogEnd>,
     /// When its last command was written, Unix milliseconds; none when that is not known.
@@ -39,7 +41,14 @@ pub(crate) struct Group {
 impl Group {
     /// What it holds.
     pub(crate) fn place(&self) -> pb::Group {
-        events::place(&self.state)
+        let place = events::place(&self.state);
+        // Where two logs diverge, one of them has a new leader's blank entry. So the first entry
+        // after the committed ones never has different events in two logs; later entries may.
+        let unconfirmed = place.index.saturating_sub(self.committed + 1);
+        pb::Group {
+            unconfirmed,
+            ..place
+        }
     }
 }
 
@@ -166,9 +175,12 @@ fn read_group(node: &StoppedNode, group: GroupId) -> Result<Group, BackupError> 
         last = node.command(group, *newest)?;
     }
     let written_ms = last.and_then(|command| Command::decode(command).ok());
-    let end = node.end(group).max(snapshot.map(|(end, _)| end));
+    let snapshot = snapshot.map(|(end, _)| end);
+    let end = node.end(group).max(snapshot);
+    let committed = node.committed(group).max(snapshot.map(|end| end.index));
     Ok(Group {
         state,
+        committed: committed.unwrap_or(0),
         end,
         written_ms: written_ms.map(|command| command.wall_ms),
         lacking,

@@ -21,6 +21,7 @@ pub(super) fn place(view: &GroupState) -> pb::Group {
         index: view.position().index,
         sessions: (counts.connected + counts.away) as u64,
         events: counts.events as u64,
+        unconfirmed: 0,
     }
 }
 

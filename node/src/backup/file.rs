@@ -211,6 +211,7 @@ mod tests {
             taken_ms: 1_700_000_000_000,
             of_a_disk: false,
             groups: vec![pb::Group {
+                unconfirmed: 0,
                 index: 9,
                 sessions: 0,
                 events: 1,

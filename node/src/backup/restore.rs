@@ -1,16 +1,16 @@
 //! Founds a cluster from a backup: makes the data directory of one of its nodes.
 //!
 //! All founding nodes are made from the same file, each on its own machine, and begin with equal
-//! logs. What they have in common (the cluster's id, the epochs) follows from the backup, the list
-//! of nodes, and a random word that their operator gives all of them. So nodes that were made from
-//! different files, or by different restores, are of different clusters and never talk.
+//! logs. The cluster's id follows from the backup, the list of nodes, and a random word that their
+//! operator gives all of them. So nodes that were made from different files, or by different
+//! restores, are of different clusters and never talk.
 
 use std::collections::BTreeSet;
 use std::io::Read;
 
 use bytes::{Bytes, BytesMut};
 use roomcast_proto::backup as pb;
-use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
+use xxhash_rust::xxh3::xxh3_128;
 
 use super::BackupError;
 use super::file::{FileError, Part, Reader};
@@ -18,6 +18,10 @@ use crate::ids::{GroupId, NodeId};
 use crate::peers::PeerAddress;
 use crate::raft::offline::{Founded, NewDirectory, Reserved, canonical};
 use crate::state::GroupState;
+
+/// Part of the cluster's id. It changes whenever the same backup yields a different state, so that
+/// nodes restored by incompatible builds never form one cluster.
+const RESTORE_VERSION: u32 = 2;
 
 /// Which cluster is founded.
 #[derive(Debug, Clone)]
@@ -66,7 +70,7 @@ pub(crate) fn restore(
         let group = Restoring {
             group,
             last: of.index,
-            epoch: xxh3_64(format!("{cluster_id}/{group}").as_bytes()).max(1),
+            shared_through: of.index.saturating_sub(of.unconfirmed),
             header: &header,
         };
         lacking += group.restore(&mut reader, &mut directory)?;
@@ -87,7 +91,7 @@ pub(crate) fn restore(
 fn cluster_id(header: &pb::Header, founding: &Founding) -> String {
     let members = canonical(&founding.members);
     let id: String = header.id.iter().map(|byte| format!("{byte:02x}")).collect();
-    let text = format!("{}\n{id}\n{members}", founding.word);
+    let text = format!("{}\n{id}\n{members}\n{RESTORE_VERSION}", founding.word);
     format!("{:032x}", xxh3_128(text.as_bytes()))
 }
 
@@ -96,7 +100,8 @@ struct Restoring<'a> {
     group: GroupId,
     /// The last entry in the backup.
     last: u64,
-    epoch: u64,
+    /// The last entry that the old cluster is known to have had in this form.
+    shared_through: u64,
     header: &'a pb::Header,
 }
 
@@ -140,7 +145,7 @@ impl Restoring<'_> {
         if !missing.is_empty() {
             state.lose_entries(&missing);
         }
-        state.found_anew(self.epoch, self.header.taken_ms);
+        state.found_anew(self.shared_through, self.header.taken_ms);
         directory.add_state(group, last, &state.encode())?;
         Ok(said)
     }

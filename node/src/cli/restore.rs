@@ -169,6 +169,7 @@ pub(super) fn told(restored: &Restored, founding: &Founding) -> String {
             "\nit was made from one disk: what other nodes acknowledged later may be missing",
         );
     }
+    said.push_str("\ntoken revocations made after this state was saved are lost: repeat them");
     if restored.lacking > 0 {
         let lacking = restored.lacking;
         said.push_str(&format!(

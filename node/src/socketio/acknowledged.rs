@@ -23,13 +23,17 @@ impl Socket {
     /// The same where the application takes every event: only an offset of this log cannot be meant
     /// for it.
     pub(crate) fn acknowledges(&self, event: &Event) -> bool {
-        let is_ours = |offset: Offset| offset.epoch == self.group.epoch();
-        self.may_acknowledge(event) && handled(event).is_ok_and(is_ours)
+        self.may_acknowledge(event) && handled(event).is_ok_and(|offset| self.log_has(offset))
+    }
+
+    fn log_has(&self, offset: Offset) -> bool {
+        self.group
+            .look(|state| state.has_offset(offset.epoch, offset.index))
     }
 
     /// Moves the cursor, and answers at the operation's position.
     pub(crate) fn take_acknowledgement(&self, event: &Event, ack: Option<Ack>) {
-        let of_this_log = |offset: Offset| match offset.epoch == self.group.epoch() {
+        let of_this_log = |offset: Offset| match self.log_has(offset) {
             true => Ok(offset),
             false => Err(Refusal::invalid(format!(
                 "the offset {offset} is of another log: of a cluster that was founded anew, or of \

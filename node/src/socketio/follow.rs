@@ -80,6 +80,8 @@ pub struct Follow {
     group: Arc<Group>,
     namespace: Arc<str>,
     options: FollowOptions,
+    /// The epoch of the log that `cursor` points into.
+    epoch: u64,
     /// How far it has been told, with what waits in `items`; nothing before it has started.
     cursor: Option<FollowCursor>,
     /// The rest of a page.
@@ -143,6 +145,7 @@ impl Io {
             group,
             namespace: Arc::clone(&self.namespace),
             options,
+            epoch: 0,
             cursor: None,
             items: VecDeque::new(),
             mark_at: Instant::now() + limits::FOLLOW_MARK_EVERY,
@@ -169,6 +172,10 @@ impl Follow {
             };
             self.applied.mark_unchanged();
             let view = self.group.view();
+            if view.epoch() != Some(self.epoch) {
+                // This gateway now has the state of a restored log.
+                return Err(OperationError::Unavailable);
+            }
             match view.follow_page(&self.query(), cursor) {
                 FollowPage::Gap(at) => self.gap(&view, at),
                 FollowPage::Told {
@@ -202,15 +209,21 @@ impl Follow {
 
     /// Finds where it begins, and says so.
     async fn start(&mut self) -> Result<(), OperationError> {
-        let epoch = self.group.epoch();
+        let group = &self.group;
+        let founded = self.applied.wait_for(|_| group.epoch() != 0);
+        let founded = tokio::time::timeout(limits::READ_WAIT_DEADLINE, founded);
+        if !founded.await.is_ok_and(|waited| waited.is_ok()) {
+            return Err(OperationError::Unavailable);
+        }
+        self.epoch = self.group.epoch();
         let after = match self.options.after {
-            Some(after) if after.epoch == epoch => {
+            Some(after) if self.group.view().has_offset(after.epoch, after.index) => {
                 if !self.group.history.reaches(after.index).await {
                     return Err(OperationError::Unavailable);
                 }
                 Some(Position::new(after.index, after.op))
             }
-            // Of another log: nothing of this one has been told, and what was told is of no use.
+            // Of another log, or later than the backup that this log was restored from.
             Some(_) => None,
             None => Some(self.group.view().position()),
         };
@@ -234,7 +247,7 @@ impl Follow {
     }
 
     fn push(&mut self, at: Position, what: What) {
-        let offset = offset(self.group.epoch(), at);
+        let offset = offset(self.epoch, at);
         self.items.push_back(Followed {
             offset,
             last: true,
@@ -265,7 +278,6 @@ impl Follow {
         is_split: bool,
         cursor: FollowCursor,
     ) -> Result<Option<VecDeque<Followed>>, OperationError> {
-        let epoch = self.group.epoch();
         let positions: Vec<Position> = items.iter().filter_map(event_position).collect();
         let mut events = Vec::with_capacity(positions.len());
         for chunk in positions.chunks(limits::REPLAY_READ_ENTRIES) {
@@ -291,7 +303,7 @@ impl Follow {
                 FollowItem::Record(record) => What::Lifecycle(record),
                 FollowItem::Event(_) => What::Event(events.next().expect("one for each position")),
             };
-            let offset = offset(epoch, at);
+            let offset = offset(self.epoch, at);
             followed.push_back(Followed { offset, last, what });
         }
         Ok(Some(followed))

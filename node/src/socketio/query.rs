@@ -219,11 +219,15 @@ impl Io {
     ) -> Result<HistoryPage, OperationError> {
         let group = self.group();
         let epoch = group.epoch();
+        let mut is_discarded = false;
         let from = match from {
             HistoryFrom::Oldest => state::HistoryFrom::Oldest,
             HistoryFrom::Last(count) => state::HistoryFrom::Last(count),
             // An offset of another log says nothing about this one: everything is later.
-            HistoryFrom::After(after) if after.epoch != epoch => state::HistoryFrom::Oldest,
+            HistoryFrom::After(after) if !group.view().has_offset(after.epoch, after.index) => {
+                is_discarded = group.view().is_restored();
+                state::HistoryFrom::Oldest
+            }
             HistoryFrom::After(after) => {
                 state::HistoryFrom::After(Position::new(after.index, after.op))
             }
@@ -262,7 +266,7 @@ impl Io {
         }
         Ok(HistoryPage {
             events,
-            complete: page.complete,
+            complete: page.complete && !is_discarded,
             more: page.more || cut.is_some(),
             offset: offset(epoch, cut.unwrap_or(page.through)).to_string(),
         })

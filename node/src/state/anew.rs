@@ -6,14 +6,26 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::group::{GroupState, Moment};
+use super::lineage::Ancestor;
 use super::namespace::EventMeta;
 use crate::ids::{Incarnation, Position, SocketId};
 
 impl GroupState {
-    /// Goes on as another log. Everything keeps its position, under another epoch, so that what the
-    /// old log had behind this state is never taken for what comes now. One entry more stands for
-    /// the end of all nodes: who was connected is away from there on.
-    pub(crate) fn found_anew(&mut self, epoch: u64, wall_ms: u64) {
+    /// Turns the state of a backup into the first state of a new log. Every position stays valid.
+    /// Offsets of the old log stay valid up to entry `shared_through`. One added entry marks all
+    /// connected sessions as away.
+    ///
+    /// Nothing more is applied until a `Founding` command brings the new epoch. The first leader
+    /// chooses it at random, so two restores of one backup never share an epoch.
+    pub fn found_anew(&mut self, shared_through: u64, wall_ms: u64) {
+        if let Some(epoch) = self.epoch() {
+            self.lineage.ancestors.push_back(Ancestor {
+                epoch,
+                shared_through: shared_through.min(self.index),
+            });
+            self.lineage.restored_at = self.index + 1;
+            self.lineage.awaits_epoch = true;
+        }
         self.index += 1;
         let moment = Moment {
             position: Position::new(self.index, 0),
@@ -25,9 +37,6 @@ impl GroupState {
         let producers: Vec<Incarnation> = self.producers.keys().copied().collect();
         for incarnation in producers {
             self.detach(moment, incarnation, &mut effects);
-        }
-        if let Some(identity) = &mut self.founding {
-            identity.epoch = epoch;
         }
         self.end_overrun(moment, &mut effects);
         self.settle_records();

@@ -155,7 +155,7 @@ impl GroupState {
         let session = self.owned(moment, acknowledge.socket.as_ref())?;
         let offset = acknowledge.offset.ok_or(Refusal::Invalid)?;
         let handled = Position::new(offset.index, offset.op);
-        if Some(offset.epoch) != self.epoch() || handled > moment.position {
+        if !self.has_offset(offset.epoch, offset.index) || handled > moment.position {
             return Err(Refusal::Invalid);
         }
         let id = session.id;

@@ -212,7 +212,8 @@ pub enum ResumeRefusal {
     Unknown,
     /// The session's resume window ran out.
     Expired,
-    /// An event that the session is owed was dropped.
+    /// An event that the session is owed was dropped, or a restore has discarded a part of the
+    /// session's history.
     Dropped,
     /// The session belongs to another identity.
     OtherIdentity,

@@ -14,6 +14,7 @@ use super::effect::Effect;
 use super::forgotten::Forgotten;
 use super::identified::Identified;
 use super::limited::Limited;
+use super::lineage::Lineage;
 use super::namespace::Namespace;
 use super::nodes::GivenNode;
 use super::producer::Producer;
@@ -82,6 +83,8 @@ pub struct GroupState {
     pub(super) written: Written,
     /// What the first command said; nothing else is applied before it.
     pub(super) founding: Option<Identity>,
+    /// The logs that this log was restored from.
+    pub(super) lineage: Lineage,
     /// Configuration in force.
     pub(super) settings: Settings,
     /// What all members are known to understand.
@@ -172,6 +175,7 @@ impl GroupState {
             log_time_us: 0,
             written: Written::default(),
             founding: None,
+            lineage: Lineage::default(),
             settings: Settings::DEFAULT,
             feature_level: 0,
             given: GivenNode::default(),
@@ -252,12 +256,12 @@ impl GroupState {
         };
         self.run_timers(moment, &mut effects);
         if let Some(Body::Founding(founding)) = &command.body
-            && self.founding.is_none()
+            && self.epoch().is_none()
         {
             self.found(founding, &mut effects);
             return Ok(effects);
         }
-        if self.founding.is_none() {
+        if self.epoch().is_none() {
             return Ok(effects);
         }
         match &command.body {
@@ -284,7 +288,14 @@ impl GroupState {
     }
 
     fn found(&mut self, founding: &command::Founding, effects: &mut Vec<Effect>) {
-        if self.founding.is_some() {
+        if let Some(identity) = &mut self.founding {
+            // A restored log takes only the epoch. Everything else comes from the backup.
+            identity.epoch = founding.epoch;
+            self.lineage.awaits_epoch = false;
+            effects.push(Effect::Founded {
+                epoch: identity.epoch,
+                group: identity.group,
+            });
             return;
         }
         let table = if founding.table.len() == BUCKET_COUNT as usize {

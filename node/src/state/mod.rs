@@ -65,6 +65,7 @@ mod encoding;
 mod snapshot;
 
 mod anew;
+mod lineage;
 
 #[cfg(test)]
 mod costs;

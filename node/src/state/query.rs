@@ -94,10 +94,11 @@ impl GroupState {
         Position::new(self.index, u32::MAX)
     }
 
-    /// The log's epoch, once founded.
+    /// The log's epoch, once founded. A restored log has none until its first leader chooses one.
     #[must_use]
     pub fn epoch(&self) -> Option<u64> {
-        self.founding.as_ref().map(|founding| founding.epoch)
+        let founding = self.founding.as_ref()?;
+        (!self.lineage.awaits_epoch).then_some(founding.epoch)
     }
 
     /// This group, once founded.

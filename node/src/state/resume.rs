@@ -100,17 +100,33 @@ impl GroupState {
 
     /// Where the replay starts: at the client's offset, or where its view of the session began when
     /// there is none, when it is another log's, or when it is older than the session.
+    ///
+    /// A session from a backup may have received events and changed rooms after the backup. Its
+    /// client must therefore bring an offset that this log has. Only a durable subscriber may come
+    /// without one: it asks for everything that it has not acknowledged, at least once.
     fn start_of(
         &self,
         session: &Session,
         position: Position,
         resume: &command::Resume,
     ) -> Result<Position, ResumeRefusal> {
+        let is_from_backup = self.is_from_backup(session.connected_at);
+        let is_by_name = resume.subscriber.is_some() && !brings_pid(session, resume);
         match &resume.offset {
             // `unreadable: false` says nothing about an offset, so there is none.
-            None | Some(Offset::Unreadable(false)) => Ok(self.begin_of(session, resume)),
+            None | Some(Offset::Unreadable(false)) => {
+                if is_from_backup && session.subscription.is_none() {
+                    return Err(ResumeRefusal::Dropped);
+                }
+                Ok(self.begin_of(session, resume))
+            }
             Some(Offset::Unreadable(true)) => Err(ResumeRefusal::Invalid),
-            Some(Offset::Known(offset)) if Some(offset.epoch) != self.epoch() => {
+            Some(Offset::Known(offset)) if !self.has_offset(offset.epoch, offset.index) => {
+                // A stock client keeps its old offset after it was given a new session and pid.
+                // A client without that pid has not learned that its old session is gone.
+                if is_from_backup || (is_by_name && self.is_restored()) {
+                    return Err(ResumeRefusal::Dropped);
+                }
                 Ok(self.begin_of(session, resume))
             }
             Some(Offset::Known(offset)) => {
@@ -119,7 +135,6 @@ impl GroupState {
                     return Err(ResumeRefusal::Invalid);
                 }
                 // Of a former life of the name; a stock client sends such a one with the new pid.
-                let is_by_name = resume.subscriber.is_some() && !brings_pid(session, resume);
                 if is_by_name && known < session.connected_at {
                     return Err(ResumeRefusal::Dropped);
                 }

@@ -15,6 +15,7 @@ use super::encoding::{
 };
 use super::group::{FEATURE_LEVEL, GroupState, LEVEL_OF_GATEWAYS, LEVEL_OF_RIGHTS};
 use super::limited::Limited;
+use super::lineage::Lineage;
 use super::namespace::{EventMeta, Namespace};
 use super::nodes::GivenNode;
 use super::records::Records;
@@ -31,7 +32,11 @@ const MAGIC: &[u8; 4] = b"RCGS";
 /// 5, without rights, and 6, without gateways and node ids. The last two are written, too, until
 /// every node understands what they lack: until then there is nothing to add, and nodes of both
 /// versions exchange and compare their snapshots.
-const VERSION: u8 = 7;
+///
+/// Format 8 adds the lineage, and only a restored log uses it. Every replica of such a log starts
+/// from a snapshot, so a build that would ignore the lineage never applies one of its entries.
+const VERSION: u8 = 8;
+const VERSION_WITHOUT_LINEAGE: u8 = 7;
 const VERSION_WITHOUT_GATEWAYS: u8 = 6;
 const VERSION_WITHOUT_RIGHTS: u8 = 5;
 
@@ -81,9 +86,10 @@ impl GroupState {
     /// The format that every node of the cluster can read.
     fn format(&self) -> u8 {
         match self.feature_level {
+            _ if self.is_restored() => VERSION,
             ..LEVEL_OF_RIGHTS => VERSION_WITHOUT_RIGHTS,
             LEVEL_OF_RIGHTS..LEVEL_OF_GATEWAYS => VERSION_WITHOUT_GATEWAYS,
-            LEVEL_OF_GATEWAYS.. => VERSION,
+            LEVEL_OF_GATEWAYS.. => VERSION_WITHOUT_LINEAGE,
         }
     }
 
@@ -114,6 +120,9 @@ impl GroupState {
         if self.format() > VERSION_WITHOUT_GATEWAYS {
             out.int(self.given.node);
             out.int(self.given.token);
+        }
+        if self.format() > VERSION_WITHOUT_LINEAGE {
+            self.lineage.write(out);
         }
         out.count(self.namespaces.len());
         for namespace in self.namespaces.values() {
@@ -170,6 +179,9 @@ impl GroupState {
                 node: from.int()?,
                 token: from.int()?,
             };
+        }
+        if version > VERSION_WITHOUT_LINEAGE {
+            state.lineage = Lineage::read(&mut from)?;
         }
         for _ in 0..from.count()? {
             state.read_namespace(&mut from, version)?;

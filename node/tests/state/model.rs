@@ -68,6 +68,10 @@ pub(crate) struct ModelKey {
 #[derive(Debug, Clone)]
 pub(crate) struct Model {
     pub(crate) epoch: u64,
+    /// Epoch and entry index of every offset of earlier logs that a restore has kept valid.
+    pub(crate) inherited: BTreeSet<(u64, u64)>,
+    /// The sessions that were in the latest backup; `None` in a log that was never restored.
+    pub(crate) backed_up: Option<BTreeSet<(SocketId, Position)>>,
     pub(crate) settings: Settings,
     /// Namespaces and how long their events are kept: what a name means, and what beginnings do.
     pub(crate) overrides: Vec<(String, u64, u64)>,
@@ -136,6 +140,8 @@ impl Model {
     pub(crate) fn new(epoch: u64, settings: Settings) -> Self {
         Self {
             epoch,
+            inherited: BTreeSet::new(),
+            backed_up: None,
             settings,
             overrides: Vec::new(),
             now_us: 0,
@@ -153,6 +159,22 @@ impl Model {
             noted: None,
             revoked: Vec::new(),
         }
+    }
+
+    /// The log is restored from a backup whose entries up to `shared_through` are confirmed.
+    pub(crate) fn restore(&mut self, shared_through: u64) {
+        let epoch = self.epoch;
+        self.inherited
+            .extend((0..=shared_through).map(|index| (epoch, index)));
+        let sessions = self.sessions.iter();
+        self.backed_up = Some(sessions.map(|(id, of)| (*id, of.connect)).collect());
+        let incarnations: Vec<u64> = self.producers.keys().copied().collect();
+        incarnations.into_iter().for_each(|of| self.detach(of));
+        self.epoch += 1;
+    }
+
+    pub(crate) fn has_offset(&self, offset: &command::Offset) -> bool {
+        offset.epoch == self.epoch || self.inherited.contains(&(offset.epoch, offset.index))
     }
 
     /// Other overrides are proposed: all are taken, or none.

@@ -16,7 +16,7 @@ impl Model {
         let id = self.owned(incarnation, &ack.socket)?;
         let offset = ack.offset.ok_or(Refusal::Invalid)?;
         let handled = Position::new(offset.index, offset.op);
-        if offset.epoch != self.epoch || handled > at {
+        if !self.has_offset(&offset) || handled > at {
             return Err(Refusal::Invalid);
         }
         let session = self.sessions.get_mut(&id).expect("owned");

@@ -359,17 +359,27 @@ impl Model {
         let start = match &resume.offset {
             None => begin,
             Some(Offset::Unreadable(_)) => return Err(ResumeRefusal::Invalid),
-            Some(Offset::Known(known)) if known.epoch != self.epoch => begin,
+            Some(Offset::Known(known)) if !self.has_offset(known) => begin,
             Some(Offset::Known(known)) => Position::new(known.index, known.op),
         };
         if start > at {
             return Err(ResumeRefusal::Invalid);
         }
-        let of_this_log = |known: &command::Offset| known.epoch == self.epoch;
-        let is_known = matches!(&resume.offset, Some(Offset::Known(known)) if of_this_log(known));
+        let is_known =
+            matches!(&resume.offset, Some(Offset::Known(known)) if self.has_offset(known));
         let is_by_name = resume.subscriber.is_some() && session.pid != resume.pid;
         if is_known && is_by_name && start < session.connect {
             return Err(ResumeRefusal::Dropped);
+        }
+        if let Some(backed_up) = self.backed_up.as_ref().filter(|_| !is_known) {
+            let is_backed_up = backed_up.contains(&(id, session.connect));
+            let is_refused = match resume.offset {
+                Some(_) => is_backed_up || is_by_name,
+                None => is_backed_up && session.subscriber.is_none(),
+            };
+            if is_refused {
+                return Err(ResumeRefusal::Dropped);
+            }
         }
         let start = start.max(session.connect);
         if self.lost(&self.restricted(id, resume), start) {

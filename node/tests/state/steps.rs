@@ -68,6 +68,10 @@ pub(crate) enum Step {
         back: usize,
     },
     Gap,
+    /// The log is restored from a backup whose last entries may be unconfirmed.
+    Restore {
+        unconfirmed: u64,
+    },
 }
 
 /// One operation, still without ids.
@@ -116,6 +120,7 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
         6 => report(),
         1 => (0..10usize).prop_map(|back| Step::Repeat { back }),
         1 => Just(Step::Gap),
+        1 => (0..3u64).prop_map(|unconfirmed| Step::Restore { unconfirmed }),
     ]
 }
 
@@ -181,7 +186,7 @@ impl World {
                 sockets(act, namespace, (rooms, except), shared)
             }
             14 => {
-                let epoch = EPOCH + u64::from(act.number.is_multiple_of(50));
+                let epoch = self.some_epoch(act) + u64::from(act.number.is_multiple_of(50));
                 let offset = Some(self.offset(epoch, act.number));
                 Kind::Acknowledge(command::Acknowledge { socket, offset })
             }
@@ -260,9 +265,9 @@ impl World {
         let offset = match act.number % 8 {
             0 => None,
             1 if act.odd => Some(command::resume::Offset::Unreadable(true)),
-            2 if act.odd => Some(command::resume::Offset::Known(self.offset(9, act.number))),
+            2 if act.odd => Some(command::resume::Offset::Known(self.offset(1, act.number))),
             _ => Some(command::resume::Offset::Known(
-                self.offset(EPOCH, act.number),
+                self.offset(self.some_epoch(act), act.number),
             )),
         };
         let old_pid = vec![(act.number % 250) as u8; 16];
@@ -301,6 +306,12 @@ impl World {
                     .collect(),
             }),
         })
+    }
+
+    /// The log's epoch, or the epoch of a log that it was restored from.
+    fn some_epoch(&self, act: &Act) -> u64 {
+        let back = act.except[0] as u64 % 3;
+        (self.model.epoch - back).max(EPOCH)
     }
 
     /// An offset some way back, rarely ahead.

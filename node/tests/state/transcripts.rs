@@ -67,6 +67,12 @@ fn run(text: &str) -> String {
             out += &answer(&state, question);
             continue;
         }
+        if let Some(shared_through) = line.strip_prefix("restore through=") {
+            state.found_anew(shared_through.parse().expect("an index"), wall_ms);
+            index += 1;
+            out += &format!("> @{index}, snapshot format {}\n", state.encode()[4]);
+            continue;
+        }
         let mut command = script::command(line, &lines[first + 1..at])
             .unwrap_or_else(|| panic!("no such command: {line}"));
         index += 1;

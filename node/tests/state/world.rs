@@ -192,6 +192,7 @@ impl World {
                 self.instead = Some(self.one_by_one(incarnation, &report));
                 self.send(incarnation, 0, vec![report]);
             }
+            Step::Restore { unconfirmed } => self.restore(*unconfirmed),
             Step::Repeat { back } => self.repeat(*back),
             Step::Gap => {
                 let Some((&incarnation, &(_, last))) = self.model.producers.iter().next() else {
@@ -206,6 +207,34 @@ impl World {
                 self.without_consequence(bytes);
             }
         }
+    }
+
+    /// Restores every state from itself. Its first leader founds it, and both nodes register.
+    fn restore(&mut self, unconfirmed: u64) {
+        let shared_through = self.index - unconfirmed;
+        self.index += 1;
+        let states = [&mut self.state, &mut self.gateway].into_iter();
+        for state in states.chain(&mut self.twin).chain(&mut self.plain) {
+            state.found_anew(shared_through, 1_000_000 + self.index);
+        }
+        self.model.index = self.index;
+        self.model.restore(shared_through);
+        self.model.settle_records();
+        self.told
+            .retain(|id, _| self.model.sessions.contains_key(id));
+        let founding = command::Founding {
+            epoch: self.model.epoch,
+            ..command::Founding::default()
+        };
+        self.apply(0, Some(Body::Founding(founding)));
+        self.step(&Step::Register {
+            node: 1,
+            fresh: true,
+        });
+        self.entry(&Step::Register {
+            node: 2,
+            fresh: true,
+        });
     }
 
     fn configure(&mut self, count: u64, bytes: u64, ms: u64) {
@@ -274,7 +303,7 @@ impl World {
                 generation: session.generation,
             }),
             offset: Some(command::Offset {
-                epoch: EPOCH,
+                epoch: self.model.epoch,
                 index: session.cursor.index,
                 op: session.cursor.op,
             }),

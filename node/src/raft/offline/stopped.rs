@@ -98,6 +98,12 @@ impl StoppedNode {
         })
     }
 
+    /// The last entry of a group that the log records as committed. The record lags: it is written
+    /// together with the next entry.
+    pub(crate) fn committed(&self, group: GroupId) -> Option<u64> {
+        Some(self.wal.group(group).marks().committed?.index)
+    }
+
     /// A group's newest snapshot. Blocks.
     pub(crate) fn snapshot(&self, group: GroupId) -> Result<Option<Snapshot>, OfflineError> {
         let dir = group_dir(&self.dir, group).join("snapshots");
