@@ -1,8 +1,10 @@
 //! Who may ask for what.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::body::Body;
+use axum::extract::ConnectInfo;
 use axum::response::Response;
 use http::{Request, StatusCode, header};
 use http_body_util::BodyExt;
@@ -92,6 +94,33 @@ async fn a_token_opens_what_is_closed_without_one() {
         for (path, status) in paths.into_iter().zip(statuses) {
             let got = status_of(&access, path, authorization).await;
             assert_eq!(got, status, "{path} of {access:?} with {authorization:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn without_tokens_only_loopback_may_change_the_membership() {
+    let cases = [
+        (Access::Closed, Some("127.0.0.1:9"), false),
+        (Access::Closed, Some("[::1]:9"), false),
+        (Access::Closed, Some("[::ffff:127.0.0.1]:9"), false),
+        (Access::Closed, Some("192.0.2.1:9"), true),
+        (Access::Closed, Some("[::ffff:192.0.2.1]:9"), true),
+        (Access::Closed, None, true),
+        (Access::Open, Some("192.0.2.1:9"), false),
+        (tokens(), Some("192.0.2.1:9"), false),
+    ];
+    for (access, peer, is_rejected) in cases {
+        for path in ["/v1/add-node", "/v1/remove-node", "/v1/remove-node?node=2"] {
+            let mut request = Request::post(path)
+                .header(header::CONTENT_TYPE, "application/json")
+                .header(header::AUTHORIZATION, format!("Bearer {TOKEN}"));
+            if let Some(peer) = peer {
+                request = request.extension(ConnectInfo(peer.parse::<SocketAddr>().unwrap()));
+            }
+            let answer = ask(&access, request.body(Body::from("{}")).unwrap()).await;
+            let rejected = answer.status() == StatusCode::FORBIDDEN;
+            assert_eq!(rejected, is_rejected, "{path} of {access:?} from {peer:?}");
         }
     }
 }
