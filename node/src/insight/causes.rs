@@ -8,7 +8,8 @@ use super::rules::{RULES, Rule};
 pub(super) fn arrange(mut problems: Vec<Problem>) -> Vec<Problem> {
     // A rule of a later version is unknown here, and comes last.
     let rank = |name: &str| RULES.iter().take_while(|rule| rule.name != name).count();
-    problems.sort_by_key(|problem| rank(&problem.name));
+    // Metrics come in no fixed order: sorting by the text keeps the list steady.
+    problems.sort_by_cached_key(|problem| (rank(&problem.name), problem.what.clone()));
     let mut roots: Vec<usize> = Vec::new();
     for index in 0..problems.len() {
         let cause = cause(&problems[..index], &problems[index]);
