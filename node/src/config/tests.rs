@@ -126,6 +126,18 @@ fn defaults_are_the_designs() {
 }
 
 #[test]
+fn a_long_round_trip_extends_the_lease_unless_a_lease_is_given() {
+    let lease = |flags: &[(&'static str, &'static str)]| {
+        let config = check(&with(flags), &[], "").unwrap();
+        (config.cluster.lease.as_secs(), config.cluster_given)
+    };
+    let far = ("peer-round-trip", "300ms");
+    assert_eq!(lease(&[("peer-round-trip", "1ms")]), (5, vec![]));
+    assert_eq!(lease(&[far]), (7, vec!["lease"]));
+    assert_eq!(lease(&[far, ("lease", "4s")]), (4, vec!["lease"]));
+}
+
+#[test]
 fn every_key_can_come_from_each_source() {
     let file = r#"
         node_id = 2

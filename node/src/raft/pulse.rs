@@ -134,3 +134,83 @@ fn is_success(response: &pb::AppendResponse) -> bool {
 fn ended() -> Status {
     Status::unavailable("the stream of heartbeats has ended")
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::{sleep, timeout};
+
+    use super::*;
+    use crate::raft::convert::log_id_to_wire;
+    use crate::raft::types::log_id;
+
+    const INTERVAL: Duration = Duration::from_millis(150);
+
+    /// A call whose responses the test supplies.
+    struct Rig {
+        call: Call,
+        responses: mpsc::Sender<Result<pb::AppendResponse, Status>>,
+        _requests: mpsc::Receiver<pb::AppendRequest>,
+    }
+
+    impl Rig {
+        fn new() -> Self {
+            let (requests, _requests) = mpsc::channel(UNANSWERED_MAX);
+            let (responses, received) = mpsc::channel(UNANSWERED_MAX);
+            Self {
+                call: Call::new(requests, ReceiverStream::new(received).boxed()),
+                responses,
+                _requests,
+            }
+        }
+
+        fn respond(&self, outcome: Outcome) {
+            let response = pb::AppendResponse {
+                outcome: outcome.into(),
+                ..pb::AppendResponse::default()
+            };
+            self.responses.try_send(Ok(response)).unwrap();
+        }
+
+        /// The outcome that openraft sees within one interval, if any.
+        async fn beat(&mut self, index: u64) -> Option<Outcome> {
+            let heartbeat = pb::AppendRequest {
+                prev_log_id: Some(log_id_to_wire(&log_id(1, index))),
+                ..pb::AppendRequest::default()
+            };
+            let response = timeout(INTERVAL, self.call.beat(heartbeat, INTERVAL / 2)).await;
+            Some(response.ok()?.ok()?.outcome())
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_late_response_counts_once_and_only_while_it_is_recent() {
+        let mut rig = Rig::new();
+        assert_eq!(rig.beat(1).await, None);
+        assert_eq!(rig.beat(1).await, None);
+        rig.respond(Outcome::Success);
+        assert_eq!(rig.beat(2).await, Some(Outcome::Success));
+        assert_eq!(rig.beat(2).await, None);
+        rig.respond(Outcome::Success);
+        sleep(AGE_MAX).await;
+        assert_eq!(rig.beat(2).await, None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_response_to_the_current_heartbeat_takes_precedence() {
+        let mut rig = Rig::new();
+        assert_eq!(rig.beat(1).await, None);
+        rig.respond(Outcome::Success);
+        rig.respond(Outcome::HigherVote);
+        assert_eq!(rig.beat(1).await, Some(Outcome::HigherVote));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_late_conflict_is_reported_only_for_the_same_entry() {
+        for (index, reported) in [(1, Some(Outcome::Conflict)), (2, None)] {
+            let mut rig = Rig::new();
+            assert_eq!(rig.beat(1).await, None);
+            rig.respond(Outcome::Conflict);
+            assert_eq!(rig.beat(index).await, reported);
+        }
+    }
+}

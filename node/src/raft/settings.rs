@@ -118,6 +118,7 @@ fn millis(duration: Duration) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::{PEER_ROUND_TRIP_MAX, REGIONAL_ROUND_TRIP};
 
     #[test]
     fn the_regional_timings_are_valid_and_wrong_ones_are_refused() {
@@ -127,5 +128,21 @@ mod tests {
             ..Timings::regional()
         };
         assert!(matches!(raft_config(&slow), Err(StartError::Config(_))));
+    }
+
+    #[test]
+    fn every_round_trip_gives_timings_that_work_with_those_of_any_other() {
+        let regional = Timings::regional();
+        let of = |ms| Timings::for_round_trip(Duration::from_millis(ms));
+        for ms in [1, millis(REGIONAL_ROUND_TRIP)] {
+            assert_eq!(format!("{:?}", of(ms)), format!("{regional:?}"));
+        }
+        for ms in 1..=millis(PEER_ROUND_TRIP_MAX) {
+            let timings = of(ms);
+            assert!(raft_config(&timings).is_ok(), "{ms} ms");
+            assert!(millis(vote_timeout(&timings)) >= ms + 200, "{ms} ms");
+            // A follower with the shortest timeouts keeps its leader, even if one is skipped.
+            assert!(timings.heartbeat * 2 <= regional.election_max, "{ms} ms");
+        }
     }
 }
