@@ -3,6 +3,7 @@
 
 use std::future::Future;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use roomcast_proto::peer::ProposeRequest;
@@ -21,6 +22,8 @@ pub(crate) trait Leader: Send + 'static {
     fn send(&mut self, command: Bytes) -> impl Future<Output = ()> + Send;
     /// Resolves when something that was sent may not have arrived.
     fn troubled(&self) -> impl Future<Output = ()> + Send;
+    /// The longest measured round trip to another member, or zero if none is known.
+    fn round_trip(&self) -> Duration;
 }
 
 /// See the module's text.
@@ -127,5 +130,12 @@ impl Leader for LeaderLink {
 
     async fn troubled(&self) {
         self.trouble.notified().await;
+    }
+
+    fn round_trip(&self) -> Duration {
+        let contacts = &self.consensus.peers().contacts;
+        let members = self.consensus.members().into_iter();
+        let measured = members.filter_map(|member| contacts.round_trip(member.id));
+        measured.max().unwrap_or_default()
     }
 }

@@ -22,7 +22,8 @@ use super::submissions::Submission;
 use crate::ids::{Entropy, Incarnation, NodeId};
 use crate::{limits, metrics};
 
-/// How long a batch may be in flight without an outcome before it is sent again.
+/// How long a batch may be in flight without an outcome before it is sent again, in addition to
+/// the two round trips that it needs: one to the leader, and one from the leader to a quorum.
 const RESEND_AFTER: Duration = Duration::from_millis(700);
 /// How long to wait after a refusal before trying again.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -48,6 +49,8 @@ pub(crate) struct Proposer<L> {
     pub(crate) queue: VecDeque<Submission>,
     in_flight: VecDeque<InFlight>,
     next_sequence: u64,
+    /// [`RESEND_AFTER`] plus the round trips; updated whenever it has run out.
+    resend_after: Duration,
     /// Until when a crowd gathers, behind a batch that had one.
     crowd_until: Option<Instant>,
     metrics: Metrics,
@@ -104,6 +107,7 @@ impl<L: Leader> Proposer<L> {
             queue: VecDeque::new(),
             in_flight: VecDeque::new(),
             next_sequence: 1,
+            resend_after: RESEND_AFTER,
             crowd_until: None,
             metrics: Metrics::new(),
         }
@@ -300,7 +304,7 @@ impl<L: Leader> Proposer<L> {
         let resend = self
             .in_flight
             .front()
-            .map(|batch| batch.sent + RESEND_AFTER);
+            .map(|batch| batch.sent + self.resend_after);
         let give_up = self
             .in_flight
             .iter()
@@ -342,8 +346,9 @@ impl<L: Leader> Proposer<L> {
         if self
             .in_flight
             .front()
-            .is_some_and(|batch| batch.sent + RESEND_AFTER <= now)
+            .is_some_and(|batch| batch.sent + self.resend_after <= now)
         {
+            self.resend_after = RESEND_AFTER + 2 * self.leader.round_trip();
             self.resend().await;
         }
     }

@@ -25,6 +25,7 @@ enum Left {
 struct Post {
     left: Mutex<Vec<Left>>,
     trouble: Notify,
+    round_trip: Mutex<Duration>,
 }
 
 struct NotingLeader(Arc<Post>);
@@ -49,6 +50,10 @@ impl Leader for NotingLeader {
 
     async fn troubled(&self) {
         self.0.trouble.notified().await;
+    }
+
+    fn round_trip(&self) -> Duration {
+        *self.0.round_trip.lock()
     }
 }
 
@@ -349,10 +354,14 @@ async fn a_batch_without_an_outcome_is_sent_again_unchanged() {
     let rig = Rig::registered().await;
     rig.submit(&["a"]).await;
     let first = rig.left();
-    pass(RESEND_AFTER - Duration::from_millis(10)).await;
-    assert_eq!(rig.left(), []);
-    pass(Duration::from_millis(20)).await;
-    assert_eq!(rig.left(), first);
+    let round_trip = Duration::from_millis(400);
+    *rig.post.round_trip.lock() = round_trip;
+    for wait in [RESEND_AFTER, RESEND_AFTER + 2 * round_trip] {
+        pass(wait - Duration::from_millis(50)).await;
+        assert_eq!(rig.left(), []);
+        pass(Duration::from_millis(60)).await;
+        assert_eq!(rig.left(), first);
+    }
 }
 
 #[tokio::test(start_paused = true)]
