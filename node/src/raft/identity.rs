@@ -19,7 +19,7 @@ const LOCK_NAME: &str = "LOCK";
 /// The folder in which a directory's new content is made, see [`super::offline`].
 pub(super) const UNFINISHED: &str = "unfinished";
 
-/// How far the node is on its way into a cluster. (docs/design.md, "Founding".)
+/// How far the node is on its way into a cluster. (docs/design.md, "Bootstrap".)
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Stage {
