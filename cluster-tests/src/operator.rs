@@ -57,7 +57,7 @@ pub async fn command(cluster: &Cluster, index: usize, args: &[&str]) -> io::Resu
 #[must_use]
 pub fn added_id(text: &str) -> Option<u64> {
     let (_, rest) = text.split_once("--node-id ")?;
-    rest.split_whitespace().next()?.parse().ok()
+    rest.split([',', ' ']).next()?.parse().ok()
 }
 
 #[derive(Debug, Clone, Copy)]
