@@ -48,7 +48,8 @@ impl From<Needs> for Furthest {
 
 /// Lets the groups of a node that starts hold elections, unless it has to ask its peers first.
 pub(super) fn allow_elections(gate: &Gate, groups: &[Arc<Group>], has_run_before: bool) {
-    if has_run_before && groups.iter().any(|group| group.voters().len() == 1) {
+    let is_alone = |group: &Arc<Group>| group.raft.voter_ids().eq([*group.raft.node_id()]);
+    if has_run_before && groups.iter().any(is_alone) {
         gate.check();
     }
     elect(groups, !gate.is_closed());

@@ -1,7 +1,6 @@
 //! A cluster grows, replaces nodes and shrinks while disks are lost, filled or rolled back.
 
 use core::time::Duration;
-use std::collections::BTreeSet;
 
 use roomcast_proto::peer as pb;
 
