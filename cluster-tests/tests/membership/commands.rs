@@ -32,7 +32,7 @@ async fn a_removal_is_rejected_when_a_remaining_voter_has_a_full_disk() {
     site.lead_first_group(0).await;
     stop(&mut site.cluster, 2).await.unwrap();
     let full = &mut site.cluster.nodes[2];
-    let reserve = ["--disk-reserve-bytes", "1000000GiB"].map(str::to_owned);
+    let reserve = ["--disk-reserve-bytes", "1024GiB"].map(str::to_owned);
     full.args_mut().extend(reserve);
     full.restart().unwrap();
     wait_not_ready(&site.cluster, 2, "disk").await;
