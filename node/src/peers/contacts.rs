@@ -271,13 +271,13 @@ impl Contacts {
 }
 
 impl Peers {
-    /// The address at which a node responds, if the node also advertises it. An address that only
-    /// this node uses, such as that of a tunnel, must not get into the membership.
+    /// The address at which a node responds, if it is the one that the node prefers. A tunnel or a
+    /// fallback address must not get into the membership: a replacement would not match it.
     pub(crate) fn confirmed_address(&self, id: NodeId) -> Option<String> {
         let contact = self.contacts.get(id);
         let is_up = contact.failure.is_none() && contact.responded;
         let address = self.address(id)?;
-        (is_up && contact.advertises.contains(&address)).then_some(address)
+        (is_up && contact.advertises.first() == Some(&address)).then_some(address)
     }
 
     /// A node of the cluster, for people.

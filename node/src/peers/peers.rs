@@ -177,7 +177,11 @@ impl Peers {
     pub(crate) fn given_addresses(&self, node: NodeId) -> Vec<String> {
         let configured = self.configured.get(&node).cloned();
         let learned = self.learned.lock().get(&node).cloned();
-        configured.into_iter().chain(learned).collect()
+        // This node never dials itself, so it would not notice that its own entry is out of date.
+        match node == self.node_id() {
+            true => learned.into_iter().chain(configured).collect(),
+            false => configured.into_iter().chain(learned).collect(),
+        }
     }
 
     /// Where each known node listens, this one left out.

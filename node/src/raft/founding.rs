@@ -1,17 +1,20 @@
 //! Brings a node into its cluster at its start. [`super::rules::bootstrap`] makes the decisions;
 //! this module asks the peers and stores the results.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use roomcast_proto::peer as pb;
 
 use super::api::{Config, StartError};
+use super::group::Group;
 use super::identity::{Identity, Origin, Stage};
-use super::local::Local;
+use super::local::{Local, log_end};
+use super::rules::Answers;
 use super::rules::bootstrap::{Candidate, Step, decide};
-use super::rules::rejoin::{Disk, was_removed};
+use super::rules::rejoin::was_removed;
 use super::seeds::Seeds;
-use super::survey::survey;
+use super::survey::{configured, survey};
 use crate::peers::{
     PeerAddress, Peers, QUESTION_TIMEOUT, Waits, client_over, connect_lazily, innermost,
 };
@@ -51,21 +54,22 @@ pub(super) async fn ask_one(
 }
 
 /// Brings a node with data, or without, into its cluster; waits for the others as long as it takes.
-pub(crate) async fn enter(
+/// A node with data asks its peers once, which tells it whether its disk is an old one. It returns
+/// their answers for [`check_removed`]. A node of another cluster cannot keep it from starting.
+pub(super) async fn enter(
     config: &Config,
     local: &Local,
     stored: Option<Identity>,
     seeds: Option<&Seeds>,
-) -> Result<Identity, StartError> {
+) -> Result<(Identity, Answers), StartError> {
     match stored {
         Some(identity) if identity.stage == Stage::Member => {
-            check_membership(config, local, &identity).await?;
-            Ok(identity)
+            Ok((identity, survey(local, RESTART_QUESTION).await))
         }
         ready => {
             let identity = find_cluster(config, local, ready, seeds).await?;
             identity.store(&config.data_dir)?;
-            Ok(identity)
+            Ok((identity, Answers::new()))
         }
     }
 }
@@ -76,12 +80,13 @@ async fn find_cluster(
     mut ready: Option<Identity>,
     seeds: Option<&Seeds>,
 ) -> Result<Identity, StartError> {
-    let mut was_unknown = false;
+    let mut unknown_to = None;
     let mut waiting = Waiting::new(local.peers.waits.clone());
     loop {
         // Taken before the requests, so that they include the address of every caller.
         let listened = local.listened();
         let answers = survey(local, QUESTION_TIMEOUT).await;
+        let configured = configured(local, QUESTION_TIMEOUT).await;
         let me = Candidate {
             node_id: config.node_id,
             founders: &config.initial_cluster,
@@ -89,15 +94,16 @@ async fn find_cluster(
             groups: ready.as_ref().map_or(config.groups, |it| it.groups),
             ready: ready.as_ref().map(|it| it.token),
             uses_seeds: seeds.is_some(),
-            was_unknown,
+            configured: &configured,
+            unknown_to: unknown_to.as_deref(),
             called_by: local.called_by().first().copied(),
             listened,
         };
         let founder = || ready.clone().expect("a founder is ready first");
         match decide(me, &answers) {
             Step::Wait(what) => waiting.says(what),
-            Step::WaitToBeAdded(what) => {
-                was_unknown = true;
+            Step::WaitToBeAdded(what, leader) => {
+                unknown_to = Some(leader.cluster_id.clone());
                 waiting.says(what);
             }
             Step::Ready => {
@@ -159,23 +165,19 @@ fn known_id(config: &Config, member: &pb::IdentifyResponse) -> StartError {
     }
 }
 
-/// A node that its cluster has removed does not start. The same requests tell it whether its disk
-/// is an old one. A node of another cluster cannot keep it from starting.
-async fn check_membership(
-    config: &Config,
+/// A node that its cluster has removed does not start. `groups` is empty if its log is unreadable.
+pub(super) fn check_removed(
     local: &Local,
-    identity: &Identity,
+    groups: &[Arc<Group>],
+    answers: &Answers,
 ) -> Result<(), StartError> {
-    let disk = Disk {
-        node_id: identity.node_id,
-        cluster_id: &identity.cluster_id,
-        logs: &[],
-    };
-    if was_removed(disk, &survey(local, RESTART_QUESTION).await) {
+    let logs: Vec<_> = groups.iter().map(|group| log_end(group)).collect();
+    let disk = local.disk(&logs);
+    if was_removed(disk, answers) {
         return Err(StartError::Removed {
-            dir: config.data_dir.clone(),
-            node: identity.node_id,
-            cluster: identity.cluster_id.clone(),
+            dir: local.data_dir.clone(),
+            node: disk.node_id,
+            cluster: disk.cluster_id.to_owned(),
         });
     }
     Ok(())

@@ -105,20 +105,17 @@ impl Gate {
         state.wait_for(|state| *state != State::Open).await.ok();
     }
 
-    /// Whether this node may take entries of a leader.
+    /// Whether this node may add to its log, as a follower or as a leader.
     pub(crate) fn takes_entries(&self) -> bool {
-        matches!(*self.state.borrow(), State::Open | State::Needs(_))
-    }
-
-    /// Whether this node may act as a leader, if Raft has made it one.
-    pub(crate) fn may_lead(&self) -> bool {
-        self.takes_entries() && self.superseded_by.get().is_none()
+        let is_known = matches!(*self.state.borrow(), State::Open | State::Needs(_));
+        is_known && self.superseded_by.get().is_none()
     }
 
     /// Whether it may vote for a candidate whose log ends with `last`: one that has everything can
     /// be elected by nodes that have not.
     pub(crate) fn votes_for(&self, group: GroupId, last: Option<&LogId>) -> bool {
         match &*self.state.borrow() {
+            _ if self.superseded_by.get().is_some() => false,
             State::Open => true,
             State::Checking | State::Shut => false,
             State::Needs(ends) => ends

@@ -179,7 +179,7 @@ impl Group {
         let mut status = *self.status.borrow();
         status.applied = self.applied();
         status.first = self.log.first();
-        if status.leading && !self.gate.may_lead() {
+        if status.leading && !self.gate.takes_entries() {
             (status.leading, status.leader) = (false, None);
         }
         status
@@ -196,7 +196,7 @@ impl Group {
         if command.len() > ENTRY_BYTES_MAX {
             return Err(ProposeError::TooLarge);
         }
-        if !self.gate.may_lead() {
+        if !self.gate.takes_entries() {
             return Err(ProposeError::NotLeader(None));
         }
         let (accepted, index) = oneshot::channel();

@@ -15,6 +15,7 @@ use super::founding::{ROUND, Waiting};
 use super::gate::Gate;
 use super::group::Group;
 use super::local::Local;
+use super::meeting;
 use super::rules::Answers;
 use super::rules::rejoin::{self, Needs, SoleVoter};
 use super::state_machine::blocking;
@@ -206,6 +207,9 @@ async fn learn(local: &Local) -> Vec<Furthest> {
     loop {
         let listened = local.listened();
         let answers = survey(local, QUESTION_TIMEOUT).await;
+        if let Some(other) = meeting::fork(local, &answers) {
+            meeting::stop_serving(local, other);
+        }
         let logs = local.log_ends();
         match rejoin::needs(local.disk(&logs), &answers, &local.called_by(), listened) {
             Ok(needs) => return needs.into_iter().map(Furthest::from).collect(),

@@ -187,7 +187,11 @@ impl Local {
         let identity = self.identity.lock().clone();
         let origin = identity.filter(|it| it.stage == Stage::Member)?.origin;
         let first = self.started().first();
-        let voters = first.map_or(0, |first| first.voters().len());
+        let voters = first.map(|first| first.voters()).unwrap_or_default();
+        // A disk in doubt, or a newcomer that replays the first entries, has an old membership.
+        let is_old = self.lives.gate.is_in_doubt()
+            || matches!(voters[..], [(only, _)] if only != self.peers.node_id());
+        let voters = if is_old { 0 } else { voters.len() };
         let recently: Duration = self.timings.election_max * 2;
         let is_led = |first: &Arc<Group>| first.status().leading || first.heard.is_within(recently);
         Some(pb::ClusterInfo {
@@ -264,7 +268,8 @@ fn may_claim(request: &pb::IdentifyRequest) -> bool {
     request.dialed_member || request.cluster.as_ref().is_none_or(|it| it.voters == 0)
 }
 
-fn log_end(group: &Group) -> pb::LogEnd {
+/// What this node has of one group.
+pub(super) fn log_end(group: &Group) -> pb::LogEnd {
     let membership = group.membership();
     pb::LogEnd {
         term: group.term(),

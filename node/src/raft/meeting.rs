@@ -13,7 +13,9 @@ use tokio_util::sync::CancellationToken;
 use super::api::StartError;
 use super::consensus::Consensus;
 use super::local::Local;
+use super::rules::Answers;
 use super::rules::meeting::{Side, yields};
+use super::rules::rejoin::forked_from;
 use super::state_machine::blocking;
 use super::survey::{ask, survey};
 use crate::files::replace_json;
@@ -94,8 +96,11 @@ fn met(local: &Local, node: NodeId, cluster_id: &str, address: &str, side: Side<
         return;
     }
     if cluster_id == local.peers.cluster_id() {
-        // When one member has stopped, the whole cluster stops.
-        if let Some(other) = &side.cluster.superseded_by {
+        // When one member has stopped, the whole cluster stops. A member that takes itself for the
+        // sole voter may have an old disk, and speaks only for itself.
+        if let Some(other) = &side.cluster.superseded_by
+            && side.cluster.voters > 1
+        {
             stop_serving(local, other.clone());
         }
         return;
@@ -118,15 +123,34 @@ fn met(local: &Local, node: NodeId, cluster_id: &str, address: &str, side: Side<
     *local.meeting.lock() = Some(Meeting { other, at });
 }
 
-fn stop_serving(local: &Local, other: pb::OtherCluster) {
-    let reason = describe_superseded(&other);
+/// The peer which proves that this node has served alone from an old disk, if there is one.
+pub(super) fn fork(local: &Local, answers: &Answers) -> Option<pb::OtherCluster> {
+    let leads = local.started().iter().any(|group| group.raft.is_leader());
+    let peer = forked_from(local.disk(&local.log_ends()), answers, leads)?;
+    Some(pb::OtherCluster {
+        cluster_id: peer.cluster_id.clone(),
+        address: peer.addresses.first().cloned().unwrap_or_default(),
+    })
+}
+
+/// From now on this node does not vote, lead or accept entries.
+pub(super) fn stop_serving(local: &Local, other: pb::OtherCluster) {
+    let reason = describe_superseded(local, &other);
     if local.lives.gate.superseded_by.set(other).is_ok() {
         tracing::error!("{reason}");
         crate::metrics::other_cluster().set(2.0);
     }
 }
 
-fn describe_superseded(other: &pb::OtherCluster) -> String {
+fn describe_superseded(local: &Local, other: &pb::OtherCluster) -> String {
+    if other.cluster_id == local.peers.cluster_id() {
+        return format!(
+            "this node has stopped serving because it ran as the only voter from an old disk, \
+             while the cluster at {} has more voters. Stop this node, move its data directory \
+             aside and start it as a replacement",
+            other.address
+        );
+    }
     format!(
         "this cluster has stopped serving because it met cluster {} at {}, which takes precedence. \
          To join that cluster, stop this node, move its data directory aside and start it as a \
@@ -141,10 +165,17 @@ fn recent(local: &Local) -> Option<pb::OtherCluster> {
     (meeting.at.elapsed() < ALERT_LASTS).then_some(meeting.other)
 }
 
+/// Whether a sole voter has been called by a node that its membership does not list.
+fn is_called_by_stranger(local: &Local) -> bool {
+    let members = local.other_members();
+    let is_unknown = |id: &NodeId| members.iter().all(|member| member.id != *id);
+    local.other_voters().is_empty() && local.called_by().iter().any(is_unknown)
+}
+
 /// Looks for other clusters, and keeps the file and the gauge current, until the node stops.
 pub(super) async fn watch(local: Arc<Local>, stop: CancellationToken) {
     let rounds = async {
-        let mut is_stored = false;
+        let (mut is_stored, mut was_forked) = (false, false);
         for round in (0..SURVEY_ROUNDS).cycle() {
             let superseded_by = local.lives.gate.superseded_by.get();
             if let Some(other) = superseded_by.filter(|_| !is_stored) {
@@ -156,8 +187,13 @@ pub(super) async fn watch(local: Arc<Local>, stop: CancellationToken) {
                 None => f64::from(u8::from(is_alarmed)),
             });
             sleep(LOOK_EVERY).await;
-            if is_alarmed || round == SURVEY_ROUNDS - 1 {
-                survey(&local, QUESTION_TIMEOUT).await;
+            if is_alarmed || is_called_by_stranger(&local) || round == SURVEY_ROUNDS - 1 {
+                let fork = fork(&local, &survey(&local, QUESTION_TIMEOUT).await);
+                // Twice in a row, because a leader's view of its own last change can lag.
+                let was_before = std::mem::replace(&mut was_forked, fork.is_some());
+                if let Some(other) = fork.filter(|_| was_before) {
+                    stop_serving(&local, other);
+                }
             } else {
                 let mut silent = local.other_members();
                 silent.retain(|member| local.peers.contact(member.id).failure.is_some());
@@ -188,7 +224,7 @@ impl Consensus {
     pub(crate) fn other_cluster(&self) -> Option<String> {
         let local = &self.inner()?.local;
         if let Some(other) = local.lives.gate.superseded_by.get() {
-            return Some(describe_superseded(other));
+            return Some(describe_superseded(local, other));
         }
         let other = recent(local)?;
         Some(format!(

@@ -6,11 +6,12 @@
 //! `network` (one pipelined stream per peer and group) - commit - `state_machine` - the
 //! [`StateMachine`] of the floor above.
 //!
-//! In reading order: what there is for the floors above; the pure rules of membership; how a node starts and comes into its
-//! cluster; one group, its log and its state; what nodes say to each other for it, and clocks that
-//! rest meanwhile; gateways, which follow without a log; snapshots and history on their way;
-//! leadership that is handed over, also because a disk is full; members that come and go; disks
-//! that may be old ones, and states that differ; data directories without a node.
+//! In reading order: what there is for the floors above; the pure rules of membership; how a node
+//! starts and comes into its cluster; one group, its log and its state; what nodes say to each
+//! other for it, and clocks that rest meanwhile; gateways, which follow without a log; snapshots
+//! and history on their way; leadership that is handed over, also because a disk is full; members
+//! that come and go; disks that may be old ones, other clusters, and states that differ; data
+//! directories without a node.
 
 mod api;
 mod settings;

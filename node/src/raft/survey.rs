@@ -21,17 +21,7 @@ use crate::peers::PeerAddress;
 /// each seed's name, and recent callers. After that it asks the members that the responses name.
 pub(super) async fn survey(local: &Local, limit: Duration) -> Answers {
     let mut known = local.other_members();
-    // With seeds, the founders' addresses are among the seeds or out of date.
-    let configured = local.configured.iter().filter(|_| local.seeds.is_empty());
-    known.extend(
-        configured
-            .filter(|it| it.id != local.peers.node_id())
-            .cloned(),
-    );
-    let resolved = join_all(local.seeds.iter().map(|seed| resolve(seed, limit))).await;
-    let seeds = local.seeds.iter().cloned();
-    let seeds = seeds.chain(resolved.into_iter().flatten());
-    known.extend(seeds.map(|address| PeerAddress { id: 0, address }));
+    known.extend(configured(local, limit).await);
     for (id, addresses) in local.peers.contacts.callers(CALLER_REMEMBERED) {
         known.extend(
             addresses
@@ -47,6 +37,23 @@ pub(super) async fn survey(local: &Local, limit: Duration) -> Answers {
     referred.retain(|peer| asked.insert(peer.address.clone()));
     answers.extend(ask(local, &referred, limit).await);
     answers
+}
+
+/// The addresses of other nodes in the configuration, with every address of each seed's name.
+pub(super) async fn configured(local: &Local, limit: Duration) -> Vec<PeerAddress> {
+    let resolved = join_all(local.seeds.iter().map(|seed| resolve(seed, limit))).await;
+    let seeds = local.seeds.iter().cloned();
+    let seeds = seeds.chain(resolved.into_iter().flatten());
+    let mut known: Vec<_> = seeds
+        .map(|address| PeerAddress { id: 0, address })
+        .collect();
+    // With seeds, the founders' addresses are among the seeds or out of date.
+    if known.is_empty() {
+        known.clone_from(&local.configured);
+        known.retain(|peer| peer.id != local.peers.node_id());
+    }
+    known.retain(|peer| !local.advertised.contains(&peer.address));
+    known
 }
 
 /// The members that the responses name and that have not responded themselves. A node that has a

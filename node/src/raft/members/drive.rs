@@ -126,18 +126,15 @@ async fn lead(
     }
 }
 
-/// The members that respond at an advertised address other than the recorded one.
+/// The members that respond at their preferred address, if another one is recorded.
 fn moved(local: &Local, roll: &Roll) -> BTreeMap<NodeId, String> {
     let current = |id: NodeId, recorded: &String| {
         if id != local.peers.node_id() {
             return local.peers.confirmed_address(id);
         }
         let dialed = local.peers.contacts.own_addresses();
-        let mut confirmed = local.advertised.iter().filter(|it| dialed.contains(it));
-        confirmed
-            .next()
-            .filter(|_| !dialed.contains(recorded))
-            .cloned()
+        let preferred = local.advertised.first().filter(|it| dialed.contains(it));
+        preferred.filter(|_| !dialed.contains(recorded)).cloned()
     };
     let members = roll.nodes.iter();
     members

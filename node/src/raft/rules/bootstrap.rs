@@ -26,8 +26,10 @@ pub(in crate::raft) struct Candidate<'a> {
     pub(in crate::raft) ready: Option<u64>,
     /// Whether the cluster assigns its id (`seeds`), or the operator does.
     pub(in crate::raft) uses_seeds: bool,
-    /// Whether a leader did not know its id earlier in this run, which proves that the id is new.
-    pub(in crate::raft) was_unknown: bool,
+    /// The addresses of other nodes in its configuration.
+    pub(in crate::raft) configured: &'a [PeerAddress],
+    /// The cluster whose leader did not know its id earlier in this run. The id is new there.
+    pub(in crate::raft) unknown_to: Option<&'a str>,
     /// A member of some cluster that has called this node recently.
     pub(in crate::raft) called_by: Option<NodeId>,
     pub(in crate::raft) listened: Listened,
@@ -39,7 +41,7 @@ pub(in crate::raft) enum Step<'a> {
     /// Ask again. The text completes "waiting for".
     Wait(String),
     /// Ask again: the leader does not know this node's id, so an operator may add it.
-    WaitToBeAdded(String),
+    WaitToBeAdded(String, &'a pb::IdentifyResponse),
     /// Store that this node is ready to bootstrap.
     Ready,
     /// Create the cluster from the founders' tokens.
@@ -59,13 +61,14 @@ pub(in crate::raft) type Member<'a> = (&'a str, &'a pb::IdentifyResponse);
 
 /// Decides from the answers of every address that this node knows.
 pub(in crate::raft) fn decide<'a>(me: Candidate<'_>, answers: &'a [Answer]) -> Step<'a> {
-    let members = members_of_one_cluster(answers);
+    let members = members_of_one_cluster(me.configured, answers);
     if !members.is_empty() {
         return join(me, members);
     }
     if let Some(node) = me.called_by {
         return Step::Wait(format!(
-            "node {node} of an existing cluster, which has called this node, to respond"
+            "a configured node to respond as a member: node {node} of an existing cluster calls \
+             this address, so this node does not bootstrap a new cluster"
         ));
     }
     if me.founders.is_empty() {
@@ -100,8 +103,13 @@ pub(in crate::raft) fn decide<'a>(me: Candidate<'_>, answers: &'a [Answer]) -> S
     }
 }
 
-/// The members that responded. Of several clusters, one that serves wins, and then the oldest.
-fn members_of_one_cluster(answers: &[Answer]) -> Vec<Member<'_>> {
+/// The members that responded, of a cluster that the configuration leads to. A caller alone does
+/// not choose the cluster, unless the configuration names no other node: it may be calling an
+/// earlier owner of this address. Of several clusters, one that serves wins, and then the oldest.
+fn members_of_one_cluster<'a>(
+    configured: &[PeerAddress],
+    answers: &'a [Answer],
+) -> Vec<Member<'a>> {
     let mut members: Vec<Member<'_>> = answers
         .iter()
         .filter_map(|(peer, answer)| Some((peer.address.as_str(), answer.as_ref().ok()?)))
@@ -111,10 +119,13 @@ fn members_of_one_cluster(answers: &[Answer]) -> Vec<Member<'_>> {
         Some(it) => (it.superseded_by.is_some(), !it.has_quorum, it.created_ms),
         None => (false, !answer.leads, 0),
     };
-    let best = members.iter().map(|(_, answer)| *answer);
-    if let Some(best) = best.min_by_key(|answer| rank(answer)) {
-        members.retain(|(_, answer)| answer.cluster_id == best.cluster_id);
-    }
+    let is_configured = |address: &str| configured.iter().any(|peer| peer.address == address);
+    let wanted = members.iter().filter(|(address, answer)| {
+        let mut listed = answer.members.values();
+        configured.is_empty() || is_configured(address) || listed.any(|it| is_configured(it))
+    });
+    let best = wanted.map(|(_, answer)| *answer).min_by_key(|it| rank(it));
+    members.retain(|(_, answer)| best.is_some_and(|best| best.cluster_id == answer.cluster_id));
     members
 }
 
@@ -133,7 +144,8 @@ fn join<'a>(me: Candidate<'_>, members: Vec<Member<'a>>) -> Step<'a> {
     let leader = find(&|answer| answer.leads);
     if let Some((_, member)) = find(&|answer| answer.knows_sender) {
         // Only the leader knows for sure that the id has no vote.
-        if me.was_unknown || leader.is_some_and(|(_, leader)| leader.may_be_empty) {
+        let was_unknown = me.unknown_to == Some(member.cluster_id.as_str());
+        if was_unknown || leader.is_some_and(|(_, leader)| leader.may_be_empty) {
             return Step::Join(member);
         }
         return match member.may_be_empty {
@@ -148,7 +160,7 @@ fn join<'a>(me: Candidate<'_>, members: Vec<Member<'a>>) -> Step<'a> {
          add-node {node}=HOST:PORT --api ADDR"
     );
     match leader {
-        Some(_) => Step::WaitToBeAdded(what),
+        Some(_) => Step::WaitToBeAdded(what, member),
         None => Step::Wait(what),
     }
 }

@@ -125,7 +125,9 @@ fn alone(
 ) -> Result<(), String> {
     if let Some((peer, error)) = first_silent(answers) {
         return Err(format!(
-            "{} to report whether the cluster has grown since this copy was made ({error})",
+            "{} to report whether the cluster has grown since this copy was made ({error}); if no \
+             node will run there, remove the address from the configuration, or create the file \
+             `newest` in the data directory, and restart this node",
             peer.address
         ));
     }
@@ -198,8 +200,29 @@ pub(in crate::raft) fn sole_voter(
     }
 }
 
+/// A peer which proves that this node has committed entries as the sole voter of a cluster that had
+/// grown. Its log has then forked, and Raft cannot repair that. `leads` says whether the node has
+/// led in this run.
+pub(in crate::raft) fn forked_from<'a>(
+    disk: Disk<'_>,
+    answers: &'a [Answer],
+    leads: bool,
+) -> Option<&'a pb::IdentifyResponse> {
+    let alone = [BTreeSet::from([disk.node_id])];
+    let has_forked = |(own, other): (&pb::LogEnd, &pb::LogEnd)| {
+        // A joint membership may be uncommitted. A single configuration comes after its commit.
+        let has_grown = configs(other).len() == 1 && configs(other) != alone;
+        let is_later = membership_at(other) > membership_at(own);
+        // A prefix of the peer's log that reached this far would contain that membership.
+        let has_passed = position(own.last.as_ref()) >= membership_at(other);
+        configs(own) == alone && has_grown && is_later && (leads || has_passed)
+    };
+    let mut witnesses = witnesses(disk, answers).into_values();
+    witnesses.find(|peer| disk.logs.iter().zip(&peer.log_ends).any(has_forked))
+}
+
 /// Whether a leader reports that this node was removed, and no later membership lists the node.
-/// `disk.logs` is empty before the node has read its log.
+/// `disk.logs` is empty if the node cannot read its log.
 pub(in crate::raft) fn was_removed(disk: Disk<'_>, answers: &[Answer]) -> bool {
     let ours = || responses(answers).filter(|answer| answer.cluster_id == disk.cluster_id);
     let logs = ours().filter_map(|answer| answer.log_ends.first());

@@ -13,7 +13,7 @@ use super::super::identity::Identity;
 use super::super::log_store::LogStore;
 use super::super::start::open_log;
 use super::super::types::{Content, LogEntry, log_id};
-use super::{Cluster, GROUPS, config, until};
+use super::{Cluster, GROUPS, Seat, config, start, until};
 use crate::ids::GroupId;
 
 /// Copies a directory as `cp -a` does; what a running node takes away meanwhile is left out.
@@ -202,6 +202,60 @@ async fn a_node_on_an_old_disk_catches_up_beside_healthy_ones() {
             assert_eq!(*node.fatal.lock(), Vec::<String>::new());
         }
     }
+    cluster.kill_all().await;
+}
+
+/// Node 1 is rolled back to its time as the sole voter, and runs alone before the others return.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sole_voter_that_ran_from_an_old_disk_stops_and_removes_no_node() {
+    let mut cluster = Cluster::running(1).await;
+    cluster.kill(0).await;
+    let (old, alone) = (copy_of(&cluster, 0), cluster.members());
+    cluster.start_one(0).await.unwrap();
+    for id in [2, 3] {
+        let dir = cluster.seats[0].dir.with_file_name(format!("node{id}"));
+        cluster.seats.push(Seat::new(id, dir).await);
+        cluster.nodes.push(None);
+        let (leader, new) = (cluster.leader(0).await, cluster.members().pop().unwrap());
+        cluster.node(leader).consensus.admit(new).await.unwrap();
+    }
+    for place in [1, 2] {
+        cluster.start_one(place).await.unwrap();
+        cluster.node(place).consensus.is_complete(true);
+    }
+    let all_vote = || {
+        cluster
+            .running_nodes()
+            .all(|it| it.consensus.without_vote().is_empty())
+    };
+    cluster.propose(0, "paid").await;
+    cluster.applied(0, 1).await;
+    until("three vote", all_vote).await;
+    cluster.kill_all().await;
+
+    put_back(&cluster, 0, &old);
+    disguise(&cluster.seats[0].dir);
+    // Each start raises its life's number, until the others no longer recognise the old disk.
+    for _ in 0..8 {
+        cluster.kill(0).await;
+        let node = start(&cluster.seats[0], alone.clone(), cluster.timings).await;
+        cluster.nodes[0] = Some(node.unwrap());
+    }
+    cluster.propose(0, "forked").await;
+    cluster.start_one(1).await.unwrap();
+    cluster.start_one(2).await.unwrap();
+    let first = &cluster.node(0).consensus;
+    let has_stopped = || {
+        first
+            .doubt()
+            .is_some_and(|it| it.contains("has stopped serving"))
+    };
+    until("node 1 stops", has_stopped).await;
+    assert!(first.propose(0, "more".into()).await.is_err());
+    cluster.kill(0).await;
+    cluster.propose(0, "after").await;
+    cluster.applied(0, 2).await;
+    assert_eq!(cluster.node(1).states[0].texts(), ["paid", "after"]);
     cluster.kill_all().await;
 }
 

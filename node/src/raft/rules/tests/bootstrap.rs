@@ -161,6 +161,8 @@ impl Setup {
         });
         let answers: Vec<_> = answers.collect();
         let founders: Vec<_> = (0..self.founders).map(peer).collect();
+        let others = (0..self.seeds.max(self.founders)).filter(|at| *at != slot);
+        let configured: Vec<_> = others.map(peer).collect();
         let own = state.slots[slot];
         let me = Candidate {
             node_id: self.founder_id(slot),
@@ -169,7 +171,8 @@ impl Setup {
             groups: 0,
             ready: (own.disk == Disk::Ready).then(|| token(slot, own.generation).into()),
             uses_seeds: self.seeds > 0,
-            was_unknown: false,
+            configured: &configured,
+            unknown_to: None,
             called_by: state.caller(slot).filter(|_| self.hears_calls).map(|_| 9),
             listened: Listened::ForStartingNodes,
         };
@@ -177,7 +180,7 @@ impl Setup {
         let mut next = state.clone();
         next.round = state.round.filter(|(asker, _)| *asker != slot);
         match decide(me, &answers) {
-            Step::Wait(_) | Step::WaitToBeAdded(_) => {}
+            Step::Wait(_) | Step::WaitToBeAdded(..) => {}
             Step::Refuse(_) => next.slots[slot].is_up = false,
             Step::Ready => next.slots[slot].disk = Disk::Ready,
             Step::Bootstrap { tokens } => self.bootstrap(&mut next, slot, &tokens),

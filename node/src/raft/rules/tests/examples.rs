@@ -4,7 +4,7 @@ use roomcast_proto::peer as pb;
 
 use super::super::bootstrap::{Candidate, Step, decide};
 use super::super::meeting::{Side, yields};
-use super::super::rejoin::{Disk, Needs, SoleVoter, needs, sole_voter, was_removed};
+use super::super::rejoin::{Disk, Needs, SoleVoter, forked_from, needs, sole_voter, was_removed};
 use super::super::{Answer, Listened};
 use super::address;
 use crate::peers::PeerAddress;
@@ -54,7 +54,8 @@ fn first(founders: &[PeerAddress]) -> Candidate<'_> {
         groups: 0,
         ready: None,
         uses_seeds: false,
-        was_unknown: false,
+        configured: &[],
+        unknown_to: None,
         called_by: None,
         listened: Listened::ForRunningNodes,
     }
@@ -140,7 +141,7 @@ fn only_an_id_that_a_leader_vouches_for_joins_with_an_empty_disk() {
     );
     assert!(matches!(
         decide(me, &beside(false, false, true)),
-        Step::WaitToBeAdded(_)
+        Step::WaitToBeAdded(..)
     ));
     waits(&decide(me, &beside(true, true, false)), "leader to confirm");
     assert!(matches!(
@@ -149,11 +150,50 @@ fn only_an_id_that_a_leader_vouches_for_joins_with_an_empty_disk() {
     ));
     let voter = beside(true, false, true);
     assert!(matches!(decide(me, &voter), Step::Refuse(_)));
-    let was_unknown = true;
-    assert!(matches!(
-        decide(Candidate { was_unknown, ..me }, &voter),
-        Step::Join(_)
-    ));
+    let new_to = |cluster| Candidate {
+        unknown_to: Some(cluster),
+        ..me
+    };
+    assert!(matches!(decide(new_to("c"), &voter), Step::Join(_)));
+    assert!(matches!(decide(new_to("other"), &voter), Step::Refuse(_)));
+}
+
+#[test]
+fn a_caller_prevents_a_bootstrap_but_does_not_choose_the_cluster() {
+    let (founders, seeds) = ([peer(1)], [peer(2)]);
+    let me = Candidate {
+        uses_seeds: true,
+        configured: &seeds,
+        called_by: Some(9),
+        listened: Listened::ForStartingNodes,
+        ..first(&founders)
+    };
+    waits(&decide(me, &[silent(2), member(9, |_| {})]), "node 9");
+    let with_seed = [
+        silent(2),
+        member(9, |it| it.members = [(2, address(2))].into()),
+    ];
+    assert!(matches!(decide(me, &with_seed), Step::Apply(_)));
+}
+
+#[test]
+fn a_sole_voter_that_has_written_since_its_cluster_grew_has_forked() {
+    let grown = [member(2, |it| it.log_ends = vec![log(4, &[1, 2, 3])])];
+    let has_forked = |last, answers: &[Answer], leads| {
+        let last = log(last, &[]).last;
+        let own = [pb::LogEnd {
+            last,
+            ..log(1, &[1])
+        }];
+        forked_from(disk(&own), answers, leads).is_some()
+    };
+    assert!(!has_forked(3, &grown, false), "a prefix catches up");
+    assert!(has_forked(3, &grown, true) && has_forked(4, &grown, false));
+    let mut joint = log(4, &[1, 2, 3]);
+    let configs = &mut joint.membership.as_mut().unwrap().configs;
+    configs.insert(0, pb::membership::Config { voters: vec![1] });
+    let uncommitted = [member(2, |it| it.log_ends = vec![joint.clone()])];
+    assert!(!has_forked(9, &uncommitted, true));
 }
 
 #[test]
