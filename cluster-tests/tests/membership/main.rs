@@ -17,7 +17,7 @@ use std::time::Duration;
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::ledger::Ledger;
-use roomcast_cluster_tests::operator::{Discovery, Operator};
+use roomcast_cluster_tests::operator::{Discovery, Operator, command};
 use tokio::time::{Instant, sleep};
 
 const LATER: Duration = Duration::from_secs(60);
@@ -111,18 +111,27 @@ impl Site {
     }
 
     /// Makes the member at an index the leader of group 0, and stops leader spreading.
-    async fn lead_first_group(&mut self, index: usize) {
+    async fn lead_first_group(&self, index: usize) {
         let other = self.operator.members().into_iter().find(|at| *at != index);
         // The first transfer makes sure that at least one of the two moves the group.
         for to in [other.unwrap(), index] {
             let id = self.operator.id(to);
-            let args = ["transfer-leader", "--group", "0", "--to", &id.to_string()];
-            if self.first_leader(to).await != Some(id) {
-                self.operator.insist(&self.cluster, &args).await.unwrap();
-            }
-            let leader = || self.first_leader(to);
+            let leader = || self.transfer_first_group(to);
             eventually("the leader moves", leader, |leader| *leader == Some(id)).await;
         }
+    }
+
+    /// Asks each member in turn to transfer group 0, because a node of the released version acts
+    /// only when it leads. Returns the leader afterwards.
+    async fn transfer_first_group(&self, to: usize) -> Option<u64> {
+        let id = self.operator.id(to);
+        let args = ["transfer-leader", "--group", "0", "--to", &id.to_string()];
+        for index in self.operator.members() {
+            if self.first_leader(to).await != Some(id) {
+                command(&self.cluster, index, &args).await.unwrap();
+            }
+        }
+        self.first_leader(to).await
     }
 
     /// The leader of group 0 as the process at an index knows it.
