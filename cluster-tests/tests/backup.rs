@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::follower::read_behind;
@@ -370,8 +370,13 @@ async fn recovers_from_one_disk(cluster: &mut Cluster, all: &[String], mail: &Va
 
     // What is left of the old cluster has nothing to do with the new one.
     cluster.nodes[0].restart().unwrap();
-    let ended = cluster.nodes[0].wait_exit(SOON).await.unwrap();
-    let output = cluster.nodes[0].output();
-    assert!(ended.is_some_and(|status| !status.success()), "{output}");
-    assert!(output.contains("belongs to cluster"), "{output}");
+    let deadline = Instant::now() + SOON;
+    while http::get(cluster.addrs[0].client, "/readyz").await.is_err() {
+        assert!(Instant::now() < deadline, "the old node does not start");
+        sleep(Duration::from_millis(100)).await;
+    }
+    assert!(publish(cluster.addrs[0].api, "old").await.is_none());
+    assert!(publish(cluster.addrs[2].api, "new").await.is_some());
+    let all = [all, &["new".to_owned()]].concat();
+    assert_eq!(history(cluster.addrs[2].api).await, all);
 }

@@ -354,6 +354,9 @@ impl GroupLog {
         if tail.closed {
             return Err(closed());
         }
+        if tail.marks[self.id as usize].committed < index.marks.committed {
+            self.put_committed(&mut tail, index.marks);
+        }
         for record in records {
             let head = Head {
                 kind: Kind::Entry,
@@ -428,7 +431,8 @@ impl GroupLog {
         self.change(head, done, |index| index.marks.vote = Some(vote))
     }
 
-    /// Saves how far the group is committed, with whatever is written next.
+    /// Saves how far the group is committed. That is not worth a write of its own: it joins a
+    /// waiting write, or the group's next entries.
     ///
     /// # Errors
     /// The log is closed.
@@ -439,22 +443,25 @@ impl GroupLog {
             return Ok(());
         }
         index.marks.committed = Some(committed);
-        let head = Head {
-            group: self.id,
-            term: committed.term,
-            ..Head::of(Kind::Committed, committed.index)
-        };
         let mut tail = self.shared.tail.lock();
         if tail.closed {
             return Err(closed());
         }
-        if tail.is_empty() {
-            // It only saves a restarted node the wait for a leader: not worth a write of its own.
-            tail.marks[self.id as usize] = index.marks;
-        } else {
-            tail.put_mark(self.id, head, index.marks);
+        if !tail.is_empty() {
+            self.put_committed(&mut tail, index.marks);
         }
         Ok(())
+    }
+
+    fn put_committed(&self, tail: &mut Tail, marks: Marks) {
+        if let Some(committed) = marks.committed {
+            let head = Head {
+                group: self.id,
+                term: committed.term,
+                ..Head::of(Kind::Committed, committed.index)
+            };
+            tail.put_mark(self.id, head, marks);
+        }
     }
 
     fn change(&self, head: Head, done: Done, make: impl FnOnce(&mut Index)) -> io::Result<()> {
