@@ -178,15 +178,12 @@ impl Consensus {
         let reading = || "the log to be read".to_owned();
         let opened = start::open_log(&config, &identity);
         let wal = progress::told(&peers.waits, reading, opened).await;
-        let wal = wal.or_else(|e| founding::check_removed(&local, &[], &answers).and(Err(e)))?;
+        members::check_removed(&local, wal.as_ref().ok(), &answers).await?;
+        let wal = wal?;
         if wal.has_loss() {
             lives.gate.shut();
         }
         let groups = start_groups(&config, &identity, &wal, &local, machine).await?;
-        if let Err(removed) = founding::check_removed(&local, &groups, &answers) {
-            stop_groups(&groups, &wal).await;
-            return Err(removed);
-        }
         healing::allow_elections(&lives.gate, &groups, identity.initialized);
         local.groups.get_or_init(|| groups.clone());
         tokio::spawn(meeting::watch(local.clone(), token.clone()));

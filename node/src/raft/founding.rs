@@ -1,18 +1,15 @@
 //! Brings a node into its cluster at its start. [`super::rules::bootstrap`] makes the decisions;
 //! this module asks the peers and stores the results.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use roomcast_proto::peer as pb;
 
 use super::api::{Config, StartError};
-use super::group::Group;
 use super::identity::{Identity, Origin, Stage};
-use super::local::{Local, log_end};
+use super::local::Local;
 use super::rules::Answers;
 use super::rules::bootstrap::{Candidate, Step, decide};
-use super::rules::rejoin::was_removed;
 use super::seeds::Seeds;
 use super::survey::{configured, survey};
 use crate::peers::{
@@ -55,7 +52,7 @@ pub(super) async fn ask_one(
 
 /// Brings a node with data, or without, into its cluster; waits for the others as long as it takes.
 /// A node with data asks its peers once, which tells it whether its disk is an old one. It returns
-/// their answers for [`check_removed`]. A node of another cluster cannot keep it from starting.
+/// their answers for `members::check_removed`. A node of another cluster cannot keep it from starting.
 pub(super) async fn enter(
     config: &Config,
     local: &Local,
@@ -163,24 +160,6 @@ fn known_id(config: &Config, member: &pb::IdentifyResponse) -> StartError {
         dir: config.data_dir.clone(),
         address: own.map_or("HOST:PORT".to_owned(), |own| own.address.clone()),
     }
-}
-
-/// A node that its cluster has removed does not start. `groups` is empty if its log is unreadable.
-pub(super) fn check_removed(
-    local: &Local,
-    groups: &[Arc<Group>],
-    answers: &Answers,
-) -> Result<(), StartError> {
-    let logs: Vec<_> = groups.iter().map(|group| log_end(group)).collect();
-    let disk = local.disk(&logs);
-    if was_removed(disk, answers) {
-        return Err(StartError::Removed {
-            dir: local.data_dir.clone(),
-            node: disk.node_id,
-            cluster: disk.cluster_id.to_owned(),
-        });
-    }
-    Ok(())
 }
 
 /// Says what a node waits for, not too often.

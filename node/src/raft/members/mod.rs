@@ -32,6 +32,7 @@ use crate::peers::PeerAddress;
 
 use by_hand::not_here;
 pub(super) use drive::watch;
+pub(super) use removal::check_removed;
 use roll::rolls;
 
 /// How long all groups may take to commit one step of a change.
