@@ -15,6 +15,7 @@ use super::convert::{
     vote_request_from_wire, vote_response_to_wire,
 };
 use super::following::Feed;
+use super::group::Group;
 use super::local::Local;
 use super::settings::{ENTRY_BYTES_MAX, PAGE_BYTES};
 use super::space;
@@ -24,6 +25,16 @@ use crate::peers::{AppendStream, FollowStream, RaftHandler, SnapshotStream};
 
 fn in_doubt() -> Status {
     Status::unavailable("this node's disk may lack acknowledged entries")
+}
+
+/// No other node can lead beside a sole voter. If one tries, the voter's disk is an old one, and
+/// following would hide that its log has forked. [`super::meeting`] finds that out.
+fn reject_if_leading_alone(group: &Group) -> Result<(), Status> {
+    let raft = &group.raft;
+    match raft.is_leader() && raft.voter_ids().eq([*raft.node_id()]) {
+        true => Err(Status::unavailable("this node leads as the only voter")),
+        false => Ok(()),
+    }
 }
 
 fn second_leader() -> Status {
@@ -52,6 +63,7 @@ impl RaftHandler for Local {
         rest: Streaming<pb::AppendRequest>,
     ) -> Result<AppendStream, Status> {
         let group = self.group(first.group)?.clone();
+        reject_if_leading_alone(&group)?;
         let (peers, fault) = (self.peers.clone(), Fault::default());
         let (id, at_input) = (group.id, fault.clone());
         let (lives, follower) = (self.lives.clone(), group.clone());
@@ -98,6 +110,7 @@ impl RaftHandler for Local {
         message: pb::VoteRequest,
     ) -> Result<pb::VoteResponse, Status> {
         let group = self.group(message.group)?;
+        reject_if_leading_alone(group)?;
         let lives = &self.lives;
         if !lives.heard(from, message.lives.as_ref()) {
             tracing::warn!(node = from, "it runs on an old disk: it gets no vote");
@@ -127,6 +140,7 @@ impl RaftHandler for Local {
         pieces: Streaming<pb::SnapshotRequest>,
     ) -> Result<SnapshotStream, Status> {
         let group = self.group(offer.group)?;
+        reject_if_leading_alone(group)?;
         if !self.lives.gate.takes_entries() {
             return Err(in_doubt());
         }
