@@ -253,7 +253,11 @@ fn advertised(config: &ServeConfig, chosen: Option<&String>) -> Vec<String> {
     };
     places.extend(own.map(|own| own.address.clone()));
     if !listens.ip().is_unspecified() && listens.port() != 0 {
-        places.push(listens.to_string());
+        // After a move, the node's entry in its own list may still be the old IP address.
+        let is_listed = own.is_some_and(|own| own.address == places[0]);
+        let may_be_old = is_listed && places[0].parse::<std::net::SocketAddr>().is_ok();
+        let rank = if may_be_old { 0 } else { places.len() };
+        places.insert(rank, listens.to_string());
     }
     let mut seen = BTreeSet::new();
     places.retain(|place| seen.insert(place.clone()));
