@@ -25,6 +25,8 @@ use crate::state::{GivenNode, LEVEL_OF_GATEWAYS};
 const DEADLINE: Duration = Duration::from_secs(12);
 /// How long a leader may take for it: a removal waits for every group.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(40);
+/// How long a new member may be unknown here. A gateway gets the members once a second.
+const VIEW_LAG: Duration = Duration::from_secs(2);
 /// Pause before it is brought to the next leader.
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -71,11 +73,18 @@ impl Adapter {
 
     /// Lets a node go; its id is never used again.
     pub(crate) async fn remove_member(&self, node: NodeId) -> Result<(), MembersError> {
-        let members = self.consensus().members().into_iter();
-        let members: Vec<NodeId> = members.map(|member| member.id).collect();
-        if !members.contains(&node) {
-            let reason = format!("there is no node {node}; the members are {members:?}");
-            return Err(MembersError::Refused(reason));
+        let deadline = Instant::now() + VIEW_LAG;
+        loop {
+            let members = self.consensus().members().into_iter();
+            let members: Vec<NodeId> = members.map(|member| member.id).collect();
+            if members.contains(&node) {
+                break;
+            }
+            if Instant::now() >= deadline {
+                let reason = format!("there is no node {node}; the members are {members:?}");
+                return Err(MembersError::Refused(reason));
+            }
+            sleep(PAUSE).await;
         }
         self.change_members(Change::Remove(node)).await.map(drop)
     }
