@@ -16,8 +16,20 @@ const TAIL_LINES: usize = 60;
 const EXIT_POLL: Duration = Duration::from_millis(10);
 /// A node whose input has ended is killed after this.
 const EXIT_WITHIN: Duration = Duration::from_secs(10);
+/// A thread that waits for a hung disk cannot stop, so a pause does not wait longer than this.
+const PAUSE_WITHIN: Duration = Duration::from_secs(1);
 /// Tells a node to end when its input does.
 const PARENT_VARIABLE: &str = "ROOMCAST_PARENT_PIPE";
+
+/// Whether any thread of a process is not stopped.
+fn has_active_thread(pid: u32) -> bool {
+    let threads = fs::read_dir(format!("/proc/{pid}/task"))
+        .into_iter()
+        .flatten();
+    threads
+        .filter_map(|thread| fs::read_to_string(thread.ok()?.path().join("stat")).ok())
+        .any(|stat| !stat.contains(") T "))
+}
 
 /// What a process is started with, each time it is started.
 #[derive(Debug, Clone)]
@@ -201,7 +213,13 @@ impl NodeProcess {
     /// # Errors
     /// When the signal cannot be sent.
     pub fn pause(&self) -> io::Result<()> {
-        self.signal(Signal::SIGSTOP)
+        self.signal(Signal::SIGSTOP)?;
+        // The other threads continue until one thread has handled the signal.
+        let deadline = Instant::now() + PAUSE_WITHIN;
+        while self.pid().is_some_and(has_active_thread) && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        Ok(())
     }
 
     /// SIGCONT.
