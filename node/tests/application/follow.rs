@@ -360,7 +360,8 @@ fn records(all: &[Followed]) -> impl Iterator<Item = &LifecycleRecord> {
 
 #[tokio::test]
 async fn nothing_is_missed_and_nothing_told_twice_while_nodes_come_and_go() {
-    let mut nodes = Nodes::start(&[("resume-window", "1s"), ("lease", "2s")]).await;
+    // The window outlasts the lease. Otherwise a stopped node would be chosen to run the handlers.
+    let mut nodes = Nodes::start(&[("resume-window", "6s"), ("lease", "2s")]).await;
     let everything = FollowOptions::default();
     let mut follow = nodes.follow(0, &everything);
     let start = mark(&mut follow).await;
