@@ -16,7 +16,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "there are two clusters: this one has stopped serving because the other is older"
+          summary: "there are two clusters, and the nodes of the younger one have stopped serving"
           description: "move the data directories of the younger cluster's nodes aside and restart them, so that they join the older cluster; if the address was given to another cluster on purpose, remove that member (`roomcast remove-node`) or seed; see docs/observing.md#two-clusters"
       - alert: RoomcastOtherCluster
         expr: "roomcast_other_cluster == 1"

@@ -186,7 +186,7 @@ tests:
           - exp_labels: {severity: critical, namespace: rooms, pod: rel-roomcast-1}
             exp_annotations:
               summary: >-
-                there are two clusters: this one has stopped serving because the other is older
+                there are two clusters, and the nodes of the younger one have stopped serving
               description: >-
                 move the data directories of the younger cluster's nodes aside and restart them, so
                 that they join the older cluster; if the address was given to another cluster on

@@ -98,7 +98,7 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        what: "there are two clusters: this one has stopped serving because the other is older",
+        what: "there are two clusters, and the nodes of the younger one have stopped serving",
         help: TWO_CLUSTERS_HELP,
         see: "observing.md#two-clusters",
         effects: &["OtherCluster", "PeerDown", "NoLeader", "NotReady"],
