@@ -52,7 +52,7 @@ pub(super) async fn ask_one(
 
 /// Brings a node with data, or without, into its cluster; waits for the others as long as it takes.
 /// A node with data asks its peers once, which tells it whether its disk is an old one. It returns
-/// their answers for `members::check_removed`. A node of another cluster cannot keep it from starting.
+/// their answers for `members::check_removed`. No node of another cluster prevents its start.
 pub(super) async fn enter(
     config: &Config,
     local: &Local,
