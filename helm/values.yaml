@@ -49,6 +49,11 @@ recover:
   # their disks. Helm prints the steps.
   enabled: false
 
+scaleGuard:
+  # Rejects a `kubectl scale` that removes nodes or the last gateway. Recommended. It is off by default
+  # because it needs Kubernetes 1.30 and the permission to create a cluster-wide admission policy.
+  enabled: false
+
 gateway:
   # Pods without disks that only serve clients; then the pods with disks do not. Small clusters need
   # none.

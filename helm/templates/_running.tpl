@@ -49,10 +49,10 @@ clients, and pods that cannot take part in a scale-down with the service account
 {{- dict "ready" $ready "serving" $serving "unprepared" $unprepared | toJson -}}
 {{- end -}}
 
-{{/* Not empty if this upgrade takes away half of the pods or more: the rest has a majority only after they have left. */}}
-{{- define "roomcast.removesMajority" -}}
-{{- $set := include "roomcast.runningSet" . | fromJson -}}
-{{- if le (int (mul 2 .Values.replicas)) (int (dig "spec" "replicas" 0 $set)) -}}
+{{/* Not empty if this upgrade removes pods, and every running pod is set up to leave with this upgrade's account. */}}
+{{- define "roomcast.checksScaleDown" -}}
+{{- $running := int (dig "spec" "replicas" 0 (include "roomcast.runningSet" . | fromJson)) -}}
+{{- if and (lt (int .Values.replicas) $running) (not (include "roomcast.runningPods" (list . $running) | fromJson).unprepared) -}}
 true
 {{- end -}}
 {{- end -}}
@@ -78,7 +78,8 @@ true
 {{- if le (int (mul 2 $ready)) $wanted -}}
 {{- fail (printf "replicas: only %d of the %d pods that would remain are ready, which is not a majority. Repair them first; if the cluster has never started, uninstall and install again" $ready $wanted) -}}
 {{- end -}}
-{{- if and (include "roomcast.removesMajority" $) (include "roomcast.runningPods" (list $ $running) | fromJson).unprepared -}}
+{{- /* If half of the pods or more are removed, the rest has a majority only after they have left. */ -}}
+{{- if and (le (int (mul 2 $wanted)) $running) (not (include "roomcast.checksScaleDown" $)) -}}
 {{- fail (printf "replicas: some running pods come from an older chart or other values, and may fail to leave. Upgrade with replicas=%d first, wait for the rollout, then scale down" $running) -}}
 {{- end -}}
 {{- end -}}

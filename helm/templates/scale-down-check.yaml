@@ -1,4 +1,4 @@
-{{- if and (include "roomcast.leaves" .) (include "roomcast.removesMajority" .) }}
+{{- if include "roomcast.checksScaleDown" . }}
 {{- $name := include "roomcast.fullname" . }}
 # The departing pods can leave only if they reach the Kubernetes API. This pod makes the same request first, with the
 # same account. If it fails, Helm changes nothing.

@@ -24,7 +24,7 @@ import yaml
 from command import check_flags, check_start, check_values, flag, later_flags
 from links import check_links
 from monitoring import check_monitoring
-from objects import Doc, box, find, of_kind, pod
+from objects import WORKLOADS, Doc, box, find, of_kind, pod
 from repair import check_repair
 from upgrades import check_upgrades
 
@@ -209,6 +209,26 @@ def check_platforms(report: Report, helm: str, kube: str) -> None:
     report.claim("subchart", f"renders\n{done.stderr}", "kind: StatefulSet" in done.stdout)
 
 
+def check_scale_guard(report: Report, helm: str, oldest: str, kube: str) -> None:
+    """The policy names this release's workloads. `helm/e2e` tests its rules on a real cluster."""
+    sets = ["scaleGuard.enabled=true", "gateway.enabled=true"]
+    docs = read(template(helm, kube, sets=sets).stdout)
+    problems = schema_problems(kube, docs)
+    report.claim("scaleGuard", f"fits the schemas: {problems}", not problems)
+    policy = find(docs, "ValidatingAdmissionPolicy")
+    rules = policy["spec"]["matchConstraints"]["resourceRules"]
+    guarded = {(*rule["resources"], *rule["resourceNames"]) for rule in rules}
+    workloads = {(f"{doc['kind'].lower()}s/scale", doc["metadata"]["name"])
+                 for doc in of_kind(docs, *WORKLOADS)}
+    report.claim("scaleGuard", f"covers {workloads}: {guarded}", guarded == workloads)
+    bound = find(docs, "ValidatingAdmissionPolicyBinding")["spec"]["policyName"]
+    report.claim("scaleGuard", "is bound", bound == policy["metadata"]["name"])
+    report.claim("scaleGuard", f"is rejected on Kubernetes {oldest}",
+                 "1.30 or later" in template(helm, oldest, sets=sets).stderr)
+    report.claim("default values", "need no cluster-wide permission",
+                 all("namespace" in doc["metadata"] for doc in read(template(helm, kube).stdout)))
+
+
 def check_refusals(report: Report, helm: str, kube: str) -> None:
     for sets, word in REFUSED:
         done = template(helm, kube, sets=sets)
@@ -352,6 +372,7 @@ def main() -> None:
     check_refusals(report, helm, kubes[-1])
     check_released(report, helm, kubes[-1])
     check_version(report, read(template(helm, kubes[-1]).stdout))
+    check_scale_guard(report, helm, kubes[0], kubes[-1])
     check_platforms(report, helm, kubes[-1])
     rendered["a scale-down"] = check_upgrades(helm, CHART, kubes[-1], report.claim)
     problems = schema_problems(kubes[-1], rendered["a scale-down"])

@@ -51,7 +51,11 @@ class Upgrade:
 
 
 UPGRADES = [
-    Upgrade("5 to 3", ["replicas=5"], [], lambda d: not checks_first(d)),
+    # Otherwise 7 to 5 and then 5 to 3 could leave three pods for seven voters.
+    Upgrade("5 to 3", ["replicas=5"], [], checks_first),
+    Upgrade("3 to 5", [], ["replicas=5"], lambda d: not checks_first(d)),
+    Upgrade("5 to 3 from pods that cannot leave", ["replicas=5", "core.leaveWhenScaledDown=false"],
+            [], lambda d: not checks_first(d)),
     Upgrade("5 to 3 with the last pods down", ["replicas=5"], [], nodes_serve, ("-3", "-4")),
     Upgrade("5 to 3 with the first pods down", ["replicas=5"], [], "majority", ("-0", "-1")),
     Upgrade("3 to 1", [], ["replicas=1"], lambda d: checks_first(d) and expects(d) == "3"),
