@@ -18,7 +18,7 @@ use crate::peers::QUESTION_TIMEOUT;
 use crate::raft::api::ChangeError;
 use crate::raft::group::Group;
 use crate::raft::local::Local;
-use crate::raft::rules::change::{Roll, pending};
+use crate::raft::rules::change::{LogReport, Roll, pending, read_index};
 use crate::raft::rules::plan::{Seen, plan};
 use crate::raft::survey::ask_members;
 
@@ -166,15 +166,9 @@ async fn seen(local: &Local, group: &Group, roll: &Roll, since: Instant) -> Vec<
 /// Brings another group to the membership of group 0.
 async fn follow(local: &Local, group: &Group, roll: &Roll) -> Result<(), ChangeError> {
     let first = &local.started()[0];
-    let is_due = |wanted: &Roll| {
-        wanted.is_settled && (wanted.voters != roll.voters || wanted.nodes != roll.nodes)
-    };
-    if !is_due(&first.roll()) || !is_current(local, first).await {
-        return Ok(());
-    }
-    // Read after the wait, which may have brought a newer one.
     let wanted = first.roll();
-    if !is_due(&wanted) {
+    let is_due = wanted.is_settled && (wanted.voters != roll.voters || wanted.nodes != roll.nodes);
+    if !is_due || !is_current(local, first, &wanted).await {
         return Ok(());
     }
     if !wanted.voters.contains(&local.peers.node_id()) {
@@ -205,22 +199,24 @@ async fn follow(local: &Local, group: &Group, roll: &Roll) -> Result<(), ChangeE
     }
 }
 
-/// Whether this node knows what the first group has decided last: else it would undo that.
-async fn is_current(local: &Local, first: &Group) -> bool {
-    if first.status().leading {
-        return true;
-    }
-    let mut leader = local.other_members();
-    leader.retain(|member| Some(member.id) == first.status().leader);
-    let responses = ask_members(local, &leader, QUESTION_TIMEOUT).await;
-    let Some(answer) = responses.first() else {
+/// Whether this membership is the newest one that group 0 has committed. Following an older one
+/// would undo a change.
+async fn is_current(local: &Local, first: &Group, roll: &Roll) -> bool {
+    let mut voters = local.other_members();
+    voters.retain(|member| roll.voters.contains(&member.id));
+    let responses = ask_members(local, &voters, QUESTION_TIMEOUT).await;
+    let trusted = responses.iter().filter(|it| !it.in_doubt);
+    let mut reports: BTreeMap<NodeId, LogReport> = trusted
+        .filter_map(|it| Some((it.node_id, LogReport::of(it.leads, it.log_ends.first()?))))
+        .collect();
+    let own = LogReport::of(first.status().leading, &local.log_ends()[0]);
+    reports.insert(local.peers.node_id(), own);
+    let Some(index) = read_index(&roll.voters, &reports) else {
         return false;
     };
-    let end = answer.log_ends.first().and_then(|end| end.last.as_ref());
-    let end = end.map_or(u64::MAX, |last| last.index);
     let deadline = Instant::now() + QUESTION_TIMEOUT;
-    while answer.leads && first.applied() < end && Instant::now() < deadline {
+    while first.applied() < index && Instant::now() < deadline {
         sleep(Duration::from_millis(20)).await;
     }
-    answer.leads && first.applied() >= end
+    first.applied() >= index && first.roll() == *roll
 }
