@@ -13,12 +13,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use roomcast_cluster_tests::backend::{NAMESPACE, TAKE, TestBackend};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::follower::read_behind;
 use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::oracle::lifecycle::Told;
 use roomcast_cluster_tests::process::roomcast_binary;
 use roomcast_cluster_tests::session::{Session, offset_of};
+use roomcast_cluster_tests::wire::{Wire, event};
 use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::task::JoinSet;
@@ -283,15 +285,18 @@ async fn after_a_restore_only_offsets_within_the_backup_are_resumed() {
     back.wait_events(2, SOON).await.unwrap();
     assert_eq!([&back.events[0][1], &back.events[1][1]], ["b", "c"]);
 
-    for (session, is_within) in [(&within, true), (&beyond, false)] {
+    // A reader with a discarded offset has seen "a" and "b", and must not get them again.
+    let end_of_backup = offset_of(&beyond.events[1]).unwrap().index;
+    for (session, is_within, next) in [(&within, true, "b"), (&beyond, false, "c")] {
         let after = offset_of(session.events.last().unwrap()).unwrap();
         let told = read_behind(api, "/", after, 1).await.unwrap();
         assert_eq!(matches!(told[0].1, Told::Gap), !is_within, "{told:?}");
+        assert!(is_within || told[0].0.index > end_of_backup, "{told:?}");
         let path = format!("/v1/history?namespace=/&room={ROOM}&after={after}");
         let page = http::get(api, &path).await.unwrap();
         let page: Value = serde_json::from_str(&page.body).unwrap();
         assert_eq!(page["complete"], json!(is_within), "{page}");
-        assert_eq!(page["events"][0]["args"][0] == "b", is_within, "{page}");
+        assert_eq!(page["events"][0]["args"][0], next, "{page}");
     }
 
     // A second restore with the same backup and word reuses the positions of the first.
@@ -334,6 +339,31 @@ async fn a_gateway_exits_when_its_cluster_is_restored_and_then_joins_the_new_one
     assert!(output.contains("seeds now belong to cluster"), "{output}");
     cluster.restart(GATEWAY).await.unwrap();
     assert_eq!(history(cluster.addrs[GATEWAY].api).await, ["a"]);
+}
+
+/// Connects a new client to the backend's namespace, and waits until the backend has a number.
+async fn reaches_backend(addr: SocketAddr, number: u64) {
+    let mut wire = Wire::connect(addr, "").await.unwrap();
+    let connected = wire.connect_namespace(NAMESPACE, &json!({})).await;
+    assert_eq!(connected.unwrap().kind, '0');
+    let (text, _) = event(NAMESPACE, Some(1), TAKE, &[json!(number)]);
+    assert!(wire.send(text).await);
+    assert_eq!(wire.packet(SOON).await.unwrap().data, json!([number]));
+}
+
+#[tokio::test]
+async fn a_backend_that_runs_across_a_restore_serves_the_new_cluster() {
+    let spec = ClusterSpec::new(3).flag("--backend-policies", "/app=wait");
+    let mut cluster = Cluster::start(&spec).await.unwrap();
+    let backend = TestBackend::start(cluster.apis());
+    reaches_backend(cluster.addrs[1].client, 0).await;
+    let file = back_up(&cluster).await;
+    restore_in_place(&mut cluster, 3, &file).await;
+
+    for (addr, number) in cluster.clients().into_iter().zip(1..) {
+        reaches_backend(addr, number).await;
+    }
+    backend.with(|record| assert_eq!(record.taken, [0, 1, 2, 3].into()));
 }
 
 async fn refuses_what_is_not_whole(cluster: &Cluster, file: &Path) {

@@ -4,7 +4,7 @@ import {
   Adapter, ClusterAdapterWithHeartbeat, MessageType,
   type BroadcastOptions, type ClusterAdapterOptions, type ClusterMessage, type ClusterResponse, type Room, type Session,
 } from "socket.io-adapter";
-import { Follower, reaches } from "./follower.js";
+import { Follower, reaches, sameLog } from "./follower.js";
 import { Nodes, warn, type NodesOptions } from "./nodes.js";
 import { Outbox } from "./outbox.js";
 import type { HistoryResponse__Output } from "./protocol/roomcast/v1/HistoryResponse.js";
@@ -85,7 +85,7 @@ class Channel {
 
   /** Waits until what is in the log up to this offset was delivered here. */
   passes(place: string): Promise<void> {
-    if (this.passed && reaches(this.passed, place)) return Promise.resolve();
+    if (sameLog(this.passed, place) && reaches(this.passed, place)) return Promise.resolve();
     return new Promise((resolve) => { this.awaited.set(place, resolve); });
   }
 

@@ -11,6 +11,11 @@ export function reaches(offset: string, other: string): boolean {
   return index > otherIndex || (index === otherIndex && operation >= otherOperation);
 }
 
+/** Do both offsets belong to one log? A restore starts another log, whose positions can be lower. */
+export function sameLog(offset: string, other: string): boolean {
+  return offset.split(".", 1)[0] === other.split(".", 1)[0];
+}
+
 /** Reads the events of a namespace in the log's order, each once, over all nodes that come and go. */
 export class Follower {
   /** Resolves when nothing that is published from then on can be missed. */

@@ -228,10 +228,11 @@ impl Follow {
             None => Some(self.group.view().position()),
         };
         let view = self.group.view();
-        let cursor = view.follow_cursor(after.unwrap_or_default());
+        let start = after.or(view.restore_point()).unwrap_or(Position::ZERO);
+        let cursor = view.follow_cursor(start);
         match (view.follow_page(&self.query(), cursor), after) {
             (FollowPage::Gap(at), _) => self.gap(&view, at),
-            (FollowPage::Told { .. }, None) => self.gap(&view, Position::ZERO),
+            (FollowPage::Told { .. }, None) => self.gap(&view, start),
             (FollowPage::Told { .. }, Some(after)) => {
                 self.cursor = Some(cursor);
                 self.push(after, What::Mark);

@@ -223,10 +223,11 @@ impl Io {
         let from = match from {
             HistoryFrom::Oldest => state::HistoryFrom::Oldest,
             HistoryFrom::Last(count) => state::HistoryFrom::Last(count),
-            // An offset of another log says nothing about this one: everything is later.
+            // An offset of another log says nothing about this one.
             HistoryFrom::After(after) if !group.view().has_offset(after.epoch, after.index) => {
-                is_discarded = group.view().is_restored();
-                state::HistoryFrom::Oldest
+                let restored = group.view().restore_point();
+                is_discarded = restored.is_some();
+                restored.map_or(state::HistoryFrom::Oldest, state::HistoryFrom::After)
             }
             HistoryFrom::After(after) => {
                 state::HistoryFrom::After(Position::new(after.index, after.op))

@@ -72,6 +72,13 @@ impl GroupState {
         !self.lineage.ancestors.is_empty()
     }
 
+    /// Where the latest restore continued this log. A reader with a discarded offset continues
+    /// here, because it has probably read the events of the backup.
+    pub(crate) fn restore_point(&self) -> Option<Position> {
+        self.is_restored()
+            .then(|| Position::new(self.lineage.restored_at, 0))
+    }
+
     /// Whether a position came from the backup that this log was restored from.
     pub(super) fn is_from_backup(&self, position: Position) -> bool {
         position.index < self.lineage.restored_at
