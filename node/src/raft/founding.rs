@@ -8,13 +8,11 @@ use roomcast_proto::peer as pb;
 use super::api::{Config, StartError};
 use super::identity::{Identity, Origin, Stage};
 use super::local::Local;
-use super::rules::Answers;
 use super::rules::bootstrap::{Candidate, Step, decide};
+use super::rules::{Answers, Listened};
 use super::seeds::Seeds;
-use super::survey::{configured, survey};
-use crate::peers::{
-    PeerAddress, Peers, QUESTION_TIMEOUT, Waits, client_over, connect_lazily, innermost,
-};
+use super::survey::{configured, survey, unidentified};
+use crate::peers::{PeerAddress, QUESTION_TIMEOUT, Waits};
 
 /// Between two rounds of questions.
 pub(crate) const ROUND: Duration = Duration::from_millis(200);
@@ -32,22 +30,6 @@ pub(crate) fn canonical(members: &[PeerAddress]) -> String {
         .map(|m| format!("{}={}", m.id, m.address))
         .collect();
     members.join(",")
-}
-
-/// Asks whoever answers at an address what it is.
-pub(super) async fn ask_one(
-    address: &str,
-    peers: &Peers,
-    question: pb::IdentifyRequest,
-    limit: Duration,
-) -> Result<pb::IdentifyResponse, String> {
-    let channel = connect_lazily(address, peers.tls.as_ref());
-    let mut client = client_over(channel.ok_or("the address is not usable")?);
-    let answer = tokio::time::timeout(limit, client.identify(question)).await;
-    match answer.map_err(|_| "no answer in time")? {
-        Ok(answer) => Ok(answer.into_inner()),
-        Err(status) => Err(innermost(&status)),
-    }
 }
 
 /// Brings a node with data, or without, into its cluster; waits for the others as long as it takes.
@@ -84,6 +66,11 @@ async fn find_cluster(
         let listened = local.listened();
         let answers = survey(local, QUESTION_TIMEOUT).await;
         let configured = configured(local, QUESTION_TIMEOUT).await;
+        // Until then, an address without a response prevents a bootstrap anyway.
+        let unidentified = match listened {
+            Listened::ForStartingNodes => unidentified(&configured, &answers).await,
+            _ => None,
+        };
         let me = Candidate {
             node_id: config.node_id,
             founders: &config.initial_cluster,
@@ -94,6 +81,7 @@ async fn find_cluster(
             configured: &configured,
             unknown_to: unknown_to.as_deref(),
             called_by: local.called_by().first().copied(),
+            unidentified,
             listened,
         };
         let founder = || ready.clone().expect("a founder is ready first");

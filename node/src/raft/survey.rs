@@ -7,15 +7,18 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use roomcast_proto::peer as pb;
-use tokio::net::lookup_host;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
-use super::founding::ask_one;
 use super::local::Local;
 use super::meeting;
 use super::rules::Answers;
 use crate::limits::CALLER_REMEMBERED;
-use crate::peers::PeerAddress;
+use crate::peers::{PeerAddress, Peers, QUESTION_TIMEOUT, client_over, connect_lazily, innermost};
+
+/// The first bytes of an HTTP/2 connection. A peer port with TLS responds to them with an alert.
+const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// Asks every address that this node can know: its members, its configuration, every address of
 /// each seed's name, and recent callers. After that it asks the members that the responses name.
@@ -127,6 +130,52 @@ pub(super) async fn ask(local: &Local, nodes: &[PeerAddress], limit: Duration) -
     .await
 }
 
+/// Asks the node at an address what it is.
+pub(super) async fn ask_one(
+    address: &str,
+    peers: &Peers,
+    question: pb::IdentifyRequest,
+    limit: Duration,
+) -> Result<pb::IdentifyResponse, String> {
+    let channel = connect_lazily(address, peers.tls.as_ref());
+    let mut client = client_over(channel.ok_or("the address is not usable")?);
+    let answer = tokio::time::timeout(limit, client.identify(question)).await;
+    match answer.map_err(|_| "no answer in time")? {
+        Ok(answer) => Ok(answer.into_inner()),
+        Err(status) => Err(innermost(&status)),
+    }
+}
+
+/// A configured address that has a server but gave no response, and the error of the request.
+pub(super) async fn unidentified<'a>(
+    configured: &[PeerAddress],
+    answers: &'a Answers,
+) -> Option<(&'a str, &'a str)> {
+    let failed = answers
+        .iter()
+        .filter(|(peer, _)| configured.iter().any(|it| it.address == peer.address))
+        .filter_map(|(peer, answer)| Some((peer.address.as_str(), answer.as_ref().err()?)));
+    let probes = failed.map(|(address, error)| async move {
+        has_server(address)
+            .await
+            .then_some((address, error.as_str()))
+    });
+    join_all(probes).await.into_iter().flatten().next()
+}
+
+/// Whether an address sends anything or keeps a connection open. A proxy without a server behind
+/// it accepts the connection, too, but closes it without sending.
+async fn has_server(address: &str) -> bool {
+    let Ok(Ok(mut stream)) = timeout(QUESTION_TIMEOUT, TcpStream::connect(address)).await else {
+        return false;
+    };
+    let first_byte = timeout(QUESTION_TIMEOUT, async {
+        stream.write_all(HTTP2_PREFACE).await?;
+        stream.read_u8().await
+    });
+    !matches!(first_byte.await, Ok(Err(_)))
+}
+
 /// The responses of those of these nodes that responded under their own id, in this cluster.
 pub(super) async fn ask_members(
     local: &Local,
@@ -151,5 +200,14 @@ mod tests {
         assert!(of(&["127.0.0.1:5000", "[::1]:5000"]).is_empty());
         let pods = ["127.0.0.2:5000", "127.0.0.3:5000"];
         assert_eq!(of(&pods), pods);
+    }
+
+    #[tokio::test]
+    async fn a_hung_server_is_a_server_and_a_proxy_without_one_is_not() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let close_at_once = async { drop(listener.accept().await.unwrap()) };
+        assert!(!tokio::join!(has_server(&address), close_at_once).0);
+        assert!(has_server(&address).await);
     }
 }

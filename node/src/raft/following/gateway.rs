@@ -20,8 +20,9 @@ use crate::peers::{
 };
 use crate::raft::api::{Config, StartError, StateMachine};
 use crate::raft::consensus::{Consensus, Part};
-use crate::raft::founding::{ROUND, ask_one, canonical};
+use crate::raft::founding::{ROUND, canonical};
 use crate::raft::progress;
+use crate::raft::survey::ask_one;
 
 /// See the module's text.
 pub(in crate::raft) struct Gateway {

@@ -12,7 +12,7 @@ use super::followed::Followed;
 use super::pull::is_up;
 use crate::peers::{Peers, QUESTION_TIMEOUT};
 use crate::raft::api::FatalHook;
-use crate::raft::founding::ask_one;
+use crate::raft::survey::ask_one;
 
 /// Time between two checks.
 const CHECK_EVERY: Duration = Duration::from_secs(2);

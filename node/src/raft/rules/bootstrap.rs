@@ -32,6 +32,9 @@ pub(in crate::raft) struct Candidate<'a> {
     pub(in crate::raft) unknown_to: Option<&'a str>,
     /// A member of some cluster that has called this node recently.
     pub(in crate::raft) called_by: Option<NodeId>,
+    /// A configured address whose server gave no response, and the error. It may be a member that
+    /// hangs or has other TLS settings; the calls of such a member do not arrive either.
+    pub(in crate::raft) unidentified: Option<(&'a str, &'a str)>,
     pub(in crate::raft) listened: Listened,
 }
 
@@ -86,6 +89,13 @@ pub(in crate::raft) fn decide<'a>(me: Candidate<'_>, answers: &'a [Answer]) -> S
     };
     if !me.listened.is_enough_for(answers) {
         return Step::Wait("calls from the members of an existing cluster".to_owned());
+    }
+    if let Some((address, error)) = me.unidentified {
+        return Step::Wait(format!(
+            "the server at {address} to respond ({error}): it may be a member of an existing \
+             cluster, so this node does not bootstrap a new one. Check that both have the same \
+             peer TLS settings"
+        ));
     }
     let Some(token) = me.ready else {
         return Step::Ready;

@@ -174,6 +174,7 @@ impl Setup {
             configured: &configured,
             unknown_to: None,
             called_by: state.caller(slot).filter(|_| self.hears_calls).map(|_| 9),
+            unidentified: None,
             listened: Listened::ForStartingNodes,
         };
         let cluster = |member: &pb::IdentifyResponse| member.cluster_id.parse::<usize>().unwrap();

@@ -57,6 +57,7 @@ fn first(founders: &[PeerAddress]) -> Candidate<'_> {
         configured: &[],
         unknown_to: None,
         called_by: None,
+        unidentified: None,
         listened: Listened::ForRunningNodes,
     }
 }
