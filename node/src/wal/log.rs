@@ -7,9 +7,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
+use std::time::Instant;
 
 use parking_lot::{Condvar, Mutex};
 
+use super::commit_mark::COMMIT_MARK_DELAY;
 use super::disk::{Disk, RealDisk};
 use super::frame::{Head, Kind, Place};
 use super::index::{EntryId, Index, Marks, Record, SavedVote};
@@ -71,16 +73,23 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    /// What the writer writes next; waits for it. `None` when the log is closed.
-    pub(super) fn next_batch(&self) -> Option<Batch> {
-        let mut tail = self.tail.lock();
-        while tail.is_empty() {
+    /// What the writer writes next; waits for it. `None` when the log is closed. `marks_due` is the
+    /// writer's timer for commit marks that have found no write to join.
+    pub(super) fn next_batch(&self, marks_due: &mut Instant) -> Option<Batch> {
+        loop {
+            if Instant::now() >= *marks_due {
+                *marks_due = Instant::now() + COMMIT_MARK_DELAY;
+                self.put_commit_marks();
+            }
+            let mut tail = self.tail.lock();
+            if !tail.is_empty() {
+                return Some(tail.take());
+            }
             if tail.closed {
                 return None;
             }
-            self.wake.wait(&mut tail);
+            self.wake.wait_until(&mut tail, *marks_due);
         }
-        Some(tail.take())
     }
 
     /// Everything before this place is written.
@@ -163,6 +172,7 @@ struct Writing {
 
 impl Writing {
     fn close(&self) {
+        self.shared.put_commit_marks();
         {
             let mut tail = self.shared.tail.lock();
             if !tail.closed {
@@ -354,9 +364,7 @@ impl GroupLog {
         if tail.closed {
             return Err(closed());
         }
-        if tail.marks[self.id as usize].committed < index.marks.committed {
-            self.put_committed(&mut tail, index.marks);
-        }
+        tail.put_commit_mark(self.id, index.marks);
         for record in records {
             let head = Head {
                 kind: Kind::Entry,
@@ -402,14 +410,6 @@ impl GroupLog {
     pub(crate) fn purge(&self, upto: EntryId, done: Done) -> io::Result<()> {
         let marks = self.marks();
         let jumps = marks.last.map(|last| last.index) < Some(upto.index);
-        if jumps && let Some(committed) = marks.committed {
-            // What is committed stays: after a restart too.
-            let head = Head {
-                term: committed.term,
-                ..Head::of(Kind::Committed, committed.index)
-            };
-            self.change(head, Box::new(drop), |_| {})?;
-        }
         let head = Head {
             detail: u8::from(jumps),
             term: upto.term,
@@ -431,45 +431,14 @@ impl GroupLog {
         self.change(head, done, |index| index.marks.vote = Some(vote))
     }
 
-    /// Saves how far the group is committed. That is not worth a write of its own: it joins a
-    /// waiting write, or the group's next entries.
-    ///
-    /// # Errors
-    /// The log is closed.
-    pub(crate) fn save_committed(&self, committed: EntryId) -> io::Result<()> {
-        let mut index = self.index().lock();
-        let known = Some(committed) <= index.marks.last;
-        if !known || Some(committed) <= index.marks.committed {
-            return Ok(());
-        }
-        index.marks.committed = Some(committed);
-        let mut tail = self.shared.tail.lock();
-        if tail.closed {
-            return Err(closed());
-        }
-        if !tail.is_empty() {
-            self.put_committed(&mut tail, index.marks);
-        }
-        Ok(())
-    }
-
-    fn put_committed(&self, tail: &mut Tail, marks: Marks) {
-        if let Some(committed) = marks.committed {
-            let head = Head {
-                group: self.id,
-                term: committed.term,
-                ..Head::of(Kind::Committed, committed.index)
-            };
-            tail.put_mark(self.id, head, marks);
-        }
-    }
-
     fn change(&self, head: Head, done: Done, make: impl FnOnce(&mut Index)) -> io::Result<()> {
         let mut index = self.index().lock();
         let mut tail = self.shared.tail.lock();
         if tail.closed {
             return Err(closed());
         }
+        // First, so that a purge beyond the last entry keeps committed entries after a restart.
+        tail.put_commit_mark(self.id, index.marks);
         make(&mut index);
         let head = Head {
             group: self.id,
@@ -484,6 +453,6 @@ impl GroupLog {
     }
 }
 
-fn closed() -> io::Error {
+pub(super) fn closed() -> io::Error {
     io::Error::new(io::ErrorKind::NotConnected, "the log is closed")
 }

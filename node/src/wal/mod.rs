@@ -16,6 +16,7 @@ mod index;
 mod tail;
 mod writer;
 
+mod commit_mark;
 mod log;
 mod reader;
 

@@ -40,7 +40,8 @@ impl Writer {
 
     /// Runs until the log is closed, or the disk fails.
     pub(super) fn run(mut self) {
-        while let Some(batch) = self.shared.next_batch() {
+        let mut marks_due = Instant::now();
+        while let Some(batch) = self.shared.next_batch(&mut marks_due) {
             if self.step(batch).is_err() {
                 return;
             }

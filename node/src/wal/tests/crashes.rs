@@ -132,6 +132,27 @@ fn a_failed_write_or_sync_closes_the_log_and_says_so() {
 }
 
 #[test]
+fn a_commit_mark_becomes_durable_without_another_write() {
+    let disk = SimulatedDisk::default();
+    let committed_after_crash = || {
+        let marks = open(&disk.reboot(0)).unwrap().group(0).marks();
+        marks.committed.map(|id| id.index)
+    };
+    let wal = open(&disk).unwrap();
+    Step::Append(0, 1, 10).run(&wal).unwrap();
+    Step::Committed(0, 6).run(&wal).unwrap();
+    let is_durable = (0..600).any(|_| {
+        std::thread::sleep(std::time::Duration::from_millis(50));
+        committed_after_crash() == Some(6)
+    });
+    assert!(is_durable, "the mark of an idle log is not written");
+
+    Step::Committed(0, 9).run(&wal).unwrap();
+    wal.close();
+    assert_eq!(committed_after_crash(), Some(9));
+}
+
+#[test]
 fn a_torn_end_of_every_length_loses_the_last_batch_only() {
     let disk = SimulatedDisk::default();
     let wal = open(&disk).unwrap();
