@@ -171,7 +171,7 @@ groups:
           summary: "the certificate of the {{ $labels.port }} port expires within a week, or has expired"
           description: "put a new one into its file: it is read again by itself; see docs/operations.md#when-a-certificate-changes"
       - alert: RoomcastPeerTlsFailing
-        expr: "increase(roomcast_tls_handshakes_failed_total{port=\"peer\"}[5m]) > 0 or (roomcast_tls_handshakes_failed_total{port=\"peer\"} unless roomcast_tls_handshakes_failed_total{port=\"peer\"} offset 5m) > 0 and on (instance) roomcast_build_info offset 5m"
+        expr: "increase(roomcast_tls_handshakes_failed_total{port=\"peer\"}[5m]) > 10 or (roomcast_tls_handshakes_failed_total{port=\"peer\"} unless roomcast_tls_handshakes_failed_total{port=\"peer\"} offset 5m) > 10 and on (instance) roomcast_build_info offset 5m"
         for: 1m
         labels:
           severity: critical

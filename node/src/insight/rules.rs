@@ -295,7 +295,8 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule(
             "PeerTlsFailing",
             "roomcast_tls_handshakes_failed_total",
-            Test::Grew(0.0),
+            // A node that stops can cut a handshake. One with wrong settings keeps trying.
+            Test::Grew(10.0),
         )
     },
     Rule {
