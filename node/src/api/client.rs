@@ -35,7 +35,7 @@ pub enum RequestError {
         source: Box<dyn std::error::Error + Send + Sync>,
     },
     /// No answer in time.
-    #[error("{address} did not answer within {} s", .after.as_secs_f32())]
+    #[error("{address} did not answer within {:.1} s", .after.as_secs_f32())]
     Timeout {
         /// Who was asked.
         address: String,

@@ -133,7 +133,7 @@ impl Standing<'_> {
             _ if !self.session.is_connected() => match self.view.is_lost(self.session) {
                 true => (
                     Weight::Error,
-                    "is owed events that are not kept any more: its client will begin anew".into(),
+                    "cannot resume: events that it missed are not retained".into(),
                 ),
                 false => (
                     Weight::Warning,
@@ -197,7 +197,7 @@ impl Standing<'_> {
         match self.view.is_lost(self.session) {
             true => (
                 Weight::Error,
-                "is away, and will begin anew: other events that it is owed are not kept any more"
+                "is disconnected and cannot resume: other events that it missed are not retained"
                     .into(),
             ),
             false => (
