@@ -192,7 +192,12 @@ impl Front {
             self.door.unlock(clients);
         }
         let (engine, metrics) = (Arc::clone(self.port.engine()), node.metrics.clone());
-        let report = report::run(Arc::clone(adapter), engine, metrics, config.peer_round_trip);
+        let report = report::run(
+            Arc::clone(adapter),
+            engine,
+            metrics,
+            config.peer_round_trip(),
+        );
         self.tasks
             .spawn(self.tasks.token().run_until_cancelled_owned(report));
         let watch = Arc::clone(&node.insight).watch_gateways(Arc::clone(adapter));
@@ -290,7 +295,7 @@ fn adapter_start(
             })
             .collect(),
         groups: config.groups,
-        timings: Timings::for_round_trip(config.peer_round_trip),
+        timings: Timings::for_round_trip(config.peer_round_trip()),
         disk_reserve_bytes: config.disk_reserve_bytes,
         log_cache_bytes_max: limits::LOG_CACHE_BYTES_MAX,
         log_segment_bytes: limits::LOG_SEGMENT_BYTES,

@@ -236,3 +236,45 @@ async fn the_servers_on_port_3000_go_on() -> Result<(), WireError> {
     }
     Ok(())
 }
+
+/// A program may list every field of `ServeConfig`, so the struct can neither gain nor lose one.
+#[test]
+fn a_literal_with_the_released_fields_builds_a_serve_config() {
+    let config = roomcast::ServeConfig::single_node("data");
+    let parts = config.clone();
+    let rebuilt = roomcast::ServeConfig {
+        node_id: parts.node_id,
+        data_dir: parts.data_dir,
+        disk_reserve_bytes: parts.disk_reserve_bytes,
+        snapshot_every_entries: parts.snapshot_every_entries,
+        transfer_bytes_per_second: parts.transfer_bytes_per_second,
+        client_addr: parts.client_addr,
+        api_addr: parts.api_addr,
+        peer_addr: parts.peer_addr,
+        initial_cluster: parts.initial_cluster,
+        role: parts.role,
+        seeds: parts.seeds,
+        bootstrap_expect: parts.bootstrap_expect,
+        advertise_peer: parts.advertise_peer,
+        zone: parts.zone,
+        groups: parts.groups,
+        mode: parts.mode,
+        api_tokens: parts.api_tokens,
+        jwt: parts.jwt,
+        policy_file: parts.policy_file,
+        api_open: parts.api_open,
+        tls: parts.tls,
+        trusted_proxies: parts.trusted_proxies,
+        page_dir: parts.page_dir,
+        cluster: parts.cluster,
+        cluster_given: parts.cluster_given,
+        engine: parts.engine,
+        rates: parts.rates,
+        http: parts.http,
+        webhooks: parts.webhooks,
+        webhook_secret_file: parts.webhook_secret_file,
+        backends: parts.backends,
+        observing: parts.observing,
+    };
+    assert_eq!(rebuilt, config);
+}

@@ -3,6 +3,7 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use super::node_id::node_id;
 use super::pairs;
@@ -25,26 +26,31 @@ pub struct Member {
 
 /// `--initial-cluster`, by ascending id. Only a list of addresses to try once there is data.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct InitialCluster(Vec<Member>);
+pub struct InitialCluster {
+    members: Vec<Member>,
+    /// `--peer-round-trip`, unless it has its default. It is stored here because a new field of
+    /// `ServeConfig` would break programs that list all of its fields.
+    pub(super) round_trip: Option<Duration>,
+}
 
 impl InitialCluster {
     /// The members, by ascending id.
     #[must_use]
     pub fn members(&self) -> &[Member] {
-        &self.0
+        &self.members
     }
 
     /// Finds a member.
     #[must_use]
     pub fn get(&self, id: NodeId) -> Option<&Member> {
-        self.0.iter().find(|member| member.id == id)
+        self.members.iter().find(|member| member.id == id)
     }
 
     /// The same text for the same list in any order: founding nodes compare it.
     #[must_use]
     pub fn canonical(&self) -> String {
         let members = self
-            .0
+            .members
             .iter()
             .map(|member| format!("{}={}", member.id, member.address));
         members.collect::<Vec<_>>().join(",")
@@ -72,7 +78,10 @@ impl InitialCluster {
             return Err(refuse("is empty".to_owned()));
         }
         members.sort_by_key(|member| member.id);
-        Ok(Self(members))
+        Ok(Self {
+            members,
+            round_trip: None,
+        })
     }
 }
 

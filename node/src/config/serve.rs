@@ -53,8 +53,6 @@ pub struct ServeConfig {
     pub api_addr: SocketAddr,
     /// Peer port.
     pub peer_addr: SocketAddr,
-    /// The longest expected round trip between nodes. Raft's timeouts are derived from it.
-    pub peer_round_trip: Duration,
     /// The founding list; contains `node_id`. Empty for a gateway.
     pub initial_cluster: InitialCluster,
     /// What this node does in its cluster.
@@ -112,6 +110,12 @@ impl ServeConfig {
     /// All refusals at once.
     pub fn check(sources: Sources) -> Result<Self, ConfigErrors> {
         Reader::check(sources, Self::read)
+    }
+
+    /// The longest expected round trip between nodes. Raft's timeouts are derived from it.
+    pub(crate) fn peer_round_trip(&self) -> Duration {
+        let given = self.initial_cluster.round_trip;
+        given.unwrap_or(limits::REGIONAL_ROUND_TRIP)
     }
 
     /// Whether a client's message may be as large as the largest event that the cluster takes,
@@ -191,7 +195,6 @@ impl ServeConfig {
             client_addr: reader.listen("client-addr"),
             api_addr: reader.listen("api-addr"),
             peer_addr,
-            peer_round_trip: reader.duration("peer-round-trip", round_trips),
             initial_cluster: place.initial_cluster,
             role,
             seeds: place.seeds,
@@ -219,6 +222,9 @@ impl ServeConfig {
             backends: BackendConfig::read(reader),
             observing: ObservingConfig::read(reader),
         };
+        let round_trip = reader.duration("peer-round-trip", round_trips);
+        config.initial_cluster.round_trip =
+            Some(round_trip).filter(|it| *it != limits::REGIONAL_ROUND_TRIP);
         config.extend_default_lease();
         config.refuse_equal_ports(reader);
         if let Some(permissions) = permissions {
@@ -237,7 +243,7 @@ impl ServeConfig {
     /// must use the same length. A gateway's distance does not lengthen failovers.
     fn extend_default_lease(&mut self) {
         let excess = self
-            .peer_round_trip
+            .peer_round_trip()
             .saturating_sub(limits::REGIONAL_ROUND_TRIP);
         let is_given = self.cluster_given.contains(&"lease");
         if !excess.is_zero() && !is_given && self.role != Role::Gateway {
