@@ -6,8 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::StreamExt;
 use futures_util::future::join_all;
-use tokio::time::{Instant, sleep};
+use futures_util::stream::FuturesUnordered;
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::evidence::change_voters;
@@ -28,6 +30,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 const LOOK_DURING_CHANGE: Duration = Duration::from_millis(50);
 /// A rejected step is not retried sooner. Other groups do not wait for it.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// Time for requests that are no longer needed. A node counts a cut TLS handshake as a failure.
+const FINISH_REQUESTS: Duration = Duration::from_millis(200);
 
 /// A group that this node leads.
 #[derive(Debug, Clone, Copy)]
@@ -202,16 +206,7 @@ async fn follow(local: &Local, group: &Group, roll: &Roll) -> Result<(), ChangeE
 /// Whether this membership is the newest one that group 0 has committed. Following an older one
 /// would undo a change.
 async fn is_current(local: &Local, first: &Group, roll: &Roll) -> bool {
-    let mut voters = local.other_members();
-    voters.retain(|member| roll.voters.contains(&member.id));
-    let responses = ask_members(local, &voters, QUESTION_TIMEOUT).await;
-    let trusted = responses.iter().filter(|it| !it.in_doubt);
-    let mut reports: BTreeMap<NodeId, LogReport> = trusted
-        .filter_map(|it| Some((it.node_id, LogReport::of(it.leads, it.log_ends.first()?))))
-        .collect();
-    let own = LogReport::of(first.status().leading, &local.log_ends()[0]);
-    reports.insert(local.peers.node_id(), own);
-    let Some(index) = read_index(&roll.voters, &reports) else {
+    let Some(index) = ask_read_index(local, first, roll).await else {
         return false;
     };
     let deadline = Instant::now() + QUESTION_TIMEOUT;
@@ -219,4 +214,25 @@ async fn is_current(local: &Local, first: &Group, roll: &Roll) -> bool {
         sleep(Duration::from_millis(20)).await;
     }
     first.applied() >= index && first.roll() == *roll
+}
+
+/// Asks every member, because a leader that finishes its own removal has no vote. Does not wait
+/// for silent members after a majority has responded.
+async fn ask_read_index(local: &Local, first: &Group, roll: &Roll) -> Option<u64> {
+    let own = LogReport::of(first.status().leading, &local.log_ends()[0]);
+    let mut reports = BTreeMap::from([(local.peers.node_id(), own)]);
+    let members = local.other_members();
+    let ask = |member| ask_members(local, member, QUESTION_TIMEOUT);
+    let mut requests: FuturesUnordered<_> = members.chunks(1).map(ask).collect();
+    loop {
+        if let Some(index) = read_index(&roll.voters, &reports) {
+            timeout(FINISH_REQUESTS, requests.count()).await.ok();
+            return Some(index);
+        }
+        for response in requests.next().await? {
+            if let Some(end) = response.log_ends.first().filter(|_| !response.in_doubt) {
+                reports.insert(response.node_id, LogReport::of(response.leads, end));
+            }
+        }
+    }
 }

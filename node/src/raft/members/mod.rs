@@ -208,6 +208,14 @@ pub(super) mod test {
         evidence::check(&inner.local, inner.group(0), &voters).await
     }
 
+    /// The leader of group 0 gives up its vote, as when it finishes its own removal.
+    pub(in crate::raft) async fn demote_leader(at: &Consensus) -> Result<(), ChangeError> {
+        let first = at.inner().expect("it has groups").group(0);
+        let mut voters = first.roll().voters;
+        voters.remove(&at.node_id());
+        first.give_votes(voters).await
+    }
+
     /// Who votes, by group.
     pub(in crate::raft) fn votes(consensus: &Consensus) -> Vec<Vec<NodeId>> {
         let inner = consensus.inner().expect("it has groups");

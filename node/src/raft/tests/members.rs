@@ -2,10 +2,25 @@
 
 use std::time::Duration;
 
-use super::super::members::test::{spared, votes};
+use super::super::members::test::{demote_leader, spared, votes};
 use super::{Cluster, GROUPS, LIMIT, Seat, start, until};
 use crate::peers::PeerAddress;
 use crate::raft::ChangeError;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_group_follows_a_leader_of_group_0_that_has_no_vote() {
+    let cluster = Cluster::running(3).await;
+    for group in 1..GROUPS {
+        cluster.hand_over(group, 0).await;
+    }
+    cluster.hand_over(0, 2).await;
+    demote_leader(&cluster.node(2).consensus).await.unwrap();
+    until("every group has the voters of group 0", || {
+        let groups = votes(&cluster.node(0).consensus);
+        groups.iter().all(|voters| *voters == [1, 2])
+    })
+    .await;
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_group_comes_after_the_first_one() {
