@@ -42,7 +42,7 @@ class Channel {
   readonly outbox: Outbox;
   readonly adapters = new Map<string, RoomcastClusterAdapter>();
   /** Who waits until something was delivered here. */
-  private readonly awaited = new Map<string, () => void>();
+  private readonly awaited = new Map<string, (passed: boolean) => void>();
   private passed = "";
   private follower: Follower | undefined;
   /** What is about to be said. */
@@ -64,9 +64,9 @@ class Channel {
     this.adapters.get(said.nsp)?.heard(said, offset);
     this.passed = offset;
     for (const [place, resolve] of this.awaited) {
-      if (!reaches(offset, place)) continue;
+      if (sameLog(offset, place) && !reaches(offset, place)) continue;
       this.awaited.delete(place);
-      resolve();
+      resolve(sameLog(offset, place));
     }
   }
 
@@ -83,9 +83,9 @@ class Channel {
     return this.outbox.publish({ namespace: this.namespace, target, event, class: "LOGGED" });
   }
 
-  /** Waits until what is in the log up to this offset was delivered here. */
-  passes(place: string): Promise<void> {
-    if (sameLog(this.passed, place) && reaches(this.passed, place)) return Promise.resolve();
+  /** Waits until what is in the log up to this offset was delivered here. False if a restore has replaced that log. */
+  passes(place: string): Promise<boolean> {
+    if (sameLog(this.passed, place) && reaches(this.passed, place)) return Promise.resolve(true);
     return new Promise((resolve) => { this.awaited.set(place, resolve); });
   }
 
@@ -295,8 +295,7 @@ class RoomcastClusterAdapter extends ClusterAdapterWithHeartbeat {
       const now = await this.channel.say({ nsp: this.nsp.name });
       const before = reaches(offset, now) ? undefined : await this.between(offset, now);
       const session = before && await this.recoverable(pid, now);
-      if (!session) return null as unknown as Session; // As Socket.IO wants it.
-      await this.channel.passes(now);
+      if (!session || !await this.channel.passes(now)) return null as unknown as Session; // As Socket.IO wants it.
       // One socket per id: otherwise the end of the earlier one would hide the end of this one.
       const earlier = this.nsp.sockets.get(session.sid);
       earlier?._onclose("transport close");
