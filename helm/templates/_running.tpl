@@ -72,7 +72,8 @@ true
 
 {{- if lt $wanted $running -}}
 {{- if not (include "roomcast.leaves" $) -}}
-{{- fail "replicas: with core.leaveWhenScaledDown=false, the nodes of the removed pods would stay voters. Turn it on first, or remove one pod at a time with `kubectl scale` and `roomcast remove-node`" -}}
+{{- $manual := ternary "" ", or remove one pod at a time with `kubectl scale` and `roomcast remove-node`" (not (empty ($.Values.scaleGuard).enabled)) -}}
+{{- fail (printf "replicas: with core.leaveWhenScaledDown=false, the nodes of the removed pods would stay voters. Turn it on first%s" $manual) -}}
 {{- end -}}
 {{- $ready := int (include "roomcast.runningPods" (list $ $wanted) | fromJson).ready -}}
 {{- if le (int (mul 2 $ready)) $wanted -}}

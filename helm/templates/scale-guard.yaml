@@ -38,13 +38,14 @@ spec:
     - name: scalesNodes
       expression: request.resource.resource == 'statefulsets'
   validations:
+    {{- if eq .Values.core.membership "static" }}
+    - expression: "!variables.scalesNodes || variables.wanted == {{ .Values.replicas }}"
+      message: this Roomcast release has a fixed number of nodes. Upgrade it with core.membership=seeds first
+    {{- else }}
     - expression: "!variables.scalesNodes || variables.wanted >= variables.running"
       message: >-
         removing Roomcast nodes can cost the cluster its majority. Use `helm upgrade --set replicas=N`, which checks that
         first, or `helm uninstall`, which stops all nodes and keeps their disks
-    {{- if eq .Values.core.membership "static" }}
-    - expression: "!variables.scalesNodes || variables.wanted <= {{ .Values.replicas }}"
-      message: this Roomcast release has a fixed number of nodes. Upgrade it with core.membership=seeds first
     {{- end }}
     - expression: variables.scalesNodes || variables.wanted > 0
       message: >-
