@@ -375,8 +375,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.durably(|done| self.log.save_vote(vote, done)).await
     }
 
-    /// With the entries that are written next, without an fsync of its own: it only saves a
-    /// restarted node the wait for a leader before it applies.
+    /// Does not wait for the disk. The mark lets a restarted node apply entries without a leader,
+    /// and tells `roomcast recover` which entries are committed.
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         match committed.as_ref().map(from_log_id) {
             Some(committed) => self.log.save_committed(committed),

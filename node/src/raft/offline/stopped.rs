@@ -98,8 +98,8 @@ impl StoppedNode {
         })
     }
 
-    /// The last entry of a group that the log records as committed. The record lags: it is written
-    /// together with the next entry.
+    /// The last entry of a group that the log records as committed. After a crash, the record may
+    /// lack the commits of the last second.
     pub(crate) fn committed(&self, group: GroupId) -> Option<u64> {
         Some(self.wal.group(group).marks().committed?.index)
     }
