@@ -9,7 +9,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::mesh::Mesh;
+use roomcast_cluster_tests::operator::command;
 use roomcast_cluster_tests::process::roomcast_binary;
 use roomcast_cluster_tests::publisher::PublishSpec;
 use roomcast_cluster_tests::stage::Stage;
@@ -67,8 +69,8 @@ async fn proxy(listener: TcpListener, upstream: SocketAddr, delay: Duration) {
     }
 }
 
-/// The cluster forms, serves after an idle period, and replaces a dead leader without any loss.
-async fn elects_and_serves(spec: ClusterSpec, round_trip_ms: u64) {
+/// A running cluster, and the proxies between its nodes.
+async fn distant_cluster(spec: ClusterSpec, round_trip_ms: u64) -> (Cluster, JoinSet<()>) {
     let delay = Duration::from_millis(round_trip_ms / 2);
     let mut cluster = Cluster::prepare(&spec).unwrap();
     let mut proxies = JoinSet::new();
@@ -78,6 +80,12 @@ async fn elects_and_serves(spec: ClusterSpec, round_trip_ms: u64) {
         proxies.spawn(proxy(listener, addrs.peer, delay));
     }
     cluster.run(&spec).await.unwrap();
+    (cluster, proxies)
+}
+
+/// The cluster forms, serves after an idle period, and replaces a dead leader without any loss.
+async fn elects_and_serves(spec: ClusterSpec, round_trip_ms: u64) {
+    let (cluster, _proxies) = distant_cluster(spec, round_trip_ms).await;
     let mut stage = Stage::on(cluster).unwrap();
     sleep(IDLE).await;
     stage.seat_everywhere(&["lobby"]).await.unwrap();
@@ -111,6 +119,38 @@ async fn the_setting_allows_a_round_trip_longer_than_the_default_vote_timeout() 
 async fn nodes_with_different_settings_form_one_cluster() {
     let spec = three_nodes().node_flag(0, FLAG, "500ms");
     elects_and_serves(spec.node_flag(1, FLAG, "250ms"), 160).await;
+}
+
+/// A busy machine can stretch one transfer beyond the tolerance, so one clean transfer is enough.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nodes_stay_ready_while_leadership_is_transferred() {
+    let (cluster, _proxies) = distant_cluster(three_nodes(), 220).await;
+    for _ in 0..10 {
+        cluster.wait_all_ready().await.unwrap();
+        let from = cluster.leader(0).await.unwrap();
+        let to = (from + 1) % 3;
+        let id = to as u64 + 1;
+        let transfer = async {
+            let args = ["transfer-leader", "--group", "0", "--to", &id.to_string()];
+            command(&cluster, from, &args).await.unwrap();
+            cluster.leader(0).await.unwrap() == to
+        };
+        let not_ready = async {
+            let is_ready = |response: http::Answer| response.status == 200;
+            while is_ready(
+                http::get(cluster.addrs[to].client, "/readyz")
+                    .await
+                    .unwrap(),
+            ) {
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::select! {
+            is_transferred = transfer => if is_transferred { return },
+            () = not_ready => sleep(IDLE).await,
+        }
+    }
+    panic!("the next leader was not ready during each of ten transfers");
 }
 
 /// Followers with shorter timeouts could elect another leader while this one still has its lease.

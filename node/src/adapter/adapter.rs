@@ -326,8 +326,8 @@ impl Adapter {
         self.groups.iter().any(|group| group.holds_lease())
     }
 
-    /// Ready: this node's disk has room and keeps up, every group's leader is known and its lease
-    /// is held.
+    /// Ready: this node's disk has room and keeps up, and in every group it holds its lease and has
+    /// or just had a leader.
     ///
     /// # Errors
     /// What is missing, for people.
@@ -348,7 +348,8 @@ impl Adapter {
             return Err(doubt);
         }
         for group in &self.groups {
-            if self.consensus.status(group.id).leader.is_none() {
+            let is_leaderless = self.consensus.status(group.id).leader.is_none();
+            if is_leaderless && !group.lease.is_fresh(limits::READY_WITHOUT_LEADER) {
                 return Err(format!("group {} has no known leader", group.id));
             }
             if !group.lease.holds() {
