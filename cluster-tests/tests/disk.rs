@@ -72,6 +72,14 @@ async fn history(cluster: &Cluster, node: usize) -> Answer {
     http::get(cluster.addrs[node].api, path).await.unwrap()
 }
 
+async fn wait_history(cluster: &Cluster, node: usize) {
+    let deadline = Instant::now() + LATER;
+    while history(cluster, node).await.status != 200 {
+        assert!(Instant::now() < deadline, "node {node} serves no history");
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
 /// Fills a node's disk, what its log gives back too, until the node takes no entries any more: what
 /// it knows is old then, and it does not answer.
 async fn wait_no_history(cluster: &Cluster, node: usize, disk: &Disk, left: u64) {
@@ -251,6 +259,8 @@ async fn a_full_disk_ends_no_node_and_it_starts_again_there() {
             cluster.nodes[0].restart().unwrap();
         }
         wait_not_ready(&cluster, 0, "this node's disk").await;
+        // A sole voter that restarts listens for other members before it leads.
+        wait_history(&cluster, 0).await;
         // What the log gave back.
         disk.fill(0).unwrap();
         let snapshot = http::post(cluster.addrs[0].api, "/v1/snapshot", "{}").await;
