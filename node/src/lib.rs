@@ -51,7 +51,6 @@ pub mod shutdown;
 mod tls;
 mod traces;
 
-pub mod check;
 pub mod engine;
 mod peers;
 pub mod state;
@@ -80,16 +79,15 @@ pub mod webhook;
 
 pub mod app;
 pub mod cli;
-pub mod dev;
-pub mod operator;
 
+mod compat;
 #[cfg(test)]
 mod testing;
 
 pub use app::{ServeError, Server, ServerBuilder};
 pub use cli::serve_config;
 #[doc(hidden)]
-pub use client_port as server;
+pub use compat::*;
 pub use config::ServeConfig;
 pub use engine::{Forbidden, Handshake};
 pub use socketio::{

@@ -14,9 +14,11 @@ use super::refused::Refused;
 use super::rights::{Right, right};
 use super::until::until;
 use crate::config::{ApiOpen, ApiTokens, Holder, Scope};
+use crate::limits;
 use crate::logging::Seldom;
+use crate::messages;
+use crate::metrics;
 use crate::socketio::{Code, Refusal};
-use crate::{limits, messages, metrics};
 
 /// What gRPC's requests are, with or without their codec behind it.
 const GRPC_TYPE: &str = "application/grpc";

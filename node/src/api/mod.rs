@@ -31,13 +31,11 @@ mod serve;
 
 mod listener;
 
-pub mod client;
-mod download;
-
+#[doc(hidden)]
+pub use crate::cli::client;
 pub use crate::messages::BackendReport;
 pub use crate::tls::Trust;
 pub(crate) use backup::PATH as BACKUP_PATH;
-pub(crate) use download::Download;
 pub(crate) use elsewhere::{ForNodes, OtherNodes};
 pub use gate::Access;
 pub(crate) use gate::Gate;

@@ -9,9 +9,10 @@ use serde_json::json;
 use tokio::task::AbortHandle;
 
 use super::ask::{Rest, Unanswered};
+use crate::limits;
 use crate::messages::{self, Payload};
+use crate::metrics;
 use crate::socketio::{Ack, Code, Refusal, Socket};
-use crate::{limits, metrics};
 
 /// The answers of one socket that are still to come, oldest first. They are given up with it.
 #[derive(Debug, Default)]

@@ -19,11 +19,12 @@ use crate::adapter::{Adapter, BackendPeers};
 use crate::config::{BackendConfig, Policy};
 use crate::ids::NodeId;
 use crate::late::Late;
+use crate::limits;
 use crate::messages::BackendReport;
+use crate::metrics;
 use crate::pubsub::Presence;
 use crate::shutdown::Tasks;
 use crate::socketio::{Namespaces, Opener, SharedHandler};
-use crate::{limits, metrics};
 
 /// What [`Backends`] starts with.
 #[derive(Clone)]

@@ -27,7 +27,8 @@ use super::stream::BackendStream;
 use super::tunnel::renumbered;
 use crate::adapter::BackendPeers;
 use crate::ids::NodeId;
-use crate::{limits, peers};
+use crate::limits;
+use crate::peers;
 
 #[async_trait]
 impl BackendPeers for Hub {

@@ -7,9 +7,10 @@ use tokio::time::Instant;
 
 use crate::config::{CountedAddresses, RatesConfig};
 use crate::engine::Refused;
+use crate::limits;
 use crate::logging::Seldom;
+use crate::metrics;
 use crate::rates::{Buckets, Place, Places};
-use crate::{limits, metrics};
 
 static REACHED: Seldom = Seldom::new();
 

@@ -17,7 +17,8 @@ use super::compression::{Coding, compress};
 use super::handshake::Rejection;
 use super::port::{SessionPermit, Shared};
 use crate::engine::{Forwarded, Newcomer, Owners, Polling, Refused, RequestError, Sid};
-use crate::{limits, metrics};
+use crate::limits;
+use crate::metrics;
 
 /// Opens a session; its first payload answers the handshake.
 pub(super) async fn open(

@@ -11,7 +11,8 @@ use http::header::{
     TRANSFER_ENCODING, UPGRADE, USER_AGENT,
 };
 
-use crate::{limits, metrics};
+use crate::limits;
+use crate::metrics;
 
 /// The headers that are kept before all others.
 pub const HEADERS_KEPT: [HeaderName; 10] = [

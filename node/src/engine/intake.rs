@@ -7,8 +7,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::close::CloseReason;
+use crate::config;
+use crate::limits;
+use crate::metrics;
 use crate::rates::{Bucket, Rate};
-use crate::{config, limits, metrics};
 
 /// Limits of each session; `None`: as much as it likes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -22,7 +22,8 @@ use super::moving::Departure;
 use super::outbox::{Carrier, Closed, Outbox, OutboxLimits, PushError};
 use super::polling::Link;
 use super::sid::Sid;
-use crate::{config, limits};
+use crate::config;
+use crate::limits;
 
 /// Settings of all sessions of a node; immutable.
 #[derive(Debug, Clone)]

@@ -30,9 +30,10 @@ use crate::engine::{
     Acceptor, CloseReason, Denied, Frames, Handler, Handshake, Message, Refused, SessionHandle,
 };
 use crate::late::Late;
+use crate::limits;
 use crate::logging::Seldom;
+use crate::metrics;
 use crate::rates::{Bucket, Rate};
-use crate::{limits, metrics};
 
 static NOT_SERVED: Seldom = Seldom::new();
 

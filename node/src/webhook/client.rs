@@ -17,8 +17,10 @@ use tokio::time::Instant;
 use super::signature::Signer;
 use crate::clock::unix_time;
 use crate::config::{WebhookSecret, WebhooksConfig};
+use crate::https;
+use crate::limits;
 use crate::logging::{Seldom, with_causes};
-use crate::{https, limits, metrics};
+use crate::metrics;
 
 const USER_AGENT: &str = concat!("roomcast/", env!("CARGO_PKG_VERSION"));
 /// The first pause between attempts; each later one is twice as long.

@@ -23,12 +23,13 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::config::{Webhook as Hook, WebhookSecret, WebhooksConfig};
+use crate::limits;
 use crate::logging::Seldom;
+use crate::metrics;
 use crate::socketio::{
     Ack, Admission, Code, ConnectRequest, Decision, Event, Handler, Known, Namespaces, Refusal,
     Rejection, Socket, Unadmitted,
 };
-use crate::{limits, metrics};
 use answer::Said;
 use client::{Client, Undelivered};
 use message::{Acted, Admitted, Message, Reject, Shake, Who};

@@ -20,7 +20,8 @@ use super::lease::Lease;
 use super::pending::Pending;
 use super::submissions::Submission;
 use crate::ids::{Entropy, Incarnation, NodeId};
-use crate::{limits, metrics};
+use crate::limits;
+use crate::metrics;
 
 /// How long a batch may be in flight without an outcome before it is sent again, in addition to
 /// the two round trips that it needs: one to the leader, and one from the leader to a quorum.

@@ -17,9 +17,10 @@ use super::requests::Answer;
 use super::server_events::ServerEvent;
 use crate::adapter::delivery::unlogged::UnloggedClass;
 use crate::ids::{GroupId, NodeId, SocketId};
+use crate::limits;
+use crate::peers;
 use crate::raft::Consensus;
 use crate::state::Event;
-use crate::{limits, peers};
 
 /// Pause before a broken stream is opened again.
 const REOPEN_PAUSE: Duration = Duration::from_millis(200);

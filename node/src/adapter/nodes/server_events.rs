@@ -12,8 +12,9 @@ use tokio::sync::Semaphore;
 use super::requests::Requests;
 use crate::ids::NodeId;
 use crate::late::Late;
+use crate::limits;
+use crate::metrics;
 use crate::state::ExpiredSession;
-use crate::{limits, metrics};
 
 /// An event between applications: its namespace, and a JSON array, name first.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use crate::adapter::Adapter;
-use crate::api::client::own_set::{Pod, PodError, Size};
+use crate::cli::client::own_set::{Pod, PodError, Size};
 use crate::config::parse;
 use crate::ids::NodeId;
 use crate::peers::PeerAddress;

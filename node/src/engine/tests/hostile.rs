@@ -4,7 +4,8 @@
 use tokio::time::{Instant, sleep};
 
 use super::*;
-use crate::{limits, metrics};
+use crate::limits;
+use crate::metrics;
 
 #[tokio::test(start_paused = true)]
 async fn every_reserved_bit_and_opcode_is_1002() {

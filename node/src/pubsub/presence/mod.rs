@@ -29,8 +29,9 @@ use super::answer::{Refusal, reply};
 use super::permits::Permits;
 use super::request::{argument, parse_offset, room_name};
 use crate::ids::SocketId;
+use crate::limits;
+use crate::metrics;
 use crate::socketio::{Ack, Event, Io, OperationError, Socket};
-use crate::{limits, metrics};
 use room::{Grant, Life, Request, Room, Start, Subscribe};
 
 /// Namespace and room.

@@ -8,12 +8,13 @@ use serde_json::{Map, Value, json};
 use super::diff::Diff;
 use crate::config::Right;
 use crate::ids::SocketId;
+use crate::limits;
+use crate::metrics;
 use crate::pubsub::answer::{Code, Refusal, reply};
 use crate::pubsub::members::{fitting, member_bytes, member_json};
 use crate::pubsub::permits::Permits;
 use crate::socketio::{Ack, Io, OperationError, Socket};
 use crate::state::Member;
-use crate::{limits, metrics};
 
 /// One connection of a session.
 pub(super) type Life = (SocketId, u64);

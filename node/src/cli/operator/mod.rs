@@ -11,10 +11,10 @@ mod words;
 use clap::ArgMatches;
 use serde_json::{Value, json};
 
-use crate::api::client::RequestError;
+use crate::cli::client::RequestError;
 use crate::config::{host_port, parse};
 
-pub use crate::api::client::own_set::PodError;
+pub use crate::cli::client::own_set::PodError;
 use asking::{Asking, ask, refused};
 pub use backup::{BackupCommandError, backup};
 pub use status::{StatusOutput, status};

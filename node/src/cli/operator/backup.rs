@@ -13,10 +13,10 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
 use super::{Asking, OperatorError};
-use crate::api::client::{Asked, RequestError};
 use crate::api::{BACKUP_PATH, Download};
 use crate::backup::{self, FileError};
 use crate::cli::TO_FLAG;
+use crate::cli::client::{Asked, RequestError};
 use crate::clock::unix_time;
 use crate::config::Scope;
 use crate::limits;

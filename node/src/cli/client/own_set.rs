@@ -10,7 +10,7 @@ use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
 use crate::api::Trust;
-use crate::api::client::{self, Asked, RequestError};
+use crate::cli::client::{self, Asked, RequestError};
 
 /// Where Kubernetes puts what a pod needs to ask it.
 const ACCOUNT_DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount";

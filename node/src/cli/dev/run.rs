@@ -17,7 +17,7 @@ use super::balancer::{Backend, Balancer};
 use super::children::{ChildEvent, Keeper, Stop};
 use super::login::{self, Files};
 use super::plan::{NodePlan, Plan};
-use crate::api::client::{self, Asked};
+use crate::cli::client::{self, Asked};
 use crate::config::{DevConfig, parse};
 use crate::ids::NodeId;
 use crate::process::EndSignals;

@@ -1,7 +1,12 @@
 //! The command line: what the flags are called, and what each command starts.
 
-mod check;
+pub mod check;
+mod check_command;
+pub mod client;
+pub mod dev;
+pub(crate) mod download;
 mod explain;
+pub mod operator;
 mod policy;
 mod recover;
 mod restore;
@@ -12,7 +17,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use crate::config::keys::{FILE_KEY, KEYS, Key, Section};
 use crate::config::{ConfigErrors, ServeConfig, Sources, is_passed};
 
-pub use check::{Unwell, check};
+pub use check_command::{Unwell, check};
 pub use policy::{PolicyError, policy};
 pub use recover::recover;
 pub use restore::restore;
@@ -67,7 +72,7 @@ pub fn command() -> Command {
                 .arg(number("group", "Of this group only [default: all]")),
         )
         .subcommand(pre_stop())
-        .subcommand(check::command())
+        .subcommand(check_command::command())
         .subcommand(
             operator("backup", "Writes everything that the cluster has to a file")
                 .arg(restore::to().required(true)),

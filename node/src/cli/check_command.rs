@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
 use super::value;
-use crate::check::{CheckError, Visit, round_trip, watch};
+use crate::cli::check::{CheckError, Visit, round_trip, watch};
 use crate::config::parse;
 use crate::files::credential_lines;
 use crate::process::EndSignals;

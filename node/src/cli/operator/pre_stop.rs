@@ -10,8 +10,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::asking::address;
 use super::{OperatorError, ask};
-use crate::api::client::RequestError;
-use crate::api::client::own_set::Pod;
+use crate::cli::client::RequestError;
+use crate::cli::client::own_set::Pod;
 use crate::cli::{DELAY_FLAG, LEAVE_FLAG};
 use crate::config::parse;
 
