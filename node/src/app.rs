@@ -18,7 +18,8 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 
 use crate::adapter::{Adapter, Forwarder, OwnSettings, Start};
-use crate::api::{self, ApiListener, ForNodes};
+use crate::api::http::{self, ApiListener, ForNodes};
+use crate::api::operations::Operations;
 use crate::backend::{BackendDoor, BackendSettings, Backends};
 use crate::client_port::{ClientPort, ClientPortParts, Cors, HttpSettings, Readiness};
 use crate::config::{Mode, Policy, Role, ServeConfig};
@@ -28,7 +29,6 @@ use crate::ids::Entropy;
 use crate::insight::{self, Insight};
 use crate::limits;
 use crate::metrics::Metrics;
-use crate::operations::Operations;
 use crate::process;
 use crate::pubsub::{Permits, Pubsub};
 use crate::raft::{self, Outside, PeerAddress, Timings};
@@ -102,15 +102,15 @@ fn serve_api(
     node: &Node,
     listener: TcpListener,
     tasks: &Tasks,
-) -> Result<api::Gate, ServeError> {
+) -> Result<http::Gate, ServeError> {
     let tasks = tasks.child();
     let looking = Arc::clone(&node.insight).run();
     tasks.spawn(tasks.token().run_until_cancelled_owned(looking));
     let gate = access::gate(config, &tasks)?;
     let router = access::served(node).behind(gate.clone());
-    let listener = ApiListener::new(listener, api::CONNECTIONS_MAX);
+    let listener = ApiListener::new(listener, http::CONNECTIONS_MAX);
     let listener = listener.secured(node.tls.api_port.clone());
-    tasks.spawn(api::serve(listener, router, tasks.token()));
+    tasks.spawn(http::serve(listener, router, tasks.token()));
     Ok(gate)
 }
 

@@ -3,5 +3,6 @@
 //! Programs written against those versions still compile. The paths are hidden from the
 //! documentation, and code in this crate does not use them.
 
+pub use crate::api::{grpc, operations};
 pub use crate::cli::{check, dev, operator};
 pub use crate::client_port as server;

@@ -67,14 +67,11 @@ pub mod socketio;
 
 mod admin_ui;
 pub mod demo;
-mod messages;
-pub mod operations;
 pub mod pubsub;
 
 pub mod api;
 pub mod backend;
 pub mod client_port;
-pub mod grpc;
 pub mod webhook;
 
 pub mod app;

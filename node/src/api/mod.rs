@@ -1,54 +1,19 @@
-//! The API port: `/metrics`, `/v1/status`, the operators' commands, and the operations of programs
-//! in JSON. What it tells of the node and does to it comes through two traits that a higher floor
-//! implements; what programs ask for is carried out by `operations`.
+//! The API that backends and operators call on a node's API port.
 //!
-//! What changes something takes JSON only, so that no page in a browser can send it unasked.
-//!
-//! In reading order: the routes, and the two traits; what operators want to know beside a node's
-//! status; requests that are about another node; the console's page; who may use them, for what and
-//! how long, and how others are refused; the operations in JSON; the server, and its connections;
-//! the client of operators' commands, and of their backups.
+//! - `messages`: conversions between protobuf messages and the node's types.
+//! - `operations`: the data operations that both protocols share.
+//! - `http`: the HTTP routes, their access control and the listener.
+//! - `grpc`: the gRPC service.
 
-mod backup;
-mod port;
-mod source;
+pub mod grpc;
+pub mod http;
+pub(crate) mod messages;
+pub mod operations;
 
-pub(crate) mod insight;
-
-mod elsewhere;
-
-mod console;
-
-mod gate;
-mod rights;
-mod until;
-
-mod refused;
-
-pub mod json;
-
-mod serve;
-
-mod listener;
-
-#[doc(hidden)]
-pub use crate::cli::client;
-pub use crate::messages::BackendReport;
-pub use crate::tls::Trust;
-pub(crate) use backup::PATH as BACKUP_PATH;
-pub(crate) use elsewhere::{ForNodes, OtherNodes};
-pub use gate::Access;
-pub(crate) use gate::Gate;
-pub use listener::{ApiListener, CONNECTIONS_MAX};
-pub(crate) use port::Served;
-pub(crate) use port::{Asked, status_json};
-pub use port::{Extra, router};
-pub(crate) use rights::scope_of;
-pub use serve::serve;
-pub use source::{
-    AdminError, AdminSource, BackupStream, GatewayReport, GroupReport, NamespaceReport, NodeReport,
-    PeerReport, SnapshotReport, StatusSource,
+// Released paths.
+pub use self::http::{
+    Access, AdminError, AdminSource, ApiListener, BackendReport, BackupStream, CONNECTIONS_MAX,
+    Extra, GatewayReport, GroupReport, NamespaceReport, NodeReport, PeerReport, SnapshotReport,
+    StatusSource, Trust, json, router, serve,
 };
-
-#[cfg(test)]
-mod tests;
+pub use crate::cli::client;

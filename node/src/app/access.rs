@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use super::{Admin, Node, ServeError, secrets};
-use crate::api::{self, Access, Gate, Served};
+use crate::api::grpc;
+use crate::api::http::{self, Access, Gate, Served};
 use crate::config::{Mode, ServeConfig};
-use crate::grpc;
 use crate::shutdown::Tasks;
 
 /// What stands behind the gate.
 pub(super) fn served(node: &Node) -> Served {
     let (operations, admin) = (&node.operations, &node.admin);
-    let http = api::json::router(Arc::clone(operations));
+    let http = http::json::router(Arc::clone(operations));
     let grpc = grpc::router(Arc::clone(operations), Arc::<Admin>::clone(admin));
     Served {
         status: Arc::<Admin>::clone(admin),
@@ -19,7 +19,7 @@ pub(super) fn served(node: &Node) -> Served {
         metrics: node.metrics.clone(),
         insight: Arc::clone(&node.insight),
         nodes: Some(Arc::<Admin>::clone(admin)),
-        http: http.merge(api::insight::router(Arc::clone(&node.insight))),
+        http: http.merge(http::insight::router(Arc::clone(&node.insight))),
         grpc: grpc.merge(node.backends.router()),
     }
 }

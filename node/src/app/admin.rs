@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::sync::Notify;
 
 use crate::adapter::{Adapter, Digest, MembersError, Unasked};
-use crate::api::{
+use crate::api::http::{
     AdminError, AdminSource, BackupStream, GatewayReport, GroupReport, NodeReport, OtherNodes,
     PeerReport, SnapshotReport, StatusSource,
 };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::Node;
 use crate::admin_ui::AdminUi;
-use crate::api::Gate;
+use crate::api::http::Gate;
 use crate::config::{Mode, ServeConfig};
 use crate::shutdown::Tasks;
 use crate::socketio::Namespaces;

@@ -9,8 +9,8 @@ use serde_json::json;
 use tokio::task::AbortHandle;
 
 use super::ask::{Rest, Unanswered};
+use crate::api::messages::{self, Payload};
 use crate::limits;
-use crate::messages::{self, Payload};
 use crate::metrics;
 use crate::socketio::{Ack, Code, Refusal, Socket};
 

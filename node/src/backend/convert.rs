@@ -6,10 +6,10 @@ use roomcast_proto::socketio::plain;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use crate::api::messages;
 use crate::engine::{Handshake, header_text};
 use crate::jwt::Claims;
 use crate::limits;
-use crate::messages;
 use crate::socketio::{Admission, Answers, OperationError, Recovery, Refusal, Rejection, Socket};
 
 /// A client's Engine.IO handshake.

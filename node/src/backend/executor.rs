@@ -15,7 +15,7 @@ use super::convert;
 use super::hub::Hub;
 use super::registry::{Backend, Way};
 use super::telling;
-use crate::messages::{self, Payload};
+use crate::api::messages::{self, Payload};
 use crate::socketio::{self, Broadcast, Code, Io, Refusal, Socket};
 
 /// Whose operations they are.

@@ -17,12 +17,12 @@ use super::executor::Operator;
 use super::hub::Hub;
 use super::registry::{NotServed, Tie};
 use super::tying::{Untied, goes};
+use crate::api::messages;
 use crate::config::Policy;
 use crate::engine::CloseReason;
 use crate::ids::SocketId;
 use crate::limits;
 use crate::logging::Seldom;
-use crate::messages;
 use crate::pubsub::rooms_named;
 use crate::socketio::{
     Ack, Admission, Code, ConnectRequest, Decision, Event, ExpiredSession, Handler, Io, Known,

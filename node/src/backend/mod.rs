@@ -39,5 +39,5 @@ mod service;
 mod peers;
 
 #[doc(hidden)]
-pub use crate::messages::BackendReport as BackendStatus;
+pub use crate::api::messages::BackendReport as BackendStatus;
 pub use hub::{BackendDoor, BackendSettings, Backends};

@@ -15,8 +15,8 @@ use super::hub::{BackendDoor, Hub};
 use super::registry::{Backend, Way};
 use super::stream::{BackendStream, Sent};
 use super::tunnel::call_of;
+use crate::api::messages;
 use crate::limits;
-use crate::messages;
 use crate::socketio::Io;
 use crate::state::LEVEL_OF_BACKENDS;
 

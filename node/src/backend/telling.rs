@@ -15,7 +15,7 @@ use super::ask::ask;
 use super::executor::Operator;
 use super::hub::Hub;
 use super::registry::Backend;
-use crate::messages;
+use crate::api::messages;
 use crate::socketio::{Io, Refusal};
 
 /// Tells the others of a namespace; what came back, once everybody has answered or the time is

@@ -7,7 +7,7 @@ use roomcast_proto::api;
 use serde_json::value::RawValue;
 
 use super::message::{Act, Acted, Emit, Refused};
-use crate::messages;
+use crate::api::messages;
 use crate::socketio::{Class, Operation, Refusal, Socket, Target, UnloggedClass, refused};
 
 /// The operations, then the answer: a JSON array, if there is one. It is sent when they are

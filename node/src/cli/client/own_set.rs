@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
-use crate::api::Trust;
+use crate::api::http::Trust;
 use crate::cli::client::{self, Asked, RequestError};
 
 /// Where Kubernetes puts what a pod needs to ask it.

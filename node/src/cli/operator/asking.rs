@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::OperatorError;
-use crate::api::{Trust, scope_of};
+use crate::api::http::{Trust, scope_of};
 use crate::cli::client::{self, Asked};
 use crate::cli::{API_FLAG, CA_FLAG, TOKEN_FLAG};
 use crate::config::{ApiTokens, Scope, host_port};

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
 use super::{Asking, OperatorError};
-use crate::api::{BACKUP_PATH, Download};
+use crate::api::http::{BACKUP_PATH, Download};
 use crate::backup::{self, FileError};
 use crate::cli::TO_FLAG;
 use crate::cli::client::{Asked, RequestError};

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::OperatorError;
 use super::asking::{ask, read};
 use super::words::{age, escaped, push};
-use crate::api::NodeReport;
+use crate::api::http::NodeReport;
 use crate::denials::Denial;
 use crate::insight::{Explanation, SlowSocket, Weight};
 

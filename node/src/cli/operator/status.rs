@@ -11,7 +11,7 @@ use super::asking::{ask, read};
 use super::problems::{exit_code, listed};
 use super::words::{age, escaped, push};
 use crate::adapter::SettingInForce;
-use crate::api::{GatewayReport, GroupReport, NamespaceReport, NodeReport};
+use crate::api::http::{GatewayReport, GroupReport, NamespaceReport, NodeReport};
 use crate::cli::{CHECK_FLAG, WATCH_FLAG};
 use crate::insight::{Problems, RoundTrip};
 

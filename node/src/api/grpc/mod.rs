@@ -8,12 +8,12 @@ use std::sync::Arc;
 use axum::Router;
 use roomcast_proto::api::api_server::ApiServer;
 
-use crate::api::StatusSource;
+use crate::api::http::StatusSource;
+use crate::api::operations::Operations;
 use crate::limits;
-use crate::operations::Operations;
 use service::Service;
 
-/// The routes of the calls, for [`crate::api::Extra`].
+/// The routes of the calls, for [`crate::api::http::Extra`].
 pub fn router(operations: Arc<Operations>, status: Arc<dyn StatusSource>) -> Router {
     let service = ApiServer::new(Service { operations, status })
         .max_decoding_message_size(limits::API_REQUEST_BYTES_MAX);

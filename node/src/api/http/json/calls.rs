@@ -6,7 +6,7 @@ use axum::extract::State;
 use super::object::Object;
 use super::query::{self, Given};
 use super::{Shared, answers, requests};
-use crate::api::refused::Refused;
+use crate::api::http::refused::Refused;
 use crate::socketio::Refusal;
 
 type Body<T> = Result<Object<T>, Refused>;

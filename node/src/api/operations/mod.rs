@@ -8,8 +8,8 @@ mod read;
 mod revoke;
 mod sockets;
 
+use crate::api::messages;
 use crate::late::Late;
-use crate::messages;
 use crate::socketio::{Code, Io, OperationError, Refusal, Target};
 
 /// The operations of this node. It exists before the node has joined its cluster, and refuses

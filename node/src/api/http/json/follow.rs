@@ -17,9 +17,9 @@ use serde::Serialize;
 use super::Shared;
 use super::query::{self, Given};
 use super::text::{Raw, encoded, optional, raw, some};
-use crate::api::refused::Refused;
+use crate::api::http::refused::Refused;
+use crate::api::messages;
 use crate::limits;
-use crate::messages;
 use crate::socketio::Follow;
 
 /// The path of this module.
@@ -77,7 +77,7 @@ pub(super) async fn follow(
 
 /// A browser's `EventSource` never comes back from another status than 200. So a follower that is
 /// refused for now gets a stream that ends at once, and is told when to ask again.
-pub(in crate::api) async fn put_off(
+pub(in crate::api::http) async fn put_off(
     path: Option<MatchedPath>,
     request: Request,
     next: Next,

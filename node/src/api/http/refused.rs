@@ -7,8 +7,8 @@ use axum::response::{IntoResponse, Response};
 use serde_json::json;
 
 use super::source::AdminError;
+use crate::api::messages;
 use crate::limits;
-use crate::messages;
 use crate::socketio::Refusal;
 
 /// Characters of a message: what is wrong with a body may quote it.

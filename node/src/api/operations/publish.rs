@@ -8,8 +8,8 @@ use roomcast_proto::api::{
 };
 
 use super::{Operations, check_names, refused};
+use crate::api::messages;
 use crate::limits;
-use crate::messages;
 use crate::socketio::{Class, Io, OperationResult, Refusal};
 
 /// Why apply refuses a publish that was checked here.

@@ -5,8 +5,8 @@ use roomcast_proto::api::{
 };
 
 use super::{Operations, check_names, refused};
+use crate::api::messages;
 use crate::limits;
-use crate::messages;
 use crate::socketio::{Code, Refusal};
 
 /// Why apply refuses what was checked here.

@@ -8,8 +8,8 @@ use futures_util::stream::BoxStream;
 use serde::{Deserialize, Serialize};
 
 use crate::adapter::SettingInForce;
+use crate::api::messages::BackendReport;
 use crate::ids::{GroupId, NodeId};
-use crate::messages::BackendReport;
 
 /// Answers what a node is and how it stands.
 #[async_trait]

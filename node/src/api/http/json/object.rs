@@ -8,7 +8,7 @@ use roomcast_proto::socketio::plain::plain;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
-use crate::api::refused::Refused;
+use crate::api::http::refused::Refused;
 
 /// See the module's text. By itself serde reads a list, too, as the fields in their order.
 pub(super) struct Object<T>(pub(super) T);

@@ -12,10 +12,10 @@ use serde_json::Value;
 use tower::ServiceExt;
 
 use super::Fake;
-use crate::api::{Access, Extra, json, router};
+use crate::api::grpc;
+use crate::api::http::{Access, Extra, json, router};
+use crate::api::operations::Operations;
 use crate::config::ApiTokens;
-use crate::grpc;
-use crate::operations::Operations;
 
 const TOKEN: &str = "a-token-of-this-test";
 

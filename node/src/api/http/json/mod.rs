@@ -25,8 +25,8 @@ pub(super) use follow::put_off;
 pub(super) use query::{Given, Parameters};
 
 use super::port::all;
+use crate::api::operations::Operations;
 use crate::limits;
-use crate::operations::Operations;
 
 /// The document that describes every path of the API port.
 pub(super) const OPENAPI: &str = include_str!("openapi.json");

@@ -4,17 +4,17 @@ use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
 use roomcast_proto::api;
 
-use crate::api::refused::Refused;
+use crate::api::http::refused::Refused;
 use crate::socketio::Refusal;
 
 /// As the router hands them over.
-pub(in crate::api) type Given = Result<Query<Vec<(String, String)>>, QueryRejection>;
+pub(in crate::api::http) type Given = Result<Query<Vec<(String, String)>>, QueryRejection>;
 
 /// Parameters that were not asked for yet.
-pub(in crate::api) struct Parameters(Vec<(String, String)>);
+pub(in crate::api::http) struct Parameters(Vec<(String, String)>);
 
 impl Parameters {
-    pub(in crate::api) fn of(given: Given) -> Result<Self, Refused> {
+    pub(in crate::api::http) fn of(given: Given) -> Result<Self, Refused> {
         let Query(pairs) = given?;
         Ok(Self(pairs))
     }
@@ -26,7 +26,7 @@ impl Parameters {
     }
 
     /// A parameter that is there once or not at all.
-    pub(in crate::api) fn one(&mut self, name: &str) -> Result<Option<String>, Refusal> {
+    pub(in crate::api::http) fn one(&mut self, name: &str) -> Result<Option<String>, Refusal> {
         let mut all = self.all(name);
         match all.len() {
             0 | 1 => Ok(all.pop()),
@@ -46,7 +46,7 @@ impl Parameters {
         }
     }
 
-    pub(in crate::api) fn number(&mut self, name: &str) -> Result<Option<u32>, Refusal> {
+    pub(in crate::api::http) fn number(&mut self, name: &str) -> Result<Option<u32>, Refusal> {
         let Some(text) = self.one(name)? else {
             return Ok(None);
         };
@@ -57,7 +57,7 @@ impl Parameters {
         number.map(Some).ok_or_else(no_number)
     }
 
-    pub(in crate::api) fn flag(&mut self, name: &str, absent: bool) -> Result<bool, Refusal> {
+    pub(in crate::api::http) fn flag(&mut self, name: &str, absent: bool) -> Result<bool, Refusal> {
         match self.one(name)?.as_deref() {
             None => Ok(absent),
             Some("false") => Ok(false),
@@ -67,7 +67,7 @@ impl Parameters {
     }
 
     /// A page has at least one thing.
-    pub(in crate::api) fn limit(&mut self) -> Result<u32, Refusal> {
+    pub(in crate::api::http) fn limit(&mut self) -> Result<u32, Refusal> {
         match self.number("limit")? {
             Some(0) => Err(Refusal::invalid("limit is at least 1")),
             limit => Ok(limit.unwrap_or(0)),
@@ -75,7 +75,7 @@ impl Parameters {
     }
 
     /// Nothing else may be there: a misspelt parameter would be silently without effect.
-    pub(in crate::api) fn end(self) -> Result<(), Refusal> {
+    pub(in crate::api::http) fn end(self) -> Result<(), Refusal> {
         match self.0.first() {
             Some((name, _)) => Err(Refusal::invalid(format!("there is no parameter {name:?}"))),
             None => Ok(()),

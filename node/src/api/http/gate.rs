@@ -13,10 +13,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use super::refused::Refused;
 use super::rights::{Right, right};
 use super::until::until;
+use crate::api::messages;
 use crate::config::{ApiOpen, ApiTokens, Holder, Scope};
 use crate::limits;
 use crate::logging::Seldom;
-use crate::messages;
 use crate::metrics;
 use crate::socketio::{Code, Refusal};
 

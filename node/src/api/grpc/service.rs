@@ -15,10 +15,10 @@ use roomcast_proto::api::{
 };
 use tonic::{Code, Request, Response, Status};
 
-use crate::api::{Asked, StatusSource, status_json};
-use crate::messages;
+use crate::api::http::{Asked, StatusSource, status_json};
+use crate::api::messages;
+use crate::api::operations::Operations;
 use crate::metrics;
-use crate::operations::Operations;
 use crate::socketio::{Follow, Refusal};
 
 /// See the module's text.

@@ -7,8 +7,8 @@ use roomcast_proto::api::{
 };
 
 use super::{Operations, check_lengths, check_names, refused};
+use crate::api::messages;
 use crate::limits;
-use crate::messages;
 use crate::socketio::{HistoryFrom, Refusal};
 
 /// About what a member takes in an answer beside its identity and data.

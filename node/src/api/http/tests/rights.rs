@@ -16,22 +16,22 @@ use tokio::time::timeout;
 use tower::ServiceExt;
 
 use super::Fake;
-use crate::api::backup;
-use crate::api::insight;
-use crate::api::json::{self, OPENAPI};
-use crate::api::port::{command_routes, open_routes};
-use crate::api::rights::{RIGHTS, right};
-use crate::api::{Gate, Served};
+use crate::api::grpc;
+use crate::api::http::backup;
+use crate::api::http::insight;
+use crate::api::http::json::{self, OPENAPI};
+use crate::api::http::port::{command_routes, open_routes};
+use crate::api::http::rights::{RIGHTS, right};
+use crate::api::http::{Gate, Served};
+use crate::api::operations::Operations;
 use crate::backend::BackendDoor;
 use crate::config::{ApiOpen, ApiTokens, Scope};
-use crate::grpc;
 use crate::insight::Insight;
-use crate::operations::Operations;
 
 /// The services of the port, as programs outside read them.
 const PROTOS: [&str; 2] = [
-    include_str!("../../../../proto/proto/api.proto"),
-    include_str!("../../../../proto/proto/backend.proto"),
+    include_str!("../../../../../proto/proto/api.proto"),
+    include_str!("../../../../../proto/proto/backend.proto"),
 ];
 const JSON: &str = "application/json";
 const GRPC: &str = "application/grpc";

@@ -7,7 +7,7 @@ use roomcast_proto::api::{
 };
 
 use super::{Operations, check_lengths, check_names, refused};
-use crate::messages;
+use crate::api::messages;
 use crate::socketio::{Broadcast, Io, Operation, OperationError, Refusal};
 
 /// Why apply refuses a join that was checked here.

@@ -30,7 +30,7 @@ macro_rules! files {
     ($($name:literal)+) => {
         /// Its files, as they stand in `node/console`.
         const FILES: &[(&str, &str)] = &[
-            $((concat!("/console/", $name), include_str!(concat!("../../console/", $name))),)+
+            $((concat!("/console/", $name), include_str!(concat!("../../../console/", $name))),)+
         ];
     };
 }

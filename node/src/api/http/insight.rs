@@ -11,13 +11,13 @@ use serde::Serialize;
 use super::json::{Given, Parameters};
 use super::port::all;
 use super::refused::Refused;
+use crate::api::messages;
 use crate::denials::{self, Denial};
 use crate::ids::SocketId;
 use crate::insight::{
     About, Explanation, Insight, NamespaceLine, Problems, Question, SeriesReport, SlowSocket,
 };
 use crate::limits;
-use crate::messages;
 use crate::socketio::{Code, Refusal};
 
 type Shared = Arc<Insight>;

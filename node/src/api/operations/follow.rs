@@ -3,8 +3,8 @@
 use roomcast_proto::api::FollowRequest;
 
 use super::{Operations, check_lengths, refused};
+use crate::api::messages;
 use crate::limits;
-use crate::messages;
 use crate::socketio::{Follow, FollowOptions, Refusal};
 
 impl Operations {

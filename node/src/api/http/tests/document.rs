@@ -9,14 +9,14 @@ use serde_json::Value;
 use tower::ServiceExt;
 
 use super::Fake;
-use crate::api::backup;
-use crate::api::insight;
-use crate::api::json::{self, OPENAPI};
-use crate::api::port::{command_routes, open_routes};
-use crate::api::rights::right;
-use crate::api::{Access, Extra, router};
+use crate::api::http::backup;
+use crate::api::http::insight;
+use crate::api::http::json::{self, OPENAPI};
+use crate::api::http::port::{command_routes, open_routes};
+use crate::api::http::rights::right;
+use crate::api::http::{Access, Extra, router};
+use crate::api::operations::Operations;
 use crate::insight::Insight;
-use crate::operations::Operations;
 
 const METHODS: [Method; 5] = [
     Method::GET,
