@@ -32,6 +32,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod auth;
 mod clock;
 pub mod config;
 mod denials;
@@ -39,7 +40,6 @@ mod der;
 mod files;
 mod https;
 pub mod ids;
-pub mod jwt;
 mod late;
 pub mod limits;
 mod listener;
@@ -57,7 +57,6 @@ pub mod state;
 mod wal;
 
 pub mod raft;
-mod tokens;
 
 pub mod adapter;
 
@@ -82,6 +81,7 @@ mod compat;
 mod testing;
 
 pub use app::{ServeError, Server, ServerBuilder};
+pub use auth::jwt;
 pub use cli::serve_config;
 #[doc(hidden)]
 pub use compat::*;

@@ -5,12 +5,12 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::auth::tokens::Tokens;
 use crate::config::{Mode, Permissions, ServeConfig};
 use crate::files::Watched;
 use crate::pubsub::Permits;
 use crate::shutdown::Tasks;
 use crate::socketio::Guard;
-use crate::tokens::Tokens;
 
 /// See the module's text.
 pub(super) struct ClientAccess {

@@ -7,8 +7,8 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::api::messages;
+use crate::auth::jwt::Claims;
 use crate::engine::{Handshake, header_text};
-use crate::jwt::Claims;
 use crate::limits;
 use crate::socketio::{Admission, Answers, OperationError, Recovery, Refusal, Rejection, Socket};
 

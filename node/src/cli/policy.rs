@@ -6,9 +6,9 @@ use std::path::Path;
 use clap::{ArgMatches, Command};
 
 use super::value;
+use crate::auth::jwt::{Claims, Unproven};
 use crate::clock::unix_time;
 use crate::config::Permissions;
-use crate::jwt::{Claims, Unproven};
 
 const POLICY: &str = "policy";
 /// The variable that a node reads its own from.
@@ -127,7 +127,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::jwt;
+    use crate::auth::jwt;
 
     fn run(flags: &[&str]) -> Result<String, String> {
         let line = ["policy", "check"].iter().chain(flags);

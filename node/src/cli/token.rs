@@ -7,9 +7,9 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use serde_json::{Map, Value, json};
 
 use super::value;
+use crate::auth::jwt;
 use crate::clock::unix_time;
 use crate::config::{jwt_signing_secret, parse};
-use crate::jwt;
 
 const SECRET_FILE: &str = "secret-file";
 /// The variable that a node reads its own from.
@@ -147,7 +147,7 @@ fn refuse(flag: &'static str, (wrong, right): (String, String)) -> TokenError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::jwt::{Keys, Proof, Unproven};
+    use crate::auth::jwt::{Keys, Proof, Unproven};
 
     fn run(flags: &[&str]) -> Result<String, String> {
         let line = ["token"].iter().chain(flags);

@@ -10,7 +10,7 @@ use super::http::{CorsOrigins, cookie};
 use super::reader::{Reader, Wrong};
 use super::serve::Mode;
 use super::{pairs, parse, text};
-use crate::jwt::{Expected, Keys, secret_lines};
+use crate::auth::jwt::{Expected, Keys, secret_lines};
 
 /// Above, a token's end would mean little.
 const RECHECK_MAX: Duration = Duration::from_secs(86_400);

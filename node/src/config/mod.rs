@@ -11,7 +11,7 @@ mod key;
 pub mod keys;
 
 mod sources;
-mod text;
+pub(crate) mod text;
 mod variables;
 
 mod reader;
@@ -42,8 +42,6 @@ mod backends;
 mod jwt;
 mod webhooks;
 
-mod permissions;
-
 mod observing;
 
 mod api_open;
@@ -53,6 +51,7 @@ mod tokens;
 #[cfg(test)]
 mod tests;
 
+pub use crate::auth::policy::{Grants, Permissions, Right, Rights, TooMany};
 pub use api_open::ApiOpen;
 pub use backends::{BackendConfig, Fit, NamespacePattern, Policy};
 pub use dev::DevConfig;
@@ -63,7 +62,6 @@ pub use jwt::{JwtConfig, TokenCookie};
 pub(crate) use jwt::{is_safe_source, jwt_public_keys, jwt_secrets, jwt_signing_secret};
 pub use observing::ObservingConfig;
 pub use offline::RecoverConfig;
-pub use permissions::{Grants, Permissions, Right, Rights, TooMany};
 pub use place::{InitialCluster, Member, Place};
 pub use proxies::TrustedProxies;
 pub use rates::{CountedAddresses, RatesConfig};

@@ -11,7 +11,6 @@ use super::http::HttpConfig;
 use super::jwt::JwtConfig;
 use super::keys::Section;
 use super::observing::ObservingConfig;
-use super::permissions::Permissions;
 use super::place::{InitialCluster, Place};
 use super::proxies::TrustedProxies;
 use super::rates::RatesConfig;
@@ -22,6 +21,7 @@ use super::sources::Sources;
 use super::tls::TlsConfig;
 use super::tokens::ApiTokens;
 use super::webhooks::WebhooksConfig;
+use crate::auth::policy::Permissions;
 use crate::ids::NodeId;
 use crate::limits;
 

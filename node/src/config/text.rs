@@ -9,7 +9,7 @@ use crate::files::read_given;
 ///
 /// # Errors
 /// Why it is no text, as the end of a sentence that begins with the file's name.
-pub(super) fn read(path: &Path) -> Result<String, String> {
+pub(crate) fn read(path: &Path) -> Result<String, String> {
     decode(&read_given(path)?)
 }
 

@@ -12,10 +12,10 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::answer::Refusal;
+use crate::auth::jwt::Claims;
 use crate::config::{Grants, Permissions, Right, Rights};
 use crate::files::Watched;
 use crate::ids::SocketId;
-use crate::jwt::Claims;
 use crate::limits;
 use crate::socketio::{Admission, Decision, Rejection, RoomSet, Socket, Target, WeakSocket};
 

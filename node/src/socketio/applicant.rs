@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::auth::Subscriber;
 use super::decision::Decision;
 use super::handler::{Admission, Rejection};
-use crate::jwt::Claims;
+use crate::auth::jwt::Claims;
 use crate::limits;
 
 /// Who connects, and how.

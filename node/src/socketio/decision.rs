@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use super::handler::Admission;
+use crate::auth::jwt::Claims;
 use crate::ids::SocketId;
-use crate::jwt::Claims;
 
 /// What the node knows of a client that connects, beside what that says itself.
 #[derive(Debug, Clone, Copy, Default)]

@@ -26,12 +26,12 @@ use super::pass::Pass;
 use super::slot::Slot;
 use super::socket::Socket;
 use crate::adapter::{Asked, Attached, Disconnection, Frozen, Opening};
+use crate::auth::jwt::Claims;
+use crate::auth::tokens::Verified;
 use crate::engine::moving::{Adopted, Departed, Left};
 use crate::engine::{ClientKind, CloseReason, Handshake, SessionHandle};
 use crate::ids::Pid;
-use crate::jwt::Claims;
 use crate::limits;
-use crate::tokens::Verified;
 
 impl Client {
     /// Waits until nothing is under way for any socket, then stops them all.

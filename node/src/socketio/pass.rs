@@ -17,11 +17,11 @@ use super::handler::{Event, SharedHandler};
 use super::refusal::{Code, Refusal};
 use super::slot::Slot;
 use super::socket::Socket;
+use crate::auth::jwt::Claims;
+use crate::auth::tokens::{LEEWAY, Unverified, Verified};
 use crate::clock::unix_time;
 use crate::engine::{CloseReason, SessionHandle};
-use crate::jwt::Claims;
 use crate::metrics;
-use crate::tokens::{LEEWAY, Unverified, Verified};
 
 /// The event that brings a fresh token.
 const TOKEN: &str = "token";

@@ -21,10 +21,10 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use crate::app;
+use crate::auth::jwt;
 use crate::clock::unix_time;
 use crate::config::jwt_signing_secret;
 use crate::ids::Entropy;
-use crate::jwt;
 use crate::limits;
 
 /// The file with the secret that signs tokens, in the data directory.

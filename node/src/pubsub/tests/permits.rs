@@ -6,14 +6,14 @@ use std::path::PathBuf;
 use tempfile::TempDir;
 
 use super::*;
+use crate::auth::jwt;
+use crate::auth::tokens::Tokens;
 use crate::config::Permissions;
 use crate::files::Watched;
-use crate::jwt;
 use crate::pubsub::Permits;
 use crate::shutdown::Tasks;
 use crate::socketio::Guard;
 use crate::socketio::testing::Wire;
-use crate::tokens::Tokens;
 
 const SECRET: &str = "a secret of thirty-two bytes or more";
 const FILE: &str = r#"

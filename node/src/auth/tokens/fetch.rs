@@ -14,9 +14,9 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use serde::Deserialize;
 
+use crate::auth::jwt::Keys;
 use crate::config::is_safe_source;
 use crate::https;
-use crate::jwt::Keys;
 use crate::logging::with_causes;
 
 const CONFIGURATION: &str = "/.well-known/openid-configuration";

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::Rule;
 use super::pattern::{Pattern, names};
 use super::rights::{Right, Rights};
-use crate::jwt::Claims;
+use crate::auth::jwt::Claims;
 use crate::limits;
 
 /// The claim that gives one token more than the rules do: `{"order:7": "join history"}`.

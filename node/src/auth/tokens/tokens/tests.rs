@@ -3,8 +3,8 @@
 use serde_json::json;
 
 use super::*;
-use crate::jwt::testing::{NOW_S, SECRET, claims, file, path, token, token_by_secret};
-use crate::tokens::fetch::keys_address;
+use crate::auth::jwt::testing::{NOW_S, SECRET, claims, file, path, token, token_by_secret};
+use crate::auth::tokens::fetch::keys_address;
 
 const ISSUER: &str = "https://a.example/";
 

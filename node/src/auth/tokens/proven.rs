@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 
-use crate::jwt::{Keys, LEEWAY_S, Verified};
+use crate::auth::jwt::{Keys, LEEWAY_S, Verified};
 
 /// Bytes of the tokens that are remembered: 20,000 of 1.6 KB. Above, those go that are over, and if
 /// that does not help, all.
@@ -81,8 +81,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::jwt::testing::{NOW_S, SECRET, claims, token_by_secret};
-    use crate::jwt::{Proof, Unproven};
+    use crate::auth::jwt::testing::{NOW_S, SECRET, claims, token_by_secret};
+    use crate::auth::jwt::{Proof, Unproven};
 
     fn proof(keys: &Arc<Keys>, expires_s: u64) -> super::Proof {
         let text = token_by_secret(&claims(json!({ "exp": expires_s })));

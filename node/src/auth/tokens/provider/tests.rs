@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 
 use super::*;
-use crate::jwt::testing::{claims, file, token};
+use crate::auth::jwt::testing::{claims, file, token};
 
 const MINUTE: Duration = Duration::from_secs(60);
 

@@ -26,9 +26,9 @@ use std::path::Path;
 
 use toml::{Table, Value};
 
-use super::backends::NamespacePattern;
-use super::text;
-use crate::jwt::Claims;
+use crate::auth::jwt::Claims;
+use crate::config::NamespacePattern;
+use crate::config::text;
 pub use grants::{Grants, TooMany};
 use pattern::Pattern;
 pub use rights::{Right, Rights};

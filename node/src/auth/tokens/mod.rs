@@ -14,8 +14,8 @@ mod proven;
 
 use std::time::Duration;
 
-pub(crate) use crate::jwt::Verified;
+pub(crate) use crate::auth::jwt::Verified;
 pub(crate) use tokens::{Tokens, Unverified};
 
 /// How long a token is good beyond its end: clocks differ.
-pub(crate) const LEEWAY: Duration = Duration::from_secs(crate::jwt::LEEWAY_S);
+pub(crate) const LEEWAY: Duration = Duration::from_secs(crate::auth::jwt::LEEWAY_S);

@@ -1,7 +1,7 @@
 //! For which rooms a rule is: a name with claims of the token in it, and perhaps any end.
 
 use super::rights::{Right, Rights};
-use crate::jwt::Claims;
+use crate::auth::jwt::Claims;
 
 /// Stands for the rooms that belong to sockets: to publish there is a private message.
 const SOCKET: &str = "{socket}";

@@ -6,9 +6,9 @@ use http::header::{AUTHORIZATION, COOKIE, HOST, ORIGIN};
 use serde_json::Value;
 
 use super::Unverified;
+use crate::auth::jwt::Refused;
 use crate::config::TokenCookie;
 use crate::engine::Handshake;
-use crate::jwt::Refused;
 
 /// The code of a cookie that another origin's page has sent.
 const ORIGIN_FORBIDDEN: &str = "origin_forbidden";

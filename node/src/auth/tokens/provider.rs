@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Unverified;
 use super::fetch::Client;
-use crate::jwt::{Keys, Proof, Refused, Unproven, Verified};
+use crate::auth::jwt::{Keys, Proof, Refused, Unproven, Verified};
 use crate::logging::Seldom;
 use crate::metrics;
 

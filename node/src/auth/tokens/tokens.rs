@@ -9,11 +9,11 @@ use super::fetch::Client;
 use super::proven::{Digest, Proven};
 use super::provider::Provider;
 use super::source;
+use crate::auth::jwt::{Expected, Keys, Proof, Refused, Unproven, Verified};
 use crate::clock::unix_time;
 use crate::config::{JwtConfig, TokenCookie, jwt_public_keys, jwt_secrets};
 use crate::engine::Handshake;
 use crate::files::Watched;
-use crate::jwt::{Expected, Keys, Proof, Refused, Unproven, Verified};
 use crate::metrics;
 use crate::shutdown::Tasks;
 

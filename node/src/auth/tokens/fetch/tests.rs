@@ -5,7 +5,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
-use crate::jwt::testing::file;
+use crate::auth::jwt::testing::file;
 
 /// What a provider answers to a path.
 type Site = fn(path: &str, base: &str) -> (&'static str, String);
