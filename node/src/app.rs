@@ -24,9 +24,9 @@ use crate::backend::{BackendDoor, BackendSettings, Backends};
 use crate::client_port::{ClientPort, ClientPortParts, Cors, HttpSettings, Readiness};
 use crate::config::{Mode, Policy, Role, ServeConfig};
 use crate::demo::Demo;
+use crate::diagnostics::{self, Insight};
 use crate::engine::{DrainPace, Engine, EngineConfig};
 use crate::ids::Entropy;
-use crate::insight::{self, Insight};
 use crate::limits;
 use crate::metrics::Metrics;
 use crate::process;
@@ -398,7 +398,7 @@ async fn end(
     if let Some(backends) = backends {
         backends.drain().await;
     }
-    tokio::join!(adapter.settle(), insight::announce_shutdown(adapter));
+    tokio::join!(adapter.settle(), diagnostics::announce_shutdown(adapter));
     crate::logging::hush_consensus();
     adapter.consensus().shutdown().await;
     tracing::info!("node ends");

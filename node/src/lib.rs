@@ -61,10 +61,9 @@ pub mod raft;
 pub mod adapter;
 
 mod backup;
-mod insight;
+mod diagnostics;
 pub mod socketio;
 
-mod admin_ui;
 pub mod demo;
 pub mod pubsub;
 

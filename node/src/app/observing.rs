@@ -4,9 +4,9 @@ use std::io;
 use std::sync::Arc;
 
 use super::Node;
-use crate::admin_ui::AdminUi;
 use crate::api::http::Gate;
 use crate::config::{Mode, ServeConfig};
+use crate::diagnostics::admin_ui::AdminUi;
 use crate::shutdown::Tasks;
 use crate::socketio::Namespaces;
 use crate::traces;

@@ -88,7 +88,7 @@ pub fn command() -> Command {
 /// What `roomcast alerts` prints.
 #[must_use]
 pub fn alerts() -> String {
-    let rules = crate::insight::alert_rules();
+    let rules = crate::diagnostics::alert_rules();
     rules.trim_end().to_owned()
 }
 

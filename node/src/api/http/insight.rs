@@ -13,10 +13,10 @@ use super::port::all;
 use super::refused::Refused;
 use crate::api::messages;
 use crate::denials::{self, Denial};
-use crate::ids::SocketId;
-use crate::insight::{
+use crate::diagnostics::{
     About, Explanation, Insight, NamespaceLine, Problems, Question, SeriesReport, SlowSocket,
 };
+use crate::ids::SocketId;
 use crate::limits;
 use crate::socketio::{Code, Refusal};
 

@@ -23,8 +23,8 @@ use super::source::{
     AdminError, AdminSource, NamespaceReport, NodeReport, SnapshotReport, StatusSource,
 };
 use crate::config::host_port;
+use crate::diagnostics::{Insight, Problems};
 use crate::ids::{GroupId, NodeId};
-use crate::insight::{Insight, Problems};
 use crate::metrics::{self, Metrics};
 
 /// Largest body of a command.

@@ -10,7 +10,7 @@ use super::asking::{ask, read};
 use super::words::{age, escaped, push};
 use crate::api::http::NodeReport;
 use crate::denials::Denial;
-use crate::insight::{Explanation, SlowSocket, Weight};
+use crate::diagnostics::{Explanation, SlowSocket, Weight};
 
 /// What a question may be about; the flags have the names of the parameters.
 const ABOUT: [&str; 5] = ["namespace", "socket", "identity", "offset", "key"];

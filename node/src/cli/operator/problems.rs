@@ -2,7 +2,7 @@
 
 use super::OperatorError;
 use super::words::push;
-use crate::insight::{Level, Problem, Problems};
+use crate::diagnostics::{Level, Problem, Problems};
 
 /// Exit codes of `status --check`. Code 2 is a usage error.
 const EXIT_ERROR: u8 = 1;

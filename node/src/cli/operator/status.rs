@@ -13,7 +13,7 @@ use super::words::{age, escaped, push};
 use crate::adapter::SettingInForce;
 use crate::api::http::{GatewayReport, GroupReport, NamespaceReport, NodeReport};
 use crate::cli::{CHECK_FLAG, WATCH_FLAG};
-use crate::insight::{Problems, RoundTrip};
+use crate::diagnostics::{Problems, RoundTrip};
 
 /// From one look to the next with `--watch`.
 const WATCH_EVERY: Duration = Duration::from_secs(2);

@@ -16,7 +16,7 @@ use crate::api::http::port::{command_routes, open_routes};
 use crate::api::http::rights::right;
 use crate::api::http::{Access, Extra, router};
 use crate::api::operations::Operations;
-use crate::insight::Insight;
+use crate::diagnostics::Insight;
 
 const METHODS: [Method; 5] = [
     Method::GET,

@@ -26,7 +26,7 @@ use crate::api::http::{Gate, Served};
 use crate::api::operations::Operations;
 use crate::backend::BackendDoor;
 use crate::config::{ApiOpen, ApiTokens, Scope};
-use crate::insight::Insight;
+use crate::diagnostics::Insight;
 
 /// The services of the port, as programs outside read them.
 const PROTOS: [&str; 2] = [

@@ -6,6 +6,7 @@
 //! say what is wrong, for people here and for Prometheus elsewhere; what is asked of all nodes; and
 //! the story of a socket or an event.
 
+pub(crate) mod admin_ui;
 mod reading;
 
 mod series;

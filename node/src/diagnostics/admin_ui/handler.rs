@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::telling::Telling;
 use crate::config::Scope;
-use crate::insight::Insight;
+use crate::diagnostics::Insight;
 use crate::socketio::{
     Ack, Admission, Broadcast, ConnectRequest, Event, Handler, Io, Operation, Recovery, Rejection,
     Socket,

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::clock::unix_ms;
-use crate::insight::{NamespaceLine, Totals};
+use crate::diagnostics::{NamespaceLine, Totals};
 use crate::state::{GroupState, LifecycleKind, LifecycleRecord, Session};
 
 /// A session as a socket of the page. Only its node has its handshake.

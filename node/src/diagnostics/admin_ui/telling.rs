@@ -9,8 +9,8 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::told;
 use crate::adapter::{Adapter, Stamped};
+use crate::diagnostics::{Insight, Totals};
 use crate::ids::{NodeId, Position};
-use crate::insight::{Insight, Totals};
 use crate::limits;
 use crate::socketio::Socket;
 use crate::state::Event;
