@@ -4,5 +4,7 @@
 //! documentation, and code in this crate does not use them.
 
 pub use crate::api::{grpc, operations};
+pub use crate::app::demo;
+pub use crate::backend::webhook;
 pub use crate::cli::{check, dev, operator};
 pub use crate::client_port as server;

@@ -64,13 +64,11 @@ mod backup;
 mod diagnostics;
 pub mod socketio;
 
-pub mod demo;
 pub mod pubsub;
 
 pub mod api;
 pub mod backend;
 pub mod client_port;
-pub mod webhook;
 
 pub mod app;
 pub mod cli;

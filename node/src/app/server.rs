@@ -19,6 +19,7 @@ use super::{
 };
 use crate::adapter::{Adapter, SettingsMemory};
 use crate::backend::Backends;
+use crate::backend::webhook;
 use crate::config::{ConfigErrors, Mode, Role, ServeConfig};
 use crate::engine::{Forbidden, Handshake};
 use crate::ids::Entropy;
@@ -27,7 +28,6 @@ use crate::process::{self, EndSignals};
 use crate::raft;
 use crate::shutdown::Tasks;
 use crate::socketio::{Gate, Io, Namespace, Namespaces, Routes};
-use crate::webhook;
 
 /// How often a node that waits for its readiness is looked at.
 const READY_STEP: Duration = Duration::from_millis(5);

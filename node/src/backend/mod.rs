@@ -9,6 +9,7 @@
 //! another; the doors, for backends and for other nodes.
 
 mod hub;
+pub mod webhook;
 
 mod description;
 mod registry;

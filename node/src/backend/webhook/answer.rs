@@ -61,7 +61,7 @@ fn is_receipt(answer: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::webhook::message::{Acted, Admitted};
+    use crate::backend::webhook::message::{Acted, Admitted};
 
     /// What frameworks send when a handler returns nothing, or says that all is well.
     #[test]
