@@ -8,7 +8,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::sleep;
 use tracing::{debug, warn};
 
-use crate::limits;
+use roomcast_core::limits;
 
 /// Binds a listener that can be bound again at once after a restart, with a long backlog.
 ///

@@ -8,9 +8,9 @@ use std::os::fd::RawFd;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::limits;
 pub(crate) use crate::logging::start_log_if_none;
 pub use crate::logging::{LOG_VARIABLE, LogError, start_log, with_causes};
+use roomcast_core::limits;
 pub(crate) use usage::{memory_bytes, memory_max_bytes, processor_ms};
 
 /// Set by `roomcast dev` for its children: end when stdin does, because then the parent is gone.

@@ -12,7 +12,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::limits;
+use roomcast_core::limits;
 
 /// Parts of a table with locks of their own, so that cores seldom meet.
 const SHARDS: usize = 16;

@@ -32,12 +32,12 @@ use super::upkeep::leaders::{self, Leaders};
 use super::upkeep::retention;
 use super::upkeep::settings::{self, Keeper, OwnSettings, SettingInForce, SettingsMemory};
 use crate::engine::Engine;
-use crate::ids::{Entropy, GroupId, NodeId, SocketId};
 use crate::late::Late;
-use crate::limits;
 use crate::peers::{Outside, PeerAddress, PeerHandler};
 use crate::raft::{Config, Consensus, StartError, StateMachine};
 use crate::state::{Event, bucket_of};
+use roomcast_core::ids::{Entropy, GroupId, NodeId, SocketId};
+use roomcast_core::limits;
 
 /// What the adapter needs to start.
 #[derive(Debug)]

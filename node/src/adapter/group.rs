@@ -28,10 +28,10 @@ use super::nodes::requests::Requests;
 use super::upkeep::acknowledge::OwnedSockets;
 use super::upkeep::expiries::Expiries;
 use super::upkeep::settings::Changes;
-use crate::ids::{Entropy, GroupId, NodeId, Position, SocketId};
-use crate::limits;
 use crate::raft::Consensus;
 use crate::state::{Event, GroupState};
+use roomcast_core::ids::{Entropy, GroupId, NodeId, Position, SocketId};
+use roomcast_core::limits;
 
 /// One group on this node.
 #[derive(Debug)]

@@ -17,11 +17,11 @@ use crate::backend::{BackendDoor, Backends};
 use crate::backup;
 use crate::client_port::Readiness;
 use crate::config::ServeConfig;
-use crate::ids::{GroupId, NodeId};
 use crate::late::Late;
-use crate::limits;
 use crate::peers::PeerAddress;
 use crate::raft::{PeerContact, Waits};
+use roomcast_core::ids::{GroupId, NodeId};
+use roomcast_core::limits;
 
 /// See the module's text. It answers before the node has started, too.
 pub(super) struct Admin {

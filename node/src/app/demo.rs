@@ -4,11 +4,11 @@
 use async_trait::async_trait;
 use serde_json::json;
 
-use crate::ids::NodeId;
 use crate::pubsub::Pubsub;
 use crate::socketio::{
     Ack, Admission, ConnectRequest, Decision, Event, Handler, Known, Rejection, Socket, Unadmitted,
 };
+use roomcast_core::ids::NodeId;
 
 /// See the module's text.
 #[derive(Debug, Clone)]

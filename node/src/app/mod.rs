@@ -27,8 +27,6 @@ use crate::client_port::{ClientPort, ClientPortParts, Cors, HttpSettings, Readin
 use crate::config::{Mode, Policy, Role, ServeConfig};
 use crate::diagnostics::{self, Insight};
 use crate::engine::{DrainPace, Engine, EngineConfig};
-use crate::ids::Entropy;
-use crate::limits;
 use crate::metrics::Metrics;
 use crate::process;
 use crate::pubsub::{Permits, Pubsub};
@@ -37,6 +35,8 @@ use crate::shutdown::Tasks;
 use crate::socketio::{Clients, Door, Gate, NamespaceError, Namespaces, SharedHandler};
 use admin::Admin;
 use clients::ClientAccess;
+use roomcast_core::ids::Entropy;
+use roomcast_core::limits;
 use tls::Secured;
 
 pub(crate) use page::router as page;

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use crate::adapter::Adapter;
 use crate::engine::{CloseReason, CounterValues, Engine};
-use crate::ids::NodeId;
 use crate::metrics::{self, Metrics};
 use crate::process;
+use roomcast_core::ids::NodeId;
 
 const EVERY: Duration = Duration::from_secs(1);
 /// Ticks from one look at the groups' namespaces to the next: there may be many.

@@ -22,12 +22,12 @@ use crate::backend::Backends;
 use crate::backend::webhook;
 use crate::config::{ConfigErrors, Mode, Role, ServeConfig};
 use crate::engine::{Forbidden, Handshake};
-use crate::ids::Entropy;
-use crate::limits;
 use crate::process::{self, EndSignals};
 use crate::raft;
 use crate::shutdown::Tasks;
 use crate::socketio::{Gate, Io, Namespace, Namespaces, Routes};
+use roomcast_core::ids::Entropy;
+use roomcast_core::limits;
 
 /// How often a node that waits for its readiness is looked at.
 const READY_STEP: Duration = Duration::from_millis(5);

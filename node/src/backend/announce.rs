@@ -16,9 +16,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::registry::Backend;
-use crate::ids::NodeId;
-use crate::limits;
 use crate::peers::BackendsStream;
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits;
 
 /// See the module's text.
 #[derive(Debug)]

@@ -14,8 +14,8 @@ use super::registry::{Backend, Way};
 use super::routes::{Replies, Reply, Unopened, What};
 use super::stream::BackendStream;
 use super::tunnel::OpenTunnel;
-use crate::limits;
 use crate::metrics;
+use roomcast_core::limits;
 
 /// Why a call has no answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use roomcast_proto::api::{Hello, Registration};
 
 use crate::config::{Fit, NamespacePattern};
-use crate::limits;
 use crate::socketio::{Event, Socket};
+use roomcast_core::limits;
 
 /// What a backend says of itself, checked.
 #[derive(Debug)]

@@ -20,14 +20,14 @@ use super::tying::{Untied, goes};
 use crate::api::messages;
 use crate::config::Policy;
 use crate::engine::CloseReason;
-use crate::ids::SocketId;
-use crate::limits;
 use crate::logging::Seldom;
 use crate::pubsub::rooms_named;
 use crate::socketio::{
     Ack, Admission, Code, ConnectRequest, Decision, Event, ExpiredSession, Handler, Io, Known,
     Refusal, Rejection, ServedBy, Socket, Unadmitted,
 };
+use roomcast_core::ids::SocketId;
+use roomcast_core::limits;
 
 /// How many backends are told of an expired session at most, one after the other.
 const EXPIRED_TOLD_MAX: usize = 2;

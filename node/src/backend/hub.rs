@@ -18,13 +18,13 @@ use super::tying::bind_anew;
 use crate::adapter::{Adapter, BackendPeers};
 use crate::api::messages::BackendReport;
 use crate::config::{BackendConfig, Policy};
-use crate::ids::NodeId;
 use crate::late::Late;
-use crate::limits;
 use crate::metrics;
 use crate::pubsub::Presence;
 use crate::shutdown::Tasks;
 use crate::socketio::{Namespaces, Opener, SharedHandler};
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits;
 
 /// What [`Backends`] starts with.
 #[derive(Clone)]

@@ -14,8 +14,8 @@ use super::description::Description;
 use super::hub::Hub;
 use super::registry::{Backend, Way};
 use super::tunnel::Tunnel;
-use crate::ids::NodeId;
-use crate::limits;
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits;
 
 /// Follows every member, new ones too, until the node ends.
 pub(super) async fn run(hub: Arc<Hub>) {

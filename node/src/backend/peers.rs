@@ -26,9 +26,9 @@ use super::routes::{Replies, Reply, What, goes_on};
 use super::stream::BackendStream;
 use super::tunnel::renumbered;
 use crate::adapter::BackendPeers;
-use crate::ids::NodeId;
-use crate::limits;
 use crate::peers;
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits;
 
 #[async_trait]
 impl BackendPeers for Hub {

@@ -14,9 +14,9 @@ use super::description::{Description, Registered};
 use super::stream::BackendStream;
 use super::tunnel::Tunnel;
 use crate::config::{Fit, NamespacePattern};
-use crate::ids::{NodeId, SocketId};
-use crate::limits;
 use crate::socketio::ServedBy;
+use roomcast_core::ids::{NodeId, SocketId};
+use roomcast_core::limits;
 
 /// A backend that can be asked.
 #[derive(Debug)]

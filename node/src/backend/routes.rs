@@ -7,7 +7,7 @@ use roomcast_proto::api::{Done, done, from_backend, to_backend};
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc};
 use tokio::time::timeout;
 
-use crate::limits;
+use roomcast_core::limits;
 
 /// What comes back for a call.
 #[derive(Debug)]

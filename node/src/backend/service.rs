@@ -16,9 +16,9 @@ use super::registry::{Backend, Way};
 use super::stream::{BackendStream, Sent};
 use super::tunnel::call_of;
 use crate::api::messages;
-use crate::limits;
 use crate::socketio::Io;
 use crate::state::LEVEL_OF_BACKENDS;
+use roomcast_core::limits;
 
 /// See the module's text.
 #[derive(Debug)]

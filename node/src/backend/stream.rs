@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::routes::{Replies, Reply, Routes, Unopened, What, is_told_anyway};
-use crate::limits;
+use roomcast_core::limits;
 
 /// What a backend is sent.
 pub(super) type Sent = BoxStream<'static, Result<ToBackend, Status>>;

@@ -17,8 +17,8 @@ use tonic::{Status, Streaming};
 
 use super::routes::{Replies, Reply, Routes, Unopened, What, is_told_anyway};
 use crate::adapter::Adapter;
-use crate::ids::NodeId;
-use crate::limits;
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits;
 
 /// A step on its way.
 #[derive(Debug)]

@@ -14,10 +14,10 @@ use super::handler::BackendHandler;
 use super::hub::Hub;
 use super::registry::Tie;
 use crate::config::Policy;
-use crate::limits;
 use crate::logging::Seldom;
 use crate::metrics;
 use crate::socketio::{ServedBy, Socket, Unadmitted};
+use roomcast_core::limits;
 
 static AWAITED: Seldom = Seldom::new();
 

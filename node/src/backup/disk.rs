@@ -13,11 +13,11 @@ use roomcast_proto::command::Command;
 use super::BackupError;
 use super::events;
 use super::file::{Encoder, Part, new_header};
-use crate::ids::{Entropy, GroupId, NodeId};
-use crate::limits;
 use crate::peers::PeerAddress;
 use crate::raft::offline::{LogEnd, Reserved, StoppedNode};
 use crate::state::GroupState;
+use roomcast_core::ids::{Entropy, GroupId, NodeId};
+use roomcast_core::limits;
 
 /// See the module's text.
 pub(crate) struct Disk {

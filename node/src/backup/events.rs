@@ -5,9 +5,9 @@ use bytes::Bytes;
 use roomcast_proto::backup as pb;
 use roomcast_proto::kept;
 
-use crate::limits;
 use crate::raft::ENTRY_BYTES_MAX;
 use crate::state::GroupState;
+use roomcast_core::limits;
 
 /// An event that the state has and its entry has not.
 #[derive(Debug, thiserror::Error)]

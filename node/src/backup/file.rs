@@ -9,8 +9,8 @@ use roomcast_proto::backup as pb;
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::clock::unix_time;
-use crate::ids::{Entropy, NodeId};
-use crate::limits;
+use roomcast_core::ids::{Entropy, NodeId};
+use roomcast_core::limits;
 
 const MAGIC: &[u8; 8] = b"RCBACKUP";
 /// Written by this version, and the latest that it reads.

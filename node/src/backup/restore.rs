@@ -14,10 +14,10 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::BackupError;
 use super::file::{FileError, Part, Reader};
-use crate::ids::{GroupId, NodeId};
 use crate::peers::PeerAddress;
 use crate::raft::offline::{Founded, NewDirectory, Reserved, canonical};
 use crate::state::GroupState;
+use roomcast_core::ids::{GroupId, NodeId};
 
 /// Part of the cluster's id. It changes whenever the same backup yields a different state, so that
 /// nodes restored by incompatible builds never form one cluster.

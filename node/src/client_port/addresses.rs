@@ -7,10 +7,10 @@ use tokio::time::Instant;
 
 use crate::config::{CountedAddresses, RatesConfig};
 use crate::engine::Refused;
-use crate::limits;
 use crate::logging::Seldom;
 use crate::metrics;
 use crate::rates::{Buckets, Place, Places};
+use roomcast_core::limits;
 
 static REACHED: Seldom = Seldom::new();
 

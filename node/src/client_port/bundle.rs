@@ -19,7 +19,7 @@ use super::port::is_read;
 use super::respond;
 use super::settings::HttpSettings;
 use crate::config::CLIENT_BUNDLE_FILES;
-use crate::limits;
+use roomcast_core::limits;
 
 /// A file of the bundle cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -10,7 +10,7 @@ use flate2::write::{GzEncoder, ZlibEncoder};
 use http::HeaderMap;
 use http::header::ACCEPT_ENCODING;
 
-use crate::limits;
+use roomcast_core::limits;
 
 /// When an answer is compressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

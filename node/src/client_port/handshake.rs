@@ -30,7 +30,7 @@ use super::{polling, respond};
 use crate::engine::WebSocketConnection;
 use crate::engine::moving::RemoteSession;
 use crate::engine::{ClientKind, Denied, Handshake, Newcomer, Polling, Refused, Sid};
-use crate::limits;
+use roomcast_core::limits;
 
 /// Transports a request may speak.
 const ENABLED: [Transport; 2] = [Transport::Polling, Transport::WebSocket];

@@ -12,11 +12,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tracing::debug;
 
 use super::respond;
-use crate::limits;
 use crate::listener::accept;
 pub use crate::listener::bind;
 use crate::process;
 use crate::shutdown::Tasks;
+use roomcast_core::limits;
 
 /// Limits of the connections that are served at once.
 #[derive(Debug, Clone)]

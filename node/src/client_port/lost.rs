@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use parking_lot::Mutex;
 
 use crate::engine::Sid;
-use crate::limits;
+use roomcast_core::limits;
 
 /// On an answer: it is not to be sent, and its connection ends.
 #[derive(Debug, Clone, Copy, thiserror::Error)]

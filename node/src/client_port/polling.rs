@@ -17,8 +17,8 @@ use super::compression::{Coding, compress};
 use super::handshake::Rejection;
 use super::port::{SessionPermit, Shared};
 use crate::engine::{Forwarded, Newcomer, Owners, Polling, Refused, RequestError, Sid};
-use crate::limits;
 use crate::metrics;
+use roomcast_core::limits;
 
 /// Opens a session; its first payload answers the handshake.
 pub(super) async fn open(

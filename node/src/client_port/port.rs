@@ -33,10 +33,10 @@ use super::remote;
 use super::respond;
 use super::settings::HttpSettings;
 use crate::engine::{CloseReason, DrainPace, Engine, Owners, Refused};
-use crate::limits;
 use crate::rates::Place;
 use crate::shutdown::Tasks;
 use crate::tls::Link;
+use roomcast_core::limits;
 
 /// Where clients look for Engine.IO unless told otherwise; the trailing slash belongs to it, as in
 /// the reference.

@@ -12,8 +12,8 @@ use super::cors::Cors;
 use super::port::ENGINE_PATH;
 use crate::config::{HttpConfig, TrustedProxies};
 use crate::engine::Sid;
-use crate::limits;
 use crate::tls::TlsPort;
+use roomcast_core::limits;
 
 /// Settings of the Engine.IO path.
 #[derive(Debug, Clone)]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::pairs;
 use super::reader::{Reader, Wrong};
-use crate::limits;
+use roomcast_core::limits;
 
 const POLICIES_FORM: &str =
     "NAMESPACE=POLICY, comma between them, for example /chat=wait,/game-*=refuse,/lab=builtin";

@@ -1,8 +1,8 @@
 //! `--node-id`: a number, or the name of a StatefulSet's pod, which no shell has to take apart.
 
 use super::reader::{Wrong, number};
-use crate::ids::NodeId;
-use crate::limits;
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits;
 
 /// Ids begin at 1, ordinals at 0.
 pub(super) fn node_id(text: &str) -> Result<NodeId, Wrong> {

@@ -3,7 +3,7 @@
 use http::Uri;
 
 use super::reader::{Reader, Wrong};
-use crate::limits;
+use roomcast_core::limits;
 
 /// See the module's text.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use super::pairs;
 use super::parse;
 use super::reader::{Wrong, within};
 use super::sections::RETENTION;
-use crate::limits;
+use roomcast_core::limits;
 
 const FORM: &str =
     "NAME=TIME or NAME=TIME/MIN, comma between them, for example /chat*=10m,/a=7d/7d";

@@ -9,8 +9,8 @@ use super::node_id::node_id;
 use super::pairs;
 use super::reader::{Reader, Wrong, future_directory, host_port, number};
 use super::role::{self, Role};
-use crate::ids::NodeId;
-use crate::limits;
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits;
 
 const CLUSTER_FORM: &str =
     "ID=HOST:PORT, comma between nodes, for example 1=10.0.0.1:5001,2=10.0.0.2:5001";

@@ -3,8 +3,8 @@
 use super::reader;
 use super::reader::{Reader, Wrong, number};
 use super::serve::Mode;
-use crate::limits;
 use crate::rates::Rate;
+use roomcast_core::limits;
 
 /// Highest count that may be chosen; whoever wants more turns the limit off.
 const COUNT_MAX: u64 = 100_000_000;

@@ -8,7 +8,7 @@ use roomcast_proto::socketio::Parser;
 
 use super::overrides::RetentionByNamespace;
 use super::reader::{Reader, Wrong, bytes};
-use crate::limits;
+use roomcast_core::limits;
 
 const DAY: Duration = Duration::from_secs(86_400);
 

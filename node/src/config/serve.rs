@@ -22,8 +22,8 @@ use super::tls::TlsConfig;
 use super::tokens::ApiTokens;
 use super::webhooks::WebhooksConfig;
 use crate::auth::policy::Permissions;
-use crate::ids::NodeId;
-use crate::limits;
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits;
 
 /// What is open without being allowed explicitly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -53,7 +53,7 @@ fn cause(candidates: &[Problem], problem: &Problem) -> Option<usize> {
 mod tests {
     use super::super::rules::Level;
     use super::*;
-    use crate::ids::NodeId;
+    use roomcast_core::ids::NodeId;
 
     fn problems(seen: &[(&str, NodeId)]) -> Vec<Problem> {
         let problem =

@@ -5,8 +5,8 @@ use serde::de::DeserializeOwned;
 
 use super::problems::Unreached;
 use crate::adapter::Adapter;
-use crate::ids::NodeId;
-use crate::limits;
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits;
 
 /// What each of the other nodes answers to a request of its API port, and who does not.
 pub(super) async fn ask<T: DeserializeOwned>(

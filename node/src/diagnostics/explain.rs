@@ -12,9 +12,9 @@ use super::past;
 use super::standing::{Finding, Standing, Whereabouts};
 use crate::adapter::{Adapter, Group, offset};
 use crate::clock::unix_ms;
-use crate::ids::{Position, SocketId};
-use crate::limits;
 use crate::state::{Event, Fate, GroupState, Session};
+use roomcast_core::ids::{Position, SocketId};
+use roomcast_core::limits;
 
 /// Whom or what it is about.
 #[derive(Debug, Clone, Default)]

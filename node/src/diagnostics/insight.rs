@@ -20,10 +20,10 @@ use super::story::{self, SlowSocket};
 use super::totals::Totals;
 use crate::adapter::{Adapter, AskedByNodes};
 use crate::clock::unix_ms;
-use crate::ids::{NodeId, SocketId};
 use crate::late::Late;
-use crate::limits;
 use crate::metrics::Metrics;
+use roomcast_core::ids::{NodeId, SocketId};
+use roomcast_core::limits;
 
 /// Readings that rules look back to: five minutes and one more.
 const READINGS_MAX: usize = 31;

@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use crate::adapter::Adapter;
-use crate::ids::{GroupId, NodeId};
+use roomcast_core::ids::{GroupId, NodeId};
 
 /// One namespace.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::reading::{Reading, Sample};
 use super::round_trips::RoundTrip;
 use super::rules::{Level, RULES, Rule, Test};
-use crate::ids::NodeId;
+use roomcast_core::ids::NodeId;
 
 /// How far back a counter is looked at; alert rules say the same.
 const WINDOW: Duration = Duration::from_secs(300);

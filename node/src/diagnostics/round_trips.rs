@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::reading::{Reading, Sample};
-use crate::ids::NodeId;
+use roomcast_core::ids::NodeId;
 
 /// A measured round trip.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]

@@ -7,8 +7,8 @@ use serde::Serialize;
 use super::reading::Reading;
 use super::totals::Totals;
 use crate::clock::unix_ms;
-use crate::ids::NodeId;
-use crate::limits;
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits;
 
 /// How a plot's value comes from the metrics.
 #[derive(Debug, Clone, Copy)]

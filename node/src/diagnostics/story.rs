@@ -4,8 +4,8 @@ use roomcast_proto::offset::Offset;
 use serde::{Deserialize, Serialize};
 
 use crate::adapter::{Adapter, Group, LocalSocket, offset};
-use crate::ids::{Position, SocketId};
-use crate::limits;
+use roomcast_core::ids::{Position, SocketId};
+use roomcast_core::limits;
 
 /// A socket of this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -20,8 +20,8 @@ use super::session::{EngineConfig, SessionHandle};
 use super::session_task::SessionTask;
 use super::sid::Sid;
 use super::websocket::{WebSocketSink, WebSocketSource};
-use crate::ids::{Entropy, NodeId};
 use crate::metrics;
+use roomcast_core::ids::{Entropy, NodeId};
 
 /// What all sessions of a node share.
 pub struct Engine {

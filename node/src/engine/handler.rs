@@ -162,7 +162,7 @@ pub struct Handshake {
     /// Query parameters in their order, decoded, without `EIO`, `transport` and `sid`.
     pub query: Vec<(String, String)>,
     /// The headers of the request, without those of the connection alone, within
-    /// [`crate::limits::HANDSHAKE_HEADER_BYTES_MAX`]. Those of [`HEADERS_KEPT`] come first, then
+    /// [`roomcast_core::limits::HANDSHAKE_HEADER_BYTES_MAX`]. Those of [`HEADERS_KEPT`] come first, then
     /// the others in their order; what is beyond is left out and counted.
     pub headers: HeaderMap,
     /// Where the client is: the other end of the TCP connection, or what a trusted proxy says. The

@@ -11,8 +11,8 @@ use http::header::{
     TRANSFER_ENCODING, UPGRADE, USER_AGENT,
 };
 
-use crate::limits;
 use crate::metrics;
+use roomcast_core::limits;
 
 /// The headers that are kept before all others.
 pub const HEADERS_KEPT: [HeaderName; 10] = [

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::close::CloseReason;
 use super::moving::Due;
 use super::session::EngineConfig;
-use crate::limits;
+use roomcast_core::limits;
 
 /// A ping interval has so many steps, and a PING is due at the beginning of its step: a node wakes
 /// once for all sessions of a step, and no PING is late for it.

@@ -8,9 +8,9 @@ use tokio::time::Instant;
 
 use super::close::CloseReason;
 use crate::config;
-use crate::limits;
 use crate::metrics;
 use crate::rates::{Bucket, Rate};
+use roomcast_core::limits;
 
 /// Limits of each session; `None`: as much as it likes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::frames::Frames;
-use crate::limits;
+use roomcast_core::limits;
 
 /// Frames on their way to a transport: taken from an [`Outbox`], front first.
 pub type Batch = VecDeque<Arc<Frames>>;

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::close::CloseReason;
 use super::session::SessionHandle;
 use super::sid::Sid;
-use crate::limits;
+use roomcast_core::limits;
 
 /// Locks are short, but all handshakes and closes of a node meet here.
 const SHARD_COUNT: usize = 64;

@@ -23,7 +23,7 @@ use super::outbox::{Carrier, Closed, Outbox, OutboxLimits, PushError};
 use super::polling::Link;
 use super::sid::Sid;
 use crate::config;
-use crate::limits;
+use roomcast_core::limits;
 
 /// Settings of all sessions of a node; immutable.
 #[derive(Debug, Clone)]

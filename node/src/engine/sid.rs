@@ -6,7 +6,7 @@ use std::fmt;
 
 use roomcast_proto::base36::Base36;
 
-use crate::ids::{Entropy, NodeId, SocketId};
+use roomcast_core::ids::{Entropy, NodeId, SocketId};
 
 /// Id of one Engine.IO session; its text is `<node, base 36>.<22 characters of base64>`. Whoever
 /// knows it can act for the client, hence a `Debug` that shows the node only.

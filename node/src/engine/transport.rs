@@ -12,7 +12,7 @@ use roomcast_proto::websocket::FrameError;
 use super::client::ClientKind;
 use super::close::CloseReason;
 use super::outbox::{Batch, Outbox, Wire, Written};
-use crate::limits;
+use roomcast_core::limits;
 
 /// Why no more packets come from a transport.
 #[derive(Debug, thiserror::Error)]

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-use crate::limits::CONFIG_FILE_BYTES_MAX;
+use roomcast_core::limits::CONFIG_FILE_BYTES_MAX;
 
 /// What is in a file. Blocks.
 ///

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::limits;
+use roomcast_core::limits;
 
 /// How long the first line waits for others that belong to it: a burst is one line with its count.
 const GATHER: Duration = Duration::from_secs(1);

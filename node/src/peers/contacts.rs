@@ -23,9 +23,9 @@ use tonic::{Code, Status};
 use super::peers::{Class, Peers, client_over, connect_lazily};
 use super::settings::QUESTION_TIMEOUT;
 use crate::files::replace_json;
-use crate::ids::NodeId;
-use crate::limits::NODE_ID_MAX;
 use crate::tls::MemberTls;
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits::NODE_ID_MAX;
 
 /// How often every other node is asked whether it is there.
 const LOOK_EVERY: Duration = Duration::from_secs(3);

@@ -7,7 +7,7 @@ use futures_util::stream::BoxStream;
 use roomcast_proto::peer as pb;
 use tonic::{Status, Streaming};
 
-use crate::ids::{GroupId, NodeId};
+use roomcast_core::ids::{GroupId, NodeId};
 
 /// Answers to a stream of appends, in its order.
 pub(crate) type AppendStream = BoxStream<'static, Result<pb::AppendResponse, Status>>;

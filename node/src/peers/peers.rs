@@ -23,10 +23,10 @@ use super::settings::{
     ANSWERS_WINDOW_BYTES, CONNECT_TIMEOUT, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, SECURED_TIMEOUT,
     STREAM_WINDOW_BYTES,
 };
-use crate::ids::NodeId;
 use crate::late::Late;
-use crate::limits::{NODE_ID_MAX, PEER_MESSAGE_BYTES_MAX};
 use crate::tls::{Link, MemberTls};
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits::{NODE_ID_MAX, PEER_MESSAGE_BYTES_MAX};
 
 /// A peer of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,5 +1,5 @@
 //! The numbers of the link between two nodes, each with its reason. The largest message is
-//! [`crate::limits::PEER_MESSAGE_BYTES_MAX`].
+//! [`roomcast_core::limits::PEER_MESSAGE_BYTES_MAX`].
 
 use std::time::Duration;
 
@@ -22,9 +22,10 @@ pub(crate) const QUESTION_TIMEOUT: Duration = Duration::from_secs(2);
 /// Bytes in flight on one stream, and on one connection.
 pub(super) const STREAM_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
 /// Calls at once on one connection: some per group and class, one per forwarded request.
-pub(super) const STREAM_COUNT_MAX: u32 = 1024 + crate::limits::FORWARDS_IN_FLIGHT_MAX as u32;
+pub(super) const STREAM_COUNT_MAX: u32 =
+    1024 + roomcast_core::limits::FORWARDS_IN_FLIGHT_MAX as u32;
 /// See [`STREAM_WINDOW_BYTES`].
 pub(super) const CONNECTION_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 /// The same for what others answer: a stream full of small messages that wait to be read, such as a
-/// backend's operations, must not end the connection. See [`crate::limits`] at the API port's.
+/// backend's operations, must not end the connection. See [`roomcast_core::limits`] at the API port's.
 pub(super) const ANSWERS_WINDOW_BYTES: u32 = 64 * 1024 * 1024;

@@ -6,9 +6,9 @@ use serde::Deserialize;
 
 use super::answer::{Code, Refusal, reply};
 use super::request::{argument, parse_offset, room_name};
-use crate::limits;
 use crate::socketio::{Ack, Event, HistoryFrom, HistoryPage, Socket};
 use crate::state;
+use roomcast_core::limits;
 
 #[derive(Deserialize, Default)]
 #[serde(deny_unknown_fields)]

@@ -28,7 +28,6 @@ use std::sync::Arc;
 use async_trait::async_trait;
 
 use crate::config::{Grants, Right};
-use crate::limits;
 use crate::socketio::{
     Ack, Admission, ConnectRequest, Decision, Event, Handler, Known, Operation, Place, Rejection,
     Socket, Unadmitted,
@@ -40,6 +39,7 @@ pub(crate) use permits::Permits;
 pub use presence::Presence;
 use request::Publish;
 pub(crate) use request::rooms_named;
+use roomcast_core::limits;
 
 /// See the module's text. In development mode every namespace is served by it. Its clones are one
 /// handler.

@@ -15,9 +15,9 @@ use super::answer::Refusal;
 use crate::auth::jwt::Claims;
 use crate::config::{Grants, Permissions, Right, Rights};
 use crate::files::Watched;
-use crate::ids::SocketId;
-use crate::limits;
 use crate::socketio::{Admission, Decision, Rejection, RoomSet, Socket, Target, WeakSocket};
+use roomcast_core::ids::SocketId;
+use roomcast_core::limits;
 
 /// The event that tells a client of rooms that it is not in any more.
 const LEFT: &str = "left";

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use roomcast_proto::peer as pb;
 
 use super::api::FrozenState;
-use crate::ids::GroupId;
+use roomcast_core::ids::GroupId;
 
 /// Entries between two hashes: minutes under the heaviest load, because a state may be large.
 const EVERY: u64 = 1 << 18;

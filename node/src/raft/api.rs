@@ -8,9 +8,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use crate::ids::{Entropy, GroupId, NodeId};
-use crate::limits::REGIONAL_ROUND_TRIP;
 use crate::peers::PeerAddress;
+use roomcast_core::ids::{Entropy, GroupId, NodeId};
+use roomcast_core::limits::REGIONAL_ROUND_TRIP;
 
 /// What consensus drives: one per group. Implemented above this floor.
 #[async_trait]

@@ -27,11 +27,11 @@ use super::seeds::{Seeds, set_aside};
 use super::space;
 use super::start;
 use super::state_machine::blocking;
-use crate::ids::{GroupId, NodeId};
 use crate::peers::{
     Outside, PeerAddress, PeerContact, PeerHandler, PeerPort, Peers, Serving, Watch,
 };
 use crate::wal::{Needs, Reclaimed, Space, Wal};
+use roomcast_core::ids::{GroupId, NodeId};
 
 /// A node's consensus.
 #[derive(Clone)]

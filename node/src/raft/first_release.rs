@@ -5,8 +5,8 @@ use roomcast_proto::peer::peer_client::PeerClient;
 use tonic::transport::Channel;
 
 use super::consensus::Consensus;
-use crate::ids::NodeId;
 use crate::peers::Class;
+use roomcast_core::ids::NodeId;
 
 #[doc(hidden)]
 impl Consensus {

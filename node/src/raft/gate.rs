@@ -9,7 +9,7 @@ use roomcast_proto::peer as pb;
 use tokio::sync::watch;
 
 use super::types::LogId;
-use crate::ids::GroupId;
+use roomcast_core::ids::GroupId;
 
 /// One for all groups of a node, which share a disk.
 #[derive(Debug)]

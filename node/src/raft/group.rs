@@ -34,9 +34,9 @@ use super::state_machine::{Machine, blocking};
 use super::transfer::{Arriving, Sendings};
 use super::types::{LogEntry, LogId, Proposal, StoredMembership, TypeConfig, Vote};
 use super::watcher::Watcher;
-use crate::ids::{GroupId, NodeId};
 use crate::peers::Peers;
 use crate::wal::{Space, Wal};
+use roomcast_core::ids::{GroupId, NodeId};
 
 /// How often a snapshot is asked for again while an older one is being built.
 const SNAPSHOT_RETRY: Duration = Duration::from_millis(500);

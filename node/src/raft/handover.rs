@@ -6,7 +6,7 @@ use openraft::{Instant as _, ServerState};
 use super::api::ProposeError;
 use super::consensus::Consensus;
 use super::group::Group;
-use crate::ids::{GroupId, NodeId};
+use roomcast_core::ids::{GroupId, NodeId};
 
 /// Entries that a voter may lack and still take over: it gets them within milliseconds, and its
 /// group waits for that.

@@ -16,9 +16,9 @@ use super::settings::{
 };
 use super::state_machine::blocking;
 use super::types::{Content, LogEntry};
-use crate::ids::{GroupId, NodeId};
 use crate::peers::{Class, QUESTION_TIMEOUT};
 use crate::wal::{Record, Space, Wal};
+use roomcast_core::ids::{GroupId, NodeId};
 
 /// Entries that are asked for at once of those that are elsewhere: each may be a largest one.
 const ELSEWHERE_ENTRY_COUNT: usize = 16;

@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use super::api::StartError;
 use crate::files::replace_json;
-use crate::ids::NodeId;
 use crate::peers::PeerAddress;
 use crate::wal;
+use roomcast_core::ids::NodeId;
 
 pub(super) const FILE_NAME: &str = "node.json";
 const LOCK_NAME: &str = "LOCK";

@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use super::gate::Gate;
-use crate::ids::NodeId;
+use roomcast_core::ids::NodeId;
 
 pub(super) const FILE_NAME: &str = "life.json";
 /// An operator's word that a copy was made after the node's last end: counts for one start.

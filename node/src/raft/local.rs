@@ -23,9 +23,9 @@ use super::meeting::{self, Meeting};
 use super::rules::Listened;
 use super::rules::rejoin::Disk;
 use super::space;
-use crate::ids::{GroupId, NodeId};
-use crate::limits::{CALLER_REMEMBERED, NODE_ID_MAX, STARTING_NODES_WAIT};
 use crate::peers::{PeerAddress, Peers};
+use roomcast_core::ids::{GroupId, NodeId};
+use roomcast_core::limits::{CALLER_REMEMBERED, NODE_ID_MAX, STARTING_NODES_WAIT};
 
 /// The state that the start of a node, its peer service and its handle share.
 pub(crate) struct Local {

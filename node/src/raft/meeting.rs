@@ -19,9 +19,9 @@ use super::rules::rejoin::forked_from;
 use super::state_machine::blocking;
 use super::survey::{ask, survey};
 use crate::files::replace_json;
-use crate::ids::NodeId;
-use crate::limits::NODE_ID_MAX;
 use crate::peers::QUESTION_TIMEOUT;
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits::NODE_ID_MAX;
 
 /// Keeps a cluster that has stopped serving from serving again after a restart.
 pub(super) const FILE_NAME: &str = "superseded.json";

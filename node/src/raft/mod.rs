@@ -72,8 +72,6 @@ pub(crate) mod offline;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
-pub use crate::limits::PEER_MESSAGE_BYTES_MAX as MESSAGE_BYTES_MAX;
 pub use crate::peers::{
     BackendStream, BackendsStream, MemberTls, Outside, PeerAddress, PeerContact, PeerHandler,
     ProposeStream, UpgradeStream, Waits,
@@ -87,4 +85,6 @@ pub use consensus::Consensus;
 pub use following::gateway_id;
 pub use history::Backfilled;
 pub use identity::stored_groups;
+#[doc(hidden)]
+pub use roomcast_core::limits::PEER_MESSAGE_BYTES_MAX as MESSAGE_BYTES_MAX;
 pub use settings::ENTRY_BYTES_MAX;

@@ -35,8 +35,8 @@ use super::snapshot::SnapshotFile;
 use super::state_machine::MachineSnapshot;
 use super::transfer::{Outgoing, Sendings};
 use super::types::{PeerNode, RpcError, TypeConfig, Vote};
-use crate::ids::{GroupId, NodeId};
 use crate::peers::{Class, Peers};
+use roomcast_core::ids::{GroupId, NodeId};
 
 /// Makes the clients of one group.
 pub(crate) struct Network {

@@ -21,8 +21,8 @@ use tokio::time::{Instant, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status};
 
-use crate::ids::NodeId;
 use crate::peers::{Class, Peers};
+use roomcast_core::ids::NodeId;
 
 /// Heartbeats that may be in flight. With more, the call is considered stuck and is replaced.
 const UNANSWERED_MAX: usize = 8;

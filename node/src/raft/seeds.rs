@@ -13,8 +13,8 @@ use super::lives;
 use super::meeting;
 use super::rules::bootstrap::Member;
 use super::state_machine::blocking;
-use crate::ids::NodeId;
 use crate::peers::{Outside, PeerAddress, Peers, client_over, connect_lazily, innermost};
+use roomcast_core::ids::NodeId;
 
 /// How long the leader may take to admit a node.
 const ADMIT_TIMEOUT: Duration = Duration::from_secs(15);

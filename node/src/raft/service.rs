@@ -20,8 +20,8 @@ use super::local::Local;
 use super::settings::{ENTRY_BYTES_MAX, PAGE_BYTES};
 use super::space;
 use super::transfer::Incoming;
-use crate::ids::NodeId;
 use crate::peers::{AppendStream, FollowStream, RaftHandler, SnapshotStream};
+use roomcast_core::ids::NodeId;
 
 fn in_doubt() -> Status {
     Status::unavailable("this node's disk may lack acknowledged entries")

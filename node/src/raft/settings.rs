@@ -6,7 +6,7 @@ use std::time::Duration;
 use openraft::SnapshotPolicy;
 
 use super::api::{StartError, Timings};
-use crate::limits::PEER_MESSAGE_BYTES_MAX;
+use roomcast_core::limits::PEER_MESSAGE_BYTES_MAX;
 
 /// Largest command of one entry (docs/design.md, "P11: bounded").
 pub const ENTRY_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -50,7 +50,7 @@ pub(crate) const BACKFILL_STORE_BYTES: usize = 8 * 1024 * 1024;
 
 const _: () = assert!(
     ENTRY_BYTES_MAX as u64
-        <= BACKFILL_TIMEOUT.as_secs() / 2 * crate::limits::TRANSFER_BYTES_PER_SECOND_MIN,
+        <= BACKFILL_TIMEOUT.as_secs() / 2 * roomcast_core::limits::TRANSFER_BYTES_PER_SECOND_MIN,
     "the largest entry must pass before its receiver gives up"
 );
 
@@ -118,7 +118,7 @@ fn millis(duration: Duration) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::{PEER_ROUND_TRIP_MAX, REGIONAL_ROUND_TRIP};
+    use roomcast_core::limits::{PEER_ROUND_TRIP_MAX, REGIONAL_ROUND_TRIP};
 
     #[test]
     fn the_regional_timings_are_valid_and_wrong_ones_are_refused() {

@@ -19,9 +19,9 @@ use tonic::Status;
 use super::consensus::Consensus;
 use super::group::Group;
 use super::state_machine::blocking;
-use crate::ids::GroupId;
-use crate::limits;
 use crate::wal::{Space, Wal};
+use roomcast_core::ids::GroupId;
+use roomcast_core::limits;
 
 /// How often the disk is looked at. A segment is preallocated, so that what is written meanwhile
 /// has its place already.

@@ -15,8 +15,8 @@ use super::seeds::Seeds;
 use super::settings::raft_config;
 use super::state_machine::blocking;
 use super::types::PeerNode;
-use crate::ids::NodeId;
 use crate::wal::{self, Wal};
+use roomcast_core::ids::NodeId;
 
 /// Refuses what cannot work before anything is opened.
 pub(super) fn check(config: &Config, seeds: Option<&Seeds>) -> Result<(), StartError> {

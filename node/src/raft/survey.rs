@@ -14,8 +14,8 @@ use tokio::time::timeout;
 use super::local::Local;
 use super::meeting;
 use super::rules::Answers;
-use crate::limits::CALLER_REMEMBERED;
 use crate::peers::{PeerAddress, Peers, QUESTION_TIMEOUT, client_over, connect_lazily, innermost};
+use roomcast_core::limits::CALLER_REMEMBERED;
 
 /// The first bytes of an HTTP/2 connection. A peer port with TLS responds to them with an alert.
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";

@@ -12,7 +12,7 @@ use openraft::type_config::alias;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::ids::NodeId;
+use roomcast_core::ids::NodeId;
 
 openraft::declare_raft_types!(
     /// Standard Raft (one leader per term), so that a log id is (term, index).

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::api::{FatalHook, GroupStatus};
 use super::log_store::LogStore;
 use super::types::TypeConfig;
-use crate::ids::GroupId;
+use roomcast_core::ids::GroupId;
 
 /// Every entry changes the metrics several times. While only entries come they are looked at so
 /// often: a look for each change would cost more than the entry's own way through the log.

@@ -11,7 +11,7 @@ use super::refusal::Refusal;
 use crate::adapter::{Answer, LocalSocket};
 use crate::denials::{self, Refused};
 use crate::engine::Frames;
-use crate::ids::Position;
+use roomcast_core::ids::Position;
 
 /// Answers one event, once. Dropped by a handler that panics, it answers with the code `internal`;
 /// dropped otherwise, it answers nothing, and the client's time-out runs.

@@ -8,7 +8,7 @@ use super::auth::Subscriber;
 use super::decision::Decision;
 use super::handler::{Admission, Rejection};
 use crate::auth::jwt::Claims;
-use crate::limits;
+use roomcast_core::limits;
 
 /// Who connects, and how.
 pub(super) struct Applicant {

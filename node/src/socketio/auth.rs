@@ -9,8 +9,8 @@ use serde_json::{Map, Value};
 
 use super::handler::Recovery;
 use crate::engine::Handshake;
-use crate::ids::Pid;
-use crate::limits;
+use roomcast_core::ids::Pid;
+use roomcast_core::limits;
 
 /// `auth.ack` of a client whose `ack` alone moves its cursor.
 const MANUAL: &str = "manual";

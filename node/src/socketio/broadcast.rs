@@ -13,9 +13,9 @@ use super::handler::Event;
 use super::operation::{Operation, OperationError};
 use super::target::{Origin, Rooms, Target};
 use crate::adapter::{Answers, UnloggedClass, socket_ref};
-use crate::ids::Position;
-use crate::limits;
 use crate::state;
+use roomcast_core::ids::Position;
+use roomcast_core::limits;
 
 /// What becomes of an event: its sender chooses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -30,10 +30,10 @@ use crate::engine::{
     Acceptor, CloseReason, Denied, Frames, Handler, Handshake, Message, Refused, SessionHandle,
 };
 use crate::late::Late;
-use crate::limits;
 use crate::logging::Seldom;
 use crate::metrics;
 use crate::rates::{Bucket, Rate};
+use roomcast_core::limits;
 
 static NOT_SERVED: Seldom = Seldom::new();
 

@@ -30,10 +30,10 @@ use super::turns::Turns;
 use crate::adapter::{Adapter, Attach, Attached, Completion, Failure, Group, LocalSocket, Opening};
 use crate::denials::{self, Refused};
 use crate::engine::{ClientKind, CloseReason, Frames, Handshake, SessionHandle};
-use crate::ids::{Pid, SocketId};
-use crate::limits;
 use crate::metrics;
 use crate::state::{GroupState, LEVEL_OF_RIGHTS, Refusal, ResumeRefusal};
+use roomcast_core::ids::{Pid, SocketId};
+use roomcast_core::limits;
 
 /// Pause before a connect that found no leader is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);

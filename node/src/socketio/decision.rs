@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::handler::Admission;
 use crate::auth::jwt::Claims;
-use crate::ids::SocketId;
+use roomcast_core::ids::SocketId;
 
 /// What the node knows of a client that connects, beside what that says itself.
 #[derive(Debug, Clone, Copy, Default)]

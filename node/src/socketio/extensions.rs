@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::pass::Pass;
 use crate::adapter::Adapter;
-use crate::limits;
+use roomcast_core::limits;
 
 /// Values by their types, one of each, beside one connection of a socket; see
 /// [`crate::Socket::extensions`].

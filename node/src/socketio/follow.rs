@@ -11,12 +11,12 @@ use tokio::time::Instant;
 use super::io::Io;
 use super::operation::OperationError;
 use crate::adapter::{Group, offset};
-use crate::ids::Position;
-use crate::limits;
 use crate::metrics;
 use crate::state::{
     Event, FollowCursor, FollowItem, FollowPage, FollowQuery, GroupState, LifecycleRecord,
 };
+use roomcast_core::ids::Position;
+use roomcast_core::limits;
 
 /// What to follow; by default everything in the namespace, from now on.
 #[derive(Debug, Clone, PartialEq, Eq)]

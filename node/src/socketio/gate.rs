@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::caught::caught;
 use crate::engine::{Denied, Forbidden, Handshake, Refused};
-use crate::limits;
+use roomcast_core::limits;
 
 type Allow = dyn Fn(Handshake) -> BoxFuture<'static, Result<HeaderMap, Forbidden>> + Send + Sync;
 

@@ -30,8 +30,8 @@ use crate::auth::jwt::Claims;
 use crate::auth::tokens::Verified;
 use crate::engine::moving::{Adopted, Departed, Left};
 use crate::engine::{ClientKind, CloseReason, Handshake, SessionHandle};
-use crate::ids::Pid;
-use crate::limits;
+use roomcast_core::ids::Pid;
+use roomcast_core::limits;
 
 impl Client {
     /// Waits until nothing is under way for any socket, then stops them all.

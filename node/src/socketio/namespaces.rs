@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::guard::Guard;
 use super::handler::{Handler, SharedHandler};
-use crate::limits;
+use roomcast_core::limits;
 
 /// Whether a namespace's name is one of those meant.
 type Pattern = Arc<dyn Fn(&str) -> bool + Send + Sync>;

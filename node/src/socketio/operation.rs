@@ -15,8 +15,8 @@ use super::asker;
 use super::refusal::Refusal;
 use super::traced::Traced;
 use crate::adapter::{Completion, Failure, Group, LocalSocket, Outcome};
-use crate::ids::Position;
 use crate::state;
+use roomcast_core::ids::Position;
 
 /// An operation that was not carried out, or whose result is unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

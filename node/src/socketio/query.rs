@@ -13,9 +13,9 @@ use super::operation::{self, OperationError};
 use super::refusal::Refusal;
 use super::socket::Socket;
 use crate::adapter::offset;
-use crate::ids::{Position, SocketId};
-use crate::limits;
 use crate::state::{self, Event, MembersPage, MembersQuery, Session};
+use roomcast_core::ids::{Position, SocketId};
+use roomcast_core::limits;
 
 /// About what a socket takes in a list beside its identity, data and rooms.
 const SOCKET_BYTES: usize = 128;

@@ -12,7 +12,7 @@ use super::io::Io;
 use super::operation::{Operation, OperationError};
 use super::socket::Socket;
 use super::target::{Origin, Rooms};
-use crate::ids::SocketId;
+use roomcast_core::ids::SocketId;
 
 impl Broadcast {
     /// Makes the sockets join rooms: all of them, or none when one would be in too many rooms

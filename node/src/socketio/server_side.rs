@@ -17,8 +17,8 @@ use super::io::Io;
 use super::operation::OperationError;
 use super::refusal::{Code, Refusal};
 use crate::adapter::{Application, ServerAnswers, ServerEvent};
-use crate::limits;
 use crate::state;
+use roomcast_core::limits;
 
 impl Io {
     /// Sends an event to the application on every other node, which [`super::Namespace::on_server`]

@@ -20,8 +20,8 @@ use super::slots::Slots;
 use super::socket::Socket;
 use crate::adapter::{Disconnection, Holder};
 use crate::engine::{CloseReason, Frames};
-use crate::limits;
 use crate::metrics;
+use roomcast_core::limits;
 
 /// Why a socket ends that the server disconnects.
 const KICKED: &str = "server namespace disconnect";

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::slot::Slot;
-use crate::limits;
+use roomcast_core::limits;
 
 /// See the module's text. Ordered, so that a connection is taken down the same way every time. A
 /// list, for most connections have one socket, and a map has room for eleven at least.

@@ -21,8 +21,8 @@ use super::slot::Slot;
 use super::target::{Origin, Rooms, Target};
 use crate::adapter::{Adapter, Answer, Answers, Group, LocalSocket, offset, socket_ref};
 use crate::engine::{CloseReason, Handshake};
-use crate::ids::Position;
-use crate::limits;
+use roomcast_core::ids::Position;
+use roomcast_core::limits;
 
 /// A live socket; cheap to clone. Operations on one that has gone fail with `Gone`.
 ///

@@ -18,8 +18,8 @@ use super::{Clients, Door, Namespaces};
 use crate::adapter::{Adapter, Start};
 use crate::engine::WebSocketConnection;
 use crate::engine::{Acceptor, Engine, EngineConfig, Handshake};
-use crate::ids::Entropy;
 use crate::raft::Timings;
+use roomcast_core::ids::Entropy;
 
 /// Longest wait for anything; far more than any of it takes.
 const LIMIT: Duration = Duration::from_secs(20);

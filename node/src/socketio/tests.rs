@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::testing::{EVENT_BYTES_MAX, Node, Wire};
 use super::*;
-use crate::limits;
+use roomcast_core::limits;
 
 mod msgpack;
 

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::handler::Rejection;
-use crate::limits;
+use roomcast_core::limits;
 
 /// One namespace more than a connection may have.
 pub(super) fn connection_full() -> Rejection {

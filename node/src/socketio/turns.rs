@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use crate::limits;
 use crate::metrics;
+use roomcast_core::limits;
 
 /// The CONNECTs of a node that wait for the log.
 #[derive(Debug, Default)]

@@ -14,7 +14,7 @@ use super::effect::Effect;
 use super::group::{GroupState, LEVEL_OF_RIGHTS};
 use super::namespace::Namespace;
 use super::session::Session;
-use crate::ids::{Position, SocketId};
+use roomcast_core::ids::{Position, SocketId};
 
 /// The rooms that a client may be in.
 #[derive(Debug)]

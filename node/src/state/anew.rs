@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::group::{GroupState, Moment};
 use super::lineage::Ancestor;
 use super::namespace::EventMeta;
-use crate::ids::{Incarnation, Position, SocketId};
+use roomcast_core::ids::{Incarnation, Position, SocketId};
 
 impl GroupState {
     /// Turns the state of a backup into the first state of a new log. Every position stays valid.

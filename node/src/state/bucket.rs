@@ -3,7 +3,7 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::ids::GroupId;
+use roomcast_core::ids::GroupId;
 
 /// How many buckets there are; part of the format, never changed.
 pub const BUCKET_COUNT: u32 = 1024;

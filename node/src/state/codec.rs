@@ -7,7 +7,7 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::snapshot::SnapshotError;
-use crate::ids::Position;
+use roomcast_core::ids::Position;
 
 /// What a writer that only digests keeps at once, about.
 const DIGEST_BYTES: usize = 64 * 1024;

@@ -11,7 +11,7 @@ use super::operations::{bytes16, distinct};
 use super::records::LifecycleKind;
 use super::session::{OpenInterval, Presence, Session};
 use super::subscribers::{SubscriberName, Subscription};
-use crate::ids::{Pid, Position, SocketId};
+use roomcast_core::ids::{Pid, Position, SocketId};
 
 impl GroupState {
     pub(super) fn connect(

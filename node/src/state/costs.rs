@@ -5,7 +5,7 @@ use prost::Message;
 use roomcast_proto::command::{self, Command, command::Body, op::Kind};
 
 use super::{COMMAND_VERSION, FEATURE_LEVEL, GroupState};
-use crate::testing::{OPERATIONS, counted};
+use roomcast_core::costs::{OPERATIONS, counted};
 
 const INCARNATION: u64 = 10;
 /// Operations of a batch.

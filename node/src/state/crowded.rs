@@ -6,7 +6,7 @@ use super::group::GroupState;
 use super::lifecycle::Ending;
 use super::session::Session;
 use super::settings::CrowdPolicy;
-use crate::ids::{Position, SocketId};
+use roomcast_core::ids::{Position, SocketId};
 
 /// Sessions that one connect ends at most: after the limit was lowered there may be many too many,
 /// and the next connects go on. Part of the format.

@@ -31,7 +31,7 @@ use roomcast_proto::command;
 use super::effect::{OpResult, Refusal};
 use super::group::{GroupState, Moment};
 use super::session::Session;
-use crate::ids::{Incarnation, Position, SocketId};
+use roomcast_core::ids::{Incarnation, Position, SocketId};
 
 /// Sessions that one `AcknowledgeAll` may list. Part of the format.
 pub const ACKNOWLEDGE_EXCEPT_MAX: usize = 1_000;

@@ -4,7 +4,7 @@ use std::borrow::Borrow;
 
 use imbl::{OrdMap, OrdSet};
 
-use crate::ids::Position;
+use roomcast_core::ids::Position;
 
 /// Positions by key; what is beyond a bound is taken out by age.
 #[derive(Debug, Clone, PartialEq, Eq)]

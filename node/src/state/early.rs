@@ -12,7 +12,7 @@ use std::sync::Arc;
 use super::group::GroupState;
 use super::namespace::Namespace;
 use super::settings::Retention;
-use crate::ids::Position;
+use roomcast_core::ids::Position;
 
 /// How often a namespace is looked at whose oldest event waits for an acknowledgement, in
 /// microseconds of log time. All are looked at together, so that a quiet log gets one tick for it.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::subscribers::SubscriberLimit;
-use crate::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
+use roomcast_core::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
 
 /// One consequence of an entry. Effects of an operation precede its [`Effect::Op`].
 #[derive(Debug, Clone)]

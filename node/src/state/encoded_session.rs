@@ -11,7 +11,7 @@ use super::identified::Token;
 use super::session::{ClosedInterval, OpenInterval, Presence, Session};
 use super::snapshot::SnapshotError;
 use super::subscribers::Subscription;
-use crate::ids::{Pid, SocketId};
+use roomcast_core::ids::{Pid, SocketId};
 
 /// A session as format `version` has it.
 pub(super) fn write_session(

@@ -13,7 +13,7 @@ use super::overrides::{RetentionOverride, RetentionOverrides};
 use super::producer::{AppliedBatch, Gateway, Producer};
 use super::settings::{CrowdPolicy, Settings};
 use super::snapshot::SnapshotError;
-use crate::ids::{Pid, SocketId};
+use roomcast_core::ids::{Pid, SocketId};
 
 pub(super) fn write_identity(out: &mut Writer, identity: &Identity) {
     out.int(identity.epoch);

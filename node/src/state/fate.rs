@@ -7,7 +7,7 @@ use super::group::GroupState;
 use super::owed::merge;
 use super::records::{KeptRecord, LifecycleRecord};
 use super::session::Session;
-use crate::ids::{NodeId, Position};
+use roomcast_core::ids::{NodeId, Position};
 
 /// What an event of its namespace is to a session.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::group::GroupState;
 use super::namespace::{EventMeta, Namespace};
 use super::records::{LifecycleKind, LifecycleRecord};
-use crate::ids::{Position, SocketId};
+use roomcast_core::ids::{Position, SocketId};
 
 /// What to tell.
 #[derive(Debug, Clone, Copy)]

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use super::dated::Dated;
-use crate::ids::Position;
+use roomcast_core::ids::Position;
 
 /// Names remembered one by one. Part of the format: every replica forgets the same.
 const FORGOTTEN_MAX: usize = 10_000;

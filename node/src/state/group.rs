@@ -23,7 +23,7 @@ use super::revocations::Revocations;
 use super::session::Session;
 use super::settings::Settings;
 use super::timers::Timers;
-use crate::ids::{GroupId, Incarnation, Pid, Position, SocketId};
+use roomcast_core::ids::{GroupId, Incarnation, Pid, Position, SocketId};
 
 /// The command format that this build writes and understands.
 pub const COMMAND_VERSION: u32 = 1;

@@ -2,7 +2,7 @@
 
 use super::group::GroupState;
 use super::room::Track;
-use crate::ids::Position;
+use roomcast_core::ids::Position;
 
 /// Where a page starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

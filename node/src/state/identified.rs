@@ -8,7 +8,7 @@ use roomcast_proto::command;
 
 use super::operations::cut;
 use super::session::Session;
-use crate::ids::{Position, SocketId};
+use roomcast_core::ids::{Position, SocketId};
 
 /// Bytes of a token's id that are kept and compared; ids that begin alike beyond that count as one.
 /// Part of the format.

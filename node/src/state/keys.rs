@@ -7,7 +7,7 @@ use imbl::OrdMap;
 use roomcast_proto::command::Publish;
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::ids::{Position, SocketId};
+use roomcast_core::ids::{Position, SocketId};
 
 /// Whose key it is (docs/design.md, "P12: once in the log").
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -11,7 +11,7 @@ use super::records::LifecycleKind;
 use super::session::Presence;
 use super::subscribers::SubscriberLimit;
 use super::timers::TimerKey;
-use crate::ids::{Incarnation, NodeId, Pid, Position, SocketId};
+use roomcast_core::ids::{Incarnation, NodeId, Pid, Position, SocketId};
 
 /// Pids whose resume window ran out, remembered to tell `expired` from `unknown`.
 const EXPIRED_MAX: usize = 10_000;

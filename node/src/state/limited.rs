@@ -7,7 +7,7 @@ use super::codec::{Reader, Writer};
 use super::dated::Dated;
 use super::snapshot::SnapshotError;
 use super::subscribers::SubscriberName;
-use crate::ids::Position;
+use roomcast_core::ids::Position;
 
 /// Names that ended by a limit, remembered to tell `limit` from `unknown`. Part of the format.
 const LIMITED_MAX: usize = 10_000;

@@ -4,7 +4,7 @@
 use super::codec::{Reader, Writer};
 use super::group::GroupState;
 use super::snapshot::SnapshotError;
-use crate::ids::Position;
+use roomcast_core::ids::Position;
 
 /// Empty unless the log was restored. It grows by one ancestor with each restore.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

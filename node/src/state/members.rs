@@ -5,7 +5,7 @@ use std::ops::Bound;
 
 use imbl::OrdSet;
 
-use crate::ids::SocketId;
+use roomcast_core::ids::SocketId;
 
 /// A set of sockets in the order of their ids. The same members are always kept in the same way.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -13,7 +13,7 @@ use super::members::Members;
 use super::room::{Room, Track};
 use super::settings::{Retention, Settings};
 use super::subscribers::{Spared, Subscribers};
-use crate::ids::{Position, SocketId};
+use roomcast_core::ids::{Position, SocketId};
 
 /// What the state keeps of a replayable event; the payload stays in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use roomcast_proto::command;
 
 use super::group::{GroupState, LEVEL_OF_GATEWAYS};
-use crate::ids::NodeId;
+use roomcast_core::ids::NodeId;
 
 /// The highest id that was given; all lower ones count as given, too.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use roomcast_proto::omitted::omit;
 use super::group::GroupState;
 use super::keys::body_digest;
 use super::publish::payload_bytes;
-use crate::ids::NodeId;
+use roomcast_core::ids::NodeId;
 
 impl GroupState {
     /// The entry for a node that has no log, as far as this state knows its sockets; `None`: as it

@@ -13,7 +13,7 @@ use super::group::{GroupState, LEVEL_OF_RIGHTS, Moment};
 use super::lifecycle::Ending;
 use super::producer::{AppliedBatch, Gateway, Turn};
 use super::session::{OpenInterval, Session};
-use crate::ids::{Incarnation, Position, SocketId};
+use roomcast_core::ids::{Incarnation, Position, SocketId};
 
 /// Bytes of the reason for a disconnect that are kept of it. Part of the format.
 const REASON_BYTES_MAX: usize = 256;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use roomcast_proto::command;
 
 use super::settings::RETENTION_MS;
-use crate::limits;
+use roomcast_core::limits;
 
 /// Overrides of retention by namespace, by ascending pattern; none by default.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use super::group::GroupState;
 use super::namespace::Namespace;
 use super::room::Track;
 use super::session::Session;
-use crate::ids::{Position, SocketId};
+use roomcast_core::ids::{Position, SocketId};
 
 /// A page of what a session is owed.
 #[derive(Debug, Clone, PartialEq, Eq)]

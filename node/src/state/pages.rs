@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::group::GroupState;
 use super::session::Session;
-use crate::ids::SocketId;
+use roomcast_core::ids::SocketId;
 
 impl GroupState {
     /// A page of [`GroupState::targets`]: `limit` of them at most after the id `after`.

@@ -7,7 +7,7 @@ use imbl::{OrdMap, OrdSet, Vector};
 
 use super::effect::OpResult;
 use super::session::Session;
-use crate::ids::{Incarnation, NodeId, Position, SocketId};
+use roomcast_core::ids::{Incarnation, NodeId, Position, SocketId};
 
 /// Batches whose results are kept for a repeat; a gateway keeps fewer in flight.
 const RECENT_MAX: usize = 8;

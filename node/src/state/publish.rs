@@ -10,7 +10,7 @@ use super::group::{GroupState, Moment};
 use super::keys::{KeyName, KeyRecord, KeyScope, body_digest};
 use super::namespace::{EventMeta, Namespace};
 use super::operations::distinct;
-use crate::ids::Position;
+use roomcast_core::ids::Position;
 
 /// Rooms and excepts that one publish may name. Every replica keeps a track for each room of each
 /// event, so names cost more than the bytes of the event. Part of the format.

@@ -12,7 +12,7 @@ use super::namespace::Namespace;
 use super::room::Room;
 use super::session::Session;
 use super::settings::Settings;
-use crate::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
+use roomcast_core::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
 
 /// Which members to list.
 #[derive(Debug, Clone, Copy)]

@@ -19,7 +19,7 @@ use super::group::{GroupState, Written};
 use super::session::Session;
 use super::settings::Settings;
 use super::snapshot::SnapshotError;
-use crate::ids::{Position, SocketId};
+use roomcast_core::ids::{Position, SocketId};
 
 /// Records that an entry drops beside as many as it writes. Part of the format.
 const DROPPED_MAX: usize = 1_024;

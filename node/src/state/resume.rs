@@ -15,7 +15,7 @@ use super::records::LifecycleKind;
 use super::session::{Presence, Session};
 use super::subscribers::SubscriberName;
 use super::timers::TimerKey;
-use crate::ids::{Pid, Position, SocketId};
+use roomcast_core::ids::{Pid, Position, SocketId};
 
 impl GroupState {
     pub(super) fn resume(

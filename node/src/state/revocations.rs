@@ -14,7 +14,7 @@ use super::identified::{Token, token_id};
 use super::lifecycle::Ending;
 use super::snapshot::SnapshotError;
 use super::sockets::TOUCHED_MAX;
-use crate::ids::SocketId;
+use roomcast_core::ids::SocketId;
 
 /// Revocations that a group remembers at once; one more is refused, for to forget one would let
 /// somebody in again. Part of the format.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use imbl::{OrdSet, Vector};
 
 use super::members::Members;
-use crate::ids::{Position, SocketId};
+use roomcast_core::ids::{Position, SocketId};
 
 /// The replayable events of a room, or of a whole namespace, by position.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

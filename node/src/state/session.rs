@@ -9,7 +9,7 @@ use super::cursors::Place;
 use super::identified::Token;
 use super::query::Member;
 use super::subscribers::Subscription;
-use crate::ids::{Incarnation, Pid, Position, SocketId};
+use roomcast_core::ids::{Incarnation, Pid, Position, SocketId};
 
 /// Closed intervals kept per session. Beyond it the oldest is given up as if its events had been
 /// dropped: a client that joins and leaves without end costs itself a resume, not us memory.

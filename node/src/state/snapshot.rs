@@ -24,7 +24,7 @@ use super::room::{Room, Track};
 use super::session::{Presence, Session};
 use super::subscribers::Spared;
 use super::timers::TimerKey;
-use crate::ids::Pid;
+use roomcast_core::ids::Pid;
 
 const MAGIC: &[u8; 4] = b"RCGS";
 /// The latest format. Still read are 1, without `namespaces_max`, 2, without what acknowledgements

@@ -10,7 +10,7 @@ use super::lifecycle::Ending;
 use super::operations::{bytes16, distinct};
 use super::publish::TARGETS_MAX;
 use super::records::LifecycleKind;
-use crate::ids::SocketId;
+use roomcast_core::ids::SocketId;
 
 /// Memberships that one operation may change, or sessions that it may end: every replica stops for
 /// it. As many as the sessions of a full node, which a detachment touches too. Part of the format.

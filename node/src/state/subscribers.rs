@@ -28,8 +28,8 @@ use super::group::{GroupState, Moment};
 use super::lifecycle::Ending;
 use super::namespace::{EventMeta, Namespace};
 use super::session::Session;
-use crate::ids::{Incarnation, Position, SocketId};
-use crate::limits::SUBSCRIBER_NAME_BYTES_MAX;
+use roomcast_core::ids::{Incarnation, Position, SocketId};
+use roomcast_core::limits::SUBSCRIBER_NAME_BYTES_MAX;
 
 /// Who a durable subscriber is within its namespace.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use imbl::OrdSet;
 
-use crate::ids::SocketId;
+use roomcast_core::ids::SocketId;
 
 /// What a timer is for. The order of the variants is the order at equal times: part of the format.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

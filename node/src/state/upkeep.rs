@@ -7,7 +7,7 @@ use super::effect::{Effect, Refusal};
 use super::group::{GroupState, Moment};
 use super::namespace::Namespace;
 use super::timers::TimerKey;
-use crate::ids::Position;
+use roomcast_core::ids::Position;
 
 /// Empty namespaces that are kept. Part of the format: every replica deletes the same.
 const DORMANT_MAX: usize = 64;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use rustls::Error;
 use tokio::time::timeout;
 
-use crate::limits;
 use crate::metrics;
+use roomcast_core::limits;
 
 /// Finishes a handshake in its time, or counts why not.
 pub(super) async fn handshake<T>(

@@ -18,10 +18,10 @@ use tokio::time::timeout;
 use super::otlp::{Attribute, OfResource, OfScope, Resource, Scope, Span, Traces};
 use super::trace;
 use crate::https;
-use crate::ids::NodeId;
-use crate::limits;
 use crate::logging::{Seldom, with_causes};
 use crate::metrics;
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits;
 
 /// The path of traces below a collector's address.
 const PATH: &str = "/v1/traces";

@@ -13,7 +13,7 @@ use super::frame::{HEADER_BYTES, Head, Kind, Place};
 use super::index::{Record, Slot};
 use super::log::{GroupLog, Wal};
 use super::segment::{self, SEGMENT_HEADER_BYTES, SegmentId};
-use crate::ids::GroupId;
+use roomcast_core::ids::GroupId;
 
 /// Indexes looked up under one lock.
 const LOOK_UP_COUNT: usize = 1024;

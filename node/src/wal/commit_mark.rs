@@ -9,7 +9,7 @@ use super::frame::{Head, Kind};
 use super::index::{EntryId, Marks};
 use super::log::{GroupLog, Shared, closed};
 use super::tail::Tail;
-use crate::ids::GroupId;
+use roomcast_core::ids::GroupId;
 
 /// How long a mark waits for another write before it gets its own.
 pub(super) const COMMIT_MARK_DELAY: Duration = Duration::from_secs(1);

@@ -18,7 +18,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::segment::SegmentId;
-use crate::ids::GroupId;
+use roomcast_core::ids::GroupId;
 
 /// Bytes before a payload.
 pub(super) const HEADER_BYTES: usize = 32;

@@ -25,8 +25,8 @@ use super::space::Gauge;
 pub(crate) use super::tail::Done;
 use super::tail::{Batch, Tail};
 use super::writer::Writer;
-use crate::ids::GroupId;
-use crate::limits;
+use roomcast_core::ids::GroupId;
+use roomcast_core::limits;
 
 /// Told why, when the log must not go on.
 pub(crate) type OnFatal = Arc<dyn Fn(&str) + Send + Sync>;

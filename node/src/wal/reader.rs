@@ -14,7 +14,7 @@ use super::index::{EntryId, Record, Slot};
 use super::log::{GroupLog, Options, Wal};
 use super::recovery::OpenError;
 use super::segment::SegmentId;
-use crate::ids::GroupId;
+use roomcast_core::ids::GroupId;
 
 /// Segments that are kept open for reading.
 const OPEN_FILES_MAX: usize = 64;

@@ -12,7 +12,7 @@ use super::frame::{HEADER_BYTES, Head, Kind};
 use super::index::Slot;
 use super::log::Wal;
 use super::segment::SegmentId;
-use crate::ids::GroupId;
+use roomcast_core::ids::GroupId;
 
 /// Segments whose entries are looked through at once, and as many archives; the next call goes on
 /// behind them.

@@ -8,7 +8,7 @@ use std::time::Instant;
 use parking_lot::Mutex;
 
 use super::log::Wal;
-use crate::ids::GroupId;
+use roomcast_core::ids::GroupId;
 
 /// A disk that was low has this much more than the reserve before it is no longer, or a quarter
 /// more.

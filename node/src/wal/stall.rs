@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::log::Wal;
-use crate::limits;
+use roomcast_core::limits;
 
 impl Wal {
     /// Whether more should be given to the log: readable at no cost.

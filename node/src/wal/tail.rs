@@ -12,7 +12,7 @@ use super::index::{EntryId, Marks, SavedVote, Slot};
 use super::reclaim::Catalog;
 use super::segment::{SEGMENT_HEADER_BYTES, SegmentId};
 use super::shortage::Shortage;
-use crate::ids::GroupId;
+use roomcast_core::ids::GroupId;
 
 /// A smaller payload is copied behind its header, a larger one is written from where it is.
 const COPY_BYTES_MAX: usize = 4 * 1024;

@@ -21,8 +21,8 @@ use crate::adapter::nodes::requests::Requests;
 use crate::adapter::upkeep::acknowledge::OwnedSockets;
 use crate::adapter::upkeep::expiries::Expiries;
 use crate::engine::{CloseReason, Gathering};
-use crate::ids::{GroupId, Incarnation, Position, SocketId};
 use crate::state::{Effect, Event, OpResult};
+use roomcast_core::ids::{GroupId, Incarnation, Position, SocketId};
 use roomcast_proto::socketio::Parser;
 
 mod arrivals;

@@ -9,10 +9,10 @@ use prost::Message;
 use roomcast_proto::command::{Command, Op, Publish, op::Kind};
 use roomcast_proto::ops::Ops;
 
-use crate::ids::{GroupId, Position};
-use crate::limits;
 use crate::raft::Consensus;
 use crate::state::Event;
+use roomcast_core::ids::{GroupId, Position};
+use roomcast_core::limits;
 
 /// Reads a group's events.
 #[derive(Debug, Clone)]

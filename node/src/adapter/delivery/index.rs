@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use super::socket::LocalSocket;
-use crate::ids::{Incarnation, SocketId};
 use crate::state::Event;
+use roomcast_core::ids::{Incarnation, SocketId};
 
 type Members = BTreeMap<SocketId, Arc<LocalSocket>>;
 
@@ -219,7 +219,7 @@ impl Rooms {
 mod tests {
     use super::*;
     use crate::adapter::testing::{event, id, live};
-    use crate::ids::Position;
+    use roomcast_core::ids::Position;
 
     /// Sockets 1 to 4; 1 and 2 are in `a`, 2 and 3 in `b`.
     fn index() -> Index {

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::ids::{Position, SocketId};
-use crate::limits;
 use crate::state::Event;
+use roomcast_core::ids::{Position, SocketId};
+use roomcast_core::limits;
 
 /// Sockets that are looked up for each client that comes.
 const LOOKED_AT_MAX: usize = 256;

@@ -11,10 +11,10 @@ use tokio::sync::{Notify, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::leadership::Leadership;
-use crate::ids::{GroupId, NodeId};
-use crate::limits;
 use crate::peers::Class;
 use crate::raft::Consensus;
+use roomcast_core::ids::{GroupId, NodeId};
+use roomcast_core::limits;
 
 /// A group's leader as its proposer reaches it: commands keep their order, and may be lost.
 pub(crate) trait Leader: Send + 'static {

@@ -14,9 +14,9 @@ use super::proposer::encode;
 use super::renewals::Renewals;
 use crate::adapter::delivery::replica::Replica;
 use crate::clock::unix_ms;
-use crate::ids::{Entropy, GroupId, Incarnation, NodeId};
 use crate::raft::{Consensus, ProposeError};
 use crate::state::FEATURE_LEVEL;
+use roomcast_core::ids::{Entropy, GroupId, Incarnation, NodeId};
 
 /// How often the leader looks whether something is due.
 const LOOK_EVERY: Duration = Duration::from_millis(100);

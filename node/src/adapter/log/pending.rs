@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::completion::{Completion, Failure};
-use crate::ids::Incarnation;
+use roomcast_core::ids::Incarnation;
 
 /// Between two lives; never drawn for one.
 const NO_LIFE: Incarnation = 0;
@@ -153,8 +153,8 @@ mod tests {
     use super::*;
     use crate::adapter::log::completion::{Attach, Attached, Opening, Outcome};
     use crate::adapter::testing::session;
-    use crate::ids::Pid;
     use crate::state::Refusal;
+    use roomcast_core::ids::Pid;
     use tokio::sync::oneshot;
 
     type Outcomes = Arc<Mutex<Vec<(&'static str, Outcome)>>>;

@@ -19,9 +19,9 @@ use super::leader_link::Leader;
 use super::lease::Lease;
 use super::pending::Pending;
 use super::submissions::Submission;
-use crate::ids::{Entropy, Incarnation, NodeId};
-use crate::limits;
 use crate::metrics;
+use roomcast_core::ids::{Entropy, Incarnation, NodeId};
+use roomcast_core::limits;
 
 /// How long a batch may be in flight without an outcome before it is sent again, in addition to
 /// the two round trips that it needs: one to the leader, and one from the leader to a quorum.

@@ -11,9 +11,9 @@ use tokio::time::Instant;
 use super::lease::Renewal;
 use crate::adapter::adapter::Adapter;
 use crate::adapter::group::{Group, lease_length};
-use crate::ids::NodeId;
 use crate::peers::Class;
 use crate::state::FEATURE_LEVEL;
+use roomcast_core::ids::NodeId;
 
 /// How often leases are renewed, and looked at.
 const RENEW_EVERY: Duration = Duration::from_millis(500);

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use crate::ids::{Incarnation, NodeId};
+use roomcast_core::ids::{Incarnation, NodeId};
 
 /// See the module's text.
 #[derive(Debug, Default)]

@@ -9,8 +9,8 @@ use roomcast_proto::peer::{AskRequest, AskResponse};
 use tonic::{Code, Status};
 
 use crate::adapter::adapter::Adapter;
-use crate::ids::NodeId;
 use crate::peers::Class;
+use roomcast_core::ids::NodeId;
 
 /// Who answers what other nodes pass on; set by the floor above.
 #[async_trait]

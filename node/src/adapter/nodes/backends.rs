@@ -13,8 +13,8 @@ use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
 use crate::adapter::adapter::Adapter;
-use crate::ids::NodeId;
 use crate::peers::{BackendStream, BackendsStream, Class};
+use roomcast_core::ids::NodeId;
 
 /// Who answers other nodes about the backends here; set by the floor above.
 #[async_trait]

@@ -15,9 +15,9 @@ use super::upgrade::{self, outcome_of, read_outcome};
 use crate::engine::moving::RemoteSession;
 use crate::engine::{Engine, Forwarded, Owners, RequestError, Sid};
 use crate::late::Late;
-use crate::limits;
 use crate::peers::Class;
 use crate::raft::Consensus;
+use roomcast_core::limits;
 
 /// Reaches the owners of sessions.
 #[derive(Debug)]
@@ -139,7 +139,7 @@ pub(in crate::adapter) async fn answer(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::Entropy;
+    use roomcast_core::ids::Entropy;
 
     #[tokio::test]
     async fn a_node_that_waits_for_its_cluster_does_not_call_a_session_unknown() {

@@ -24,11 +24,11 @@ use super::upgrade;
 use crate::adapter::adapter::Adapter;
 use crate::adapter::delivery::unlogged::UnloggedClass;
 use crate::engine::Engine;
-use crate::ids::{GroupId, NodeId, Position, SocketId};
 use crate::late::Late;
 use crate::peers::{BackendStream, BackendsStream, PeerHandler, ProposeStream, UpgradeStream};
 use crate::raft::ProposeError;
 use crate::state::{COMMAND_VERSION, Event};
+use roomcast_core::ids::{GroupId, NodeId, Position, SocketId};
 
 /// See the module's text. What is asked of a part that has not started is refused as unavailable.
 #[derive(Debug, Default)]

@@ -16,11 +16,11 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::requests::Answer;
 use super::server_events::ServerEvent;
 use crate::adapter::delivery::unlogged::UnloggedClass;
-use crate::ids::{GroupId, NodeId, SocketId};
-use crate::limits;
 use crate::peers;
 use crate::raft::Consensus;
 use crate::state::Event;
+use roomcast_core::ids::{GroupId, NodeId, SocketId};
+use roomcast_core::limits;
 
 /// Pause before a broken stream is opened again.
 const REOPEN_PAUSE: Duration = Duration::from_millis(200);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::ids::{NodeId, SocketId};
+use roomcast_core::ids::{NodeId, SocketId};
 
 /// A request number says which node asked. On the wire each socket counts for itself: see
 /// [`crate::adapter::delivery::socket::Asked`].
@@ -268,11 +268,14 @@ mod tests {
     #[test]
     fn numbers_name_their_asker() {
         // The count begins anew where its bits end.
-        let requests: Requests = Requests::new(crate::limits::NODE_ID_MAX, u64::MAX);
+        let requests: Requests = Requests::new(roomcast_core::limits::NODE_ID_MAX, u64::MAX);
         let (first, second) = (requests.open(), requests.open());
         assert_ne!(first.number, second.number);
         for request in [first, second] {
-            assert_eq!(Requests::asker(request.number), crate::limits::NODE_ID_MAX);
+            assert_eq!(
+                Requests::asker(request.number),
+                roomcast_core::limits::NODE_ID_MAX
+            );
         }
     }
 }

@@ -10,11 +10,11 @@ use futures_util::future::BoxFuture;
 use tokio::sync::Semaphore;
 
 use super::requests::Requests;
-use crate::ids::NodeId;
 use crate::late::Late;
-use crate::limits;
 use crate::metrics;
 use crate::state::ExpiredSession;
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits;
 
 /// An event between applications: its namespace, and a JSON array, name first.
 #[derive(Debug, Clone, PartialEq, Eq)]

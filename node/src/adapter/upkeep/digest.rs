@@ -7,7 +7,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use crate::adapter::group::Group;
-use crate::ids::GroupId;
+use roomcast_core::ids::GroupId;
 
 /// The hash of a group's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -7,9 +7,9 @@ use std::sync::{Arc, Weak};
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::adapter::adapter::Adapter;
-use crate::limits;
 use crate::metrics;
 use crate::state::ExpiredSession;
+use roomcast_core::limits;
 
 /// Where the fan-outs put expired sessions; never waits.
 #[derive(Debug, Clone)]

@@ -11,10 +11,10 @@ use roomcast_proto::kept;
 
 use crate::adapter::adapter::Adapter;
 use crate::adapter::group::Group;
-use crate::ids::GroupId;
-use crate::limits;
 use crate::raft::{Needs, Part, SnapshotError};
 use crate::state::GroupState;
+use roomcast_core::ids::GroupId;
+use roomcast_core::limits;
 
 /// How often one group is looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(5);

@@ -10,7 +10,7 @@ use roomcast_proto::api::api_server::ApiServer;
 
 use crate::api::http::StatusSource;
 use crate::api::operations::Operations;
-use crate::limits;
+use roomcast_core::limits;
 use service::Service;
 
 /// The routes of the calls, for [`crate::api::http::Extra`].

@@ -18,9 +18,9 @@ use super::rights::right;
 use super::source::AdminError;
 use crate::adapter::AskedByNodes;
 use crate::config::Scope;
-use crate::ids::NodeId;
-use crate::limits;
 use crate::socketio::Refusal;
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits;
 
 const PARAMETER: &str = "node=";
 

@@ -15,10 +15,10 @@ use super::rights::{Right, right};
 use super::until::until;
 use crate::api::messages;
 use crate::config::{ApiOpen, ApiTokens, Holder, Scope};
-use crate::limits;
 use crate::logging::Seldom;
 use crate::metrics;
 use crate::socketio::{Code, Refusal};
+use roomcast_core::limits;
 
 /// What gRPC's requests are, with or without their codec behind it.
 const GRPC_TYPE: &str = "application/grpc";

@@ -16,9 +16,9 @@ use crate::denials::{self, Denial};
 use crate::diagnostics::{
     About, Explanation, Insight, NamespaceLine, Problems, Question, SeriesReport, SlowSocket,
 };
-use crate::ids::SocketId;
-use crate::limits;
 use crate::socketio::{Code, Refusal};
+use roomcast_core::ids::SocketId;
+use roomcast_core::limits;
 
 type Shared = Arc<Insight>;
 type Answer<T> = Result<Json<T>, Refused>;

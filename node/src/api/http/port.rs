@@ -24,8 +24,8 @@ use super::source::{
 };
 use crate::config::host_port;
 use crate::diagnostics::{Insight, Problems};
-use crate::ids::{GroupId, NodeId};
 use crate::metrics::{self, Metrics};
+use roomcast_core::ids::{GroupId, NodeId};
 
 /// Largest body of a command.
 const BODY_BYTES_MAX: usize = 64 << 10;

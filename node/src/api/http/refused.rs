@@ -8,8 +8,8 @@ use serde_json::json;
 
 use super::source::AdminError;
 use crate::api::messages;
-use crate::limits;
 use crate::socketio::Refusal;
+use roomcast_core::limits;
 
 /// Characters of a message: what is wrong with a body may quote it.
 const MESSAGE_CHARS_MAX: usize = 400;

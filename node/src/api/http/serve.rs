@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tower::Layer;
 
 use super::listener::ApiListener;
-use crate::limits;
+use roomcast_core::limits;
 
 /// Serves until `stop`, then finishes the answers under way.
 pub async fn serve(listener: ApiListener, router: Router, stop: CancellationToken) {

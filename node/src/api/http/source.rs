@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::adapter::SettingInForce;
 use crate::api::messages::BackendReport;
-use crate::ids::{GroupId, NodeId};
+use roomcast_core::ids::{GroupId, NodeId};
 
 /// Answers what a node is and how it stands.
 #[async_trait]

@@ -7,9 +7,9 @@ use roomcast_proto::api;
 use roomcast_proto::socketio::{Limits, args};
 use serde_json::value::RawValue;
 
-use crate::ids::SocketId;
-use crate::limits;
 use crate::socketio::{Class, Refusal, Target, UnloggedClass};
+use roomcast_core::ids::SocketId;
+use roomcast_core::limits;
 
 /// A namespace; empty stands for `/`.
 ///

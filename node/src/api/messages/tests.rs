@@ -6,8 +6,8 @@ use roomcast_proto::api;
 
 use super::refusal::CODE_METADATA;
 use super::*;
-use crate::limits;
 use crate::socketio::{Code, Event, OperationError, Refusal};
+use roomcast_core::limits;
 
 fn event(name: &str, args: &str, attachments: &[&'static [u8]]) -> Option<api::Event> {
     Some(api::Event {

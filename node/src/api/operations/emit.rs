@@ -6,8 +6,8 @@ use roomcast_proto::api::{
 
 use super::{Operations, check_names, refused};
 use crate::api::messages;
-use crate::limits;
 use crate::socketio::{Code, Refusal};
+use roomcast_core::limits;
 
 /// Why apply refuses what was checked here.
 const INVALID: &str = "the cluster has as many namespaces as it may have";

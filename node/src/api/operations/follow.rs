@@ -4,8 +4,8 @@ use roomcast_proto::api::FollowRequest;
 
 use super::{Operations, check_lengths, refused};
 use crate::api::messages;
-use crate::limits;
 use crate::socketio::{Follow, FollowOptions, Refusal};
+use roomcast_core::limits;
 
 impl Operations {
     /// Follows a namespace; the follower is told for as long as it is kept.

@@ -9,8 +9,8 @@ use roomcast_proto::api::{
 
 use super::{Operations, check_names, refused};
 use crate::api::messages;
-use crate::limits;
 use crate::socketio::{Class, Io, OperationResult, Refusal};
+use roomcast_core::limits;
 
 /// Why apply refuses a publish that was checked here.
 const INVALID: &str = "the cluster has as many namespaces as it may have";

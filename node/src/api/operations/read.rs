@@ -8,8 +8,8 @@ use roomcast_proto::api::{
 
 use super::{Operations, check_lengths, check_names, refused};
 use crate::api::messages;
-use crate::limits;
 use crate::socketio::{HistoryFrom, Refusal};
+use roomcast_core::limits;
 
 /// About what a member takes in an answer beside its identity and data.
 const MEMBER_BYTES: usize = 128;
@@ -126,7 +126,7 @@ impl Operations {
     }
 }
 
-fn after_socket(after: &str) -> Result<Option<crate::ids::SocketId>, Refusal> {
+fn after_socket(after: &str) -> Result<Option<roomcast_core::ids::SocketId>, Refusal> {
     match after {
         "" => Ok(None),
         after => messages::socket_id("after", after).map(Some),

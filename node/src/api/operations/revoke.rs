@@ -6,8 +6,8 @@ use roomcast_proto::api::revoke_request::Whose;
 use roomcast_proto::api::{RevokeRequest, RevokeResponse};
 
 use super::{Operations, refused};
-use crate::limits;
 use crate::socketio::{Refusal, Revocation};
+use roomcast_core::limits;
 
 /// Why apply refuses what was checked here.
 const INVALID: &str = "more than 100,000 sessions would end";

@@ -9,9 +9,9 @@ use tokio::time::{sleep, timeout};
 use crate::adapter::Adapter;
 use crate::cli::client::own_set::{Pod, PodError, Size};
 use crate::config::parse;
-use crate::ids::NodeId;
 use crate::peers::PeerAddress;
 use crate::process::with_causes;
+use roomcast_core::ids::NodeId;
 
 /// Turns this module on. Its value is the time that a stopping node may spend here.
 const VARIABLE: &str = "ROOMCAST_LEAVE_TIMEOUT";

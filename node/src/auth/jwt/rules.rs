@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::Claims;
-use crate::limits;
+use roomcast_core::limits;
 
 /// How far the clocks of who issues and who checks may differ, in seconds.
 pub(crate) const LEEWAY_S: u64 = 30;

@@ -9,7 +9,7 @@ use super::Rule;
 use super::pattern::{Pattern, names};
 use super::rights::{Right, Rights};
 use crate::auth::jwt::Claims;
-use crate::limits;
+use roomcast_core::limits;
 
 /// The claim that gives one token more than the rules do: `{"order:7": "join history"}`.
 const ROOMS: &str = "rooms";

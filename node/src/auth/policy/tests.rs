@@ -1,7 +1,7 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::limits;
+use roomcast_core::limits;
 
 const FILE: &str = r#"
 ["/"]

@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use roomcast_proto::api::{Hello, Registration};
 
 use super::*;
-use crate::ids::Entropy;
+use roomcast_core::ids::Entropy;
 
 const SOCKET: SocketId = SocketId([7; 16]);
 

@@ -18,9 +18,9 @@ use super::signature::Signer;
 use crate::clock::unix_time;
 use crate::config::{WebhookSecret, WebhooksConfig};
 use crate::https;
-use crate::limits;
 use crate::logging::{Seldom, with_causes};
 use crate::metrics;
+use roomcast_core::limits;
 
 const USER_AGENT: &str = concat!("roomcast/", env!("CARGO_PKG_VERSION"));
 /// The first pause between attempts; each later one is twice as long.

@@ -23,7 +23,6 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::config::{Webhook as Hook, WebhookSecret, WebhooksConfig};
-use crate::limits;
 use crate::logging::Seldom;
 use crate::metrics;
 use crate::socketio::{
@@ -33,6 +32,7 @@ use crate::socketio::{
 use answer::Said;
 use client::{Client, Undelivered};
 use message::{Acted, Admitted, Message, Reject, Shake, Who};
+use roomcast_core::limits;
 
 static NOT_UNDERSTOOD: Seldom = Seldom::new();
 static RECEIPTS: Seldom = Seldom::new();

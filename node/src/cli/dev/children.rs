@@ -16,8 +16,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::plan::NodePlan;
 use crate::config::keys::{FILE_KEY, KEYS};
-use crate::ids::NodeId;
 use crate::process::PARENT_VARIABLE;
+use roomcast_core::ids::NodeId;
 
 /// How long a child may take to end after SIGTERM.
 const END_TIMEOUT: Duration = Duration::from_secs(10);

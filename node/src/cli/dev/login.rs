@@ -24,8 +24,8 @@ use crate::app;
 use crate::auth::jwt;
 use crate::clock::unix_time;
 use crate::config::jwt_signing_secret;
-use crate::ids::Entropy;
-use crate::limits;
+use roomcast_core::ids::Entropy;
+use roomcast_core::limits;
 
 /// The file with the secret that signs tokens, in the data directory.
 const SECRET_FILE: &str = "jwt-secret";

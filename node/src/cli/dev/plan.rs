@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use super::login::Files;
 use crate::config::{DevConfig, Mode};
-use crate::ids::NodeId;
+use roomcast_core::ids::NodeId;
 
 /// How long nodes may drain when nobody says: someone waits at a terminal.
 const DRAIN_TIMEOUT: &str = "5s";

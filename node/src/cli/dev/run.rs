@@ -19,8 +19,8 @@ use super::login::{self, Files};
 use super::plan::{NodePlan, Plan};
 use crate::cli::client::{self, Asked};
 use crate::config::{DevConfig, parse};
-use crate::ids::NodeId;
 use crate::process::EndSignals;
+use roomcast_core::ids::NodeId;
 
 /// How often every node's `/readyz` is asked.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);

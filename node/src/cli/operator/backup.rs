@@ -19,7 +19,7 @@ use crate::cli::TO_FLAG;
 use crate::cli::client::{Asked, RequestError};
 use crate::clock::unix_time;
 use crate::config::Scope;
-use crate::limits;
+use roomcast_core::limits;
 
 /// Bytes of a refusal that are read.
 const REFUSAL_BYTES_MAX: usize = 64 * 1024;

@@ -32,10 +32,10 @@ use crate::engine::{
     Acceptor, ClientKind, CloseReason, DrainPace, Engine, EngineConfig, Forbidden, Frames, Handler,
     Handshake, Message, Owners, Refused, SessionHandle,
 };
-use crate::ids::Entropy;
-use crate::limits;
 use crate::shutdown::Tasks;
 use crate::testing::steady_clock;
+use roomcast_core::ids::Entropy;
+use roomcast_core::limits;
 
 const UPGRADE: &str = "Host: a\r\nConnection: keep-alive, Upgrade\r\nUpgrade: websocket\r\n\
     Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n";

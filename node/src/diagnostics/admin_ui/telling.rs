@@ -10,10 +10,10 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::told;
 use crate::adapter::{Adapter, Stamped};
 use crate::diagnostics::{Insight, Totals};
-use crate::ids::{NodeId, Position};
-use crate::limits;
 use crate::socketio::Socket;
 use crate::state::Event;
+use roomcast_core::ids::{NodeId, Position};
+use roomcast_core::limits;
 
 /// How often sessions are looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(500);

@@ -16,7 +16,7 @@ use super::super::sid::Sid;
 use super::{Adopted, Carried, MovingSession, OwnerLost, RemoteSession, Taken};
 use crate::engine::engine::{Engine, WebSocketConnection};
 use crate::engine::session_task::SessionTask;
-use crate::limits;
+use roomcast_core::limits;
 
 impl Engine {
     /// Moves the session of another node to a WebSocket that landed here, when its client goes

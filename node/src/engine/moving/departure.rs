@@ -20,7 +20,7 @@ use super::super::session::SessionHandle;
 use super::super::sid::Sid;
 use super::{Departed, Due, Left, MovingSession};
 use crate::engine::engine::{Engine, WebSocketConnection};
-use crate::limits;
+use roomcast_core::limits;
 
 /// A session that its task has given up.
 #[derive(Debug)]

@@ -19,7 +19,7 @@ use crate::engine::frames::Frames;
 use crate::engine::outbox::{Batch, Wire, Written};
 use crate::engine::session::SessionHandle;
 use crate::engine::transport::FrameSink;
-use crate::limits;
+use roomcast_core::limits;
 
 /// Writes one session.
 pub(crate) struct PollingSink {

@@ -22,7 +22,7 @@ use crate::engine::moving::Departure;
 use crate::engine::outbox::{Batch, Outbox, OutboxLimits};
 use crate::engine::transport::{FrameSink, PacketSource};
 use crate::engine::websocket::{WebSocketSink, WebSocketSource};
-use crate::limits;
+use roomcast_core::limits;
 
 type AnyRead = Box<dyn AsyncRead + Send + Unpin>;
 type AnyWrite = Box<dyn AsyncWrite + Send + Unpin>;

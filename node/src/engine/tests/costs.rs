@@ -9,8 +9,8 @@ use roomcast_proto::websocket::{self, Event};
 
 use super::super::Frames;
 use super::masked;
-use crate::limits;
-use crate::testing::{OPERATIONS, counted};
+use roomcast_core::costs::{OPERATIONS, counted};
+use roomcast_core::limits;
 
 /// The arguments of an event of 150 bytes or so, as chats have them.
 const MESSAGE: &str = concat!(

@@ -13,7 +13,7 @@ use crate::engine::outbox::{Batch, Outbox};
 use crate::engine::transport::FrameSink;
 use crate::engine::websocket::WebSocketSink;
 use crate::engine::{CloseReason, EngineConfig, Gathering, SessionHandle};
-use crate::limits;
+use roomcast_core::limits;
 
 /// Lets every task do what it can.
 async fn settle() {

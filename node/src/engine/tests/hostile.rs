@@ -4,8 +4,8 @@
 use tokio::time::{Instant, sleep};
 
 use super::*;
-use crate::limits;
 use crate::metrics;
+use roomcast_core::limits;
 
 #[tokio::test(start_paused = true)]
 async fn every_reserved_bit_and_opcode_is_1002() {

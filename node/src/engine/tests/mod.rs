@@ -27,7 +27,7 @@ use super::{
     Acceptor, CloseReason, Engine, EngineConfig, Frames, Handler, Handshake, Message, Refused,
     SessionHandle,
 };
-use crate::ids::Entropy;
+use roomcast_core::ids::Entropy;
 
 /// What the upper floor saw.
 #[derive(Debug, PartialEq, Eq)]

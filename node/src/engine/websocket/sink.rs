@@ -14,7 +14,7 @@ use crate::engine::close::CloseReason;
 use crate::engine::frames::Frames;
 use crate::engine::outbox::{Batch, Left, Wire, Written};
 use crate::engine::transport::FrameSink;
-use crate::limits;
+use roomcast_core::limits;
 
 /// Writes one connection.
 pub(crate) struct WebSocketSink<W> {

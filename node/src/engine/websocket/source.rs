@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 use crate::engine::frames::Frames;
 use crate::engine::outbox::Outbox;
 use crate::engine::transport::{PacketSource, TransportError};
-use crate::limits;
+use roomcast_core::limits;
 
 /// Reads one connection.
 #[derive(Debug)]

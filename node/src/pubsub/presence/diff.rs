@@ -3,9 +3,9 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::limits;
 use crate::pubsub::members::{data_json, member_bytes, member_json};
 use crate::state::Member;
+use roomcast_core::limits;
 
 /// The net change; bounded, whatever happened.
 #[derive(Debug, Default, PartialEq)]
@@ -95,7 +95,7 @@ fn same(before: Option<&Member>, now: Option<&Member>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::SocketId;
+    use roomcast_core::ids::SocketId;
 
     fn member(number: u16, connected: bool, data: &'static str) -> Member {
         let mut id = [0; 16];

@@ -28,11 +28,11 @@ use tokio::time::{MissedTickBehavior, sleep, timeout};
 use super::answer::{Refusal, reply};
 use super::permits::Permits;
 use super::request::{argument, parse_offset, room_name};
-use crate::ids::SocketId;
-use crate::limits;
 use crate::metrics;
 use crate::socketio::{Ack, Event, Io, OperationError, Socket};
 use room::{Grant, Life, Request, Room, Start, Subscribe};
+use roomcast_core::ids::SocketId;
+use roomcast_core::limits;
 
 /// Namespace and room.
 type Key = (String, String);

@@ -7,14 +7,14 @@ use serde_json::{Map, Value, json};
 
 use super::diff::Diff;
 use crate::config::Right;
-use crate::ids::SocketId;
-use crate::limits;
 use crate::metrics;
 use crate::pubsub::answer::{Code, Refusal, reply};
 use crate::pubsub::members::{fitting, member_bytes, member_json};
 use crate::pubsub::permits::Permits;
 use crate::socketio::{Ack, Io, OperationError, Socket};
 use crate::state::Member;
+use roomcast_core::ids::SocketId;
+use roomcast_core::limits;
 
 /// One connection of a session.
 pub(super) type Life = (SocketId, u64);

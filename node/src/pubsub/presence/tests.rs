@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use serde_json::{Value, json};
 
-use crate::limits;
 use crate::pubsub::Pubsub;
 use crate::socketio::testing::{Node, Wire};
 use crate::socketio::{
     Ack, Admission, ConnectRequest, Event, Handler, Namespaces, Rejection, Socket,
 };
+use roomcast_core::limits;
 
 async fn node() -> Node {
     Node::start(Namespaces::closed().open("/", Pubsub::default())).await

@@ -14,7 +14,6 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 use tonic::Status;
 
-use crate::ids::NodeId;
 use crate::metrics;
 use crate::peers::Peers;
 use crate::raft::api::GroupStatus;
@@ -24,6 +23,7 @@ use crate::raft::settings::SNAPSHOT_CHUNK_BYTES;
 use crate::raft::snapshot::SnapshotFile;
 use crate::raft::state_machine::blocking;
 use crate::raft::types::{Content, LogEntry};
+use roomcast_core::ids::NodeId;
 
 /// How often a gateway is told at least where the group stands: one that hears nothing goes to
 /// another replica.

@@ -11,10 +11,10 @@ use tonic::Status;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::recent::Recent;
-use crate::ids::{GroupId, NodeId};
 use crate::raft::api::{Committed, GroupStatus, ReadError, StateMachine};
 use crate::raft::convert::entry_from_wire;
 use crate::raft::types::Content;
+use roomcast_core::ids::{GroupId, NodeId};
 
 /// See the module's text.
 pub(in crate::raft) struct Followed {

@@ -13,7 +13,6 @@ use tonic::{Status, Streaming};
 
 use super::followed::Followed;
 use super::{pull, replaced};
-use crate::ids::{Entropy, GroupId, NodeId};
 use crate::peers::{
     AppendStream, Class, FollowStream, Outside, PeerAddress, PeerHandler, PeerPort, Peers,
     QUESTION_TIMEOUT, RaftHandler, Serving, SnapshotStream, Watch,
@@ -23,6 +22,7 @@ use crate::raft::consensus::{Consensus, Part};
 use crate::raft::founding::{ROUND, canonical};
 use crate::raft::progress;
 use crate::raft::survey::ask_one;
+use roomcast_core::ids::{Entropy, GroupId, NodeId};
 
 /// See the module's text.
 pub(in crate::raft) struct Gateway {

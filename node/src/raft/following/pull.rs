@@ -12,8 +12,8 @@ use tonic::{Status, Streaming};
 use super::feed::TELL_EVERY;
 use super::followed::{Arriving, Followed};
 use super::sources::Sources;
-use crate::ids::NodeId;
 use crate::peers::{Class, Peers, QUESTION_TIMEOUT};
+use roomcast_core::ids::NodeId;
 
 /// A replica that says nothing for so long is gone.
 const SILENT_MAX: Duration = Duration::from_millis(2500);

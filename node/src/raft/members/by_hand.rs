@@ -4,11 +4,11 @@ use futures_util::future::join_all;
 use openraft::ChangeMembers;
 use openraft::errors::{ClientWriteError, RaftError};
 
-use crate::ids::{GroupId, NodeId};
 use crate::peers::PeerAddress;
 use crate::raft::api::ChangeError;
 use crate::raft::consensus::Consensus;
 use crate::raft::types::{PeerNode, TypeConfig};
+use roomcast_core::ids::{GroupId, NodeId};
 
 impl Consensus {
     /// Adds a voter to every group; this node must lead all of them. The new node, with an empty

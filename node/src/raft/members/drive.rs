@@ -15,7 +15,6 @@ use tokio_util::sync::CancellationToken;
 use super::evidence::change_voters;
 use super::roll::rolls;
 use super::{joining, removal};
-use crate::ids::NodeId;
 use crate::peers::QUESTION_TIMEOUT;
 use crate::raft::api::ChangeError;
 use crate::raft::group::Group;
@@ -23,6 +22,7 @@ use crate::raft::local::Local;
 use crate::raft::rules::change::{LogReport, Roll, pending, read_index};
 use crate::raft::rules::plan::{Seen, plan};
 use crate::raft::survey::ask_members;
+use roomcast_core::ids::NodeId;
 
 /// How often a leader looks at its group's members while no change is in progress.
 const LOOK_EVERY: Duration = Duration::from_millis(500);

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::ids::NodeId;
 use crate::peers::QUESTION_TIMEOUT;
 use crate::raft::api::ChangeError;
 use crate::raft::group::Group;
@@ -14,6 +13,7 @@ use crate::raft::local::Local;
 use crate::raft::rules::change::is_safe;
 use crate::raft::space;
 use crate::raft::survey::ask_members;
+use roomcast_core::ids::NodeId;
 
 /// How long the new voters may take to store an entry.
 const STORE_DEADLINE: Duration = Duration::from_secs(3);

@@ -8,13 +8,13 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::roll::rolls;
-use crate::ids::NodeId;
 use crate::peers::QUESTION_TIMEOUT;
 use crate::raft::consensus::Consensus;
 use crate::raft::local::Local;
 use crate::raft::rules::change::has_vote;
 use crate::raft::rules::plan::awaited_vote;
 use crate::raft::survey::ask_members;
+use roomcast_core::ids::NodeId;
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 

@@ -27,8 +27,8 @@ use super::consensus::{Consensus, Inner, Part};
 use super::group::Group;
 use super::rules::change::{Roll, has_vote, pending};
 use super::rules::plan::stands_in_for;
-use crate::ids::{GroupId, NodeId};
 use crate::peers::PeerAddress;
+use roomcast_core::ids::{GroupId, NodeId};
 
 use by_hand::not_here;
 pub(super) use drive::watch;

@@ -8,12 +8,12 @@ use openraft::{ChangeMembers, Instant as _};
 use tokio::time::timeout;
 
 use super::by_hand::{ChangeFailure, change_error};
-use crate::ids::NodeId;
 use crate::raft::api::ChangeError;
 use crate::raft::group::Group;
 use crate::raft::local::Local;
 use crate::raft::rules::change::Roll;
 use crate::raft::types::PeerNode;
+use roomcast_core::ids::NodeId;
 
 /// A change that is not committed by then is looked at again.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);

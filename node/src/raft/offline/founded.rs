@@ -14,7 +14,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{OfflineError, log_options};
-use crate::ids::{GroupId, NodeId};
 use crate::peers::PeerAddress;
 use crate::raft::api::StartError;
 use crate::raft::identity::{
@@ -27,6 +26,7 @@ use crate::raft::types::{
     Content, LogEntry, Membership, PeerNode, SnapshotMeta, StoredMembership, log_id,
 };
 use crate::wal::{EntryId, Record, SavedVote, Wal};
+use roomcast_core::ids::{GroupId, NodeId};
 
 /// The term of everything that a cluster is founded with.
 const TERM: u64 = 1;

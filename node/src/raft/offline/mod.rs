@@ -16,8 +16,8 @@ use std::path::PathBuf;
 
 use super::api::StartError;
 use super::identity::Identity;
-use crate::limits;
 use crate::wal;
+use roomcast_core::limits;
 
 /// How the log of a node that does not run is opened: with nothing set aside, on disk or in memory.
 fn log_options(identity: &Identity) -> wal::Options {

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{OfflineError, log_options};
-use crate::ids::{GroupId, NodeId};
 use crate::peers::PeerAddress;
 use crate::raft::api::StartError;
 use crate::raft::identity::{self, Identity, Stage, group_dir, log_dir};
@@ -18,6 +17,7 @@ use crate::raft::log_store::LogStore;
 use crate::raft::snapshot;
 use crate::raft::types::Content;
 use crate::wal::{self, Wal};
+use roomcast_core::ids::{GroupId, NodeId};
 
 /// See the module's text.
 pub(crate) struct StoppedNode {

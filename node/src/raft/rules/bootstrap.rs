@@ -8,8 +8,8 @@
 use roomcast_proto::peer as pb;
 
 use super::{Answer, Listened};
-use crate::ids::NodeId;
 use crate::peers::PeerAddress;
+use roomcast_core::ids::NodeId;
 
 /// What this node knows about itself.
 #[derive(Debug, Clone, Copy)]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use roomcast_proto::peer as pb;
 
-use crate::ids::NodeId;
+use roomcast_core::ids::NodeId;
 
 /// The membership of one group, as one node's log has it.
 #[derive(Debug, Clone, PartialEq, Eq)]

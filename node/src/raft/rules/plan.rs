@@ -7,8 +7,8 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 
 use super::change::{Roll, has_vote, pending};
-use crate::ids::NodeId;
-use crate::limits::{VOTER_GONE_AFTER, VOTER_SILENT_AFTER, VOTERS_MAX};
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits::{VOTER_GONE_AFTER, VOTER_SILENT_AFTER, VOTERS_MAX};
 
 /// A member as that leader sees it.
 #[derive(Debug, Clone)]

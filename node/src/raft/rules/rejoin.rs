@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use roomcast_proto::peer as pb;
 
 use super::{Answer, Listened, first_silent, responses};
-use crate::ids::NodeId;
+use roomcast_core::ids::NodeId;
 
 /// The term and index of an entry. Positions compare as Raft compares the ends of logs.
 pub(in crate::raft) type Position = Option<(u64, u64)>;

@@ -3,8 +3,8 @@
 use tokio::net::TcpListener;
 
 use super::{Cluster, Node, Seat, start, until};
-use crate::ids::NodeId;
 use crate::raft::PeerContact;
+use roomcast_core::ids::NodeId;
 
 fn contact(node: &Node, id: NodeId) -> PeerContact {
     let mut all = node.consensus.contacts().into_iter();

@@ -34,7 +34,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::*;
-use crate::ids::{GroupId, NodeId};
+use roomcast_core::ids::{GroupId, NodeId};
 
 /// Longest wait for anything; far more than any of it takes.
 pub(super) const LIMIT: Duration = Duration::from_secs(30);

@@ -14,7 +14,7 @@ use super::super::log_store::LogStore;
 use super::super::start::open_log;
 use super::super::types::{Content, LogEntry, log_id};
 use super::{Cluster, GROUPS, Seat, config, start, until};
-use crate::ids::GroupId;
+use roomcast_core::ids::GroupId;
 
 /// Copies a directory as `cp -a` does; what a running node takes away meanwhile is left out.
 fn copy(from: &Path, to: &Path) {

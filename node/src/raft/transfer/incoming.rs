@@ -10,12 +10,12 @@ use tonic::{Status, Streaming};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::arriving::{Offered, Ticket};
-use crate::ids::NodeId;
 use crate::raft::convert::{snapshot_meta_from_wire, vote_from_wire, vote_to_wire};
 use crate::raft::group::Group;
 use crate::raft::space::has_room_for_snapshot;
 use crate::raft::state_machine::blocking;
 use crate::raft::types::{LogId, Vote};
+use roomcast_core::ids::NodeId;
 
 /// A snapshot as it comes in.
 pub(in crate::raft) struct Incoming {

@@ -15,7 +15,6 @@ use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::ids::{GroupId, NodeId};
 use crate::peers::Peers;
 use crate::raft::convert::{snapshot_meta_to_wire, vote_from_wire, vote_to_wire};
 use crate::raft::settings::{
@@ -24,6 +23,7 @@ use crate::raft::settings::{
 use crate::raft::snapshot::SnapshotFile;
 use crate::raft::state_machine::blocking;
 use crate::raft::types::Vote;
+use roomcast_core::ids::{GroupId, NodeId};
 
 /// One attempt to bring a snapshot to a node.
 pub(in crate::raft) struct Outgoing {

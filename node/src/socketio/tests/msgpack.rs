@@ -9,7 +9,7 @@ use roomcast_proto::socketio::{Outgoing, Parser, args};
 
 use super::super::testing::{EVENT_BYTES_MAX, Node, Wire};
 use super::super::*;
-use crate::limits;
+use roomcast_core::limits;
 
 const CONNECT: &[u8] = b"\x83\xa4type\x00\xa4data\xd4\x00\x00\xa3nsp\xa1/";
 

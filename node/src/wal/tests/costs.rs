@@ -8,12 +8,12 @@ use roomcast_proto::command::{self, Command, command::Body, op::Kind};
 
 use super::*;
 use crate::state::COMMAND_VERSION;
-use crate::testing::{OPERATIONS, counted};
 use crate::wal::frame::{Claim, HEADER_BYTES, Head, Kind as Frame};
 use crate::wal::index::{Marks, Slot};
 use crate::wal::reclaim::Catalog;
 use crate::wal::segment::SegmentId;
 use crate::wal::tail::Tail;
+use roomcast_core::costs::{OPERATIONS, counted};
 
 /// An entry of one publish: so they are when little happens.
 fn encode(sequence: u64) -> Bytes {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::super::Space;
 use super::*;
-use crate::limits;
+use roomcast_core::limits;
 
 /// Longest wait for anything.
 const LIMIT: Duration = Duration::from_secs(20);

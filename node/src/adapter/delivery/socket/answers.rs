@@ -9,7 +9,7 @@ use super::delivery::{Delivery, Mode};
 use super::local::LocalSocket;
 use super::quota::Quota;
 use crate::engine::{CloseReason, Frames, PushError};
-use crate::ids::Position;
+use roomcast_core::ids::Position;
 
 /// Operations that handlers have issued for a socket, and the answers that wait for them: an answer
 /// leaves after the operations that were issued before it.

@@ -10,8 +10,8 @@ use super::receipt::Receipt;
 use super::reorder_buffer::ReorderBuffer;
 use crate::adapter::delivery::unlogged::HeldTransients;
 use crate::engine::Frames;
-use crate::ids::Position;
-use crate::limits;
+use roomcast_core::ids::Position;
+use roomcast_core::limits;
 
 /// Room for what no replay brings.
 const HELD: Quota = Quota::new(

@@ -11,8 +11,8 @@ use super::delivery::{Delivery, Frozen, Mode};
 use super::ending::Ending;
 use crate::adapter::delivery::unlogged::{Stamped, UnloggedClass};
 use crate::engine::{Frames, PushError, SessionHandle};
-use crate::ids::{Incarnation, Pid, Position, SocketId};
 use crate::metrics;
+use roomcast_core::ids::{Incarnation, Pid, Position, SocketId};
 
 /// One socket of this node. The fan-out pushes into it while it is live; its catch-up task while
 /// not.

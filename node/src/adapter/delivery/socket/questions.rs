@@ -4,8 +4,8 @@
 use std::collections::VecDeque;
 
 use super::local::LocalSocket;
-use crate::ids::Position;
-use crate::limits;
+use roomcast_core::ids::Position;
+use roomcast_core::limits;
 
 /// Clients in Java, C++, .NET and Rust read an ack id as a signed number of 32 bits.
 const ACK_ID_MAX: u32 = i32::MAX as u32;

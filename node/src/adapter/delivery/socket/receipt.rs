@@ -3,7 +3,7 @@
 
 use super::LocalSocket;
 use super::delivery::Mode;
-use crate::ids::Position;
+use roomcast_core::ids::Position;
 
 /// What a socket's client has for sure, and what the log knows of it.
 #[derive(Debug, Clone, Copy)]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::quota::Quota;
 use crate::engine::Frames;
-use crate::ids::Position;
+use roomcast_core::ids::Position;
 
 /// Frames and their place.
 #[derive(Debug)]

@@ -8,8 +8,8 @@ use super::delivery::{Delivery, Mode};
 use super::local::LocalSocket;
 use super::quota::Quota;
 use crate::engine::{CloseReason, Frames, PushError};
-use crate::ids::Position;
-use crate::limits;
+use roomcast_core::ids::Position;
+use roomcast_core::limits;
 
 /// Room for live events that are held near the end of a replay.
 const EVENTS_HELD: Quota = Quota::new(

@@ -15,8 +15,8 @@ use super::replay::{Advanced, Interrupted};
 use crate::adapter::delivery::unlogged::Stamped;
 use crate::adapter::testing::{event, identity, session, text, texts};
 use crate::engine::{Frames, SessionHandle};
-use crate::ids::Position;
-use crate::limits;
+use roomcast_core::ids::Position;
+use roomcast_core::limits;
 
 const LIVE: Result<Advanced, Interrupted> = Ok(Advanced::Live);
 

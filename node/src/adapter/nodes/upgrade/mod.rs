@@ -24,7 +24,7 @@ pub(in crate::adapter) use owner::serve;
 
 use crate::engine::moving::{Due, MovingSession};
 use crate::engine::{Frames, RequestError};
-use crate::limits;
+use roomcast_core::limits;
 
 /// What an owner answers to a request that it does not take.
 pub(in crate::adapter) fn outcome_of(error: RequestError) -> ForwardOutcome {

@@ -15,8 +15,8 @@ use tonic::Status;
 use super::{carry_both, outcome_of, send_bytes, to_wire, write_bytes};
 use crate::engine::moving::{Confirmed, Left, MovingSession, RemoteProbe};
 use crate::engine::{Engine, Sid};
-use crate::limits;
 use crate::peers::UpgradeStream;
+use roomcast_core::limits;
 
 /// The steps of the node where the WebSocket landed.
 type Steps = BoxStream<'static, Result<UpgradeRequest, Status>>;

@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use crate::ids::{GroupId, NodeId};
+use roomcast_core::ids::{GroupId, NodeId};
 
 /// What a node sees of the leaders.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

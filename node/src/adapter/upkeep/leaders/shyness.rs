@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::limits;
+use roomcast_core::limits;
 
 /// See the module's text.
 #[derive(Debug, Clone, Copy)]

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::changes::Change;
 use crate::files::replace_file;
-use crate::ids::NodeId;
 use crate::raft;
+use roomcast_core::ids::NodeId;
 
 const FILE_NAME: &str = "settings.json";
 

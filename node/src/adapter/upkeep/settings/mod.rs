@@ -22,9 +22,9 @@ use tokio::sync::watch;
 
 use crate::adapter::adapter::Adapter;
 use crate::config::{SETTINGS, Setting};
-use crate::ids::NodeId;
 use crate::metrics;
 use memory::{Content, InForce};
+use roomcast_core::ids::NodeId;
 
 /// What this node's configuration says of the cluster's settings.
 #[derive(Debug, Clone)]

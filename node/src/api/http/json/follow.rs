@@ -19,8 +19,8 @@ use super::query::{self, Given};
 use super::text::{Raw, encoded, optional, raw, some};
 use crate::api::http::refused::Refused;
 use crate::api::messages;
-use crate::limits;
 use crate::socketio::Follow;
+use roomcast_core::limits;
 
 /// The path of this module.
 pub(super) const PATH: &str = "/v1/follow";

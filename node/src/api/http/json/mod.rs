@@ -26,7 +26,7 @@ pub(super) use query::{Given, Parameters};
 
 use super::port::all;
 use crate::api::operations::Operations;
-use crate::limits;
+use roomcast_core::limits;
 
 /// The document that describes every path of the API port.
 pub(super) const OPENAPI: &str = include_str!("openapi.json");

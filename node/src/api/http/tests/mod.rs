@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use super::client::Asked;
 use super::*;
 use crate::adapter::SettingInForce;
-use crate::ids::{GroupId, NodeId};
+use roomcast_core::ids::{GroupId, NodeId};
 
 #[derive(Default)]
 struct Fake {

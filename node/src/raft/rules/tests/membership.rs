@@ -10,8 +10,8 @@ use super::super::rejoin::{Disk, needs};
 use super::super::{Answer, Listened};
 use super::logs::{Budget, Entry, Ids, Lengths, Node, State, Trust, bits, each, set};
 use super::{Model, address, fails, holds};
-use crate::limits::VOTER_SILENT_AFTER;
 use crate::peers::PeerAddress;
+use roomcast_core::limits::VOTER_SILENT_AFTER;
 
 /// A rule that is taken away.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -49,7 +49,7 @@ fn ack_ids_begin_at_zero_for_each_socket_and_fit_32_bits() {
     let question = |index: u64| {
         let mut event = event(Position::new(index, 0), &["r"], &[]);
         event.request = Some(AckRequest {
-            number: (crate::limits::NODE_ID_MAX << 40) | index,
+            number: (roomcast_core::limits::NODE_ID_MAX << 40) | index,
             incarnation: THEIRS,
             expected: [id(1)].into(),
         });
@@ -60,7 +60,7 @@ fn ack_ids_begin_at_zero_for_each_socket_and_fit_32_bits() {
     entry(&mut fanout, 7, vec![question(7)]);
     assert_eq!(texts(&one), [r#"420["e"]"#, r#"421["e"]"#]);
     assert_eq!(texts(&two), [r#"420["e"]"#, r#"421["e"]"#]);
-    let request = (crate::limits::NODE_ID_MAX << 40) | 7;
+    let request = (roomcast_core::limits::NODE_ID_MAX << 40) | 7;
     assert_eq!(socket.take_asked(1), Some(request));
     assert_eq!(socket.take_asked(1), None, "once");
 }

@@ -1,7 +1,7 @@
 //! What it costs to bring events to the sockets of a room.
 
 use super::*;
-use crate::testing::{OPERATIONS, counted};
+use roomcast_core::costs::{OPERATIONS, counted};
 
 /// Sockets of the room.
 const SOCKETS: u8 = 100;

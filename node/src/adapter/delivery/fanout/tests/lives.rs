@@ -11,8 +11,8 @@ use crate::adapter::log::completion::{Attach, Attached, Opening};
 use crate::adapter::log::proposer::encode;
 use crate::adapter::testing::texts;
 use crate::engine::{Counters, EngineConfig, SessionHandle, Sid};
-use crate::ids::{Entropy, Pid};
 use crate::raft::{Committed, StateMachine};
+use roomcast_core::ids::{Entropy, Pid};
 
 const NODE: u64 = 1;
 

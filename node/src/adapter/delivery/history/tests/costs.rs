@@ -1,7 +1,7 @@
 //! What it costs to bring events back to those who missed them.
 
 use super::*;
-use crate::testing::{OPERATIONS, counted};
+use roomcast_core::costs::{OPERATIONS, counted};
 
 #[test]
 fn an_event_is_replayed() {

@@ -10,7 +10,7 @@ use crate::adapter::delivery::socket::local::LocalSocket;
 use crate::adapter::delivery::socket::quota::Quota;
 use crate::adapter::delivery::socket::replay::{Advanced, Interrupted};
 use crate::adapter::testing::{Begun, Reader, identity, session, text};
-use crate::ids::Position;
+use roomcast_core::ids::Position;
 
 /// What one operation of the log means for the socket under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

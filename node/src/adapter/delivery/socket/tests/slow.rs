@@ -5,8 +5,8 @@ use std::sync::Arc;
 use crate::adapter::delivery::socket::local::LocalSocket;
 use crate::adapter::delivery::socket::replay::{Advanced, Interrupted};
 use crate::adapter::testing::{Begun, Reader, identity, session, text};
-use crate::ids::Position;
-use crate::limits;
+use roomcast_core::ids::Position;
+use roomcast_core::limits;
 
 const LIVE: Result<Advanced, Interrupted> = Ok(Advanced::Live);
 

@@ -14,6 +14,6 @@ pub const VOTER_SILENT_AFTER: Duration = Duration::from_secs(5);
 pub const VOTER_GONE_AFTER: Duration = Duration::from_secs(300);
 /// A node that finds no cluster, or is the only voter, waits this much longer for calls if one of
 /// its seeds is silent. Nodes that start together after a power failure come up within it.
-pub(crate) const STARTING_NODES_WAIT: Duration = Duration::from_secs(4);
+pub const STARTING_NODES_WAIT: Duration = Duration::from_secs(4);
 /// A call by a member of some cluster keeps an empty node from bootstrapping for this long.
-pub(crate) const CALLER_REMEMBERED: Duration = Duration::from_secs(30);
+pub const CALLER_REMEMBERED: Duration = Duration::from_secs(30);

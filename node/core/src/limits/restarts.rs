@@ -15,14 +15,14 @@ pub const LEADERS_REST: Duration = Duration::from_secs(600);
 pub const LEADER_SHY: Duration = Duration::from_secs(10);
 /// The round trip between nodes that the shortest timeouts allow for; the default of
 /// `peer_round_trip`.
-pub(crate) const REGIONAL_ROUND_TRIP: Duration = Duration::from_millis(100);
+pub const REGIONAL_ROUND_TRIP: Duration = Duration::from_millis(100);
 /// The largest `peer_round_trip`. Connects and pings between nodes time out at twice this.
-pub(crate) const PEER_ROUND_TRIP_MAX: Duration = Duration::from_millis(500);
+pub const PEER_ROUND_TRIP_MAX: Duration = Duration::from_millis(500);
 /// How long a group may take to get its new leader; then nobody waits for that any more.
 pub const HAND_OVER_DEADLINE: Duration = Duration::from_secs(1);
 /// How long after its last lease renewal a node stays ready in a group without a known leader.
 /// Operations wait for the next leader, and no other node could serve them sooner.
-pub(crate) const READY_WITHOUT_LEADER: Duration = Duration::from_secs(2);
+pub const READY_WITHOUT_LEADER: Duration = Duration::from_secs(2);
 /// How long a session of a node that ends goes on as before, until its client waits for no answer.
 /// Then nothing more is read from it.
 pub const PARTING_READS: Duration = Duration::from_millis(500);
