@@ -9,3 +9,4 @@ pub use crate::backend::webhook;
 pub use crate::cli::{check, dev, operator};
 pub use crate::client_port as server;
 pub use roomcast_core::{ids, limits};
+pub use roomcast_state as state;

@@ -51,7 +51,6 @@ mod traces;
 
 pub mod engine;
 mod peers;
-pub mod state;
 mod wal;
 
 pub mod raft;

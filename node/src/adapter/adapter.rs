@@ -35,9 +35,9 @@ use crate::engine::Engine;
 use crate::late::Late;
 use crate::peers::{Outside, PeerAddress, PeerHandler};
 use crate::raft::{Config, Consensus, StartError, StateMachine};
-use crate::state::{Event, bucket_of};
 use roomcast_core::ids::{Entropy, GroupId, NodeId, SocketId};
 use roomcast_core::limits;
+use roomcast_state::{Event, bucket_of};
 
 /// What the adapter needs to start.
 #[derive(Debug)]
@@ -77,7 +77,7 @@ impl Start {
             consensus,
             peer,
             snapshot_every_entries: 1000,
-            settings: crate::state::Settings::DEFAULT.to_command(),
+            settings: roomcast_state::Settings::DEFAULT.to_command(),
             propose_settings: false,
             parser: Parser::Json,
         }

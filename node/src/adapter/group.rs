@@ -29,9 +29,9 @@ use super::upkeep::acknowledge::OwnedSockets;
 use super::upkeep::expiries::Expiries;
 use super::upkeep::settings::Changes;
 use crate::raft::Consensus;
-use crate::state::{Event, GroupState};
 use roomcast_core::ids::{Entropy, GroupId, NodeId, Position, SocketId};
 use roomcast_core::limits;
+use roomcast_state::{Event, GroupState};
 
 /// One group on this node.
 #[derive(Debug)]

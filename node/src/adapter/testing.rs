@@ -8,8 +8,8 @@ use roomcast_proto::socketio::Parser;
 
 use super::delivery::socket::{CatchUps, Identity, LocalSocket};
 use crate::engine::{Batch, Counters, Frames, OutboxLimits, SessionHandle, Sid, Written};
-use crate::state::Event;
 use roomcast_core::ids::{Entropy, Pid, Position, SocketId};
+use roomcast_state::Event;
 
 /// A session whose outbox takes `frames_max` frames and is never written.
 pub(crate) fn session(frames_max: usize) -> SessionHandle {

@@ -10,8 +10,8 @@ use tokio::time::sleep;
 
 use super::hub::Hub;
 use crate::adapter::Adapter;
-use crate::state::MembersQuery;
 use roomcast_core::limits;
+use roomcast_state::MembersQuery;
 
 /// See the module's text. What was known once is known as long as this node runs: sessions end
 /// while their clients wait.

@@ -17,8 +17,8 @@ use super::stream::{BackendStream, Sent};
 use super::tunnel::call_of;
 use crate::api::messages;
 use crate::socketio::Io;
-use crate::state::LEVEL_OF_BACKENDS;
 use roomcast_core::limits;
+use roomcast_state::LEVEL_OF_BACKENDS;
 
 /// See the module's text.
 #[derive(Debug)]

@@ -15,9 +15,9 @@ use super::events;
 use super::file::{Encoder, Part, new_header};
 use crate::peers::PeerAddress;
 use crate::raft::offline::{LogEnd, Reserved, StoppedNode};
-use crate::state::GroupState;
 use roomcast_core::ids::{Entropy, GroupId, NodeId};
 use roomcast_core::limits;
+use roomcast_state::GroupState;
 
 /// See the module's text.
 pub(crate) struct Disk {

@@ -6,8 +6,8 @@ use roomcast_proto::backup as pb;
 use roomcast_proto::kept;
 
 use crate::raft::ENTRY_BYTES_MAX;
-use crate::state::GroupState;
 use roomcast_core::limits;
+use roomcast_state::GroupState;
 
 /// An event that the state has and its entry has not.
 #[derive(Debug, thiserror::Error)]

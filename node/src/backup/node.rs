@@ -16,9 +16,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::events;
 use super::file::{Encoder, Part, new_header};
 use crate::adapter::{Adapter, HeldEvents};
-use crate::state::GroupState;
 use roomcast_core::ids::GroupId;
 use roomcast_core::limits;
+use roomcast_state::GroupState;
 
 /// Begins a backup of everything that was acknowledged before the call.
 ///

@@ -16,8 +16,8 @@ use super::BackupError;
 use super::file::{FileError, Part, Reader};
 use crate::peers::PeerAddress;
 use crate::raft::offline::{Founded, NewDirectory, Reserved, canonical};
-use crate::state::GroupState;
 use roomcast_core::ids::{GroupId, NodeId};
+use roomcast_state::GroupState;
 
 /// Part of the cluster's id. It changes whenever the same backup yields a different state, so that
 /// nodes restored by incompatible builds never form one cluster.

@@ -12,9 +12,9 @@ use super::past;
 use super::standing::{Finding, Standing, Whereabouts};
 use crate::adapter::{Adapter, Group, offset};
 use crate::clock::unix_ms;
-use crate::state::{Event, Fate, GroupState, Session};
 use roomcast_core::ids::{Position, SocketId};
 use roomcast_core::limits;
+use roomcast_state::{Event, Fate, GroupState, Session};
 
 /// Whom or what it is about.
 #[derive(Debug, Clone, Default)]

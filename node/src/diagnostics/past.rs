@@ -8,8 +8,8 @@ use super::explain::{Line, Question, Weight};
 use super::standing::named;
 use crate::adapter::Adapter;
 use crate::denials::{self, Denial};
-use crate::state::{GroupState, LifecycleKind, LifecycleRecord};
 use roomcast_core::limits;
+use roomcast_state::{GroupState, LifecycleKind, LifecycleRecord};
 
 /// What became of them, as far as it is kept.
 pub(super) fn of_sessions(view: &GroupState, question: &Question, now_ms: u64) -> Vec<Line> {

@@ -9,9 +9,9 @@ use super::everywhere;
 use super::explain::{Line, Weight};
 use super::story::{self, SlowSocket};
 use crate::adapter::Adapter;
-use crate::state::{Event, Fate, GroupState, Presence, Session};
 use roomcast_core::ids::{Position, SocketId};
 use roomcast_core::limits;
+use roomcast_state::{Event, Fate, GroupState, Presence, Session};
 
 /// Events that are counted as missing at a client; beyond, it is "at least".
 const MISSING_COUNTED_MAX: usize = 1_000;

@@ -7,7 +7,6 @@ use serde::Deserialize;
 use super::answer::{Code, Refusal, reply};
 use super::request::{argument, parse_offset, room_name};
 use crate::socketio::{Ack, Event, HistoryFrom, HistoryPage, Socket};
-use crate::state;
 use roomcast_core::limits;
 
 #[derive(Deserialize, Default)]
@@ -106,7 +105,7 @@ fn page_json(page: &HistoryPage) -> (String, Vec<Bytes>) {
 
 /// One event, its name and arguments as they were sent; its placeholders count on from the
 /// attachments of those before it.
-fn event_json(offset: &str, event: &state::Event, attachments: &mut Vec<Bytes>) -> String {
+fn event_json(offset: &str, event: &roomcast_state::Event, attachments: &mut Vec<Bytes>) -> String {
     // A program may have emitted more arguments than a client may send, or what is no JSON.
     let unreadable = |_| (Bytes::from_static(b"null"), Bytes::from_static(b"[]"));
     let (name, args) = args::apart(&event.event).unwrap_or_else(unreadable);

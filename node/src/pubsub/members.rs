@@ -7,9 +7,9 @@ use serde_json::{Map, Value, json};
 use super::answer::Refusal;
 use super::request::{argument, room_name};
 use crate::socketio::{Event, OperationError, Socket};
-use crate::state::Member;
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
+use roomcast_state::Member;
 
 /// About what a member takes in an answer beside its identity and data.
 const MEMBER_BYTES: usize = 128;

@@ -13,7 +13,6 @@ use super::handler::Event;
 use super::operation::{Operation, OperationError};
 use super::target::{Origin, Rooms, Target};
 use crate::adapter::{Answers, UnloggedClass, socket_ref};
-use crate::state;
 use roomcast_core::ids::Position;
 use roomcast_core::limits;
 
@@ -269,7 +268,7 @@ impl Unlogged {
         } = origin;
         check(&event, &attachments, group.event_bytes_max())?;
         let rooms = |names: Vec<String>| names.into_iter().map(Arc::from).collect();
-        let event = state::Event {
+        let event = roomcast_state::Event {
             position: Position::ZERO,
             namespace,
             rooms: rooms(target.rooms),

@@ -31,9 +31,9 @@ use crate::adapter::{Adapter, Attach, Attached, Completion, Failure, Group, Loca
 use crate::denials::{self, Refused};
 use crate::engine::{ClientKind, CloseReason, Frames, Handshake, SessionHandle};
 use crate::metrics;
-use crate::state::{GroupState, LEVEL_OF_RIGHTS, Refusal, ResumeRefusal};
 use roomcast_core::ids::{Pid, SocketId};
 use roomcast_core::limits;
+use roomcast_state::{GroupState, LEVEL_OF_RIGHTS, Refusal, ResumeRefusal};
 
 /// Pause before a connect that found no leader is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);

@@ -12,11 +12,11 @@ use super::io::Io;
 use super::operation::OperationError;
 use crate::adapter::{Group, offset};
 use crate::metrics;
-use crate::state::{
-    Event, FollowCursor, FollowItem, FollowPage, FollowQuery, GroupState, LifecycleRecord,
-};
 use roomcast_core::ids::Position;
 use roomcast_core::limits;
+use roomcast_state::{
+    Event, FollowCursor, FollowItem, FollowPage, FollowQuery, GroupState, LifecycleRecord,
+};
 
 /// What to follow; by default everything in the namespace, from now on.
 #[derive(Debug, Clone, PartialEq, Eq)]

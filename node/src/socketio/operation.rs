@@ -15,7 +15,6 @@ use super::asker;
 use super::refusal::Refusal;
 use super::traced::Traced;
 use crate::adapter::{Completion, Failure, Group, LocalSocket, Outcome};
-use crate::state;
 use roomcast_core::ids::Position;
 
 /// An operation that was not carried out, or whose result is unknown.
@@ -196,16 +195,16 @@ fn result_of(outcome: Outcome) -> OperationResult {
         Outcome::Applied(offset) => Ok((offset, false)),
         Outcome::Duplicate(offset) => Ok((offset, true)),
         Outcome::Refused(refusal) => Err(match refusal {
-            state::Refusal::Stale => OperationError::Gone,
-            state::Refusal::KeyReused => OperationError::KeyReused,
-            state::Refusal::TooLarge => OperationError::TooLarge,
-            state::Refusal::Limit
-            | state::Refusal::Invalid
-            | state::Refusal::NamespacesFull
-            | state::Refusal::SubscribersFull
-            | state::Refusal::TokenRevoked
-            | state::Refusal::TooManySessions => OperationError::Invalid,
-            state::Refusal::RevocationsFull => OperationError::Overloaded,
+            roomcast_state::Refusal::Stale => OperationError::Gone,
+            roomcast_state::Refusal::KeyReused => OperationError::KeyReused,
+            roomcast_state::Refusal::TooLarge => OperationError::TooLarge,
+            roomcast_state::Refusal::Limit
+            | roomcast_state::Refusal::Invalid
+            | roomcast_state::Refusal::NamespacesFull
+            | roomcast_state::Refusal::SubscribersFull
+            | roomcast_state::Refusal::TokenRevoked
+            | roomcast_state::Refusal::TooManySessions => OperationError::Invalid,
+            roomcast_state::Refusal::RevocationsFull => OperationError::Overloaded,
         }),
         Outcome::Failed(failure) => Err(match failure {
             Failure::Unavailable => OperationError::Unavailable,

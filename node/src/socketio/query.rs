@@ -13,9 +13,9 @@ use super::operation::{self, OperationError};
 use super::refusal::Refusal;
 use super::socket::Socket;
 use crate::adapter::offset;
-use crate::state::{self, Event, MembersPage, MembersQuery, Session};
 use roomcast_core::ids::{Position, SocketId};
 use roomcast_core::limits;
+use roomcast_state::{Event, MembersPage, MembersQuery, Session};
 
 /// About what a socket takes in a list beside its identity, data and rooms.
 const SOCKET_BYTES: usize = 128;
@@ -221,19 +221,22 @@ impl Io {
         let epoch = group.epoch();
         let mut is_discarded = false;
         let from = match from {
-            HistoryFrom::Oldest => state::HistoryFrom::Oldest,
-            HistoryFrom::Last(count) => state::HistoryFrom::Last(count),
+            HistoryFrom::Oldest => roomcast_state::HistoryFrom::Oldest,
+            HistoryFrom::Last(count) => roomcast_state::HistoryFrom::Last(count),
             // An offset of another log says nothing about this one.
             HistoryFrom::After(after) if !group.view().has_offset(after.epoch, after.index) => {
                 let restored = group.view().restore_point();
                 is_discarded = restored.is_some();
-                restored.map_or(state::HistoryFrom::Oldest, state::HistoryFrom::After)
+                restored.map_or(
+                    roomcast_state::HistoryFrom::Oldest,
+                    roomcast_state::HistoryFrom::After,
+                )
             }
             HistoryFrom::After(after) => {
-                state::HistoryFrom::After(Position::new(after.index, after.op))
+                roomcast_state::HistoryFrom::After(Position::new(after.index, after.op))
             }
         };
-        if let state::HistoryFrom::After(after) = from
+        if let roomcast_state::HistoryFrom::After(after) = from
             && !group.history.reaches(after.index).await
         {
             return Err(OperationError::Unavailable);

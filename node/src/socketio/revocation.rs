@@ -11,8 +11,8 @@ use roomcast_proto::command::{Revoke, op::Kind};
 use super::io::Io;
 use super::operation::{Operation, OperationError, OperationResult};
 use crate::clock::unix_time;
-use crate::state::LEVEL_OF_RIGHTS;
 use roomcast_core::limits;
+use roomcast_state::LEVEL_OF_RIGHTS;
 
 /// Whose tokens are revoked, and for how long that is remembered.
 ///

@@ -12,10 +12,10 @@ use super::io::Io;
 use super::operation::OperationError;
 use super::socket::Socket;
 use crate::adapter::{Stamped, offset};
-use crate::state::{
+use roomcast_core::ids::{Position, SocketId};
+use roomcast_state::{
     Event, FollowItem, FollowPage, FollowQuery, GroupState, Member, MembersQuery, Session,
 };
-use roomcast_core::ids::{Position, SocketId};
 
 /// The members of a room, connected and away, as of one position.
 #[derive(Debug)]

@@ -17,7 +17,6 @@ use super::io::Io;
 use super::operation::OperationError;
 use super::refusal::{Code, Refusal};
 use crate::adapter::{Application, ServerAnswers, ServerEvent};
-use crate::state;
 use roomcast_core::limits;
 
 impl Io {
@@ -98,7 +97,10 @@ impl Application for Clients {
         self.namespaces.state()
     }
 
-    fn on_expired(self: Arc<Self>, session: state::ExpiredSession) -> BoxFuture<'static, ()> {
+    fn on_expired(
+        self: Arc<Self>,
+        session: roomcast_state::ExpiredSession,
+    ) -> BoxFuture<'static, ()> {
         let expiring = async move {
             let Some(handler) = self.namespaces.find(&session.namespace) else {
                 return;

@@ -12,9 +12,9 @@ use super::history::History;
 use super::replica::Replica;
 use super::socket::{Advanced, Interrupted, LocalSocket};
 use crate::engine::CloseReason;
-use crate::state::GroupState;
 use roomcast_core::ids::{GroupId, Position};
 use roomcast_core::limits;
+use roomcast_state::GroupState;
 
 /// Pause when the fan-out has seen an event that its published position does not cover yet.
 const PROGRESS_PAUSE: Duration = Duration::from_micros(200);

@@ -7,8 +7,8 @@ use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::{Outgoing, Parser};
 
 use crate::engine::Frames;
-use crate::state::Event;
 use roomcast_core::ids::Position;
+use roomcast_state::Event;
 
 /// The encodings of one logged event, made when first asked for.
 #[derive(Debug)]

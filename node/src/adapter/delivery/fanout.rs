@@ -21,9 +21,9 @@ use crate::adapter::nodes::requests::Requests;
 use crate::adapter::upkeep::acknowledge::OwnedSockets;
 use crate::adapter::upkeep::expiries::Expiries;
 use crate::engine::{CloseReason, Gathering};
-use crate::state::{Effect, Event, OpResult};
 use roomcast_core::ids::{GroupId, Incarnation, Position, SocketId};
 use roomcast_proto::socketio::Parser;
+use roomcast_state::{Effect, Event, OpResult};
 
 mod arrivals;
 mod departures;

@@ -10,9 +10,9 @@ use roomcast_proto::command::{Command, Op, Publish, op::Kind};
 use roomcast_proto::ops::Ops;
 
 use crate::raft::Consensus;
-use crate::state::Event;
 use roomcast_core::ids::{GroupId, Position};
 use roomcast_core::limits;
+use roomcast_state::Event;
 
 /// Reads a group's events.
 #[derive(Debug, Clone)]

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use super::socket::LocalSocket;
-use crate::state::Event;
 use roomcast_core::ids::{Incarnation, SocketId};
+use roomcast_state::Event;
 
 type Members = BTreeMap<SocketId, Arc<LocalSocket>>;
 

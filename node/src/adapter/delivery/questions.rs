@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::state::Event;
 use roomcast_core::ids::{Position, SocketId};
 use roomcast_core::limits;
+use roomcast_state::Event;
 
 /// Sockets that are looked up for each client that comes.
 const LOOKED_AT_MAX: usize = 256;
@@ -73,7 +73,7 @@ fn bytes(event: &Event) -> usize {
 mod tests {
     use super::*;
     use crate::adapter::testing::{event, id};
-    use crate::state::AckRequest;
+    use roomcast_state::AckRequest;
 
     fn question(index: u64, bytes: usize) -> Arc<Event> {
         let mut event = event(Position::new(index, 0), &[], &[]);

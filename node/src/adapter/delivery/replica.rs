@@ -13,9 +13,9 @@ use tokio::sync::{mpsc, watch};
 
 use crate::adapter::upkeep::settings::Changes;
 use crate::raft::{Committed, FrozenState, RestoreError, StateMachine};
-use crate::state::{Effect, GroupState};
 use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_core::limits;
+use roomcast_state::{Effect, GroupState};
 
 /// Exit code when this node cannot go on applying the log (`EX_SOFTWARE`).
 const EXIT_CANNOT_APPLY: i32 = 70;

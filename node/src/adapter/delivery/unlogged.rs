@@ -8,9 +8,9 @@ use roomcast_proto::socketio::Parser;
 
 use super::encoded::{event_frames, offset};
 use crate::engine::Frames;
-use crate::state::Event;
 use roomcast_core::ids::Position;
 use roomcast_core::limits;
+use roomcast_state::Event;
 
 /// How an event that is not logged is delivered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

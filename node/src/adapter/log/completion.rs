@@ -9,8 +9,8 @@ use tokio::sync::oneshot;
 
 use crate::adapter::delivery::socket::{Asked, LocalSocket};
 use crate::engine::SessionHandle;
-use crate::state::{Refusal, ResumeRefusal};
 use roomcast_core::ids::{Pid, SocketId};
+use roomcast_state::{Refusal, ResumeRefusal};
 
 /// The outcome of an operation.
 #[derive(Debug, Clone, PartialEq, Eq)]

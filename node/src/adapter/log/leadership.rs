@@ -15,8 +15,8 @@ use super::renewals::Renewals;
 use crate::adapter::delivery::replica::Replica;
 use crate::clock::unix_ms;
 use crate::raft::{Consensus, ProposeError};
-use crate::state::FEATURE_LEVEL;
 use roomcast_core::ids::{Entropy, GroupId, Incarnation, NodeId};
+use roomcast_state::FEATURE_LEVEL;
 
 /// How often the leader looks whether something is due.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -238,7 +238,7 @@ impl Leadership {
         Founding {
             epoch: self.entropy.bits64(),
             group: self.group,
-            table: crate::state::default_table(self.groups),
+            table: roomcast_state::default_table(self.groups),
             settings: Some(self.settings.clone()),
             feature_level: FEATURE_LEVEL,
         }
@@ -247,7 +247,7 @@ impl Leadership {
 
 fn encode_tick() -> Bytes {
     Command {
-        version: crate::state::COMMAND_VERSION,
+        version: roomcast_state::COMMAND_VERSION,
         ..Command::default()
     }
     .encode_to_vec()

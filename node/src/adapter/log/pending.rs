@@ -153,8 +153,8 @@ mod tests {
     use super::*;
     use crate::adapter::log::completion::{Attach, Attached, Opening, Outcome};
     use crate::adapter::testing::session;
-    use crate::state::Refusal;
     use roomcast_core::ids::Pid;
+    use roomcast_state::Refusal;
     use tokio::sync::oneshot;
 
     type Outcomes = Arc<Mutex<Vec<(&'static str, Outcome)>>>;

@@ -367,7 +367,7 @@ fn is_of_crowds(op: &Op) -> bool {
 /// A command without its time fields, which the leader stamps.
 pub(crate) fn encode(body: Body) -> Bytes {
     let command = Command {
-        version: crate::state::COMMAND_VERSION,
+        version: roomcast_state::COMMAND_VERSION,
         body: Some(body),
         ..Command::default()
     };

@@ -12,8 +12,8 @@ use super::lease::Renewal;
 use crate::adapter::adapter::Adapter;
 use crate::adapter::group::{Group, lease_length};
 use crate::peers::Class;
-use crate::state::FEATURE_LEVEL;
 use roomcast_core::ids::NodeId;
+use roomcast_state::FEATURE_LEVEL;
 
 /// How often leases are renewed, and looked at.
 const RENEW_EVERY: Duration = Duration::from_millis(500);

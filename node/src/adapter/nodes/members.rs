@@ -17,9 +17,9 @@ use crate::adapter::adapter::Adapter;
 use crate::adapter::log::proposer::encode;
 use crate::peers::{Class, PeerAddress, innermost};
 use crate::raft::ChangeError;
-use crate::state::{GivenNode, LEVEL_OF_GATEWAYS};
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits::NODE_ID_MAX;
+use roomcast_state::{GivenNode, LEVEL_OF_GATEWAYS};
 
 /// How long a wish may wait for a leader, and for a majority.
 const DEADLINE: Duration = Duration::from_secs(12);

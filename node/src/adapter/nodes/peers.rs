@@ -27,8 +27,8 @@ use crate::engine::Engine;
 use crate::late::Late;
 use crate::peers::{BackendStream, BackendsStream, PeerHandler, ProposeStream, UpgradeStream};
 use crate::raft::ProposeError;
-use crate::state::{COMMAND_VERSION, Event};
 use roomcast_core::ids::{GroupId, NodeId, Position, SocketId};
+use roomcast_state::{COMMAND_VERSION, Event};
 
 /// See the module's text. What is asked of a part that has not started is refused as unavailable.
 #[derive(Debug, Default)]

@@ -18,9 +18,9 @@ use super::server_events::ServerEvent;
 use crate::adapter::delivery::unlogged::UnloggedClass;
 use crate::peers;
 use crate::raft::Consensus;
-use crate::state::Event;
 use roomcast_core::ids::{GroupId, NodeId, SocketId};
 use roomcast_core::limits;
+use roomcast_state::Event;
 
 /// Pause before a broken stream is opened again.
 const REOPEN_PAUSE: Duration = Duration::from_millis(200);

@@ -12,9 +12,9 @@ use tokio::sync::Semaphore;
 use super::requests::Requests;
 use crate::late::Late;
 use crate::metrics;
-use crate::state::ExpiredSession;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
+use roomcast_state::ExpiredSession;
 
 /// An event between applications: its namespace, and a JSON array, name first.
 #[derive(Debug, Clone, PartialEq, Eq)]

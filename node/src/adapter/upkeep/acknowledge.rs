@@ -13,9 +13,9 @@ use crate::adapter::delivery::socket::LocalSocket;
 use crate::adapter::delivery::socket::receipt::Receipt;
 use crate::adapter::group::Group;
 use crate::adapter::log::disconnection::socket_ref;
-use crate::state::ACKNOWLEDGE_EXCEPT_MAX;
 use roomcast_core::ids::{Incarnation, Position};
 use roomcast_core::limits;
+use roomcast_state::ACKNOWLEDGE_EXCEPT_MAX;
 
 /// Sockets looked at in one go; then other tasks get their turn.
 const LOOK_SOCKETS: usize = 1024;

@@ -8,8 +8,8 @@ use tokio::sync::{Semaphore, mpsc};
 
 use crate::adapter::adapter::Adapter;
 use crate::metrics;
-use crate::state::ExpiredSession;
 use roomcast_core::limits;
+use roomcast_state::ExpiredSession;
 
 /// Where the fan-outs put expired sessions; never waits.
 #[derive(Debug, Clone)]

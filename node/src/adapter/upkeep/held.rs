@@ -13,8 +13,8 @@ use tokio::time::{sleep, timeout};
 use crate::adapter::adapter::Adapter;
 use crate::adapter::group::Group;
 use crate::adapter::log::completion::{Completion, Outcome};
-use crate::state::GroupState;
 use roomcast_core::limits;
+use roomcast_state::GroupState;
 
 /// The pause before a barrier that failed is submitted again.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);

@@ -12,9 +12,9 @@ use roomcast_proto::kept;
 use crate::adapter::adapter::Adapter;
 use crate::adapter::group::Group;
 use crate::raft::{Needs, Part, SnapshotError};
-use crate::state::GroupState;
 use roomcast_core::ids::GroupId;
 use roomcast_core::limits;
+use roomcast_state::GroupState;
 
 /// How often one group is looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
@@ -229,7 +229,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::state::COMMAND_VERSION;
+    use roomcast_state::COMMAND_VERSION;
 
     #[test]
     fn a_node_is_at_rest_when_it_has_written_little_for_a_while() {

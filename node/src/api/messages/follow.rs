@@ -6,7 +6,7 @@ use roomcast_proto::api::{self, Lifecycle};
 
 use super::event::{event_of, text};
 use crate::socketio::{Followed, What};
-use crate::state::{self, LifecycleKind, LifecycleRecord};
+use roomcast_state::{LifecycleKind, LifecycleRecord};
 
 /// One thing that happened.
 pub(crate) fn followed(followed: Followed) -> api::Followed {
@@ -22,7 +22,7 @@ pub(crate) fn followed(followed: Followed) -> api::Followed {
     }
 }
 
-fn logged(event: state::Event) -> Logged {
+fn logged(event: roomcast_state::Event) -> Logged {
     let names = |names: &[std::sync::Arc<str>]| names.iter().map(ToString::to_string).collect();
     Logged {
         rooms: names(&event.rooms),

@@ -4,7 +4,7 @@ use roomcast_proto::api;
 
 use super::event::text;
 use crate::socketio::RemoteSocket;
-use crate::state::Member;
+use roomcast_state::Member;
 
 /// A socket anywhere in the cluster.
 pub(crate) fn remote_socket(socket: RemoteSocket) -> api::RemoteSocket {

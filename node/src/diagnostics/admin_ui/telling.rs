@@ -11,9 +11,9 @@ use super::told;
 use crate::adapter::{Adapter, Stamped};
 use crate::diagnostics::{Insight, Totals};
 use crate::socketio::Socket;
-use crate::state::Event;
 use roomcast_core::ids::{NodeId, Position};
 use roomcast_core::limits;
+use roomcast_state::Event;
 
 /// How often sessions are looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(500);

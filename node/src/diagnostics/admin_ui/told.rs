@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::clock::unix_ms;
 use crate::diagnostics::{NamespaceLine, Totals};
-use crate::state::{GroupState, LifecycleKind, LifecycleRecord, Session};
+use roomcast_state::{GroupState, LifecycleKind, LifecycleRecord, Session};
 
 /// A session as a socket of the page. Only its node has its handshake.
 pub(super) fn socket(session: &Session) -> Value {

@@ -4,8 +4,8 @@
 use serde_json::{Map, Value, json};
 
 use crate::pubsub::members::{data_json, member_bytes, member_json};
-use crate::state::Member;
 use roomcast_core::limits;
+use roomcast_state::Member;
 
 /// The net change; bounded, whatever happened.
 #[derive(Debug, Default, PartialEq)]

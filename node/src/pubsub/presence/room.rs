@@ -12,9 +12,9 @@ use crate::pubsub::answer::{Code, Refusal, reply};
 use crate::pubsub::members::{fitting, member_bytes, member_json};
 use crate::pubsub::permits::Permits;
 use crate::socketio::{Ack, Io, OperationError, Socket};
-use crate::state::Member;
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
+use roomcast_state::Member;
 
 /// One connection of a session.
 pub(super) type Life = (SocketId, u64);

@@ -7,7 +7,6 @@ use prost::Message;
 use roomcast_proto::command::{self, Command, command::Body, op::Kind};
 
 use super::*;
-use crate::state::COMMAND_VERSION;
 use crate::wal::frame::{Claim, HEADER_BYTES, Head, Kind as Frame};
 use crate::wal::index::{Marks, Slot};
 use crate::wal::reclaim::Catalog;
@@ -31,7 +30,7 @@ fn encode(sequence: u64) -> Bytes {
         }],
     };
     let command = Command {
-        version: COMMAND_VERSION,
+        version: 1,
         elapsed_us: 1_000,
         wall_ms: 1_700_000_000_000,
         body: Some(Body::Batch(batch.encode_to_vec().into())),

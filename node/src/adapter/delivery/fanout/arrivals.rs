@@ -8,8 +8,8 @@ use crate::adapter::delivery::encoded::{Encoded, offset};
 use crate::adapter::delivery::socket::{Identity, LocalSocket};
 use crate::adapter::log::completion::{Attach, Attached, Opening};
 use crate::engine::Frames;
-use crate::state::{OpResult, ResumeRefusal, Verdict};
 use roomcast_core::ids::{Incarnation, Position, SocketId};
+use roomcast_state::{OpResult, ResumeRefusal, Verdict};
 
 impl<S: Sockets> Fanout<S> {
     fn owes_answers(&self) -> bool {

@@ -2,8 +2,8 @@
 
 use super::{Fanout, Sockets};
 use crate::engine::CloseReason;
-use crate::state::Effect;
 use roomcast_core::ids::SocketId;
+use roomcast_state::Effect;
 
 impl<S: Sockets> Fanout<S> {
     /// What becomes of a socket that leaves, if this node has it.

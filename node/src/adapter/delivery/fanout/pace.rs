@@ -4,8 +4,8 @@ use std::time::Instant;
 
 use roomcast_proto::offset::Offset;
 
-use crate::state::Event;
 use crate::traces;
+use roomcast_state::Event;
 
 /// See the module's text.
 pub(crate) struct Pace {

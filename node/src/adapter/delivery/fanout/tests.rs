@@ -15,8 +15,8 @@ use crate::adapter::log::completion::{Attach, Attached, Failure, Opening};
 use crate::adapter::nodes::requests::Answer;
 use crate::adapter::testing::{Reader, event, id, outbox, session, texts};
 use crate::engine::SessionHandle;
-use crate::state::{AckRequest, Refusal, ResumeRefusal, Verdict};
 use roomcast_core::ids::Pid;
+use roomcast_state::{AckRequest, Refusal, ResumeRefusal, Verdict};
 
 /// Our incarnation, and another node's.
 const OURS: Incarnation = 7;

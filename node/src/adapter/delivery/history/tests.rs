@@ -6,7 +6,7 @@ use roomcast_proto::command::{Batch, Founding, Join, Register, command::Body};
 use roomcast_proto::kept::trim;
 
 use super::*;
-use crate::state::{COMMAND_VERSION, GroupState, Payload};
+use roomcast_state::{COMMAND_VERSION, GroupState, Payload};
 
 /// What a frame has beside its payload.
 const FRAME_BYTES: usize = 32;

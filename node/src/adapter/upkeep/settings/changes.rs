@@ -10,8 +10,8 @@ use roomcast_proto::command::{self, Command, command::Body};
 use tokio::sync::watch;
 
 use crate::config::SETTINGS;
-use crate::state::Settings;
 use roomcast_core::ids::NodeId;
+use roomcast_state::Settings;
 
 /// How a setting came to its value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

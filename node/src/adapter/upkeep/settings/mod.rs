@@ -272,7 +272,7 @@ mod tests {
 
     #[test]
     fn only_what_changed_in_the_own_configuration_is_proposed() {
-        let defaults = crate::state::Settings::DEFAULT.to_command();
+        let defaults = roomcast_state::Settings::DEFAULT.to_command();
         let half_an_hour = Settings {
             retention_ms: 1_800_000,
             ..defaults.clone()

@@ -75,7 +75,7 @@ impl World {
         let founding = Founding {
             epoch: 9,
             group: 0,
-            table: crate::state::default_table(1),
+            table: roomcast_state::default_table(1),
             settings: Some(Settings::default()),
             feature_level: 1,
         };

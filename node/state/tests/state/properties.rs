@@ -2,7 +2,7 @@
 //! of turn.
 
 use proptest::prelude::*;
-use roomcast::state::GroupState;
+use roomcast_state::GroupState;
 
 use crate::steps::{NAMESPACES, step};
 use crate::world::World;

@@ -1,8 +1,8 @@
 //! Tokens and crowds, by the reference model: it looks at every session.
 
-use roomcast::ids::{Position, SocketId};
-use roomcast::state::{CrowdPolicy, OpResult, Refusal};
+use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command::{self, revoke::Whose};
+use roomcast_state::{CrowdPolicy, OpResult, Refusal};
 
 use crate::model::Model;
 

@@ -1,6 +1,6 @@
 //! Snapshots of earlier formats, as earlier builds wrote them, are still read.
 
-use roomcast::state::{GroupState, Settings};
+use roomcast_state::{GroupState, Settings};
 
 use crate::script;
 

@@ -10,6 +10,8 @@
 //! namespace and what is in it; what else a group remembers; the operations; what apply does by
 //! itself; what may be read; snapshots; the state of a cluster that is founded from another one's.
 
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
 mod group;
 
 mod effect;

@@ -1,7 +1,7 @@
 //! What followers are told, against the reference model: everything once, or that there is a gap.
 
-use roomcast::ids::Position;
-use roomcast::state::{FollowItem, FollowPage, FollowQuery, GroupState};
+use roomcast_core::ids::Position;
+use roomcast_state::{FollowItem, FollowPage, FollowQuery, GroupState};
 
 use crate::model::ModelEvent;
 use crate::model_records::ModelRecord;

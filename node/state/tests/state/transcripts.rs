@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use roomcast::state::{GroupState, HistoryFrom, MembersQuery};
+use roomcast_state::{GroupState, HistoryFrom, MembersQuery};
 
 use crate::followers;
 use crate::print;

@@ -1,7 +1,7 @@
 //! Effects and answers as one reads them.
 
-use roomcast::ids::{Position, SocketId};
-use roomcast::state::{
+use roomcast_core::ids::{Position, SocketId};
+use roomcast_state::{
     Effect, Event, LifecycleKind, LifecycleRecord, OpResult, SubscriberLimit, Verdict,
 };
 

@@ -1,8 +1,8 @@
 //! What the server does to many sockets, by the reference model: one session after the other.
 
-use roomcast::ids::{Position, SocketId};
-use roomcast::state::{OpResult, Refusal};
+use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command;
+use roomcast_state::{OpResult, Refusal};
 
 use crate::model::Model;
 

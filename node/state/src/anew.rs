@@ -44,7 +44,7 @@ impl GroupState {
 
     /// These entries are in no log any more: their events count as dropped, so that nobody who is
     /// owed one resumes with a hole.
-    pub(crate) fn lose_entries(&mut self, entries: &BTreeSet<u64>) {
+    pub fn lose_entries(&mut self, entries: &BTreeSet<u64>) {
         let names: Vec<Arc<str>> = self.namespaces.keys().cloned().collect();
         for name in names {
             self.lose_events(&name, entries);

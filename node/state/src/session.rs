@@ -137,13 +137,13 @@ impl Session {
     }
 
     /// Those of them that its client is in by its own rights.
-    pub(crate) fn rooms_by_right(&self) -> impl Iterator<Item = &Arc<str>> {
+    pub fn rooms_by_right(&self) -> impl Iterator<Item = &Arc<str>> {
         let own = self.open.iter().filter(|interval| !interval.by_server);
         own.map(|interval| &interval.room)
     }
 
     /// As member lists show it.
-    pub(crate) fn as_member(&self) -> Member {
+    pub fn as_member(&self) -> Member {
         Member {
             id: self.id,
             connected: self.is_connected(),

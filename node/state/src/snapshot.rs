@@ -77,7 +77,7 @@ impl GroupState {
     }
 
     /// A hasher that has read what [`GroupState::encode`] gives.
-    pub(crate) fn digest(&self, seed: u64) -> Box<Xxh3> {
+    pub fn digest(&self, seed: u64) -> Box<Xxh3> {
         let mut out = Writer::digesting(seed);
         self.write(&mut out);
         out.digest()

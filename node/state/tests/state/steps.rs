@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use roomcast::state::Settings;
 use roomcast_proto::command::{self, op::Kind};
+use roomcast_state::Settings;
 
 use crate::world::World;
 

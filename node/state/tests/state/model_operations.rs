@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use roomcast::ids::{Pid, Position, SocketId};
-use roomcast::state::{OpResult, Refusal, ResumeRefusal, Verdict};
+use roomcast_core::ids::{Pid, Position, SocketId};
 use roomcast_proto::command::{self, op::Kind, resume::Offset};
+use roomcast_state::{OpResult, Refusal, ResumeRefusal, Verdict};
 
 use crate::model::{Model, ModelEvent, ModelKey, ModelSession};
 use crate::model_records::ending;

@@ -62,7 +62,7 @@ impl Lineage {
 impl GroupState {
     /// Whether an offset with this epoch and entry index names a position of this log. That holds
     /// for the log's own offsets, and for an earlier log's offsets that lie within the backup.
-    pub(crate) fn has_offset(&self, epoch: u64, index: u64) -> bool {
+    pub fn has_offset(&self, epoch: u64, index: u64) -> bool {
         let shares = |of: &Ancestor| of.epoch == epoch && index <= of.shared_through;
         self.epoch() == Some(epoch) || self.lineage.ancestors.iter().any(shares)
     }
@@ -74,7 +74,7 @@ impl GroupState {
 
     /// Where the latest restore continued this log. A reader with a discarded offset continues
     /// here, because it has probably read the events of the backup.
-    pub(crate) fn restore_point(&self) -> Option<Position> {
+    pub fn restore_point(&self) -> Option<Position> {
         self.is_restored()
             .then(|| Position::new(self.lineage.restored_at, 0))
     }

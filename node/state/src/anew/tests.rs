@@ -8,7 +8,7 @@ use roomcast_proto::command::{
 };
 
 use super::*;
-use crate::state::{
+use crate::{
     COMMAND_VERSION, Effect, FEATURE_LEVEL, HistoryFrom, OpResult, ResumeRefusal, Verdict,
 };
 

@@ -1,8 +1,8 @@
 //! What sessions have acknowledged, by the reference model.
 
-use roomcast::ids::Position;
-use roomcast::state::{OpResult, Refusal};
+use roomcast_core::ids::Position;
 use roomcast_proto::command;
+use roomcast_state::{OpResult, Refusal};
 
 use crate::model::Model;
 

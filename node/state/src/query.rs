@@ -386,12 +386,12 @@ impl GroupState {
     }
 
     /// The socket of the session with this secret.
-    pub(crate) fn socket_of(&self, pid: &Pid) -> Option<SocketId> {
+    pub fn socket_of(&self, pid: &Pid) -> Option<SocketId> {
         self.pids.get(pid).copied()
     }
 
     /// The rooms that the session with this secret is in by its client's own rights.
-    pub(crate) fn rooms_by_right(&self, pid: &Pid) -> Vec<Arc<str>> {
+    pub fn rooms_by_right(&self, pid: &Pid) -> Vec<Arc<str>> {
         let id = self.pids.get(pid);
         let session = id.and_then(|id| self.sessions.get(id));
         let rooms = session.into_iter().flat_map(|of| of.rooms_by_right());
@@ -399,7 +399,7 @@ impl GroupState {
     }
 
     /// Whether a room is some session's own, or was: what was sent to it may still be kept.
-    pub(crate) fn is_private(&self, namespace: &str, room: &str) -> bool {
+    pub fn is_private(&self, namespace: &str, room: &str) -> bool {
         self.room(namespace, room).is_some_and(|room| room.private)
     }
 

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roomcast::ids::{Position, SocketId};
-use roomcast::state::Settings;
+use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command;
+use roomcast_state::Settings;
 
 use crate::model_records::ModelRecords;
 

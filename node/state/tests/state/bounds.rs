@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use prost::Message;
-use roomcast::ids::Position;
-use roomcast::state::{
+use roomcast_core::ids::Position;
+use roomcast_proto::command::{self, command::Body, op::Kind};
+use roomcast_state::{
     ACKNOWLEDGE_EXCEPT_MAX, ApplyError, COMMAND_VERSION, Effect, GroupState, HistoryFrom, OpResult,
     Refusal, ResumeRefusal, Verdict,
 };
-use roomcast_proto::command::{self, command::Body, op::Kind};
 
 use crate::script;
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roomcast::ids::{Position, SocketId};
+use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command::{self, op::Kind};
 
 use crate::model::{Model, ModelSession};
