@@ -8,5 +8,14 @@ pub use crate::app::demo;
 pub use crate::backend::webhook;
 pub use crate::cli::{check, dev, operator};
 pub use crate::client_port as server;
+pub use roomcast_base::{metrics, rates, shutdown};
 pub use roomcast_core::{ids, limits};
 pub use roomcast_state as state;
+
+/// Signals, the open-file limit and the server log.
+pub mod process {
+    pub use roomcast_base::logging::{LOG_VARIABLE, LogError, with_causes};
+    pub use roomcast_base::process::*;
+
+    pub use crate::app::logging::start_log;
+}

@@ -33,21 +33,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod auth;
-mod clock;
 pub mod config;
-mod denials;
-mod der;
-mod files;
-mod https;
-mod late;
-mod listener;
-mod logging;
-pub mod metrics;
-pub mod process;
-pub mod rates;
-pub mod shutdown;
-mod tls;
-mod traces;
 
 pub mod engine;
 mod peers;

@@ -119,8 +119,8 @@ impl Group {
             sockets: starter,
             index: Index::default(),
             arriving: Vec::new(),
-            deliveries: crate::metrics::deliveries(),
-            live: crate::metrics::sockets(),
+            deliveries: roomcast_base::metrics::deliveries(),
+            live: roomcast_base::metrics::sockets(),
             pace: Pace::new(),
         };
         tokio::spawn(fanout.run(applied, asked));

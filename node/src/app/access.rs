@@ -6,7 +6,7 @@ use super::{Admin, Node, ServeError, secrets};
 use crate::api::grpc;
 use crate::api::http::{self, Access, Gate, Served};
 use crate::config::{Mode, ServeConfig};
-use crate::shutdown::Tasks;
+use roomcast_base::shutdown::Tasks;
 
 /// What stands behind the gate.
 pub(super) fn served(node: &Node) -> Served {

@@ -17,9 +17,9 @@ use crate::backend::{BackendDoor, Backends};
 use crate::backup;
 use crate::client_port::Readiness;
 use crate::config::ServeConfig;
-use crate::late::Late;
 use crate::peers::PeerAddress;
 use crate::raft::{PeerContact, Waits};
+use roomcast_base::late::Late;
 use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_core::limits;
 

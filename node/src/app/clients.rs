@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use crate::auth::tokens::Tokens;
 use crate::config::{Mode, Permissions, ServeConfig};
-use crate::files::Watched;
 use crate::pubsub::Permits;
-use crate::shutdown::Tasks;
 use crate::socketio::Guard;
+use roomcast_base::files::Watched;
+use roomcast_base::shutdown::Tasks;
 
 /// See the module's text.
 pub(super) struct ClientAccess {

@@ -5,6 +5,7 @@ mod admin;
 mod clients;
 pub mod demo;
 mod exposure;
+pub(crate) mod logging;
 mod observing;
 mod page;
 mod report;
@@ -27,14 +28,14 @@ use crate::client_port::{ClientPort, ClientPortParts, Cors, HttpSettings, Readin
 use crate::config::{Mode, Policy, Role, ServeConfig};
 use crate::diagnostics::{self, Insight};
 use crate::engine::{DrainPace, Engine, EngineConfig};
-use crate::metrics::Metrics;
-use crate::process;
 use crate::pubsub::{Permits, Pubsub};
 use crate::raft::{self, Outside, PeerAddress, Timings};
-use crate::shutdown::Tasks;
 use crate::socketio::{Clients, Door, Gate, NamespaceError, Namespaces, SharedHandler};
 use admin::Admin;
 use clients::ClientAccess;
+use roomcast_base::metrics::Metrics;
+use roomcast_base::process;
+use roomcast_base::shutdown::Tasks;
 use roomcast_core::ids::Entropy;
 use roomcast_core::limits;
 use tls::Secured;
@@ -82,7 +83,7 @@ pub enum ServeError {
     Webhooks(#[source] std::io::Error),
     /// Metrics cannot be recorded.
     #[error(transparent)]
-    Metrics(#[from] crate::metrics::InstallError),
+    Metrics(#[from] roomcast_base::metrics::InstallError),
     /// Signals cannot be taken, or the API port failed.
     #[error(transparent)]
     Io(#[from] std::io::Error),
@@ -241,7 +242,7 @@ impl Node {
 }
 
 fn listen(key: &'static str, address: std::net::SocketAddr) -> Result<TcpListener, ServeError> {
-    crate::listener::bind(address).map_err(|source| ServeError::Listen {
+    roomcast_base::listener::bind(address).map_err(|source| ServeError::Listen {
         key,
         address,
         source,
@@ -400,7 +401,7 @@ async fn end(
         backends.drain().await;
     }
     tokio::join!(adapter.settle(), diagnostics::announce_shutdown(adapter));
-    crate::logging::hush_consensus();
+    roomcast_base::logging::hush_consensus();
     adapter.consensus().shutdown().await;
     tracing::info!("node ends");
 }

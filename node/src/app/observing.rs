@@ -7,9 +7,9 @@ use super::Node;
 use crate::api::http::Gate;
 use crate::config::{Mode, ServeConfig};
 use crate::diagnostics::admin_ui::AdminUi;
-use crate::shutdown::Tasks;
 use crate::socketio::Namespaces;
-use crate::traces;
+use roomcast_base::shutdown::Tasks;
+use roomcast_base::traces;
 
 /// Tells the collector of events from now on, if there is one.
 pub(super) fn trace(config: &ServeConfig, tasks: &Tasks) -> io::Result<()> {

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use crate::adapter::Adapter;
 use crate::engine::{CloseReason, CounterValues, Engine};
-use crate::metrics::{self, Metrics};
-use crate::process;
+use roomcast_base::metrics::{self, Metrics};
+use roomcast_base::process;
 use roomcast_core::ids::NodeId;
 
 const EVERY: Duration = Duration::from_secs(1);

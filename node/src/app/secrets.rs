@@ -7,8 +7,8 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use crate::config::{self, ApiTokens, ServeConfig, WebhookSecret};
-use crate::files::Watched;
-use crate::shutdown::Tasks;
+use roomcast_base::files::Watched;
+use roomcast_base::shutdown::Tasks;
 
 /// The tokens of the API port.
 pub(super) fn of_api(tokens: &ApiTokens, tasks: &Tasks) -> io::Result<watch::Receiver<ApiTokens>> {

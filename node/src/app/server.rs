@@ -22,10 +22,10 @@ use crate::backend::Backends;
 use crate::backend::webhook;
 use crate::config::{ConfigErrors, Mode, Role, ServeConfig};
 use crate::engine::{Forbidden, Handshake};
-use crate::process::{self, EndSignals};
 use crate::raft;
-use crate::shutdown::Tasks;
 use crate::socketio::{Gate, Io, Namespace, Namespaces, Routes};
+use roomcast_base::process::{self, EndSignals};
+use roomcast_base::shutdown::Tasks;
 use roomcast_core::ids::Entropy;
 use roomcast_core::limits;
 
@@ -155,7 +155,7 @@ impl ServerBuilder {
     }
 
     /// Leaves the log to the application. By default [`ServerBuilder::start`] sends it to stderr,
-    /// as [`crate::process::start_log`] does, unless there is a subscriber of `tracing` already;
+    /// as [`roomcast_base::process::start_log`] does, unless there is a subscriber of `tracing` already;
     /// one that is set up later finds the place taken.
     pub fn without_log(mut self) -> Self {
         self.without_log = true;
@@ -201,13 +201,13 @@ impl ServerBuilder {
             return Err(error);
         }
         if !self.without_log {
-            process::start_log_if_none();
+            super::logging::start_log_if_none();
         }
         let entropy = Entropy::from_os();
         let mut config = numbered(self.config, &entropy);
         let (opened, state) = (self.namespaces, self.state);
         let clients = ClientAccess::open(&config)?;
-        let metrics = crate::metrics::install()?;
+        let metrics = roomcast_base::metrics::install()?;
         let tls = Secured::open(&config)?;
         open_files(config.engine.sessions_max);
         let client = listen("client-addr", config.client_addr)?;
@@ -350,9 +350,9 @@ fn open_webhooks(
 /// Takes as many open files as this process may have: a connection is one. Says so when they are
 /// fewer than the sessions that it is to serve.
 fn open_files(sessions_max: usize) {
-    crate::metrics::sessions_max().set(sessions_max as f64);
+    roomcast_base::metrics::sessions_max().set(sessions_max as f64);
     let files = process::raise_open_files();
-    crate::metrics::open_files_max().set(files as f64);
+    roomcast_base::metrics::open_files_max().set(files as f64);
     let clients = process::client_files_max();
     if usize::try_from(clients).is_ok_and(|clients| clients < sessions_max) {
         tracing::warn!(

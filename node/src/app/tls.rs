@@ -3,8 +3,8 @@
 use std::io;
 
 use crate::config::ServeConfig;
-use crate::shutdown::Tasks;
-use crate::tls::{API_PROTOCOLS, CLIENT_PROTOCOLS, MemberTls, Plain, TlsPort};
+use roomcast_base::shutdown::Tasks;
+use roomcast_base::tls::{API_PROTOCOLS, CLIENT_PROTOCOLS, MemberTls, Plain, TlsPort};
 
 /// What secures which port; a port without is plain.
 #[derive(Debug, Clone)]

@@ -10,8 +10,8 @@ use tokio::task::AbortHandle;
 
 use super::ask::{Rest, Unanswered};
 use crate::api::messages::{self, Payload};
-use crate::metrics;
 use crate::socketio::{Ack, Code, Refusal, Socket};
+use roomcast_base::metrics;
 use roomcast_core::limits;
 
 /// The answers of one socket that are still to come, oldest first. They are given up with it.

@@ -14,7 +14,7 @@ use super::registry::{Backend, Way};
 use super::routes::{Replies, Reply, Unopened, What};
 use super::stream::BackendStream;
 use super::tunnel::OpenTunnel;
-use crate::metrics;
+use roomcast_base::metrics;
 use roomcast_core::limits;
 
 /// Why a call has no answer.

@@ -20,12 +20,12 @@ use super::tying::{Untied, goes};
 use crate::api::messages;
 use crate::config::Policy;
 use crate::engine::CloseReason;
-use crate::logging::Seldom;
 use crate::pubsub::rooms_named;
 use crate::socketio::{
     Ack, Admission, Code, ConnectRequest, Decision, Event, ExpiredSession, Handler, Io, Known,
     Refusal, Rejection, ServedBy, Socket, Unadmitted,
 };
+use roomcast_base::logging::Seldom;
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 

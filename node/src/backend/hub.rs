@@ -18,11 +18,11 @@ use super::tying::bind_anew;
 use crate::adapter::{Adapter, BackendPeers};
 use crate::api::messages::BackendReport;
 use crate::config::{BackendConfig, Policy};
-use crate::late::Late;
-use crate::metrics;
 use crate::pubsub::Presence;
-use crate::shutdown::Tasks;
 use crate::socketio::{Namespaces, Opener, SharedHandler};
+use roomcast_base::late::Late;
+use roomcast_base::metrics;
+use roomcast_base::shutdown::Tasks;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
 

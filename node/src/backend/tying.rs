@@ -14,9 +14,9 @@ use super::handler::BackendHandler;
 use super::hub::Hub;
 use super::registry::Tie;
 use crate::config::Policy;
-use crate::logging::Seldom;
-use crate::metrics;
 use crate::socketio::{ServedBy, Socket, Unadmitted};
+use roomcast_base::logging::Seldom;
+use roomcast_base::metrics;
 use roomcast_core::limits;
 
 static AWAITED: Seldom = Seldom::new();

@@ -8,7 +8,7 @@ use prost::Message;
 use roomcast_proto::backup as pb;
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::clock::unix_time;
+use roomcast_base::clock::unix_time;
 use roomcast_core::ids::{Entropy, NodeId};
 use roomcast_core::limits;
 

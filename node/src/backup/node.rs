@@ -131,7 +131,7 @@ impl Sender {
         let sent = timeout(limits::BACKUP_STALL_TIMEOUT, self.parts.send(bytes));
         match sent.await {
             Ok(Ok(())) => {
-                crate::metrics::transfer_sent_bytes("backup").increment(len as u64);
+                roomcast_base::metrics::transfer_sent_bytes("backup").increment(len as u64);
                 Ok(())
             }
             Ok(Err(_)) | Err(_) => Err(Ended::Reader),

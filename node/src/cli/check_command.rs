@@ -8,8 +8,8 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use super::value;
 use crate::cli::check::{CheckError, Visit, round_trip, watch};
 use crate::config::parse;
-use crate::files::credential_lines;
-use crate::process::EndSignals;
+use roomcast_base::files::credential_lines;
+use roomcast_base::process::EndSignals;
 
 const TOKEN: &str = "client-token-file";
 const ANSWER: &str = "refusal-is-an-answer";

@@ -10,7 +10,7 @@ use hyper_util::rt::TokioIo;
 use tokio::time::timeout;
 
 use super::client::{Asked, RequestError, broken, connect};
-use crate::tls::Trust;
+use roomcast_base::tls::Trust;
 
 /// See the module's text.
 pub(crate) struct Download {

@@ -7,8 +7,8 @@ use clap::{ArgMatches, Command};
 
 use super::value;
 use crate::auth::jwt::{Claims, Unproven};
-use crate::clock::unix_time;
 use crate::config::Permissions;
+use roomcast_base::clock::unix_time;
 
 const POLICY: &str = "policy";
 /// The variable that a node reads its own from.

@@ -8,8 +8,8 @@ use serde_json::{Map, Value, json};
 
 use super::value;
 use crate::auth::jwt;
-use crate::clock::unix_time;
 use crate::config::{jwt_signing_secret, parse};
+use roomcast_base::clock::unix_time;
 
 const SECRET_FILE: &str = "secret-file";
 /// The variable that a node reads its own from.

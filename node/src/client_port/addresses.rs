@@ -7,9 +7,9 @@ use tokio::time::Instant;
 
 use crate::config::{CountedAddresses, RatesConfig};
 use crate::engine::Refused;
-use crate::logging::Seldom;
-use crate::metrics;
-use crate::rates::{Buckets, Place, Places};
+use roomcast_base::logging::Seldom;
+use roomcast_base::metrics;
+use roomcast_base::rates::{Buckets, Place, Places};
 use roomcast_core::limits;
 
 static REACHED: Seldom = Seldom::new();
@@ -134,7 +134,7 @@ pub(crate) fn is_public(address: IpAddr) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rates::Rate;
+    use roomcast_base::rates::Rate;
 
     fn addresses(counts_private: bool) -> Addresses {
         Addresses {

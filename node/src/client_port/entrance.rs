@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use super::proxy_header::{self, Sender};
 use super::settings::HttpSettings;
-use crate::tls::Link;
+use roomcast_base::tls::Link;
 use roomcast_core::limits;
 
 /// Brings a connection to where HTTP may begin, and tells whose it is.

@@ -12,10 +12,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tracing::debug;
 
 use super::respond;
-use crate::listener::accept;
-pub use crate::listener::bind;
-use crate::process;
-use crate::shutdown::Tasks;
+use roomcast_base::listener::accept;
+pub use roomcast_base::listener::bind;
+use roomcast_base::process;
+use roomcast_base::shutdown::Tasks;
 use roomcast_core::limits;
 
 /// Limits of the connections that are served at once.

@@ -35,7 +35,6 @@ mod bundle;
 #[cfg(test)]
 mod tests;
 
-pub use crate::tls::TlsPort;
 pub use addresses::Addresses;
 pub(crate) use addresses::is_public;
 pub use bundle::{BundleError, ClientBundle};
@@ -44,4 +43,5 @@ pub use cors::Cors;
 #[doc(hidden)]
 pub use port as client_port;
 pub use port::{ClientPort, ClientPortParts, ENGINE_PATH, Readiness};
+pub use roomcast_base::tls::TlsPort;
 pub use settings::HttpSettings;

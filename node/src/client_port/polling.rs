@@ -17,7 +17,7 @@ use super::compression::{Coding, compress};
 use super::handshake::Rejection;
 use super::port::{SessionPermit, Shared};
 use crate::engine::{Forwarded, Newcomer, Owners, Polling, Refused, RequestError, Sid};
-use crate::metrics;
+use roomcast_base::metrics;
 use roomcast_core::limits;
 
 /// Opens a session; its first payload answers the handshake.

@@ -33,9 +33,9 @@ use super::remote;
 use super::respond;
 use super::settings::HttpSettings;
 use crate::engine::{CloseReason, DrainPace, Engine, Owners, Refused};
-use crate::rates::Place;
-use crate::shutdown::Tasks;
-use crate::tls::Link;
+use roomcast_base::rates::Place;
+use roomcast_base::shutdown::Tasks;
+use roomcast_base::tls::Link;
 use roomcast_core::limits;
 
 /// Where clients look for Engine.IO unless told otherwise; the trailing slash belongs to it, as in

@@ -12,7 +12,7 @@ use super::cors::Cors;
 use super::port::ENGINE_PATH;
 use crate::config::{HttpConfig, TrustedProxies};
 use crate::engine::Sid;
-use crate::tls::TlsPort;
+use roomcast_base::tls::TlsPort;
 use roomcast_core::limits;
 
 /// Settings of the Engine.IO path.

@@ -3,7 +3,7 @@
 use super::reader;
 use super::reader::{Reader, Wrong, number};
 use super::serve::Mode;
-use crate::rates::Rate;
+use roomcast_base::rates::Rate;
 use roomcast_core::limits;
 
 /// Highest count that may be chosen; whoever wants more turns the limit off.

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use crate::files::read_given;
+use roomcast_base::files::read_given;
 
 /// The text of a file, without a byte-order mark and with `\n` at the end of its lines.
 ///

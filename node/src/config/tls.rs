@@ -4,8 +4,8 @@
 use std::path::{Path, PathBuf};
 
 use super::reader::{Reader, Wrong};
-pub use crate::tls::{CertificateFiles, MemberFiles};
-use crate::tls::{chain, pair, private_key, roots};
+pub use roomcast_base::tls::{CertificateFiles, MemberFiles};
+use roomcast_base::tls::{chain, pair, private_key, roots};
 
 const CERTIFICATE_FORM: &str = "a PEM file: the certificate, then those between it and its CA";
 const KEY_FORM: &str = "a PEM file with the certificate's private key, not encrypted";

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::reader::Wrong;
 use super::scopes::{Scope, Scopes};
 use super::text;
-use crate::files::credential_lines;
+use roomcast_base::files::credential_lines;
 
 /// Shortest token, in bytes: what is shorter can be guessed.
 const TOKEN_BYTES_MIN: usize = 16;

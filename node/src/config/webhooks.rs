@@ -12,7 +12,7 @@ use super::backends::NamespacePattern;
 use super::reader::{Reader, Wrong};
 use super::serve::Mode;
 use super::{pairs, parse, text};
-use crate::files::credential_lines;
+use roomcast_base::files::credential_lines;
 
 /// What a secret begins with ("Standard Webhooks", signature scheme).
 const SECRET_PREFIX: &str = "whsec_";

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::past;
 use super::standing::{Finding, Standing, Whereabouts};
 use crate::adapter::{Adapter, Group, offset};
-use crate::clock::unix_ms;
+use roomcast_base::clock::unix_ms;
 use roomcast_core::ids::{Position, SocketId};
 use roomcast_core::limits;
 use roomcast_state::{Event, Fate, GroupState, Session};

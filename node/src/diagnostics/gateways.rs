@@ -110,7 +110,7 @@ impl GatewayWatch {
             gateways.watch(&registered);
         }
         gateways.update(&registered, Instant::now());
-        crate::metrics::gateways_lost().set(gateways.lost().count() as f64);
+        roomcast_base::metrics::gateways_lost().set(gateways.lost().count() as f64);
     }
 
     /// One sentence for each lost gateway.

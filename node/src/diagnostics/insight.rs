@@ -19,9 +19,9 @@ use super::series::{Series, SeriesReport};
 use super::story::{self, SlowSocket};
 use super::totals::Totals;
 use crate::adapter::{Adapter, AskedByNodes};
-use crate::clock::unix_ms;
-use crate::late::Late;
-use crate::metrics::Metrics;
+use roomcast_base::clock::unix_ms;
+use roomcast_base::late::Late;
+use roomcast_base::metrics::Metrics;
 use roomcast_core::ids::{NodeId, SocketId};
 use roomcast_core::limits;
 

@@ -7,7 +7,7 @@ use super::everywhere;
 use super::explain::{Line, Question, Weight};
 use super::standing::named;
 use crate::adapter::Adapter;
-use crate::denials::{self, Denial};
+use roomcast_base::denials::{self, Denial};
 use roomcast_core::limits;
 use roomcast_state::{GroupState, LifecycleKind, LifecycleRecord};
 

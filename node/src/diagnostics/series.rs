@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::reading::Reading;
 use super::totals::Totals;
-use crate::clock::unix_ms;
+use roomcast_base::clock::unix_ms;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
 

@@ -1,7 +1,7 @@
 //! The rules as a file for Prometheus, and both tables of the docs.
 
 use super::rules::{Level, RULES, Rule, Test};
-use crate::metrics::METRICS;
+use roomcast_base::metrics::METRICS;
 
 /// What a file of rules is called in Prometheus' words, with ours.
 pub(crate) fn alert_rules() -> String {
@@ -79,7 +79,7 @@ mod tests {
     use std::path::{Path, PathBuf};
 
     use super::*;
-    use crate::metrics::Kind;
+    use roomcast_base::metrics::Kind;
 
     /// Set, what is generated is written; read the difference.
     const REWRITE: &str = "ROOMCAST_REWRITE_PAGES";

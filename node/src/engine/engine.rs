@@ -20,7 +20,7 @@ use super::session::{EngineConfig, SessionHandle};
 use super::session_task::SessionTask;
 use super::sid::Sid;
 use super::websocket::{WebSocketSink, WebSocketSource};
-use crate::metrics;
+use roomcast_base::metrics;
 use roomcast_core::ids::{Entropy, NodeId};
 
 /// What all sessions of a node share.

@@ -11,7 +11,7 @@ use http::header::{
     TRANSFER_ENCODING, UPGRADE, USER_AGENT,
 };
 
-use crate::metrics;
+use roomcast_base::metrics;
 use roomcast_core::limits;
 
 /// The headers that are kept before all others.

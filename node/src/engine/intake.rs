@@ -8,8 +8,8 @@ use tokio::time::Instant;
 
 use super::close::CloseReason;
 use crate::config;
-use crate::metrics;
-use crate::rates::{Bucket, Rate};
+use roomcast_base::metrics;
+use roomcast_base::rates::{Bucket, Rate};
 use roomcast_core::limits;
 
 /// Limits of each session; `None`: as much as it likes.

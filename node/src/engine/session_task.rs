@@ -23,7 +23,7 @@ use super::outbox::{Batch, Outbox};
 use super::registry::Registry;
 use super::session::SessionHandle;
 use super::transport::{FrameSink, PacketSource, TransportError};
-use crate::metrics;
+use roomcast_base::metrics;
 use roomcast_core::limits;
 
 static PING: LazyLock<Arc<Frames>> = LazyLock::new(|| Frames::heartbeat(b"2"));

@@ -22,8 +22,8 @@ use tonic::{Code, Status};
 
 use super::peers::{Class, Peers, client_over, connect_lazily};
 use super::settings::QUESTION_TIMEOUT;
-use crate::files::replace_json;
-use crate::tls::MemberTls;
+use roomcast_base::files::replace_json;
+use roomcast_base::tls::MemberTls;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits::NODE_ID_MAX;
 
@@ -348,7 +348,7 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Watch<Members> {
             // A node that was let go is not down.
             let others = BTreeSet::from_iter(others);
             for gone in known.difference(&others) {
-                crate::metrics::peer_up(NodeId::to_string(gone)).set(f64::NAN);
+                roomcast_base::metrics::peer_up(NodeId::to_string(gone)).set(f64::NAN);
             }
             known = others;
         }
@@ -432,7 +432,7 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Watch<Members> {
     fn tell(&self, node: NodeId, said: &mut BTreeMap<NodeId, Instant>) {
         let contact = self.peers.contact(node);
         let up = contact.failure.is_none();
-        crate::metrics::peer_up(node.to_string()).set(f64::from(u8::from(up)));
+        roomcast_base::metrics::peer_up(node.to_string()).set(f64::from(u8::from(up)));
         let Some(failure) = contact.failure else {
             if said.remove(&node).is_some() {
                 tracing::info!(node, address = contact.address, "a node answers again");

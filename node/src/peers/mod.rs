@@ -21,7 +21,6 @@ mod service;
 
 mod port;
 
-pub use crate::tls::MemberTls;
 pub use contacts::{Outside, PeerContact, Waits};
 pub(crate) use contacts::{Watch, innermost};
 pub(crate) use handlers::{AppendStream, FollowStream, RaftHandler, SnapshotStream};
@@ -29,4 +28,5 @@ pub use handlers::{BackendStream, BackendsStream, PeerHandler, ProposeStream, Up
 pub use peers::PeerAddress;
 pub(crate) use peers::{Class, Directory, Peers, client_over, connect_lazily};
 pub(crate) use port::{PeerPort, Serving};
+pub use roomcast_base::tls::MemberTls;
 pub(crate) use settings::QUESTION_TIMEOUT;

@@ -23,8 +23,8 @@ use super::settings::{
     ANSWERS_WINDOW_BYTES, CONNECT_TIMEOUT, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, SECURED_TIMEOUT,
     STREAM_WINDOW_BYTES,
 };
-use crate::late::Late;
-use crate::tls::{Link, MemberTls};
+use roomcast_base::late::Late;
+use roomcast_base::tls::{Link, MemberTls};
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits::{NODE_ID_MAX, PEER_MESSAGE_BYTES_MAX};
 
@@ -335,8 +335,8 @@ mod tests {
     use tonic::Code;
 
     use super::*;
-    use crate::tls::Plain;
-    use crate::tls::testing::{Authority, member};
+    use roomcast_base::tls::Plain;
+    use roomcast_base::tls::testing::{Authority, member};
 
     #[tokio::test]
     async fn a_busy_node_has_time_for_its_handshake() {

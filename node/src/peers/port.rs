@@ -23,9 +23,9 @@ use super::settings::{
     CONNECTION_WINDOW_BYTES, KEEPALIVE_SERVER_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_COUNT_MAX,
     STREAM_WINDOW_BYTES,
 };
-use crate::listener::accept;
-use crate::logging::Seldom;
-use crate::tls::Link;
+use roomcast_base::listener::accept;
+use roomcast_base::logging::Seldom;
+use roomcast_base::tls::Link;
 use roomcast_core::limits::PEER_MESSAGE_BYTES_MAX;
 
 /// How long the port may take to end; its connections are cut before.

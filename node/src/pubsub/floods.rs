@@ -10,10 +10,10 @@ use tokio::time::Instant;
 use super::answer::{Refusal, refused};
 use super::request;
 use crate::config::RatesConfig;
-use crate::logging::Seldom;
-use crate::metrics;
-use crate::rates::Buckets;
 use crate::socketio::{Code, Event, Socket};
+use roomcast_base::logging::Seldom;
+use roomcast_base::metrics;
+use roomcast_base::rates::Buckets;
 
 /// Clones count together. By default there are no limits.
 #[derive(Debug, Clone, Default)]

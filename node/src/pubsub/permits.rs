@@ -14,8 +14,8 @@ use tokio_util::sync::CancellationToken;
 use super::answer::Refusal;
 use crate::auth::jwt::Claims;
 use crate::config::{Grants, Permissions, Right, Rights};
-use crate::files::Watched;
 use crate::socketio::{Admission, Decision, Rejection, RoomSet, Socket, Target, WeakSocket};
+use roomcast_base::files::Watched;
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 

@@ -85,7 +85,7 @@ impl Agreement {
                 Some(_) if alike >= majority => report(group, own.index),
                 Some(_) => {
                     report(group, own.index);
-                    crate::metrics::replicas_differ().set(1.0);
+                    roomcast_base::metrics::replicas_differ().set(1.0);
                 }
             }
         }
@@ -94,7 +94,7 @@ impl Agreement {
     /// This node's state is not the others'.
     pub(crate) fn differ(&self, group: GroupId, index: u64) {
         report(group, index);
-        crate::metrics::replicas_differ().set(1.0);
+        roomcast_base::metrics::replicas_differ().set(1.0);
         self.differs.store(true, Ordering::Release);
     }
 

@@ -105,7 +105,7 @@ async fn find_cluster(
                 let cluster = cluster_id(config);
                 tracing::info!(cluster, "founding a cluster");
                 let origin = Origin {
-                    created_ms: crate::clock::unix_ms(),
+                    created_ms: roomcast_base::clock::unix_ms(),
                     founder_tokens: tokens,
                 };
                 return Ok(founder().entering(&cluster, origin));

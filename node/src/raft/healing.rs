@@ -163,7 +163,7 @@ async fn store(local: &Arc<Local>) {
 /// One way from the closed gate to the open one; given up when the gate is shut anew.
 async fn heal(local: &Arc<Local>, wal: &Wal) {
     let (gate, groups) = (&local.lives.gate, local.started());
-    let gauge = crate::metrics::disk_in_doubt();
+    let gauge = roomcast_base::metrics::disk_in_doubt();
     gauge.set(1.0);
     elect(groups, false);
     // If this node leads a group, its silence lets the others elect a leader.

@@ -9,9 +9,9 @@ use roomcast_proto::peer as pb;
 use serde::{Deserialize, Serialize};
 
 use super::api::StartError;
-use crate::files::replace_json;
 use crate::peers::PeerAddress;
 use crate::wal;
+use roomcast_base::files::replace_json;
 use roomcast_core::ids::NodeId;
 
 pub(super) const FILE_NAME: &str = "node.json";
@@ -103,7 +103,7 @@ impl Identity {
             founders: members.iter().map(founder).collect(),
             token: 0,
             origin: Origin {
-                created_ms: crate::clock::unix_ms(),
+                created_ms: roomcast_base::clock::unix_ms(),
                 founder_tokens: Vec::new(),
             },
         }

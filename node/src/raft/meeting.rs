@@ -18,8 +18,8 @@ use super::rules::meeting::{Side, yields};
 use super::rules::rejoin::forked_from;
 use super::state_machine::blocking;
 use super::survey::{ask, survey};
-use crate::files::replace_json;
 use crate::peers::QUESTION_TIMEOUT;
+use roomcast_base::files::replace_json;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits::NODE_ID_MAX;
 
@@ -138,7 +138,7 @@ pub(super) fn stop_serving(local: &Local, other: pb::OtherCluster) {
     let reason = describe_superseded(local, &other);
     if local.lives.gate.superseded_by.set(other).is_ok() {
         tracing::error!("{reason}");
-        crate::metrics::other_cluster().set(2.0);
+        roomcast_base::metrics::other_cluster().set(2.0);
     }
 }
 
@@ -182,7 +182,7 @@ pub(super) async fn watch(local: Arc<Local>, stop: CancellationToken) {
                 is_stored = store(&local, other).await;
             }
             let is_alarmed = superseded_by.is_some() || recent(&local).is_some();
-            crate::metrics::other_cluster().set(match superseded_by {
+            roomcast_base::metrics::other_cluster().set(match superseded_by {
                 Some(_) => 2.0,
                 None => f64::from(u8::from(is_alarmed)),
             });

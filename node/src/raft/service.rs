@@ -182,7 +182,7 @@ impl RaftHandler for Local {
         if message.background {
             let bytes = entries.iter().map(Message::encoded_len).sum();
             self.peers.bulk.take(bytes).await;
-            crate::metrics::transfer_sent_bytes("history").increment(bytes as u64);
+            roomcast_base::metrics::transfer_sent_bytes("history").increment(bytes as u64);
         }
         Ok(pb::ReadEntriesResponse {
             entries,

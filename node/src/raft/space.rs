@@ -68,16 +68,16 @@ async fn look_at_space(wal: Wal) {
 fn gauges(wal: &Wal) {
     let (free, reserve) = wal.free_and_reserve();
     if free < u64::MAX {
-        crate::metrics::disk_free_bytes().set(free as f64);
+        roomcast_base::metrics::disk_free_bytes().set(free as f64);
     }
-    crate::metrics::disk_reserve_bytes().set(reserve as f64);
-    crate::metrics::log_space_low().set(match wal.space() {
+    roomcast_base::metrics::disk_reserve_bytes().set(reserve as f64);
+    roomcast_base::metrics::log_space_low().set(match wal.space() {
         Space::Enough => 0.0,
         Space::Low => 1.0,
         Space::Exhausted => 2.0,
     });
-    crate::metrics::log_stalled().set(f64::from(u8::from(wal.is_stalled())));
-    crate::metrics::log_waiting_bytes().set(wal.waiting_bytes() as f64);
+    roomcast_base::metrics::log_stalled().set(f64::from(u8::from(wal.is_stalled())));
+    roomcast_base::metrics::log_waiting_bytes().set(wal.waiting_bytes() as f64);
 }
 
 /// Whether the disk can store new events: it has room for them and keeps up.

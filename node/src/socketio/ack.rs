@@ -9,8 +9,8 @@ use super::arguments;
 use super::asker::{self, Asker};
 use super::refusal::Refusal;
 use crate::adapter::{Answer, LocalSocket};
-use crate::denials::{self, Refused};
 use crate::engine::Frames;
+use roomcast_base::denials::{self, Refused};
 use roomcast_core::ids::Position;
 
 /// Answers one event, once. Dropped by a handler that panics, it answers with the code `internal`;

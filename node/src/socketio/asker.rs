@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use crate::adapter::LocalSocket;
-use crate::denials;
+use roomcast_base::denials;
 
 /// Bytes of an event's name that are kept.
 const NAME_BYTES: usize = 47;

@@ -195,7 +195,7 @@ impl Broadcast {
         if let Err(error) = check(&event, &attachments, group.event_bytes_max()) {
             return Operation::refused(group, error);
         }
-        crate::metrics::events_published().increment(1);
+        roomcast_base::metrics::events_published().increment(1);
         let publish = Publish {
             socket: socket.as_deref().map(socket_ref),
             namespace: namespace.to_string(),

@@ -4,7 +4,7 @@ use std::panic::AssertUnwindSafe;
 
 use futures_util::FutureExt;
 
-use crate::metrics;
+use roomcast_base::metrics;
 
 /// Runs a handler; `None` when it panicked.
 pub(super) async fn caught<T>(

@@ -29,10 +29,10 @@ use crate::engine::moving::{Adopted, Departed};
 use crate::engine::{
     Acceptor, CloseReason, Denied, Frames, Handler, Handshake, Message, Refused, SessionHandle,
 };
-use crate::late::Late;
-use crate::logging::Seldom;
-use crate::metrics;
-use crate::rates::{Bucket, Rate};
+use roomcast_base::late::Late;
+use roomcast_base::logging::Seldom;
+use roomcast_base::metrics;
+use roomcast_base::rates::{Bucket, Rate};
 use roomcast_core::limits;
 
 static NOT_SERVED: Seldom = Seldom::new();

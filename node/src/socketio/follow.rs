@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::io::Io;
 use super::operation::OperationError;
 use crate::adapter::{Group, offset};
-use crate::metrics;
+use roomcast_base::metrics;
 use roomcast_core::ids::Position;
 use roomcast_core::limits;
 use roomcast_state::{

@@ -8,8 +8,8 @@ use serde_json::json;
 use super::asker;
 use super::operation::OperationError;
 use crate::adapter::Answer;
-use crate::denials::{self, Asker, Refused};
-use crate::metrics;
+use roomcast_base::denials::{self, Asker, Refused};
+use roomcast_base::metrics;
 
 /// The code of a request without a token that is known.
 const UNAUTHENTICATED: &str = "unauthenticated";

@@ -10,7 +10,7 @@ use roomcast_proto::command::{Revoke, op::Kind};
 
 use super::io::Io;
 use super::operation::{Operation, OperationError, OperationResult};
-use crate::clock::unix_time;
+use roomcast_base::clock::unix_time;
 use roomcast_core::limits;
 use roomcast_state::LEVEL_OF_RIGHTS;
 

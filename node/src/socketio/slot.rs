@@ -20,7 +20,7 @@ use super::slots::Slots;
 use super::socket::Socket;
 use crate::adapter::{Disconnection, Holder};
 use crate::engine::{CloseReason, Frames};
-use crate::metrics;
+use roomcast_base::metrics;
 use roomcast_core::limits;
 
 /// Why a socket ends that the server disconnects.

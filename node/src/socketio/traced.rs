@@ -6,7 +6,7 @@ use roomcast_proto::command::op::Kind;
 use roomcast_proto::offset::Offset;
 
 use crate::adapter::LocalSocket;
-use crate::traces::{self, Attribute};
+use roomcast_base::traces::{self, Attribute};
 
 /// When it began.
 pub(super) struct Traced(Instant);

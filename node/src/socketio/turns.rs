@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use crate::metrics;
+use roomcast_base::metrics;
 use roomcast_core::limits;
 
 /// The CONNECTs of a node that wait for the log.

@@ -33,8 +33,8 @@ impl Writer {
         Self {
             shared,
             current: None,
-            seconds: crate::metrics::log_write_seconds(),
-            bytes: crate::metrics::log_bytes_written(),
+            seconds: roomcast_base::metrics::log_write_seconds(),
+            bytes: roomcast_base::metrics::log_bytes_written(),
         }
     }
 

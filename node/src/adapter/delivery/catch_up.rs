@@ -32,7 +32,7 @@ impl CatchUp {
     /// Runs to the end; closes the transport when the replay cannot be completed, never plays
     /// short.
     pub(crate) async fn run(self, start: Position) {
-        let catching_up = crate::metrics::catching_up();
+        let catching_up = roomcast_base::metrics::catching_up();
         catching_up.increment(1.0);
         let replayed = self.replay(start).await;
         catching_up.decrement(1.0);
@@ -116,7 +116,7 @@ impl CatchUp {
             let mut encoded = Encoded::new(&event, self.replica.epoch(), self.socket.parser);
             let frames = encoded.frames(self.socket.recoverable);
             self.socket.deliver_replayed(event.position, &frames)?;
-            crate::metrics::replayed().increment(1);
+            roomcast_base::metrics::replayed().increment(1);
             *cursor = event.position;
         }
         Ok(())

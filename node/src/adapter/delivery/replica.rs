@@ -70,7 +70,7 @@ impl Replica {
             epoch: AtomicU64::new(0),
             effects,
             listening: AtomicBool::new(false),
-            entries_applied: crate::metrics::entries_applied(),
+            entries_applied: roomcast_base::metrics::entries_applied(),
             bytes_applied: AtomicU64::new(0),
             restores: AtomicU64::new(0),
             changes: Changes::default(),

@@ -27,8 +27,10 @@ impl UnloggedClass {
     /// One of these events reached nobody, or one socket less.
     pub(crate) fn count_dropped(self, count: u64) {
         match self {
-            Self::Transient => crate::metrics::transient_dropped().increment(count),
-            Self::Volatile | Self::Local => crate::metrics::volatile_dropped().increment(count),
+            Self::Transient => roomcast_base::metrics::transient_dropped().increment(count),
+            Self::Volatile | Self::Local => {
+                roomcast_base::metrics::volatile_dropped().increment(count)
+            }
         }
     }
 }

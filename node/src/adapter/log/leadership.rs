@@ -13,8 +13,8 @@ use tokio::time::Instant;
 use super::proposer::encode;
 use super::renewals::Renewals;
 use crate::adapter::delivery::replica::Replica;
-use crate::clock::unix_ms;
 use crate::raft::{Consensus, ProposeError};
+use roomcast_base::clock::unix_ms;
 use roomcast_core::ids::{Entropy, GroupId, Incarnation, NodeId};
 use roomcast_state::FEATURE_LEVEL;
 
@@ -205,7 +205,7 @@ impl Leadership {
                 count = expired.len(),
                 "nodes have lost their lease: their sessions count as away until they resume"
             );
-            crate::metrics::detaches().increment(expired.len() as u64);
+            roomcast_base::metrics::detaches().increment(expired.len() as u64);
             let detach = |incarnation| encode(Body::Detach(Detach { incarnation }));
             return Some(expired.into_iter().map(detach).collect());
         }

@@ -19,7 +19,7 @@ use super::leader_link::Leader;
 use super::lease::Lease;
 use super::pending::Pending;
 use super::submissions::Submission;
-use crate::metrics;
+use roomcast_base::metrics;
 use roomcast_core::ids::{Entropy, Incarnation, NodeId};
 use roomcast_core::limits;
 

@@ -14,9 +14,9 @@ use tonic::Status;
 use super::upgrade::{self, outcome_of, read_outcome};
 use crate::engine::moving::RemoteSession;
 use crate::engine::{Engine, Forwarded, Owners, RequestError, Sid};
-use crate::late::Late;
 use crate::peers::Class;
 use crate::raft::Consensus;
+use roomcast_base::late::Late;
 use roomcast_core::limits;
 
 /// Reaches the owners of sessions.
@@ -91,7 +91,7 @@ impl Owners for Forwarder {
             Err(RequestError::Repeated) => "repeated",
             Err(RequestError::Overloaded) => "overloaded",
         };
-        crate::metrics::forwards(result).increment(1);
+        roomcast_base::metrics::forwards(result).increment(1);
         answered
     }
 
@@ -103,7 +103,7 @@ impl Owners for Forwarder {
             (Ok(place), Some(consensus)) => upgrade::begin(consensus, sid, place).await,
         };
         if begun.is_err() {
-            crate::metrics::forwarded_upgrades("refused").increment(1);
+            roomcast_base::metrics::forwarded_upgrades("refused").increment(1);
         }
         begun
     }

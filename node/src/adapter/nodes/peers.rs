@@ -24,9 +24,9 @@ use super::upgrade;
 use crate::adapter::adapter::Adapter;
 use crate::adapter::delivery::unlogged::UnloggedClass;
 use crate::engine::Engine;
-use crate::late::Late;
 use crate::peers::{BackendStream, BackendsStream, PeerHandler, ProposeStream, UpgradeStream};
 use crate::raft::ProposeError;
+use roomcast_base::late::Late;
 use roomcast_core::ids::{GroupId, NodeId, Position, SocketId};
 use roomcast_state::{COMMAND_VERSION, Event};
 
@@ -133,7 +133,7 @@ impl PeerHandler for Peers {
         while let Some(request) = requests.next().await {
             match request?.kind {
                 Some(Kind::Emit(emit)) => {
-                    crate::metrics::relay_received("emit").increment(1);
+                    roomcast_base::metrics::relay_received("emit").increment(1);
                     if let Some(group) = adapter.group(emit.group) {
                         let class = if emit.volatile {
                             UnloggedClass::Volatile
@@ -144,7 +144,7 @@ impl PeerHandler for Peers {
                     }
                 }
                 Some(Kind::Answer(answer)) => {
-                    crate::metrics::relay_received("answer").increment(1);
+                    roomcast_base::metrics::relay_received("answer").increment(1);
                     if let Ok(id) = <[u8; 16]>::try_from(answer.socket_id.as_ref()) {
                         let data = Answer {
                             data: answer.data,
@@ -156,11 +156,11 @@ impl PeerHandler for Peers {
                     }
                 }
                 Some(Kind::ServerEvent(event)) => {
-                    crate::metrics::relay_received("server_event").increment(1);
+                    roomcast_base::metrics::relay_received("server_event").increment(1);
                     adapter.server_event(from, event);
                 }
                 Some(Kind::ServerAnswer(answer)) => {
-                    crate::metrics::relay_received("server_answer").increment(1);
+                    roomcast_base::metrics::relay_received("server_answer").increment(1);
                     let asked = &adapter.server_events().asked;
                     asked.answer(answer.request, from, answer.data);
                 }

@@ -61,7 +61,7 @@ impl Relay {
     /// what is no node of the cluster gets no link.
     pub(crate) fn answer(&self, to: NodeId, number: u64, socket: SocketId, answer: Answer) {
         if !self.consensus.others().contains(&to) {
-            crate::metrics::relay_dropped("answer").increment(1);
+            roomcast_base::metrics::relay_dropped("answer").increment(1);
             return;
         }
         let answer = peer::Answer {
@@ -110,19 +110,19 @@ impl Relay {
             // Clients choose the number of what they answer, hence the node: only nodes get a link.
             Entry::Vacant(new) => match self.open(to) {
                 Some(link) => new.insert(link),
-                None => return crate::metrics::relay_dropped(word).increment(1),
+                None => return roomcast_base::metrics::relay_dropped(word).increment(1),
             },
         };
         match link.try_send(RelayRequest {
             header,
             kind: Some(kind),
         }) {
-            Ok(()) => crate::metrics::relay_sent(word).increment(1),
+            Ok(()) => roomcast_base::metrics::relay_sent(word).increment(1),
             Err(mpsc::error::TrySendError::Full(_)) => {
-                crate::metrics::relay_dropped(word).increment(1);
+                roomcast_base::metrics::relay_dropped(word).increment(1);
             }
             Err(mpsc::error::TrySendError::Closed(_)) => {
-                crate::metrics::relay_dropped(word).increment(1);
+                roomcast_base::metrics::relay_dropped(word).increment(1);
                 links.remove(&to);
             }
         }

@@ -10,8 +10,8 @@ use futures_util::future::BoxFuture;
 use tokio::sync::Semaphore;
 
 use super::requests::Requests;
-use crate::late::Late;
-use crate::metrics;
+use roomcast_base::late::Late;
+use roomcast_base::metrics;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
 use roomcast_state::ExpiredSession;

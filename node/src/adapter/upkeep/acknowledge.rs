@@ -90,8 +90,8 @@ impl Reporter {
                 return;
             }
         }
-        crate::metrics::acknowledge_reports().increment(1);
-        crate::metrics::acknowledge_exceptions().increment(exceptions.len() as u64);
+        roomcast_base::metrics::acknowledge_reports().increment(1);
+        roomcast_base::metrics::acknowledge_exceptions().increment(exceptions.len() as u64);
         self.reported = self.reported.max(through);
         for (socket, arrived) in exceptions {
             socket.mark_reported(arrived);

@@ -65,7 +65,7 @@ async fn fill(consensus: &Consensus, group: &Group) -> std::io::Result<Option<us
     }
     for some in lacking.rchunks(limits::BACKFILL_STEP_ENTRIES) {
         let stored = consensus.backfill(group.id, some).await?;
-        crate::metrics::backfilled_bytes().increment(stored.bytes);
+        roomcast_base::metrics::backfilled_bytes().increment(stored.bytes);
         holes -= stored.entries.min(holes);
         report(group.id, holes);
     }
@@ -78,5 +78,5 @@ async fn fill(consensus: &Consensus, group: &Group) -> std::io::Result<Option<us
 
 fn report(group: GroupId, holes: usize) {
     #[allow(clippy::cast_precision_loss, reason = "a gauge")]
-    crate::metrics::history_holes(group.to_string()).set(holes as f64);
+    roomcast_base::metrics::history_holes(group.to_string()).set(holes as f64);
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::adapter::adapter::Adapter;
-use crate::metrics;
+use roomcast_base::metrics;
 use roomcast_core::limits;
 use roomcast_state::ExpiredSession;
 

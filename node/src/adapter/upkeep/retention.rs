@@ -147,7 +147,7 @@ async fn snapshot(
         return Ok(newest);
     }
     let index = adapter.consensus().snapshot(group.id).await?;
-    crate::metrics::snapshots().increment(1);
+    roomcast_base::metrics::snapshots().increment(1);
     Ok(index)
 }
 
@@ -213,8 +213,8 @@ async fn reclaim(adapter: &Adapter) {
     let consensus = adapter.consensus();
     match consensus.reclaim(needed).await {
         Ok(reclaimed) => {
-            crate::metrics::log_reclaimed_bytes().increment(reclaimed.bytes);
-            crate::metrics::log_copied_bytes().increment(reclaimed.copied);
+            roomcast_base::metrics::log_reclaimed_bytes().increment(reclaimed.bytes);
+            roomcast_base::metrics::log_copied_bytes().increment(reclaimed.copied);
         }
         Err(error) => tracing::warn!(%error, "space could not be reclaimed"),
     }

@@ -18,8 +18,8 @@ use tonic::{Code, Request, Response, Status};
 use crate::api::http::{Asked, StatusSource, status_json};
 use crate::api::messages;
 use crate::api::operations::Operations;
-use crate::metrics;
 use crate::socketio::{Follow, Refusal};
+use roomcast_base::metrics;
 
 /// See the module's text.
 pub(super) struct Service {

@@ -15,9 +15,9 @@ use super::rights::{Right, right};
 use super::until::until;
 use crate::api::messages;
 use crate::config::{ApiOpen, ApiTokens, Holder, Scope};
-use crate::logging::Seldom;
-use crate::metrics;
 use crate::socketio::{Code, Refusal};
+use roomcast_base::logging::Seldom;
+use roomcast_base::metrics;
 use roomcast_core::limits;
 
 /// What gRPC's requests are, with or without their codec behind it.

@@ -12,11 +12,11 @@ use super::json::{Given, Parameters};
 use super::port::all;
 use super::refused::Refused;
 use crate::api::messages;
-use crate::denials::{self, Denial};
 use crate::diagnostics::{
     About, Explanation, Insight, NamespaceLine, Problems, Question, SeriesReport, SlowSocket,
 };
 use crate::socketio::{Code, Refusal};
+use roomcast_base::denials::{self, Denial};
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 

@@ -12,9 +12,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::listener::accept;
-use crate::process;
-use crate::tls::TlsPort;
+use roomcast_base::listener::accept;
+use roomcast_base::process;
+use roomcast_base::tls::TlsPort;
 
 /// Connections of the API port: more than followers and backends can hold, for operators.
 pub const CONNECTIONS_MAX: usize = 1024;

@@ -32,7 +32,6 @@ mod serve;
 mod listener;
 
 pub use crate::api::messages::BackendReport;
-pub use crate::tls::Trust;
 pub(crate) use backup::PATH as BACKUP_PATH;
 pub(crate) use elsewhere::{ForNodes, OtherNodes};
 pub use gate::Access;
@@ -42,6 +41,7 @@ pub(crate) use port::Served;
 pub(crate) use port::{Asked, status_json};
 pub use port::{Extra, router};
 pub(crate) use rights::scope_of;
+pub use roomcast_base::tls::Trust;
 pub use serve::serve;
 pub use source::{
     AdminError, AdminSource, BackupStream, GatewayReport, GroupReport, NamespaceReport, NodeReport,

@@ -24,7 +24,7 @@ use super::source::{
 };
 use crate::config::host_port;
 use crate::diagnostics::{Insight, Problems};
-use crate::metrics::{self, Metrics};
+use roomcast_base::metrics::{self, Metrics};
 use roomcast_core::ids::{GroupId, NodeId};
 
 /// Largest body of a command.

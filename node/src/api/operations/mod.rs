@@ -9,8 +9,8 @@ mod revoke;
 mod sockets;
 
 use crate::api::messages;
-use crate::late::Late;
 use crate::socketio::{Code, Io, OperationError, Refusal, Target};
+use roomcast_base::late::Late;
 
 /// The operations of this node. It exists before the node has joined its cluster, and refuses
 /// everything until then.

@@ -1,6 +1,6 @@
 use super::*;
 use crate::config::Sources;
-use crate::tls::testing::{Authority, member};
+use roomcast_base::tls::testing::{Authority, member};
 
 fn config(flags: &[(&'static str, &str)]) -> ServeConfig {
     let needed = [

@@ -10,7 +10,7 @@ use crate::adapter::Adapter;
 use crate::cli::client::own_set::{Pod, PodError, Size};
 use crate::config::parse;
 use crate::peers::PeerAddress;
-use crate::process::with_causes;
+use roomcast_base::logging::with_causes;
 use roomcast_core::ids::NodeId;
 
 /// Turns this module on. Its value is the time that a stopping node may spend here.

@@ -3,7 +3,7 @@
 use jsonwebtoken::DecodingKey;
 use rustls::pki_types::alg_id;
 
-use crate::der::{SEQUENCE, inside};
+use roomcast_base::der::{SEQUENCE, inside};
 
 const INTEGER: u8 = 0x02;
 const BIT_STRING: u8 = 0x03;

@@ -7,7 +7,7 @@ use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind};
 use rustls::pki_types::pem::{PemObject, SectionKind};
 
 use super::{der, jwks};
-use crate::files::credential_lines;
+use roomcast_base::files::credential_lines;
 
 /// Shortest secret, in bytes: a token shows whoever tries whether he has guessed it (RFC 7518,
 /// 3.2).

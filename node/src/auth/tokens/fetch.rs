@@ -16,8 +16,8 @@ use serde::Deserialize;
 
 use crate::auth::jwt::Keys;
 use crate::config::is_safe_source;
-use crate::https;
-use crate::logging::with_causes;
+use roomcast_base::https;
+use roomcast_base::logging::with_causes;
 
 const CONFIGURATION: &str = "/.well-known/openid-configuration";
 /// Bytes of an answer; providers' have 1 to 10 KB.

@@ -16,8 +16,8 @@ use tokio_util::sync::CancellationToken;
 use super::Unverified;
 use super::fetch::Client;
 use crate::auth::jwt::{Keys, Proof, Refused, Unproven, Verified};
-use crate::logging::Seldom;
-use crate::metrics;
+use roomcast_base::logging::Seldom;
+use roomcast_base::metrics;
 
 /// From one fetch to the next.
 const REFRESH: Duration = Duration::from_secs(5 * 60);

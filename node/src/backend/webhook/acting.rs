@@ -15,7 +15,7 @@ use crate::socketio::{Class, Operation, Refusal, Socket, Target, UnloggedClass, 
 pub(super) async fn carry_out(socket: &Socket, acted: Acted) -> Result<Option<Bytes>, Refusal> {
     run(socket, acted.operations).await?;
     if let Some(Refused { code, message }) = acted.error {
-        crate::metrics::refusals("application").increment(1);
+        roomcast_base::metrics::refusals("application").increment(1);
         return Ok(Some(refused(&code, &message)));
     }
     Ok(acted.answer.map(|args| array(&args).into()))

@@ -15,11 +15,11 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
 use super::signature::Signer;
-use crate::clock::unix_time;
 use crate::config::{WebhookSecret, WebhooksConfig};
-use crate::https;
-use crate::logging::{Seldom, with_causes};
-use crate::metrics;
+use roomcast_base::clock::unix_time;
+use roomcast_base::https;
+use roomcast_base::logging::{Seldom, with_causes};
+use roomcast_base::metrics;
 use roomcast_core::limits;
 
 const USER_AGENT: &str = concat!("roomcast/", env!("CARGO_PKG_VERSION"));

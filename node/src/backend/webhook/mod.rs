@@ -23,8 +23,6 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::config::{Webhook as Hook, WebhookSecret, WebhooksConfig};
-use crate::logging::Seldom;
-use crate::metrics;
 use crate::socketio::{
     Ack, Admission, Code, ConnectRequest, Decision, Event, Handler, Known, Namespaces, Refusal,
     Rejection, Socket, Unadmitted,
@@ -32,6 +30,8 @@ use crate::socketio::{
 use answer::Said;
 use client::{Client, Undelivered};
 use message::{Acted, Admitted, Message, Reject, Shake, Who};
+use roomcast_base::logging::Seldom;
+use roomcast_base::metrics;
 use roomcast_core::limits;
 
 static NOT_UNDERSTOOD: Seldom = Seldom::new();

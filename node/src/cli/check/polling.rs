@@ -17,7 +17,7 @@ use roomcast_proto::socketio::{Limits, Namespace, Packet, decode, encode};
 use serde_json::Value;
 
 use super::visit::{CheckError, Visit};
-use crate::https;
+use roomcast_base::https;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer than a node keeps a poll waiting: its ping ends that.
@@ -199,7 +199,7 @@ fn broken(why: impl ToString) -> CheckError {
 }
 
 fn causes(error: legacy::Error) -> CheckError {
-    broken(crate::logging::with_causes(&error))
+    broken(roomcast_base::logging::with_causes(&error))
 }
 
 fn foreign(error: roomcast_proto::DecodeError) -> CheckError {

@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::listener::accept;
+use roomcast_base::listener::accept;
 
 /// Connections at once; at the bound, accepting waits and the kernel's backlog holds the rest.
 const CONNECTIONS_MAX: usize = 10_000;

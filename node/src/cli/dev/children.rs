@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::plan::NodePlan;
 use crate::config::keys::{FILE_KEY, KEYS};
-use crate::process::PARENT_VARIABLE;
+use roomcast_base::process::PARENT_VARIABLE;
 use roomcast_core::ids::NodeId;
 
 /// How long a child may take to end after SIGTERM.

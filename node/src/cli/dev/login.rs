@@ -22,8 +22,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::app;
 use crate::auth::jwt;
-use crate::clock::unix_time;
 use crate::config::jwt_signing_secret;
+use roomcast_base::clock::unix_time;
 use roomcast_core::ids::Entropy;
 use roomcast_core::limits;
 

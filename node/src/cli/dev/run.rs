@@ -19,7 +19,7 @@ use super::login::{self, Files};
 use super::plan::{NodePlan, Plan};
 use crate::cli::client::{self, Asked};
 use crate::config::{DevConfig, parse};
-use crate::process::EndSignals;
+use roomcast_base::process::EndSignals;
 use roomcast_core::ids::NodeId;
 
 /// How often every node's `/readyz` is asked.

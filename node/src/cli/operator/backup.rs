@@ -17,8 +17,8 @@ use crate::api::http::{BACKUP_PATH, Download};
 use crate::backup::{self, FileError};
 use crate::cli::TO_FLAG;
 use crate::cli::client::{Asked, RequestError};
-use crate::clock::unix_time;
 use crate::config::Scope;
+use roomcast_base::clock::unix_time;
 use roomcast_core::limits;
 
 /// Bytes of a refusal that are read.

@@ -9,8 +9,8 @@ use super::OperatorError;
 use super::asking::{ask, read};
 use super::words::{age, escaped, push};
 use crate::api::http::NodeReport;
-use crate::denials::Denial;
 use crate::diagnostics::{Explanation, SlowSocket, Weight};
+use roomcast_base::denials::Denial;
 
 /// What a question may be about; the flags have the names of the parameters.
 const ABOUT: [&str; 5] = ["namespace", "socket", "identity", "offset", "key"];

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use crate::clock::unix_time;
+use roomcast_base::clock::unix_time;
 
 /// A byte of a query value.
 pub(super) fn escaped(byte: u8) -> String {

@@ -32,8 +32,8 @@ use crate::engine::{
     Acceptor, ClientKind, CloseReason, DrainPace, Engine, EngineConfig, Forbidden, Frames, Handler,
     Handshake, Message, Owners, Refused, SessionHandle,
 };
-use crate::shutdown::Tasks;
 use crate::testing::steady_clock;
+use roomcast_base::shutdown::Tasks;
 use roomcast_core::ids::Entropy;
 use roomcast_core::limits;
 

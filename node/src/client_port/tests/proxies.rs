@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::config::TrustedProxies;
-use crate::tls::testing::Authority;
-use crate::tls::{CLIENT_PROTOCOLS, TlsPort, Trust};
+use roomcast_base::tls::testing::Authority;
+use roomcast_base::tls::{CLIENT_PROTOCOLS, TlsPort, Trust};
 
 const SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
 const FROM_IPV4: &[u8] = &[

@@ -1,7 +1,7 @@
 //! Certificates that do not go together.
 
 use super::*;
-use crate::tls::testing::{Authority, member};
+use roomcast_base::tls::testing::{Authority, member};
 
 #[test]
 fn files_that_do_not_go_together_are_refused_with_what_is_missing() {

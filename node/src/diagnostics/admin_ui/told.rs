@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::clock::unix_ms;
 use crate::diagnostics::{NamespaceLine, Totals};
+use roomcast_base::clock::unix_ms;
 use roomcast_state::{GroupState, LifecycleKind, LifecycleRecord, Session};
 
 /// A session as a socket of the page. Only its node has its handshake.

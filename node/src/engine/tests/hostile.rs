@@ -4,7 +4,7 @@
 use tokio::time::{Instant, sleep};
 
 use super::*;
-use crate::metrics;
+use roomcast_base::metrics;
 use roomcast_core::limits;
 
 #[tokio::test(start_paused = true)]

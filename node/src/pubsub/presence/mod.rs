@@ -28,9 +28,9 @@ use tokio::time::{MissedTickBehavior, sleep, timeout};
 use super::answer::{Refusal, reply};
 use super::permits::Permits;
 use super::request::{argument, parse_offset, room_name};
-use crate::metrics;
 use crate::socketio::{Ack, Event, Io, OperationError, Socket};
 use room::{Grant, Life, Request, Room, Start, Subscribe};
+use roomcast_base::metrics;
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 

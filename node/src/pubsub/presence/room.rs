@@ -7,11 +7,11 @@ use serde_json::{Map, Value, json};
 
 use super::diff::Diff;
 use crate::config::Right;
-use crate::metrics;
 use crate::pubsub::answer::{Code, Refusal, reply};
 use crate::pubsub::members::{fitting, member_bytes, member_json};
 use crate::pubsub::permits::Permits;
 use crate::socketio::{Ack, Io, OperationError, Socket};
+use roomcast_base::metrics;
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 use roomcast_state::Member;

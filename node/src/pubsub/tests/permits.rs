@@ -9,11 +9,11 @@ use super::*;
 use crate::auth::jwt;
 use crate::auth::tokens::Tokens;
 use crate::config::Permissions;
-use crate::files::Watched;
 use crate::pubsub::Permits;
-use crate::shutdown::Tasks;
 use crate::socketio::Guard;
 use crate::socketio::testing::Wire;
+use roomcast_base::files::Watched;
+use roomcast_base::shutdown::Tasks;
 
 const SECRET: &str = "a secret of thirty-two bytes or more";
 const FILE: &str = r#"

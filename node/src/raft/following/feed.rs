@@ -14,7 +14,6 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 use tonic::Status;
 
-use crate::metrics;
 use crate::peers::Peers;
 use crate::raft::api::GroupStatus;
 use crate::raft::convert::entry_to_wire;
@@ -23,6 +22,7 @@ use crate::raft::settings::SNAPSHOT_CHUNK_BYTES;
 use crate::raft::snapshot::SnapshotFile;
 use crate::raft::state_machine::blocking;
 use crate::raft::types::{Content, LogEntry};
+use roomcast_base::metrics;
 use roomcast_core::ids::NodeId;
 
 /// How often a gateway is told at least where the group stands: one that hears nothing goes to

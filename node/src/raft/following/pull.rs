@@ -61,7 +61,7 @@ pub(super) async fn run(followed: Arc<Followed>, peers: Arc<Peers>) {
             Ok(()) => tracing::debug!(group, node, "a follower takes over from the leader"),
             Err(status) => {
                 tracing::debug!(group, node, %status, "going to another replica");
-                crate::metrics::follow_changes().increment(1);
+                roomcast_base::metrics::follow_changes().increment(1);
                 sources.failed(node);
             }
         }

@@ -48,7 +48,7 @@ pub(in crate::raft) async fn watch(local: Arc<Local>, stop: CancellationToken) {
             let groups = local.started().iter().zip(&mut led);
             join_all(groups.map(|(group, led)| drive(&local, group, led))).await;
             let pending = u32::try_from(pending(&rolls(&local)).len()).unwrap_or(u32::MAX);
-            crate::metrics::membership_change_pending().set(f64::from(pending));
+            roomcast_base::metrics::membership_change_pending().set(f64::from(pending));
             let is_idle = pending == 0 && local.leaving.lock().is_empty();
             sleep(if is_idle {
                 LOOK_EVERY
@@ -114,7 +114,7 @@ async fn lead(
     }
     let leaving = local.leaving.lock().clone();
     if !leaving.is_empty() {
-        crate::metrics::members_changed("removed").increment(leaving.len() as u64);
+        roomcast_base::metrics::members_changed("removed").increment(leaving.len() as u64);
         return group.forget(leaving).await;
     }
     let Some(change) = plan(&seen(local, group, roll, since).await) else {
@@ -123,7 +123,7 @@ async fn lead(
     let (voters, removed) = (&change.voters, &change.forgotten);
     tracing::info!(?voters, ?removed, "changing the voters");
     change_voters(local, group, change.voters).await?;
-    crate::metrics::members_changed("votes").increment(1);
+    roomcast_base::metrics::members_changed("votes").increment(1);
     match change.forgotten.is_empty() {
         true => Ok(()),
         false => group.forget(change.forgotten).await,

@@ -54,7 +54,7 @@ impl Consensus {
         if !stale.is_empty() {
             first.forget(stale).await?;
         }
-        crate::metrics::members_changed("added").increment(1);
+        roomcast_base::metrics::members_changed("added").increment(1);
         first
             .set_addresses([(node.id, node.address)].into())
             .await?;

@@ -60,7 +60,7 @@ impl Outgoing {
             Answer::Installed(vote) => return self.installed(vote),
         };
         if received > 0 {
-            crate::metrics::snapshots_resumed().increment(1);
+            roomcast_base::metrics::snapshots_resumed().increment(1);
             tracing::info!(
                 node = self.target,
                 group = self.group,
@@ -113,7 +113,7 @@ impl Outgoing {
             data,
         };
         push(requests, Step::Chunk(chunk)).await?;
-        crate::metrics::transfer_sent_bytes("snapshot").increment(len as u64);
+        roomcast_base::metrics::transfer_sent_bytes("snapshot").increment(len as u64);
         Ok(len as u64)
     }
 

@@ -3,8 +3,8 @@
 
 use super::*;
 use crate::engine::{CloseReason, EngineConfig};
-use crate::metrics;
 use crate::testing::steady_clock;
+use roomcast_base::metrics;
 
 /// A node on which every namespace is open.
 async fn open_node(script: &Script) -> Node {

@@ -29,7 +29,7 @@ impl<S: Sockets> Fanout<S> {
                 self.end(socket, Some(CloseReason::TokenRevoked));
             }
             Effect::CrowdedOut { socket, owner, .. } => {
-                crate::metrics::sessions_crowded_out().increment(1);
+                roomcast_base::metrics::sessions_crowded_out().increment(1);
                 if self.has(socket, owner)
                     && let Some(member) = self.remove(socket)
                 {
@@ -46,7 +46,7 @@ impl<S: Sockets> Fanout<S> {
                 ..
             } => {
                 if let Some(limit) = limit {
-                    crate::metrics::subscribers_ended(limit.word()).increment(1);
+                    roomcast_base::metrics::subscribers_ended(limit.word()).increment(1);
                 }
                 if self.has(socket, owner) {
                     // It has not kept up with what it is owed, and is owed nothing more.

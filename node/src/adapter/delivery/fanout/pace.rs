@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use roomcast_proto::offset::Offset;
 
-use crate::traces;
+use roomcast_base::traces;
 use roomcast_state::Event;
 
 /// See the module's text.
@@ -19,7 +19,7 @@ pub(crate) struct Pace {
 impl Pace {
     pub(crate) fn new() -> Self {
         Self {
-            taken: crate::metrics::fanout_seconds(),
+            taken: roomcast_base::metrics::fanout_seconds(),
             applied: Instant::now(),
             has_events: false,
         }

@@ -60,8 +60,8 @@ fn fanout() -> Fanout<Noted> {
         sockets: Arc::default(),
         index: Index::default(),
         arriving: Vec::new(),
-        deliveries: crate::metrics::deliveries(),
-        live: crate::metrics::sockets(),
+        deliveries: roomcast_base::metrics::deliveries(),
+        live: roomcast_base::metrics::sockets(),
         pace: Pace::new(),
     }
 }

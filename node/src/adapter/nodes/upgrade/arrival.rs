@@ -11,9 +11,9 @@ use tonic::Streaming;
 use super::{carry_both, from_wire, read_outcome, send_bytes, write_bytes};
 use crate::engine::moving::{Carried, OwnerLost, RemoteSession, Taken};
 use crate::engine::{RequestError, Sid};
-use crate::metrics;
 use crate::peers::Class;
 use crate::raft::Consensus;
+use roomcast_base::metrics;
 use roomcast_core::limits;
 
 /// An upgrade under way with the session's owner.

@@ -126,7 +126,7 @@ impl Leaders {
         self.given.lock().insert(group, Instant::now());
         let (mut status, own) = (consensus.watch(group), consensus.node_id());
         consensus.transfer_leader(group, to).await?;
-        crate::metrics::leaders_moved(reason).increment(1);
+        roomcast_base::metrics::leaders_moved(reason).increment(1);
         let led = status.wait_for(|status| status.leader.is_some_and(|leader| leader != own));
         let is_led = matches!(timeout(limits::HAND_OVER_DEADLINE, led).await, Ok(Ok(_)));
         tracing::info!(group, to, reason, is_led, "a group gets another leader");

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::changes::Change;
-use crate::files::replace_file;
 use crate::raft;
+use roomcast_base::files::replace_file;
 use roomcast_core::ids::NodeId;
 
 const FILE_NAME: &str = "settings.json";

@@ -22,8 +22,8 @@ use tokio::sync::watch;
 
 use crate::adapter::adapter::Adapter;
 use crate::config::{SETTINGS, Setting};
-use crate::metrics;
 use memory::{Content, InForce};
+use roomcast_base::metrics;
 use roomcast_core::ids::NodeId;
 
 /// What this node's configuration says of the cluster's settings.

@@ -33,7 +33,7 @@ async fn ask(access: &Access, request: Request<Body>) -> Response {
         http: json::router(Arc::clone(&operations)),
         grpc: grpc::router(operations, Arc::clone(&fake) as _),
     };
-    let metrics = crate::metrics::install().unwrap();
+    let metrics = roomcast_base::metrics::install().unwrap();
     let router = router(Arc::clone(&fake) as _, fake as _, metrics, extra);
     router.oneshot(request).await.unwrap()
 }

@@ -35,7 +35,7 @@ async fn routes() -> BTreeSet<(String, Method)> {
     paths.extend(json::routes().iter().map(|(path, _)| *path));
     paths.extend(insight::routes().iter().map(|(path, _)| *path));
     let fake = Arc::new(Fake::default());
-    let metrics = crate::metrics::install().unwrap();
+    let metrics = roomcast_base::metrics::install().unwrap();
     let insight = insight::router(Arc::new(Insight::new(0, metrics.clone())));
     let extra = Extra {
         access: Access::Open,

@@ -128,7 +128,7 @@ struct Fixture {
 
 async fn port(connections_max: usize) -> Fixture {
     let fake = Arc::new(Fake::default());
-    let metrics = crate::metrics::install().unwrap();
+    let metrics = roomcast_base::metrics::install().unwrap();
     let here = |text: &'static str| axum::routing::post(move || async move { text });
     let extra = Extra {
         access: Access::Open,
@@ -380,7 +380,7 @@ async fn http_2_is_spoken_on_the_same_port_and_reaches_what_others_serve() {
         assert_eq!(answer.version(), http::Version::HTTP_2);
         assert_eq!(answer.status(), expected, "{path}");
     }
-    let counted = crate::metrics::install().unwrap().render();
+    let counted = roomcast_base::metrics::install().unwrap().render();
     let line = "roomcast_http_requests_total{route=\"grpc\",status=\"200\"}";
     assert!(counted.contains(line), "{counted}");
 }

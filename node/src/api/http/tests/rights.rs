@@ -56,7 +56,7 @@ fn gate(open: ApiOpen) -> (watch::Sender<ApiTokens>, Gate) {
 
 fn served(http: Router, grpc: Router) -> Served {
     let fake = Arc::new(Fake::default());
-    let metrics = crate::metrics::install().unwrap();
+    let metrics = roomcast_base::metrics::install().unwrap();
     let insight = Arc::new(Insight::new(0, metrics.clone()));
     Served {
         status: Arc::clone(&fake) as _,
@@ -172,7 +172,7 @@ async fn a_token_opens_what_its_scopes_say_and_nothing_else() {
             assert!(message.contains(words), "{path}: {message}");
         }
     }
-    let counted = crate::metrics::install().unwrap().render();
+    let counted = roomcast_base::metrics::install().unwrap().render();
     let line = "roomcast_api_refusals_total{token=\"no-sockets\",reason=\"sockets\"}";
     assert!(counted.contains(line), "{counted}");
 }

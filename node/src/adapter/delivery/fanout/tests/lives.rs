@@ -61,8 +61,8 @@ impl World {
             sockets: Arc::new(Nobody),
             index: Index::default(),
             arriving: Vec::new(),
-            deliveries: crate::metrics::deliveries(),
-            live: crate::metrics::sockets(),
+            deliveries: roomcast_base::metrics::deliveries(),
+            live: roomcast_base::metrics::sockets(),
             pace: Pace::new(),
         };
         let mut world = Self {

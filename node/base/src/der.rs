@@ -1,0 +1,57 @@
+//! Elements of DER (X.690), in which keys and certificates are written.
+
+pub const SEQUENCE: u8 = 0x30;
+
+/// Takes the next element: its tag, and what is in it. `None`: it is damaged, does not say how long
+/// it is, or takes more than three bytes to say it.
+pub(crate) fn element<'a>(rest: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
+    let (&[tag, first], mut behind) = rest.split_first_chunk()?;
+    let length = match first {
+        0..=0x7f => usize::from(first),
+        0x81..=0x83 => {
+            let digits;
+            (digits, behind) = behind.split_at_checked(usize::from(first - 0x80))?;
+            let add = |length, digit: &u8| length << 8 | usize::from(*digit);
+            digits.iter().fold(0, add)
+        }
+        _ => return None,
+    };
+    let contents;
+    (contents, *rest) = behind.split_at_checked(length)?;
+    Some((tag, contents))
+}
+
+/// Takes what is in the next element, which has to be of this kind.
+pub fn inside<'a>(expected: u8, rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let (tag, contents) = element(rest)?;
+    (tag == expected).then_some(contents)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_element_says_how_long_it_is() {
+        for (head, length) in [
+            (&[4, 0][..], Some(0)),
+            (&[4, 0x7f], Some(0x7f)),
+            (&[4, 0x81, 0x80], Some(0x80)),
+            (&[4, 0x82, 1, 2], Some(0x102)),
+            (&[4, 0x83, 1, 0, 2], Some(0x1_0002)),
+            (&[4, 0x84, 0, 0, 0, 2], None),
+            (&[4, 0x80], None),
+            (&[4, 0xff], None),
+        ] {
+            let bytes = [head, &[7; 0x1_0002]].concat();
+            let mut rest = &bytes[..];
+            let taken = element(&mut rest).map(|(tag, contents)| (tag, contents.len()));
+            assert_eq!(taken, length.map(|length| (4, length)), "{head:x?}");
+            if let Some(length) = length {
+                assert_eq!(rest.len(), bytes.len() - head.len() - length);
+                let cut = &bytes[..(head.len() + length).saturating_sub(1)];
+                assert_eq!(element(&mut &*cut), None, "{head:x?}");
+            }
+        }
+    }
+}

@@ -1,0 +1,27 @@
+//! Reads a file that people write, and no more of it than such a file has.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+
+use roomcast_core::limits::CONFIG_FILE_BYTES_MAX;
+
+/// What is in a file. Blocks.
+///
+/// # Errors
+/// Why it cannot be had, as the end of a sentence that begins with the file's name.
+pub fn read_given(path: &Path) -> Result<Vec<u8>, String> {
+    let unreadable = |error: std::io::Error| format!("cannot be read: {error}");
+    let mut bytes = Vec::new();
+    let file = File::open(path).map_err(unreadable)?;
+    file.take(CONFIG_FILE_BYTES_MAX + 1)
+        .read_to_end(&mut bytes)
+        .map_err(unreadable)?;
+    match bytes.len() as u64 > CONFIG_FILE_BYTES_MAX {
+        true => Err(format!(
+            "is larger than {} KiB",
+            CONFIG_FILE_BYTES_MAX / 1024
+        )),
+        false => Ok(bytes),
+    }
+}

@@ -1,0 +1,223 @@
+//! What operators keep in files that may change while the node runs: tokens, keys, certificates,
+//! permissions. A changed file is read again within seconds; one that is wrong is refused as a
+//! whole, and what was read before stays in force.
+
+use std::fmt;
+use std::fs::Metadata;
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::RwLock;
+use tokio::time::{MissedTickBehavior, interval};
+use tokio_util::sync::CancellationToken;
+
+use crate::metrics;
+
+/// How often files are looked at. Kubernetes itself takes up to a minute to bring a new Secret.
+const LOOK: Duration = Duration::from_secs(2);
+
+/// Reads the files anew. Blocks. The error says what is wrong, without any secret.
+type Read<T> = dyn Fn() -> Result<T, String> + Send + Sync;
+
+/// What was read last from files that may change. Clones share it.
+pub struct Watched<T> {
+    shared: Arc<Shared<T>>,
+}
+
+struct Shared<T> {
+    /// The configuration key that names the files; labels the metric.
+    key: &'static str,
+    /// The files, as the operator wrote them: links are followed at each look, for Kubernetes
+    /// changes a Secret by turning a link.
+    paths: Vec<PathBuf>,
+    value: RwLock<Arc<T>>,
+    /// How the files looked before they were read for `value`.
+    seen: Vec<Option<Look>>,
+    read: Box<Read<T>>,
+}
+
+/// Tells a file that was changed or replaced from what it was.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Look {
+    device: u64,
+    inode: u64,
+    bytes: u64,
+    changed: (i64, i64),
+}
+
+impl<T> Clone for Watched<T> {
+    fn clone(&self) -> Self {
+        let shared = Arc::clone(&self.shared);
+        Self { shared }
+    }
+}
+
+/// Names its files, not what is in them: that may be secret.
+impl<T> fmt::Debug for Watched<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Watched").field(&self.shared.paths).finish()
+    }
+}
+
+impl<T: Send + Sync + 'static> Watched<T> {
+    /// Reads the files for the first time. Blocks.
+    ///
+    /// # Errors
+    /// What `read` says.
+    pub fn open(
+        key: &'static str,
+        paths: Vec<PathBuf>,
+        read: impl Fn() -> Result<T, String> + Send + Sync + 'static,
+    ) -> Result<Self, String> {
+        // Looked at first: a change during the reading is seen at the next look.
+        let seen = paths.iter().map(look).collect();
+        let value = RwLock::new(Arc::new(read()?));
+        let read = Box::new(read);
+        let shared = Shared {
+            key,
+            paths,
+            value,
+            seen,
+            read,
+        };
+        Ok(Self {
+            shared: Arc::new(shared),
+        })
+    }
+
+    /// What is in force now.
+    pub fn get(&self) -> Arc<T> {
+        Arc::clone(&self.shared.value.read())
+    }
+
+    /// Looks after the files until told to stop; `changed` is called with each new value after it
+    /// came into force.
+    pub async fn watch(&self, stop: CancellationToken, changed: impl Fn(&Arc<T>) + Send) {
+        let mut seen = self.shared.seen.clone();
+        let mut looks = interval(LOOK);
+        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => return,
+                _ = looks.tick() => {}
+            }
+            let shared = Arc::clone(&self.shared);
+            let known = seen.clone();
+            let read = move || shared.read_if_changed(&known);
+            let Ok(Some((now, outcome))) = tokio::task::spawn_blocking(read).await else {
+                continue;
+            };
+            seen = now;
+            if let Some(value) = self.take(outcome) {
+                changed(&value);
+            }
+        }
+    }
+
+    /// Puts into force what was read, or says why not.
+    fn take(&self, outcome: Result<T, String>) -> Option<Arc<T>> {
+        let Shared { key, paths, .. } = &*self.shared;
+        match outcome {
+            Ok(value) => {
+                let value = Arc::new(value);
+                *self.shared.value.write() = Arc::clone(&value);
+                metrics::file_reloads(*key, "ok").increment(1);
+                metrics::file_refused(*key).set(0.0);
+                tracing::info!(key, ?paths, "a file changed and was read again");
+                Some(value)
+            }
+            Err(error) => {
+                metrics::file_reloads(*key, "refused").increment(1);
+                metrics::file_refused(*key).set(1.0);
+                tracing::error!(
+                    key,
+                    error,
+                    "a changed file is wrong: what was read before stays in force"
+                );
+                None
+            }
+        }
+    }
+}
+
+impl<T> Shared<T> {
+    #[allow(clippy::type_complexity, reason = "it is taken apart at once")]
+    fn read_if_changed(
+        &self,
+        known: &[Option<Look>],
+    ) -> Option<(Vec<Option<Look>>, Result<T, String>)> {
+        let now: Vec<_> = self.paths.iter().map(look).collect();
+        (now != known).then(|| (now, (self.read)()))
+    }
+}
+
+/// How a file looks now; `None`: it is not there.
+fn look(path: &PathBuf) -> Option<Look> {
+    let look = |file: Metadata| Look {
+        device: file.dev(),
+        inode: file.ino(),
+        bytes: file.size(),
+        changed: (file.ctime(), file.ctime_nsec()),
+    };
+    std::fs::metadata(path).ok().map(look)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::time::Instant;
+
+    use super::*;
+
+    fn number(path: &std::path::Path) -> Result<u32, String> {
+        let text = fs::read_to_string(path).map_err(|error| error.to_string())?;
+        text.trim().parse().map_err(|_| "is no number".to_owned())
+    }
+
+    async fn becomes(watched: &Watched<u32>, value: u32) {
+        let start = Instant::now();
+        while *watched.get() != value {
+            assert!(start.elapsed().as_secs() < 30, "still {}", watched.get());
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    #[tokio::test]
+    async fn a_changed_file_comes_into_force_and_a_wrong_one_does_not() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("number");
+        let read = {
+            let path = path.clone();
+            move || number(&path)
+        };
+        fs::write(&path, "x").unwrap();
+        assert!(Watched::open("key", vec![path.clone()], read.clone()).is_err());
+
+        fs::write(&path, "1").unwrap();
+        let watched = Watched::open("key", vec![path.clone()], read).unwrap();
+        let (stop, (told, mut heard)) = (CancellationToken::new(), tokio::sync::mpsc::channel(9));
+        let watch = {
+            let (watched, stop) = (watched.clone(), stop.clone());
+            tokio::spawn(async move {
+                watched
+                    .watch(stop, |value| told.try_send(**value).unwrap())
+                    .await;
+            })
+        };
+        fs::write(&path, "2").unwrap();
+        becomes(&watched, 2).await;
+        fs::write(&path, "wrong").unwrap();
+        tokio::time::sleep(LOOK + LOOK / 2).await;
+        assert_eq!(*watched.get(), 2);
+        // As editors and Kubernetes replace a file.
+        fs::write(directory.path().join("new"), "3").unwrap();
+        fs::rename(directory.path().join("new"), &path).unwrap();
+        becomes(&watched, 3).await;
+        stop.cancel();
+        watch.await.unwrap();
+        assert_eq!((heard.recv().await, heard.recv().await), (Some(2), Some(3)));
+    }
+}

@@ -1,0 +1,35 @@
+//! Infrastructure that the node's other crates share. This crate contains no protocol logic.
+//!
+//! - `clock`: the wall clock.
+//! - `denials`: recently rejected clients, for diagnostics.
+//! - `der`: a minimal DER reader.
+//! - `files`: atomic replacement of files, and files that are reloaded when they change.
+//! - `https`: the client for outgoing HTTP requests.
+//! - `late`: a cell that is filled after start-up.
+//! - `listener`: binding and accepting TCP connections.
+//! - `logging`: the server log, its filter and its throttle.
+//! - `metrics`: the table of all metrics.
+//! - `opaque`: a shared pointer that shortens compile times.
+//! - `process`: signals, the open-file limit and resource usage.
+//! - `rates`: rate limiters.
+//! - `shutdown`: cancellation and tracking of tasks.
+//! - `tls`: certificates and TLS for every port.
+//! - `traces`: OpenTelemetry traces of events.
+
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+pub mod clock;
+pub mod denials;
+pub mod der;
+pub mod files;
+pub mod https;
+pub mod late;
+pub mod listener;
+pub mod logging;
+pub mod metrics;
+pub mod opaque;
+pub mod process;
+pub mod rates;
+pub mod shutdown;
+pub mod tls;
+pub mod traces;

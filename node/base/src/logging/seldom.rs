@@ -1,0 +1,119 @@
+//! Says once a minute, with a count, what may happen to thousands of clients at once.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use roomcast_core::limits;
+
+/// How long the first line waits for others that belong to it: a burst is one line with its count.
+const GATHER: Duration = Duration::from_secs(1);
+/// From one line about a subject to the next.
+const EVERY: Duration = Duration::from_secs(60);
+/// What stands for the subjects beyond the limit: clients may choose their names.
+const OTHERS: &str = "(others)";
+
+/// One kind of event, counted by subject: a namespace, a URL.
+#[derive(Debug)]
+pub struct Seldom {
+    /// What has not been said yet, for each subject that has a line a minute.
+    unsaid: Mutex<BTreeMap<String, u64>>,
+}
+
+impl Seldom {
+    pub const fn new() -> Self {
+        Self {
+            unsaid: Mutex::new(BTreeMap::new()),
+        }
+    }
+
+    /// Counts an event; `say` is told its subject and how many there were since the last line.
+    pub fn count(&'static self, subject: &str, say: fn(&str, u64)) {
+        let subject = {
+            let mut unsaid = self.unsaid.lock();
+            let is_full = unsaid.len() >= limits::SELDOM_SUBJECTS_MAX;
+            let subject = match is_full && !unsaid.contains_key(subject) {
+                true => OTHERS,
+                false => subject,
+            };
+            if let Some(count) = unsaid.get_mut(subject) {
+                *count += 1;
+                return;
+            }
+            unsaid.insert(subject.to_owned(), 1);
+            subject.to_owned()
+        };
+        tokio::spawn(async move {
+            tokio::time::sleep(GATHER).await;
+            while let Some(count) = self.take(&subject) {
+                say(&subject, count);
+                tokio::time::sleep(EVERY).await;
+            }
+        });
+    }
+
+    /// What has to be said now; a subject that was quiet for a minute is forgotten.
+    fn take(&self, subject: &str) -> Option<u64> {
+        let mut unsaid = self.unsaid.lock();
+        let count = unsaid.get_mut(subject).map(std::mem::take)?;
+        if count == 0 {
+            unsaid.remove(subject);
+            return None;
+        }
+        Some(count)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    static SAID: Mutex<Vec<(String, u64)>> = Mutex::new(Vec::new());
+
+    fn say(subject: &str, count: u64) {
+        SAID.lock().push((subject.to_owned(), count));
+    }
+
+    /// What was said since the last call, in the order of subjects.
+    fn said() -> Vec<(String, u64)> {
+        let mut said = std::mem::take(&mut *SAID.lock());
+        said.sort();
+        said
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn thousands_are_one_line_a_minute_with_their_count() {
+        static REFUSED: Seldom = Seldom::new();
+        for _ in 0..212 {
+            REFUSED.count("/support", say);
+        }
+        REFUSED.count("/chat", say);
+        tokio::time::sleep(2 * GATHER).await;
+        assert_eq!(
+            said(),
+            [("/chat".to_owned(), 1), ("/support".to_owned(), 212)]
+        );
+        for _ in 0..30 {
+            REFUSED.count("/support", say);
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        assert_eq!(said(), []);
+        tokio::time::sleep(EVERY).await;
+        assert_eq!(said(), [("/support".to_owned(), 30)]);
+        tokio::time::sleep(2 * EVERY).await;
+        assert!(
+            REFUSED.unsaid.lock().is_empty(),
+            "a quiet subject costs nothing"
+        );
+
+        for number in 0..2 * limits::SELDOM_SUBJECTS_MAX {
+            REFUSED.count(&format!("/{number}"), say);
+        }
+        tokio::time::sleep(2 * GATHER).await;
+        let lines = said();
+        assert_eq!(lines.len(), limits::SELDOM_SUBJECTS_MAX + 1);
+        let counts = lines.iter().map(|(_, count)| *count as usize);
+        assert_eq!(counts.sum::<usize>(), 2 * limits::SELDOM_SUBJECTS_MAX);
+    }
+}

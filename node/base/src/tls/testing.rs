@@ -1,0 +1,73 @@
+//! Certificates for tests, made as they are needed.
+
+use std::path::{Path, PathBuf};
+
+use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, date_time_ymd};
+
+use super::{CertificateFiles, MemberFiles};
+
+/// Signs certificates.
+pub struct Authority {
+    issuer: Issuer<'static, KeyPair>,
+    /// Its own certificate.
+    pub pem: String,
+}
+
+/// A certificate for `localhost` and its key.
+pub struct Issued {
+    pub(crate) der: Vec<u8>,
+    pub(crate) pem: String,
+    pub(crate) key: String,
+}
+
+impl Authority {
+    pub fn new() -> Self {
+        let mut params = CertificateParams::new(Vec::new()).unwrap();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let key = KeyPair::generate().unwrap();
+        let pem = params.self_signed(&key).unwrap().pem();
+        Self {
+            issuer: Issuer::new(params, key),
+            pem,
+        }
+    }
+
+    pub fn issue(&self) -> Issued {
+        self.issue_until(date_time_ymd(2049, 1, 1))
+    }
+
+    pub(crate) fn issue_until(&self, until: time::OffsetDateTime) -> Issued {
+        let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
+        params.not_after = until;
+        let key = KeyPair::generate().unwrap();
+        let certificate = params.signed_by(&key, &self.issuer).unwrap();
+        Issued {
+            der: certificate.der().to_vec(),
+            pem: certificate.pem(),
+            key: key.serialize_pem(),
+        }
+    }
+}
+
+impl Issued {
+    /// Writes both into a directory, over what is there.
+    pub fn write(&self, directory: &Path) -> CertificateFiles {
+        let files = CertificateFiles {
+            certificate: directory.join("tls.crt"),
+            key: directory.join("tls.key"),
+        };
+        std::fs::write(&files.certificate, &self.pem).unwrap();
+        std::fs::write(&files.key, &self.key).unwrap();
+        files
+    }
+}
+
+/// What makes a node a member, in a directory of its own.
+pub fn member(directory: &Path, authority: &Authority) -> MemberFiles {
+    let ca: PathBuf = directory.join("ca.crt");
+    std::fs::write(&ca, &authority.pem).unwrap();
+    MemberFiles {
+        own: authority.issue().write(directory),
+        ca,
+    }
+}

@@ -1,0 +1,64 @@
+//! What an operator's command trusts when it connects to a node.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, RootCertStore};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+
+use super::certificate::{provider, roots};
+use super::link::Link;
+
+/// Authorities; the names of a certificate count.
+#[derive(Clone)]
+pub struct Trust(TlsConnector);
+
+impl std::fmt::Debug for Trust {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Trust")
+    }
+}
+
+impl Trust {
+    /// Those of a PEM file.
+    ///
+    /// # Errors
+    /// What is wrong with it, as the end of a sentence that begins with its name.
+    pub fn file(path: &Path) -> Result<Self, String> {
+        Self::of(roots(path)?)
+    }
+
+    /// Those of this machine.
+    ///
+    /// # Errors
+    /// When it has none.
+    pub fn system() -> Result<Self, String> {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        match roots.is_empty() {
+            true => Err("this machine has no root certificates".to_owned()),
+            false => Self::of(roots),
+        }
+    }
+
+    fn of(roots: RootCertStore) -> Result<Self, String> {
+        let config = ClientConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .map_err(|error| error.to_string())?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        Ok(Self(TlsConnector::from(Arc::new(config))))
+    }
+
+    /// Secures a connection to `HOST:PORT`.
+    pub async fn secure(&self, address: &str, stream: TcpStream) -> io::Result<Link> {
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+        let host = host.trim_start_matches('[').trim_end_matches(']');
+        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        let stream = self.0.connect(name, stream).await?;
+        Ok(Link::Secured(Box::new(stream.into())))
+    }
+}

@@ -1,0 +1,144 @@
+//! Brings spans to a collector: OTLP over HTTP, in batches. A collector that is slow or away costs
+//! spans, never events.
+
+use std::io;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Request, Uri, header};
+use http_body_util::Full;
+use hyper_rustls::HttpsConnector;
+use hyper_util::client::legacy::{self, connect::HttpConnector};
+use hyper_util::rt::TokioExecutor;
+use prost::Message;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use super::otlp::{Attribute, OfResource, OfScope, Resource, Scope, Span, Traces};
+use super::trace;
+use crate::https;
+use crate::logging::{Seldom, with_causes};
+use crate::metrics;
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits;
+
+/// The path of traces below a collector's address.
+const PATH: &str = "/v1/traces";
+/// How long a batch waits for more.
+const GATHER: Duration = Duration::from_secs(2);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+
+static SPANS: OnceLock<mpsc::Sender<Span>> = OnceLock::new();
+static FAILED: Seldom = Seldom::new();
+
+/// Takes a span along, if there is room.
+pub(super) fn send(span: Span) {
+    let is_taken = SPANS
+        .get()
+        .is_some_and(|spans| spans.try_send(span).is_ok());
+    if !is_taken {
+        metrics::spans("dropped").increment(1);
+    }
+}
+
+/// From now on one event in `one_in` is traced, and told to the collector at `endpoint`. A process
+/// has one collector: later calls change nothing.
+///
+/// # Errors
+/// When it is reached over TLS and this machine has no root certificates.
+pub fn start(
+    endpoint: &Uri,
+    one_in: u32,
+    node: NodeId,
+) -> io::Result<impl Future<Output = ()> + Send + 'static> {
+    let is_secured = endpoint.scheme_str() == Some("https");
+    let connector = https::connector(is_secured, ANSWER_TIMEOUT)?;
+    let (spans, waiting) = mpsc::channel(limits::SPANS_WAITING_MAX);
+    let is_first = SPANS.set(spans).is_ok();
+    let base = endpoint.to_string();
+    let collector = Collector {
+        http: legacy::Client::builder(TokioExecutor::new()).build(connector),
+        url: format!("{}{PATH}", base.trim_end_matches('/')),
+        node,
+    };
+    if is_first {
+        trace::begin(one_in);
+    }
+    Ok(async move {
+        if is_first {
+            collector.run(waiting).await;
+        }
+    })
+}
+
+struct Collector {
+    http: legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    url: String,
+    node: NodeId,
+}
+
+impl Collector {
+    async fn run(self, mut waiting: mpsc::Receiver<Span>) {
+        let mut batch = Vec::new();
+        while let Some(first) = waiting.recv().await {
+            batch.push(first);
+            let more = async {
+                while batch.len() < limits::SPANS_PER_BATCH_MAX {
+                    match waiting.recv().await {
+                        Some(span) => batch.push(span),
+                        None => return,
+                    }
+                }
+            };
+            if timeout(GATHER, more).await.is_err() {
+                tracing::trace!("no more spans came");
+            }
+            let count = batch.len() as u64;
+            match self.tell(std::mem::take(&mut batch)).await {
+                Ok(()) => metrics::spans("sent").increment(count),
+                Err(why) => {
+                    metrics::spans("failed").increment(count);
+                    FAILED.count(&format!("{}: {why}", self.url), |what, count| {
+                        tracing::warn!(what, count, "traces are not taken");
+                    });
+                }
+            }
+        }
+    }
+
+    async fn tell(&self, spans: Vec<Span>) -> Result<(), String> {
+        let version = env!("CARGO_PKG_VERSION");
+        let resource = Resource {
+            attributes: vec![
+                Attribute::text("service.name", "roomcast"),
+                Attribute::text("service.version", version),
+                Attribute::text("service.instance.id", format!("node {}", self.node)),
+            ],
+        };
+        let scope = Scope {
+            name: "roomcast".to_owned(),
+            version: version.to_owned(),
+        };
+        let traces = Traces {
+            resources: vec![OfResource {
+                resource: Some(resource),
+                scopes: vec![OfScope {
+                    scope: Some(scope),
+                    spans,
+                }],
+            }],
+        };
+        let request = Request::post(&self.url)
+            .header(header::CONTENT_TYPE, "application/x-protobuf")
+            .body(Full::new(traces.encode_to_vec().into()))
+            .map_err(|error| error.to_string())?;
+        let answer = timeout(ANSWER_TIMEOUT, self.http.request(request)).await;
+        let answer = answer.map_err(|_| "no answer in time".to_owned())?;
+        let answer = answer.map_err(|error| with_causes(&error))?;
+        match answer.status().is_success() {
+            true => Ok(()),
+            false => Err(format!("status {}", answer.status())),
+        }
+    }
+}

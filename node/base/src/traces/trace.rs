@@ -1,0 +1,126 @@
+//! Which events are traced, and what is told of them.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, SystemTime};
+
+use roomcast_proto::offset::Offset;
+use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128};
+
+use super::export;
+use super::otlp::{Attribute, Span};
+
+/// What makes the id of the span that all others of its trace hang from.
+const ROOT_SEED: u64 = 1;
+/// Rooms that a span names.
+const ROOMS_MAX: usize = 5;
+
+/// One event in so many is traced; 0: none.
+static ONE_IN: AtomicU32 = AtomicU32::new(0);
+
+/// From now on events are traced.
+pub(super) fn begin(one_in: u32) {
+    ONE_IN.store(one_in, Ordering::Relaxed);
+}
+
+/// Whether any event is traced.
+pub fn are_on() -> bool {
+    ONE_IN.load(Ordering::Relaxed) > 0
+}
+
+/// The trace of one event.
+#[derive(Debug, Clone, Copy)]
+pub struct Trace {
+    id: u128,
+    offset: Offset,
+}
+
+/// The trace of the event at an offset; `None` when it is not traced.
+pub fn of_event(offset: Offset) -> Option<Trace> {
+    let one_in = ONE_IN.load(Ordering::Relaxed);
+    if one_in == 0 {
+        return None;
+    }
+    let mut place = [0; 20];
+    place[..8].copy_from_slice(&offset.epoch.to_be_bytes());
+    place[8..16].copy_from_slice(&offset.index.to_be_bytes());
+    place[16..].copy_from_slice(&offset.op.to_be_bytes());
+    let id = xxh3_128(&place);
+    let is_one = id.is_multiple_of(u128::from(one_in));
+    is_one.then_some(Trace { id, offset })
+}
+
+impl Trace {
+    /// The event was published by way of this node, and its sender has been answered; a repeated
+    /// publish found it in the log.
+    pub fn published(self, took: Duration, is_repeated: bool, mut about: Vec<Attribute>) {
+        about.push(Attribute::text("roomcast.offset", self.offset.to_string()));
+        match is_repeated {
+            false => self.send(self.root(), None, "publish", took, about),
+            true => self.send(
+                rand::random(),
+                Some(self.root()),
+                "publish again",
+                took,
+                about,
+            ),
+        }
+    }
+
+    /// The event has gone to this node's sockets.
+    pub fn delivered(self, took: Duration, sockets: u64, namespace: &str, rooms: &[Arc<str>]) {
+        let rooms: Vec<&str> = rooms.iter().take(ROOMS_MAX).map(|room| &**room).collect();
+        let about = vec![
+            Attribute::number("roomcast.sockets", sockets),
+            Attribute::text("roomcast.namespace", namespace),
+            Attribute::text("roomcast.rooms", rooms.join(", ")),
+        ];
+        self.send(rand::random(), Some(self.root()), "deliver", took, about);
+    }
+
+    fn root(self) -> u64 {
+        xxh3_64_with_seed(&self.id.to_be_bytes(), ROOT_SEED)
+    }
+
+    fn send(
+        self,
+        own: u64,
+        parent: Option<u64>,
+        name: &'static str,
+        took: Duration,
+        about: Vec<Attribute>,
+    ) {
+        let (trace, offset) = (format!("{:032x}", self.id), self.offset);
+        tracing::debug!(trace, %offset, ?took, "{name}");
+        let end = SystemTime::now();
+        export::send(Span::new(
+            (self.id, own, parent),
+            name,
+            (end - took, end),
+            about,
+        ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_node_chooses_the_same_events() {
+        let at = |index| Offset {
+            epoch: 7,
+            index,
+            op: 0,
+        };
+        assert!(of_event(at(1)).is_none(), "off");
+        begin(10);
+        let chosen: Vec<u64> = (0..10_000).filter(|i| of_event(at(*i)).is_some()).collect();
+        assert!((800..1200).contains(&chosen.len()), "{}", chosen.len());
+        let (first, again) = (at(chosen[0]), at(chosen[0]));
+        assert_eq!(of_event(first).unwrap().id, of_event(again).unwrap().id);
+        begin(1);
+        assert!((0..100).all(|i| of_event(at(i)).is_some()));
+        begin(0);
+    }
+}
