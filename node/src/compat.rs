@@ -19,3 +19,4 @@ pub mod process {
 
     pub use crate::app::logging::start_log;
 }
+pub use roomcast_engine as engine;

@@ -35,7 +35,6 @@
 mod auth;
 pub mod config;
 
-pub mod engine;
 mod peers;
 mod wal;
 
@@ -66,7 +65,7 @@ pub use cli::serve_config;
 #[doc(hidden)]
 pub use compat::*;
 pub use config::ServeConfig;
-pub use engine::{Forbidden, Handshake};
+pub use roomcast_engine::{Forbidden, Handshake};
 pub use socketio::{
     Ack, Admission, Answer, Answers, Binary, Broadcast, Call, Code, Connect, ConnectNext, Event,
     EventNext, ExpiredSession, Extensions, Follow, FollowOptions, Followed, Io, Namespace,

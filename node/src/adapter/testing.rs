@@ -7,8 +7,9 @@ use parking_lot::Mutex;
 use roomcast_proto::socketio::Parser;
 
 use super::delivery::socket::{CatchUps, Identity, LocalSocket};
-use crate::engine::{Batch, Counters, Frames, OutboxLimits, SessionHandle, Sid, Written};
 use roomcast_core::ids::{Entropy, Pid, Position, SocketId};
+use roomcast_engine::outbox::{Batch, Written};
+use roomcast_engine::{Counters, Frames, OutboxLimits, SessionHandle, Sid};
 use roomcast_state::Event;
 
 /// A session whose outbox takes `frames_max` frames and is never written.

@@ -27,7 +27,6 @@ use crate::backend::{BackendDoor, BackendSettings, Backends};
 use crate::client_port::{ClientPort, ClientPortParts, Cors, HttpSettings, Readiness};
 use crate::config::{Mode, Policy, Role, ServeConfig};
 use crate::diagnostics::{self, Insight};
-use crate::engine::{DrainPace, Engine, EngineConfig};
 use crate::pubsub::{Permits, Pubsub};
 use crate::raft::{self, Outside, PeerAddress, Timings};
 use crate::socketio::{Clients, Door, Gate, NamespaceError, Namespaces, SharedHandler};
@@ -38,6 +37,7 @@ use roomcast_base::process;
 use roomcast_base::shutdown::Tasks;
 use roomcast_core::ids::Entropy;
 use roomcast_core::limits;
+use roomcast_engine::{DrainPace, Engine, EngineConfig};
 use tls::Secured;
 
 pub(crate) use page::router as page;

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::adapter::Adapter;
-use crate::engine::{CloseReason, CounterValues, Engine};
 use roomcast_base::metrics::{self, Metrics};
 use roomcast_base::process;
 use roomcast_core::ids::NodeId;
+use roomcast_engine::{CloseReason, CounterValues, Engine};
 
 const EVERY: Duration = Duration::from_secs(1);
 /// Ticks from one look at the groups' namespaces to the next: there may be many.

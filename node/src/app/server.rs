@@ -21,13 +21,13 @@ use crate::adapter::{Adapter, SettingsMemory};
 use crate::backend::Backends;
 use crate::backend::webhook;
 use crate::config::{ConfigErrors, Mode, Role, ServeConfig};
-use crate::engine::{Forbidden, Handshake};
 use crate::raft;
 use crate::socketio::{Gate, Io, Namespace, Namespaces, Routes};
 use roomcast_base::process::{self, EndSignals};
 use roomcast_base::shutdown::Tasks;
 use roomcast_core::ids::Entropy;
 use roomcast_core::limits;
+use roomcast_engine::{Forbidden, Handshake};
 
 /// How often a node that waits for its readiness is looked at.
 const READY_STEP: Duration = Duration::from_millis(5);

@@ -8,9 +8,9 @@ use serde_json::value::RawValue;
 
 use crate::api::messages;
 use crate::auth::jwt::Claims;
-use crate::engine::{Handshake, header_text};
 use crate::socketio::{Admission, Answers, OperationError, Recovery, Refusal, Rejection, Socket};
 use roomcast_core::limits;
+use roomcast_engine::{Handshake, header_text};
 
 /// A client's Engine.IO handshake.
 pub(super) fn handshake(handshake: &Handshake) -> api::Handshake {

@@ -19,7 +19,6 @@ use super::registry::{NotServed, Tie};
 use super::tying::{Untied, goes};
 use crate::api::messages;
 use crate::config::Policy;
-use crate::engine::CloseReason;
 use crate::pubsub::rooms_named;
 use crate::socketio::{
     Ack, Admission, Code, ConnectRequest, Decision, Event, ExpiredSession, Handler, Io, Known,
@@ -28,6 +27,7 @@ use crate::socketio::{
 use roomcast_base::logging::Seldom;
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
+use roomcast_engine::CloseReason;
 
 /// How many backends are told of an expired session at most, one after the other.
 const EXPIRED_TOLD_MAX: usize = 2;

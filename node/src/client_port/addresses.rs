@@ -6,11 +6,11 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use crate::config::{CountedAddresses, RatesConfig};
-use crate::engine::Refused;
 use roomcast_base::logging::Seldom;
 use roomcast_base::metrics;
 use roomcast_base::rates::{Buckets, Place, Places};
 use roomcast_core::limits;
+use roomcast_engine::Refused;
 
 static REACHED: Seldom = Seldom::new();
 

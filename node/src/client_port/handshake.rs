@@ -27,10 +27,10 @@ use super::pace::Paced;
 use super::polling::Owner;
 use super::port::{SessionPermit, Shared};
 use super::{polling, respond};
-use crate::engine::WebSocketConnection;
-use crate::engine::moving::RemoteSession;
-use crate::engine::{ClientKind, Denied, Handshake, Newcomer, Polling, Refused, Sid};
 use roomcast_core::limits;
+use roomcast_engine::WebSocketConnection;
+use roomcast_engine::moving::RemoteSession;
+use roomcast_engine::{ClientKind, Denied, Handshake, Newcomer, Polling, Refused, Sid};
 
 /// Transports a request may speak.
 const ENABLED: [Transport; 2] = [Transport::Polling, Transport::WebSocket];

@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 
 use parking_lot::Mutex;
 
-use crate::engine::Sid;
 use roomcast_core::limits;
+use roomcast_engine::Sid;
 
 /// On an answer: it is not to be sent, and its connection ends.
 #[derive(Debug, Clone, Copy, thiserror::Error)]

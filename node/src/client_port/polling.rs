@@ -16,9 +16,9 @@ use tokio::time::timeout;
 use super::compression::{Coding, compress};
 use super::handshake::Rejection;
 use super::port::{SessionPermit, Shared};
-use crate::engine::{Forwarded, Newcomer, Owners, Polling, Refused, RequestError, Sid};
 use roomcast_base::metrics;
 use roomcast_core::limits;
+use roomcast_engine::{Forwarded, Newcomer, Owners, Polling, Refused, RequestError, Sid};
 
 /// Opens a session; its first payload answers the handshake.
 pub(super) async fn open(

@@ -32,11 +32,11 @@ use super::pace::Pace;
 use super::remote;
 use super::respond;
 use super::settings::HttpSettings;
-use crate::engine::{CloseReason, DrainPace, Engine, Owners, Refused};
 use roomcast_base::rates::Place;
 use roomcast_base::shutdown::Tasks;
 use roomcast_base::tls::Link;
 use roomcast_core::limits;
+use roomcast_engine::{CloseReason, DrainPace, Engine, Owners, Refused};
 
 /// Where clients look for Engine.IO unless told otherwise; the trailing slash belongs to it, as in
 /// the reference.

@@ -5,7 +5,7 @@ use http::header::{CACHE_CONTROL, CONNECTION, CONTENT_TYPE, HeaderValue, RETRY_A
 use http::{Response, StatusCode};
 use roomcast_proto::engineio::HandshakeError;
 
-use crate::engine::Refused;
+use roomcast_engine::Refused;
 
 /// What every connection over the limit is told, before it is read.
 pub(super) const OVER_LIMIT: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nRetry-After: 1\r\n\

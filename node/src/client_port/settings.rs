@@ -11,9 +11,9 @@ use super::compression::Compression;
 use super::cors::Cors;
 use super::port::ENGINE_PATH;
 use crate::config::{HttpConfig, TrustedProxies};
-use crate::engine::Sid;
 use roomcast_base::tls::TlsPort;
 use roomcast_core::limits;
+use roomcast_engine::Sid;
 
 /// Settings of the Engine.IO path.
 #[derive(Debug, Clone)]

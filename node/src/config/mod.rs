@@ -28,6 +28,7 @@ mod offline;
 mod place;
 mod serve;
 
+mod engine;
 mod sections;
 
 mod overrides;

@@ -9,9 +9,9 @@ use super::arguments;
 use super::asker::{self, Asker};
 use super::refusal::Refusal;
 use crate::adapter::{Answer, LocalSocket};
-use crate::engine::Frames;
 use roomcast_base::denials::{self, Refused};
 use roomcast_core::ids::Position;
+use roomcast_engine::Frames;
 
 /// Answers one event, once. Dropped by a handler that panics, it answers with the code `internal`;
 /// dropped otherwise, it answers nothing, and the client's time-out runs.

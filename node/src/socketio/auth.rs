@@ -8,9 +8,9 @@ use roomcast_proto::socketio::plain;
 use serde_json::{Map, Value};
 
 use super::handler::Recovery;
-use crate::engine::Handshake;
 use roomcast_core::ids::Pid;
 use roomcast_core::limits;
+use roomcast_engine::Handshake;
 
 /// `auth.ack` of a client whose `ack` alone moves its cursor.
 const MANUAL: &str = "manual";

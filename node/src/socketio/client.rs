@@ -25,15 +25,15 @@ use super::socket::Socket;
 use super::turned_away::connection_full;
 use super::turns::Turns;
 use crate::adapter::{Adapter, Answer, Application, Disconnection};
-use crate::engine::moving::{Adopted, Departed};
-use crate::engine::{
-    Acceptor, CloseReason, Denied, Frames, Handler, Handshake, Message, Refused, SessionHandle,
-};
 use roomcast_base::late::Late;
 use roomcast_base::logging::Seldom;
 use roomcast_base::metrics;
 use roomcast_base::rates::{Bucket, Rate};
 use roomcast_core::limits;
+use roomcast_engine::moving::{Adopted, Departed};
+use roomcast_engine::{
+    Acceptor, CloseReason, Denied, Frames, Handler, Handshake, Message, Refused, SessionHandle,
+};
 
 static NOT_SERVED: Seldom = Seldom::new();
 

@@ -28,11 +28,11 @@ use super::turned_away::{
 };
 use super::turns::Turns;
 use crate::adapter::{Adapter, Attach, Attached, Completion, Failure, Group, LocalSocket, Opening};
-use crate::engine::{ClientKind, CloseReason, Frames, Handshake, SessionHandle};
 use roomcast_base::denials::{self, Refused};
 use roomcast_base::metrics;
 use roomcast_core::ids::{Pid, SocketId};
 use roomcast_core::limits;
+use roomcast_engine::{ClientKind, CloseReason, Frames, Handshake, SessionHandle};
 use roomcast_state::{GroupState, LEVEL_OF_RIGHTS, Refusal, ResumeRefusal};
 
 /// Pause before a connect that found no leader is tried again.

@@ -10,8 +10,8 @@ use http::HeaderMap;
 use tokio::time::timeout;
 
 use super::caught::caught;
-use crate::engine::{Denied, Forbidden, Handshake, Refused};
 use roomcast_core::limits;
+use roomcast_engine::{Denied, Forbidden, Handshake, Refused};
 
 type Allow = dyn Fn(Handshake) -> BoxFuture<'static, Result<HeaderMap, Forbidden>> + Send + Sync;
 

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::handler::{ConnectRequest, Rejection, Unadmitted};
 use crate::auth::jwt::{EXPIRED, Unproven};
 use crate::auth::tokens::{Tokens, Unverified, Verified};
-use crate::engine::Handshake;
+use roomcast_engine::Handshake;
 
 /// Whether a namespace lets clients in without a token.
 type TakesGuests = Arc<dyn Fn(&str) -> bool + Send + Sync>;

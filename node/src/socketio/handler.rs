@@ -15,7 +15,7 @@ use super::io::Io;
 use super::namespace::Outcome;
 use super::refusal::{Code, Refusal};
 use super::socket::Socket;
-use crate::engine::Handshake;
+use roomcast_engine::Handshake;
 
 /// One namespace's handlers. Those of one socket run in order; a slow one delays only its own
 /// socket.

@@ -28,10 +28,10 @@ use super::socket::Socket;
 use crate::adapter::{Asked, Attached, Disconnection, Frozen, Opening};
 use crate::auth::jwt::Claims;
 use crate::auth::tokens::Verified;
-use crate::engine::moving::{Adopted, Departed, Left};
-use crate::engine::{ClientKind, CloseReason, Handshake, SessionHandle};
 use roomcast_core::ids::Pid;
 use roomcast_core::limits;
+use roomcast_engine::moving::{Adopted, Departed, Left};
+use roomcast_engine::{ClientKind, CloseReason, Handshake, SessionHandle};
 
 impl Client {
     /// Waits until nothing is under way for any socket, then stops them all.

@@ -19,9 +19,9 @@ use super::slot::Slot;
 use super::socket::Socket;
 use crate::auth::jwt::Claims;
 use crate::auth::tokens::{LEEWAY, Unverified, Verified};
-use crate::engine::{CloseReason, SessionHandle};
 use roomcast_base::clock::unix_time;
 use roomcast_base::metrics;
+use roomcast_engine::{CloseReason, SessionHandle};
 
 /// The event that brings a fresh token.
 const TOKEN: &str = "token";

@@ -19,9 +19,9 @@ use super::handler::{Event, SharedHandler};
 use super::slots::Slots;
 use super::socket::Socket;
 use crate::adapter::{Disconnection, Holder};
-use crate::engine::{CloseReason, Frames};
 use roomcast_base::metrics;
 use roomcast_core::limits;
+use roomcast_engine::{CloseReason, Frames};
 
 /// Why a socket ends that the server disconnects.
 const KICKED: &str = "server namespace disconnect";

@@ -20,9 +20,9 @@ use super::operation::{Operation, OperationError};
 use super::slot::Slot;
 use super::target::{Origin, Rooms, Target};
 use crate::adapter::{Adapter, Answer, Answers, Group, LocalSocket, offset, socket_ref};
-use crate::engine::{CloseReason, Handshake};
 use roomcast_core::ids::Position;
 use roomcast_core::limits;
+use roomcast_engine::{CloseReason, Handshake};
 
 /// A live socket; cheap to clone. Operations on one that has gone fail with `Gone`.
 ///

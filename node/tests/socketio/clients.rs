@@ -48,7 +48,7 @@ async fn spoken(node: &Node, query: &str, headers: &str) -> Vec<String> {
 #[tokio::test]
 async fn offsets_are_for_clients_that_can_use_them() {
     let node = one_node(Options::default()).await;
-    let table = include_str!("../../testdata/clients.txt");
+    let table = include_str!("../../engine/testdata/clients.txt");
     let lines = table.lines();
     for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let parts: Vec<&str> = line.split(" | ").collect();

@@ -11,9 +11,9 @@ use super::fanout::Progress;
 use super::history::History;
 use super::replica::Replica;
 use super::socket::{Advanced, Interrupted, LocalSocket};
-use crate::engine::CloseReason;
 use roomcast_core::ids::{GroupId, Position};
 use roomcast_core::limits;
+use roomcast_engine::CloseReason;
 use roomcast_state::GroupState;
 
 /// Pause when the fan-out has seen an event that its published position does not cover yet.

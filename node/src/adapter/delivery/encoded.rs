@@ -6,8 +6,8 @@ use std::sync::Arc;
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::{Outgoing, Parser};
 
-use crate::engine::Frames;
 use roomcast_core::ids::Position;
+use roomcast_engine::Frames;
 use roomcast_state::Event;
 
 /// The encodings of one logged event, made when first asked for.

@@ -20,8 +20,8 @@ use crate::adapter::log::pending::Pending;
 use crate::adapter::nodes::requests::Requests;
 use crate::adapter::upkeep::acknowledge::OwnedSockets;
 use crate::adapter::upkeep::expiries::Expiries;
-use crate::engine::{CloseReason, Gathering};
 use roomcast_core::ids::{GroupId, Incarnation, Position, SocketId};
+use roomcast_engine::{CloseReason, Gathering};
 use roomcast_proto::socketio::Parser;
 use roomcast_state::{Effect, Event, OpResult};
 

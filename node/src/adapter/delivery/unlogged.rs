@@ -7,9 +7,9 @@ use std::sync::Arc;
 use roomcast_proto::socketio::Parser;
 
 use super::encoded::{event_frames, offset};
-use crate::engine::Frames;
 use roomcast_core::ids::Position;
 use roomcast_core::limits;
+use roomcast_engine::Frames;
 use roomcast_state::Event;
 
 /// How an event that is not logged is delivered.

@@ -8,8 +8,8 @@ use roomcast_proto::offset::Offset;
 use tokio::sync::oneshot;
 
 use crate::adapter::delivery::socket::{Asked, LocalSocket};
-use crate::engine::SessionHandle;
 use roomcast_core::ids::{Pid, SocketId};
+use roomcast_engine::SessionHandle;
 use roomcast_state::{Refusal, ResumeRefusal};
 
 /// The outcome of an operation.

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::Unverified;
 use crate::auth::jwt::Refused;
 use crate::config::TokenCookie;
-use crate::engine::Handshake;
+use roomcast_engine::Handshake;
 
 /// The code of a cookie that another origin's page has sent.
 const ORIGIN_FORBIDDEN: &str = "origin_forbidden";

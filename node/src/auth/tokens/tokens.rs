@@ -11,11 +11,11 @@ use super::provider::Provider;
 use super::source;
 use crate::auth::jwt::{Expected, Keys, Proof, Refused, Unproven, Verified};
 use crate::config::{JwtConfig, TokenCookie, jwt_public_keys, jwt_secrets};
-use crate::engine::Handshake;
 use roomcast_base::clock::unix_time;
 use roomcast_base::files::Watched;
 use roomcast_base::metrics;
 use roomcast_base::shutdown::Tasks;
+use roomcast_engine::Handshake;
 
 const NO_SECRET: &str = "it is signed with a secret (HS256), and this server has none: \
     jwt-secret-file";

@@ -10,9 +10,9 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
-use crate::engine::{Handshake, header_text};
 use crate::pubsub::names;
 use crate::socketio::{Event, Recovery, Socket};
+use roomcast_engine::{Handshake, header_text};
 
 /// The body of a request.
 #[derive(Debug, Serialize)]

@@ -7,7 +7,7 @@ use flate2::read::{GzDecoder, ZlibDecoder};
 use super::polling::{POLLING, begin};
 use super::*;
 use crate::client_port::Compression;
-use crate::engine::{SessionHandle, Sid};
+use roomcast_engine::{SessionHandle, Sid};
 
 fn session(port: &ClientPort, sid: &str) -> SessionHandle {
     let sid = Sid::parse(sid).unwrap();

@@ -4,8 +4,8 @@
 use super::moving::Way;
 use super::polling::{POLLING, answer, begin, begin_get, get, post, reply};
 use super::*;
-use crate::engine::moving::RemoteSession;
-use crate::engine::{Forwarded, RequestError, Sid};
+use roomcast_engine::moving::RemoteSession;
+use roomcast_engine::{Forwarded, RequestError, Sid};
 
 /// The one other node, while it is there.
 pub(super) struct Other(pub(super) Mutex<Option<Arc<Engine>>>);

@@ -27,15 +27,15 @@ use tokio::time::timeout;
 
 use self::moving::{Leaves, Leaving};
 use super::{ClientPort, ClientPortParts, Cors, HttpSettings, Readiness, listener};
-use crate::engine::moving::{Adopted, Departed};
-use crate::engine::{
-    Acceptor, ClientKind, CloseReason, DrainPace, Engine, EngineConfig, Forbidden, Frames, Handler,
-    Handshake, Message, Owners, Refused, SessionHandle,
-};
 use crate::testing::steady_clock;
 use roomcast_base::shutdown::Tasks;
 use roomcast_core::ids::Entropy;
 use roomcast_core::limits;
+use roomcast_engine::moving::{Adopted, Departed};
+use roomcast_engine::{
+    Acceptor, ClientKind, CloseReason, DrainPace, Engine, EngineConfig, Forbidden, Frames, Handler,
+    Handshake, Message, Owners, Refused, SessionHandle,
+};
 
 const UPGRADE: &str = "Host: a\r\nConnection: keep-alive, Upgrade\r\nUpgrade: websocket\r\n\
     Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n";

@@ -9,7 +9,7 @@ use super::upgrade::{expect_closed, hear, probed, say, upgraded, websocket};
 use super::*;
 use crate::client_port::Addresses;
 use crate::config::{CountedAddresses, RatesConfig, ServeConfig};
-use crate::engine::moving::{
+use roomcast_engine::moving::{
     Carried, Confirmed, Left, OwnerLost, RemoteProbe, RemoteSession, Taken,
 };
 

@@ -214,7 +214,7 @@ async fn packets_keep_their_order_across_the_upgrade() {
         let session = port
             .engine()
             .registry()
-            .get(&crate::engine::Sid::parse(&sid).unwrap());
+            .get(&roomcast_engine::Sid::parse(&sid).unwrap());
         let session = session.unwrap();
         let pushing = tokio::spawn(async move {
             for number in 0..COUNT {

@@ -6,11 +6,11 @@ use parking_lot::Mutex;
 use serde_json::Value;
 
 use crate::adapter::Answer;
-use crate::engine::Handshake;
 use crate::socketio::ack::Ack;
 use crate::socketio::handler::{Admission, ConnectRequest, Event};
 use crate::socketio::refusal::Refusal;
 use crate::socketio::socket::Socket;
+use roomcast_engine::Handshake;
 
 /// A client that wants to connect, or to resume, on its way through the connect middlewares. What
 /// they put into `admission` is who it is.

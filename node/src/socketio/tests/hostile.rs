@@ -2,9 +2,9 @@
 //! and leaves nothing behind.
 
 use super::*;
-use crate::engine::{CloseReason, EngineConfig};
 use crate::testing::steady_clock;
 use roomcast_base::metrics;
+use roomcast_engine::{CloseReason, EngineConfig};
 
 /// A node on which every namespace is open.
 async fn open_node(script: &Script) -> Node {

@@ -5,13 +5,13 @@ use bytes::Bytes;
 use super::super::testing::handshake;
 use super::*;
 use crate::adapter::testing::{session, texts};
-use crate::engine::moving::Departed;
-use crate::engine::{Message, SessionHandle};
+use roomcast_engine::moving::Departed;
+use roomcast_engine::{Message, SessionHandle};
 
 /// Frames of an outbox that nobody writes.
 const FRAMES: usize = 1000;
 
-type Client = Box<dyn crate::engine::Handler>;
+type Client = Box<dyn roomcast_engine::Handler>;
 
 async fn say(client: &mut Client, text: &'static str) {
     let text = Message::Text(Bytes::from_static(text.as_bytes()));
@@ -24,7 +24,7 @@ async fn hear(node: &Node, session: &SessionHandle) -> Vec<String> {
         .await;
     let depth = session.outbox_depth();
     let texts = texts(session);
-    session.outbox().written(crate::engine::outbox::Written {
+    session.outbox().written(roomcast_engine::outbox::Written {
         frames: depth.0,
         bytes: depth.1,
     });

@@ -7,8 +7,8 @@ use super::{Fanout, Sockets, deliver_to};
 use crate::adapter::delivery::encoded::{Encoded, offset};
 use crate::adapter::delivery::socket::{Identity, LocalSocket};
 use crate::adapter::log::completion::{Attach, Attached, Opening};
-use crate::engine::Frames;
 use roomcast_core::ids::{Incarnation, Position, SocketId};
+use roomcast_engine::Frames;
 use roomcast_state::{OpResult, ResumeRefusal, Verdict};
 
 impl<S: Sockets> Fanout<S> {

@@ -1,8 +1,8 @@
 //! How a socket ends on this node because the log says so.
 
 use super::{Fanout, Sockets};
-use crate::engine::CloseReason;
 use roomcast_core::ids::SocketId;
+use roomcast_engine::CloseReason;
 use roomcast_state::Effect;
 
 impl<S: Sockets> Fanout<S> {

@@ -14,8 +14,8 @@ use crate::adapter::delivery::socket::{Advanced, Asked};
 use crate::adapter::log::completion::{Attach, Attached, Failure, Opening};
 use crate::adapter::nodes::requests::Answer;
 use crate::adapter::testing::{Reader, event, id, outbox, session, texts};
-use crate::engine::SessionHandle;
 use roomcast_core::ids::Pid;
+use roomcast_engine::SessionHandle;
 use roomcast_state::{AckRequest, Refusal, ResumeRefusal, Verdict};
 
 /// Our incarnation, and another node's.

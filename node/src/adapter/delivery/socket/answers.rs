@@ -8,8 +8,8 @@ use std::sync::Arc;
 use super::delivery::{Delivery, Mode};
 use super::local::LocalSocket;
 use super::quota::Quota;
-use crate::engine::{CloseReason, Frames, PushError};
 use roomcast_core::ids::Position;
+use roomcast_engine::{CloseReason, Frames, PushError};
 
 /// Operations that handlers have issued for a socket, and the answers that wait for them: an answer
 /// leaves after the operations that were issued before it.

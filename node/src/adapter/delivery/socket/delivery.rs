@@ -9,9 +9,9 @@ use super::quota::Quota;
 use super::receipt::Receipt;
 use super::reorder_buffer::ReorderBuffer;
 use crate::adapter::delivery::unlogged::HeldTransients;
-use crate::engine::Frames;
 use roomcast_core::ids::Position;
 use roomcast_core::limits;
+use roomcast_engine::Frames;
 
 /// Room for what no replay brings.
 const HELD: Quota = Quota::new(

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 
 use super::local::LocalSocket;
-use crate::engine::Frames;
+use roomcast_engine::Frames;
 
 /// What has a socket on the floor above.
 pub(crate) trait Holder: fmt::Debug + Send + Sync + 'static {

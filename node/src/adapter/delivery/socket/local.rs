@@ -10,9 +10,9 @@ use tokio::sync::Notify;
 use super::delivery::{Delivery, Frozen, Mode};
 use super::ending::Ending;
 use crate::adapter::delivery::unlogged::{Stamped, UnloggedClass};
-use crate::engine::{Frames, PushError, SessionHandle};
 use roomcast_base::metrics;
 use roomcast_core::ids::{Incarnation, Pid, Position, SocketId};
+use roomcast_engine::{Frames, PushError, SessionHandle};
 
 /// One socket of this node. The fan-out pushes into it while it is live; its catch-up task while
 /// not.

@@ -1,6 +1,6 @@
 //! How much memory frames may take that are held for a socket.
 
-use crate::engine::Frames;
+use roomcast_engine::Frames;
 
 /// A bound on frames and bytes, and what is taken of it.
 #[derive(Debug, Clone, Copy)]

@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::quota::Quota;
-use crate::engine::Frames;
 use roomcast_core::ids::Position;
+use roomcast_engine::Frames;
 
 /// Frames and their place.
 #[derive(Debug)]

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use super::delivery::{Delivery, Mode};
 use super::local::LocalSocket;
 use super::quota::Quota;
-use crate::engine::{CloseReason, Frames, PushError};
 use roomcast_core::ids::Position;
 use roomcast_core::limits;
+use roomcast_engine::{CloseReason, Frames, PushError};
 
 /// Room for live events that are held near the end of a replay.
 const EVENTS_HELD: Quota = Quota::new(

@@ -14,9 +14,9 @@ use super::questions::Asked;
 use super::replay::{Advanced, Interrupted};
 use crate::adapter::delivery::unlogged::Stamped;
 use crate::adapter::testing::{event, identity, session, text, texts};
-use crate::engine::{Frames, SessionHandle};
 use roomcast_core::ids::Position;
 use roomcast_core::limits;
+use roomcast_engine::{Frames, SessionHandle};
 
 const LIVE: Result<Advanced, Interrupted> = Ok(Advanced::Live);
 

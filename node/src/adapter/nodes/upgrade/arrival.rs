@@ -9,12 +9,12 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 use super::{carry_both, from_wire, read_outcome, send_bytes, write_bytes};
-use crate::engine::moving::{Carried, OwnerLost, RemoteSession, Taken};
-use crate::engine::{RequestError, Sid};
 use crate::peers::Class;
 use crate::raft::Consensus;
 use roomcast_base::metrics;
 use roomcast_core::limits;
+use roomcast_engine::moving::{Carried, OwnerLost, RemoteSession, Taken};
+use roomcast_engine::{RequestError, Sid};
 
 /// An upgrade under way with the session's owner.
 struct Upgrade {

@@ -22,9 +22,9 @@ use tokio_stream::{Stream, StreamExt};
 pub(in crate::adapter) use arrival::begin;
 pub(in crate::adapter) use owner::serve;
 
-use crate::engine::moving::{Due, MovingSession};
-use crate::engine::{Frames, RequestError};
 use roomcast_core::limits;
+use roomcast_engine::moving::{Due, MovingSession};
+use roomcast_engine::{Frames, RequestError};
 
 /// What an owner answers to a request that it does not take.
 pub(in crate::adapter) fn outcome_of(error: RequestError) -> ForwardOutcome {

@@ -3,7 +3,7 @@
 use super::*;
 use crate::adapter::delivery::socket::Advanced;
 use crate::adapter::testing::{identity, live, session, text};
-use crate::engine::SessionHandle;
+use roomcast_engine::SessionHandle;
 
 fn at(index: u64) -> Position {
     Position::new(index, 0)

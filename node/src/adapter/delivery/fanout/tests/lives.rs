@@ -10,9 +10,9 @@ use super::super::*;
 use crate::adapter::log::completion::{Attach, Attached, Opening};
 use crate::adapter::log::proposer::encode;
 use crate::adapter::testing::texts;
-use crate::engine::{Counters, EngineConfig, SessionHandle, Sid};
 use crate::raft::{Committed, StateMachine};
 use roomcast_core::ids::{Entropy, Pid};
+use roomcast_engine::{Counters, EngineConfig, SessionHandle, Sid};
 
 const NODE: u64 = 1;
 

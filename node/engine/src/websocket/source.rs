@@ -12,9 +12,9 @@ use roomcast_proto::engineio::Packet;
 use roomcast_proto::websocket::{Decoder, Event, Limits};
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 
-use crate::engine::frames::Frames;
-use crate::engine::outbox::Outbox;
-use crate::engine::transport::{PacketSource, TransportError};
+use crate::frames::Frames;
+use crate::outbox::Outbox;
+use crate::transport::{PacketSource, TransportError};
 use roomcast_core::limits;
 
 /// Reads one connection.

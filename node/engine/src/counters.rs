@@ -110,15 +110,15 @@ impl Counters {
         self.outbox_full.fetch_add(1, Relaxed);
     }
 
-    pub(crate) fn handshake_refused(&self) {
+    pub fn handshake_refused(&self) {
         self.refused.fetch_add(1, Relaxed);
     }
 
-    pub(crate) fn handshake_bad(&self) {
+    pub fn handshake_bad(&self) {
         self.bad_handshakes.fetch_add(1, Relaxed);
     }
 
-    pub(crate) fn connection_refused(&self) {
+    pub fn connection_refused(&self) {
         self.connections_refused.fetch_add(1, Relaxed);
     }
 }

@@ -5,9 +5,9 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use super::request::RequestError;
-use crate::engine::engine::Engine;
-use crate::engine::moving::RemoteSession;
-use crate::engine::sid::Sid;
+use crate::engine::Engine;
+use crate::moving::RemoteSession;
+use crate::sid::Sid;
 
 /// A request on its way to the owner of its session.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -14,8 +14,8 @@ use super::super::polling::{Begun, Probe};
 use super::super::session::SessionHandle;
 use super::super::sid::Sid;
 use super::{Adopted, Carried, MovingSession, OwnerLost, RemoteSession, Taken};
-use crate::engine::engine::{Engine, WebSocketConnection};
-use crate::engine::session_task::SessionTask;
+use crate::engine::{Engine, WebSocketConnection};
+use crate::session_task::SessionTask;
 use roomcast_core::limits;
 
 impl Engine {

@@ -7,9 +7,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::oneshot;
 
 use super::request::RequestError;
-use crate::engine::moving::Departure;
-use crate::engine::outbox::{self, Outbox};
-use crate::engine::websocket::{WebSocketSink, WebSocketSource};
+use crate::moving::Departure;
+use crate::outbox::{self, Outbox};
+use crate::websocket::{WebSocketSink, WebSocketSource};
 
 /// The reading half of a WebSocket that took a session over, whatever stream it runs on.
 pub(super) type UpgradedSource = WebSocketSource<Box<dyn AsyncRead + Send + Unpin>>;
@@ -26,7 +26,8 @@ pub(super) type Waiting = oneshot::Sender<Result<Bytes, RequestError>>;
 
 /// One session's meeting place.
 #[derive(Default)]
-pub(crate) struct Link(Mutex<State>);
+#[allow(missing_debug_implementations, reason = "it holds a connection")]
+pub struct Link(Mutex<State>);
 
 #[derive(Default)]
 struct State {

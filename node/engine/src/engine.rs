@@ -106,7 +106,7 @@ impl Engine {
     }
 
     /// The same as a future that keeps nothing of what the opening took.
-    pub(crate) fn open_websocket<R, W>(
+    pub fn open_websocket<R, W>(
         &self,
         connection: WebSocketConnection<R, W>,
         client: Newcomer,
@@ -194,7 +194,7 @@ impl Engine {
     }
 
     /// The node has got its id. Before that it takes no sessions.
-    pub(crate) fn is_of(&self, node: NodeId) {
+    pub fn is_of(&self, node: NodeId) {
         self.node.store(node, Ordering::Relaxed);
     }
 

@@ -92,7 +92,7 @@ pub(super) fn kept(headers: &HeaderMap) -> HeaderMap {
 }
 
 /// A header's value as text: UTF-8, or else what HTTP once was, where each byte is a character.
-pub(crate) fn header_text(value: &HeaderValue) -> Cow<'_, str> {
+pub fn header_text(value: &HeaderValue) -> Cow<'_, str> {
     match std::str::from_utf8(value.as_bytes()) {
         Ok(text) => text.into(),
         Err(_) => value.as_bytes().iter().copied().map(char::from).collect(),
@@ -102,7 +102,7 @@ pub(crate) fn header_text(value: &HeaderValue) -> Cow<'_, str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::Handshake;
+    use crate::Handshake;
 
     fn handshake(headers: &[(&'static str, &[u8])]) -> Handshake {
         let mut map = HeaderMap::new();

@@ -7,7 +7,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::close::CloseReason;
-use crate::config;
 use roomcast_base::metrics;
 use roomcast_base::rates::{Bucket, Rate};
 use roomcast_core::limits;
@@ -27,15 +26,6 @@ impl IntakeLimits {
         events: None,
         bytes: None,
     };
-}
-
-impl From<&config::RatesConfig> for IntakeLimits {
-    fn from(config: &config::RatesConfig) -> Self {
-        Self {
-            events: config.events_per_connection,
-            bytes: config.bytes_per_connection,
-        }
-    }
 }
 
 /// What a session has sent lately.

@@ -43,7 +43,7 @@ impl fmt::Debug for dyn Wire {
 
 /// What such a write leaves to the session's task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Left {
+pub enum Left {
     Nothing,
     /// Whole frames, bytes in the connection's own buffer, or an error.
     Work,
@@ -89,7 +89,7 @@ pub struct Closed;
 
 /// The queue of one session.
 #[derive(Debug)]
-pub(crate) struct Outbox {
+pub struct Outbox {
     /// Everything behind the short lock.
     state: Mutex<State>,
     /// Wakes the session's task, whichever of its futures waits: see [`Outbox::wake_task`].
@@ -253,7 +253,7 @@ impl Outbox {
     }
 
     /// Notes whether the connection takes nothing more for now.
-    pub(crate) fn set_blocked(&self, blocked: bool) {
+    pub fn set_blocked(&self, blocked: bool) {
         self.state.lock().blocked = blocked;
     }
 
@@ -311,7 +311,7 @@ impl Outbox {
 
     /// Moves what is to be written into `batch`: control frames at `at` (after a frame that is half
     /// written), and, when the batch is empty, the whole queue behind them.
-    pub(crate) fn try_take(&self, batch: &mut Batch, at: usize) -> bool {
+    pub fn try_take(&self, batch: &mut Batch, at: usize) -> bool {
         self.state.lock().take(batch, at)
     }
 
@@ -352,7 +352,7 @@ impl Outbox {
     }
 
     /// Accounts for messages that were written.
-    pub(crate) fn written(&self, written: Written) {
+    pub fn written(&self, written: Written) {
         let has_space = self.state.lock().account(written, self.limits);
         if has_space {
             self.space.notify_waiters();

@@ -6,8 +6,8 @@ use std::fmt;
 use bytes::Bytes;
 
 use super::link::Link;
-use crate::engine::close::CloseReason;
-use crate::engine::session::SessionHandle;
+use crate::close::CloseReason;
+use crate::session::SessionHandle;
 
 /// Why a request gets nothing of its session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

@@ -110,7 +110,7 @@ impl ClientKind {
     }
 
     /// How many attachments its client can be expected to take in one packet.
-    pub(crate) const fn attachments_max(self) -> usize {
+    pub const fn attachments_max(self) -> usize {
         match self {
             Self::Roomcast | Self::Bare => Limits::CLIENT.attachments_max,
             // The libraries of JavaScript and Python have one parser for both ends.
@@ -147,12 +147,7 @@ impl ClientKind {
     }
 
     /// Judges a handshake; `query` is the part of its URL behind `?`, as it came.
-    pub(crate) fn judge(
-        query: &str,
-        headers: &HeaderMap,
-        transport: Transport,
-        now: SystemTime,
-    ) -> Self {
+    pub fn judge(query: &str, headers: &HeaderMap, transport: Transport, now: SystemTime) -> Self {
         let agent = text(headers, USER_AGENT).unwrap_or_default();
         if query
             .split('&')

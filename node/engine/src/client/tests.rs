@@ -17,7 +17,7 @@ fn judge(query: &str, headers: &HeaderMap) -> ClientKind {
 
 #[test]
 fn each_library_is_known_by_its_handshake() {
-    let table = include_str!("../../../testdata/clients.txt");
+    let table = include_str!("../../testdata/clients.txt");
     let lines = table.lines();
     let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
     for line in lines {

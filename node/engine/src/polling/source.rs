@@ -8,9 +8,9 @@ use bytes::Bytes;
 use roomcast_proto::engineio::{Packet, payload};
 
 use super::link::{Link, Readable, UpgradedSource};
-use crate::engine::outbox::Outbox;
-use crate::engine::session::SessionHandle;
-use crate::engine::transport::{PacketSource, TransportError};
+use crate::outbox::Outbox;
+use crate::session::SessionHandle;
+use crate::transport::{PacketSource, TransportError};
 
 /// Reads one session.
 pub(crate) struct PollingSource {

@@ -8,6 +8,8 @@
 //! transports, and both of them; sessions that go on at another node; ids, and what all sessions
 //! share.
 
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
 mod engine;
 pub mod handler;
 
@@ -50,14 +52,12 @@ mod tests;
 pub use client::{ClientKind, Newcomer};
 pub use close::CloseReason;
 pub use counters::{CounterValues, Counters};
-pub(crate) use courier::Gathering;
+pub use courier::Gathering;
 pub use engine::{Engine, WebSocketConnection};
 pub use frames::Frames;
 pub use handler::{Acceptor, Denied, Forbidden, Handler, Handshake, Message, Refused};
-pub(crate) use headers::header_text;
+pub use headers::header_text;
 pub use intake::IntakeLimits;
-#[cfg(test)]
-pub(crate) use outbox::{Batch, Written};
 pub use outbox::{Closed, OutboxLimits, PushError};
 pub use polling::{Forwarded, Owners, Polling, RequestError, Upload};
 pub use registry::{DrainPace, Registry};

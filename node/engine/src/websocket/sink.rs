@@ -9,11 +9,11 @@ use std::task::{Context, Poll, Waker, ready};
 use parking_lot::Mutex;
 use tokio::io::AsyncWrite;
 
-use crate::engine::client::ClientKind;
-use crate::engine::close::CloseReason;
-use crate::engine::frames::Frames;
-use crate::engine::outbox::{Batch, Left, Wire, Written};
-use crate::engine::transport::FrameSink;
+use crate::client::ClientKind;
+use crate::close::CloseReason;
+use crate::frames::Frames;
+use crate::outbox::{Batch, Left, Wire, Written};
+use crate::transport::FrameSink;
 use roomcast_core::limits;
 
 /// Writes one connection.

@@ -13,12 +13,12 @@ use tracing::debug;
 
 use super::link::{CLOSE, Link, NOOP, UpgradedSink, Writable};
 use super::request::RequestError;
-use crate::engine::client::ClientKind;
-use crate::engine::close::CloseReason;
-use crate::engine::frames::Frames;
-use crate::engine::outbox::{Batch, Wire, Written};
-use crate::engine::session::SessionHandle;
-use crate::engine::transport::FrameSink;
+use crate::client::ClientKind;
+use crate::close::CloseReason;
+use crate::frames::Frames;
+use crate::outbox::{Batch, Wire, Written};
+use crate::session::SessionHandle;
+use crate::transport::FrameSink;
 use roomcast_core::limits;
 
 /// Writes one session.

@@ -3,7 +3,7 @@
 use tokio::time::{Instant, sleep, timeout};
 
 use super::*;
-use crate::engine::PushError;
+use crate::PushError;
 
 async fn answer_ping(rig: &mut Rig) {
     assert_eq!(rig.frame().await, (0x81, b"2".to_vec()));
@@ -284,7 +284,7 @@ async fn a_drain_closes_at_its_pace() {
     tokio::task::yield_now().await;
     assert_eq!(rig.engine.registry().count(), 11);
     let start = Instant::now();
-    let pace = crate::engine::DrainPace {
+    let pace = crate::DrainPace {
         sessions_per_second: 5,
     };
     rig.engine

@@ -22,7 +22,6 @@ use super::moving::Departure;
 use super::outbox::{Carrier, Closed, Outbox, OutboxLimits, PushError};
 use super::polling::Link;
 use super::sid::Sid;
-use crate::config;
 use roomcast_core::limits;
 
 /// Settings of all sessions of a node; immutable.
@@ -54,22 +53,6 @@ impl EngineConfig {
             outbox: OutboxLimits {
                 bytes_max: limits::OUTBOX_BYTES_MAX,
                 frames_max: limits::OUTBOX_FRAMES_MAX,
-            },
-            intake: IntakeLimits::NONE,
-        }
-    }
-}
-
-impl From<&config::EngineConfig> for EngineConfig {
-    fn from(config: &config::EngineConfig) -> Self {
-        Self {
-            ping_interval: config.ping_interval,
-            ping_timeout: config.ping_timeout,
-            connect_timeout: config.connect_timeout,
-            max_payload: config.max_payload,
-            outbox: OutboxLimits {
-                bytes_max: config.outbox_bytes_max,
-                frames_max: config.outbox_frames_max,
             },
             intake: IntakeLimits::NONE,
         }
@@ -113,7 +96,7 @@ enum End {
 }
 
 impl SessionHandle {
-    pub(crate) fn new(
+    pub fn new(
         sid: Sid,
         limits: OutboxLimits,
         counters: Arc<Counters>,
@@ -204,7 +187,7 @@ impl SessionHandle {
     }
 
     /// Notes which kind of client it is: what its handshake said, or something that it said later.
-    pub(crate) fn set_client(&self, kind: ClientKind) {
+    pub fn set_client(&self, kind: ClientKind) {
         self.0.client.store(kind as u8, Relaxed);
     }
 
@@ -249,7 +232,7 @@ impl SessionHandle {
         self.0.link.as_deref()
     }
 
-    pub(crate) fn outbox(&self) -> &Outbox {
+    pub fn outbox(&self) -> &Outbox {
         &self.0.outbox
     }
 
@@ -257,7 +240,7 @@ impl SessionHandle {
         &self.0.counters
     }
 
-    pub(crate) fn is_in_namespace(&self) -> bool {
+    pub fn is_in_namespace(&self) -> bool {
         self.0.in_namespace.load(Relaxed)
     }
 
@@ -278,7 +261,7 @@ impl SessionHandle {
     }
 
     /// Completes when someone asked for the end. Polled in the session's task only.
-    pub(crate) async fn closing(&self) -> CloseReason {
+    pub async fn closing(&self) -> CloseReason {
         poll_fn(|cx| {
             self.0.outbox.register_task(cx);
             match *self.0.end.lock() {

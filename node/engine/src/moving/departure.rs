@@ -19,7 +19,7 @@ use super::super::polling::{Polling, RequestError, Upgrading, release};
 use super::super::session::SessionHandle;
 use super::super::sid::Sid;
 use super::{Departed, Due, Left, MovingSession};
-use crate::engine::engine::{Engine, WebSocketConnection};
+use crate::engine::{Engine, WebSocketConnection};
 use roomcast_core::limits;
 
 /// A session that its task has given up.

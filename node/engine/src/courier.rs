@@ -24,11 +24,11 @@ thread_local! {
 /// While it lives, what its thread pushes to idle connections waits for its end. It belongs to that
 /// thread, so no task can hold it while it waits.
 #[derive(Debug)]
-pub(crate) struct Gathering(PhantomData<*const ()>);
+pub struct Gathering(PhantomData<*const ()>);
 
 impl Gathering {
     /// On the runtime of the sessions.
-    pub(crate) fn begin() -> Self {
+    pub fn begin() -> Self {
         GATHERED.with_borrow_mut(|gathered| {
             gathered.get_or_insert_default();
         });

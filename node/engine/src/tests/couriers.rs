@@ -9,10 +9,10 @@ use tokio::io::{AsyncReadExt, BufWriter};
 use tokio::time::sleep;
 
 use super::{PIPE_BYTES, Rig, masked, message_frame, opened, rig, rig_with, small};
-use crate::engine::outbox::{Batch, Outbox};
-use crate::engine::transport::FrameSink;
-use crate::engine::websocket::WebSocketSink;
-use crate::engine::{CloseReason, EngineConfig, Gathering, SessionHandle};
+use crate::outbox::{Batch, Outbox};
+use crate::transport::FrameSink;
+use crate::websocket::WebSocketSink;
+use crate::{CloseReason, EngineConfig, Gathering, SessionHandle};
 use roomcast_core::limits;
 
 /// Lets every task do what it can.
@@ -78,7 +78,7 @@ async fn a_frame_that_a_courier_has_begun_is_finished_before_anything_else() {
         if pings_first {
             // Its pong is there when the task takes over.
             rig.session.outbox().write_lent().unwrap();
-            let pong = crate::engine::Frames::websocket_pong(b"p");
+            let pong = crate::Frames::websocket_pong(b"p");
             rig.session.outbox().push_pong(pong);
         } else {
             settle().await;

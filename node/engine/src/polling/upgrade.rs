@@ -14,14 +14,14 @@ use tokio::time::{interval, timeout};
 use tracing::debug;
 
 use super::request::Polling;
-use crate::engine::client::ClientKind;
-use crate::engine::close::CloseReason;
-use crate::engine::engine::WebSocketConnection;
-use crate::engine::frames::Frames;
-use crate::engine::moving::Departure;
-use crate::engine::outbox::{Batch, Outbox, OutboxLimits};
-use crate::engine::transport::{FrameSink, PacketSource};
-use crate::engine::websocket::{WebSocketSink, WebSocketSource};
+use crate::client::ClientKind;
+use crate::close::CloseReason;
+use crate::engine::WebSocketConnection;
+use crate::frames::Frames;
+use crate::moving::Departure;
+use crate::outbox::{Batch, Outbox, OutboxLimits};
+use crate::transport::{FrameSink, PacketSource};
+use crate::websocket::{WebSocketSink, WebSocketSource};
 use roomcast_core::limits;
 
 type AnyRead = Box<dyn AsyncRead + Send + Unpin>;

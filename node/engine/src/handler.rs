@@ -172,11 +172,7 @@ pub struct Handshake {
 
 impl Handshake {
     /// Keeps the headers of a request that say something of its client.
-    pub(crate) fn new(
-        mut query: Vec<(String, String)>,
-        headers: &HeaderMap,
-        remote: SocketAddr,
-    ) -> Self {
+    pub fn new(mut query: Vec<(String, String)>, headers: &HeaderMap, remote: SocketAddr) -> Self {
         // It is kept for as long as its connection.
         query.shrink_to_fit();
         Self {
