@@ -20,3 +20,4 @@ pub mod process {
     pub use crate::app::logging::start_log;
 }
 pub use roomcast_engine as engine;
+pub use roomcast_raft as raft;

@@ -35,11 +35,6 @@
 mod auth;
 pub mod config;
 
-mod peers;
-mod wal;
-
-pub mod raft;
-
 pub mod adapter;
 
 mod backup;

@@ -31,12 +31,12 @@ use super::upkeep::held::Held;
 use super::upkeep::leaders::{self, Leaders};
 use super::upkeep::retention;
 use super::upkeep::settings::{self, Keeper, OwnSettings, SettingInForce, SettingsMemory};
-use crate::peers::{Outside, PeerAddress, PeerHandler};
-use crate::raft::{Config, Consensus, StartError, StateMachine};
 use roomcast_base::late::Late;
 use roomcast_core::ids::{Entropy, GroupId, NodeId, SocketId};
 use roomcast_core::limits;
 use roomcast_engine::Engine;
+use roomcast_raft::peers::{Outside, PeerAddress, PeerHandler};
+use roomcast_raft::{Config, Consensus, StartError, StateMachine};
 use roomcast_state::{Event, bucket_of};
 
 /// What the adapter needs to start.

@@ -28,9 +28,9 @@ use super::nodes::requests::Requests;
 use super::upkeep::acknowledge::OwnedSockets;
 use super::upkeep::expiries::Expiries;
 use super::upkeep::settings::Changes;
-use crate::raft::Consensus;
 use roomcast_core::ids::{Entropy, GroupId, NodeId, Position, SocketId};
 use roomcast_core::limits;
+use roomcast_raft::Consensus;
 use roomcast_state::{Event, GroupState};
 
 /// One group on this node.

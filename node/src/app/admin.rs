@@ -17,11 +17,11 @@ use crate::backend::{BackendDoor, Backends};
 use crate::backup;
 use crate::client_port::Readiness;
 use crate::config::ServeConfig;
-use crate::peers::PeerAddress;
-use crate::raft::{PeerContact, Waits};
 use roomcast_base::late::Late;
 use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_core::limits;
+use roomcast_raft::peers::PeerAddress;
+use roomcast_raft::{PeerContact, Waits};
 
 /// See the module's text. It answers before the node has started, too.
 pub(super) struct Admin {
@@ -280,7 +280,7 @@ impl AdminSource for Admin {
         if let Some(reason) = adapter.consensus().transfer_obstacle(group, to) {
             return Err(AdminError::Invalid(reason));
         }
-        let failed = |error: crate::raft::ProposeError| AdminError::Failed(error.to_string());
+        let failed = |error: roomcast_raft::ProposeError| AdminError::Failed(error.to_string());
         adapter.place_leader(group, to).await.map_err(failed)
     }
 

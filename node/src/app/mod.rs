@@ -28,7 +28,6 @@ use crate::client_port::{ClientPort, ClientPortParts, Cors, HttpSettings, Readin
 use crate::config::{Mode, Policy, Role, ServeConfig};
 use crate::diagnostics::{self, Insight};
 use crate::pubsub::{Permits, Pubsub};
-use crate::raft::{self, Outside, PeerAddress, Timings};
 use crate::socketio::{Clients, Door, Gate, NamespaceError, Namespaces, SharedHandler};
 use admin::Admin;
 use clients::ClientAccess;
@@ -38,6 +37,7 @@ use roomcast_base::shutdown::Tasks;
 use roomcast_core::ids::Entropy;
 use roomcast_core::limits;
 use roomcast_engine::{DrainPace, Engine, EngineConfig};
+use roomcast_raft::{Outside, PeerAddress, Timings};
 use tls::Secured;
 
 pub(crate) use page::router as page;
@@ -58,7 +58,7 @@ pub enum ServeError {
     },
     /// Consensus: founding, the data directory, the peer port.
     #[error(transparent)]
-    Consensus(#[from] raft::StartError),
+    Consensus(#[from] roomcast_raft::StartError),
     /// A file of the client bundle cannot be used.
     #[error(transparent)]
     Bundle(#[from] crate::client_port::BundleError),
@@ -281,7 +281,7 @@ fn adapter_start(
     // A free port that the system chose: nobody knew it when the list was written.
     let chosen = (config.peer_addr.port() == 0).then(|| peer.local_addr().ok());
     let own = chosen.flatten().map(|address| address.to_string());
-    let consensus = raft::Config {
+    let consensus = roomcast_raft::Config {
         node_id: config.node_id,
         data_dir: config.data_dir.clone(),
         is_gateway: config.role == Role::Gateway,
@@ -303,7 +303,7 @@ fn adapter_start(
         log_segment_bytes: limits::LOG_SEGMENT_BYTES,
         transfer_bytes_per_second: config.transfer_bytes_per_second,
         entropy: entropy.clone(),
-        on_fatal: raft::exit_process(),
+        on_fatal: roomcast_raft::exit_process(),
     };
     let outside = Outside {
         advertised: advertised(config, own.as_ref()),

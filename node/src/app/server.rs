@@ -21,7 +21,6 @@ use crate::adapter::{Adapter, SettingsMemory};
 use crate::backend::Backends;
 use crate::backend::webhook;
 use crate::config::{ConfigErrors, Mode, Role, ServeConfig};
-use crate::raft;
 use crate::socketio::{Gate, Io, Namespace, Namespaces, Routes};
 use roomcast_base::process::{self, EndSignals};
 use roomcast_base::shutdown::Tasks;
@@ -317,7 +316,7 @@ impl ServerBuilder {
 fn numbered(config: ServeConfig, entropy: &Entropy) -> ServeConfig {
     let node_id = match config.role {
         Role::All | Role::Core => config.node_id,
-        Role::Gateway => raft::gateway_id(entropy),
+        Role::Gateway => roomcast_raft::gateway_id(entropy),
     };
     ServeConfig { node_id, ..config }
 }

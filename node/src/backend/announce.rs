@@ -16,9 +16,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::registry::Backend;
-use crate::peers::BackendsStream;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
+use roomcast_raft::peers::BackendsStream;
 
 /// See the module's text.
 #[derive(Debug)]

@@ -26,9 +26,9 @@ use super::routes::{Replies, Reply, What, goes_on};
 use super::stream::BackendStream;
 use super::tunnel::renumbered;
 use crate::adapter::BackendPeers;
-use crate::peers;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
+use roomcast_raft::peers;
 
 #[async_trait]
 impl BackendPeers for Hub {

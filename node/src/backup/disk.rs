@@ -13,10 +13,10 @@ use roomcast_proto::command::Command;
 use super::BackupError;
 use super::events;
 use super::file::{Encoder, Part, new_header};
-use crate::peers::PeerAddress;
-use crate::raft::offline::{LogEnd, Reserved, StoppedNode};
 use roomcast_core::ids::{Entropy, GroupId, NodeId};
 use roomcast_core::limits;
+use roomcast_raft::offline::{LogEnd, Reserved, StoppedNode};
+use roomcast_raft::peers::PeerAddress;
 use roomcast_state::GroupState;
 
 /// See the module's text.

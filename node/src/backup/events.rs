@@ -5,8 +5,8 @@ use bytes::Bytes;
 use roomcast_proto::backup as pb;
 use roomcast_proto::kept;
 
-use crate::raft::ENTRY_BYTES_MAX;
 use roomcast_core::limits;
+use roomcast_raft::ENTRY_BYTES_MAX;
 use roomcast_state::GroupState;
 
 /// An event that the state has and its entry has not.

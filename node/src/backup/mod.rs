@@ -23,8 +23,8 @@ pub(crate) use restore::{Founding, Restored, restore};
 
 use roomcast_proto::backup::{Group, Header};
 
-use crate::raft::offline::OfflineError;
 use roomcast_core::ids::GroupId;
+use roomcast_raft::offline::OfflineError;
 
 /// The end of the year 9999.
 pub(crate) const LAST_DATE_MS: u64 = 253_402_300_799_000;

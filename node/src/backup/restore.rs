@@ -14,9 +14,9 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::BackupError;
 use super::file::{FileError, Part, Reader};
-use crate::peers::PeerAddress;
-use crate::raft::offline::{Founded, NewDirectory, Reserved, canonical};
 use roomcast_core::ids::{GroupId, NodeId};
+use roomcast_raft::offline::{Founded, NewDirectory, Reserved, canonical};
+use roomcast_raft::peers::PeerAddress;
 use roomcast_state::GroupState;
 
 /// Part of the cluster's id. It changes whenever the same backup yields a different state, so that

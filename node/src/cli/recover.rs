@@ -14,7 +14,7 @@ use super::{SOURCES_HELP, TO_FLAG, flag, known, sources};
 use crate::backup::{self, Disk, Founding};
 use crate::config::RecoverConfig;
 use crate::config::keys::FILE_KEY;
-use crate::peers::PeerAddress;
+use roomcast_raft::peers::PeerAddress;
 
 /// What says where the node is, as for `serve`.
 const PLACE: [&str; 4] = ["data-dir", "initial-cluster", "peer-addr", "advertise-peer"];

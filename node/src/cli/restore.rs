@@ -11,9 +11,9 @@ use super::{SOURCES_HELP, flag, known, sources, value};
 use crate::backup::{self, BackupError, Founding, Restored};
 use crate::config::keys::FILE_KEY;
 use crate::config::{InitialCluster, Place, host_port};
-use crate::peers::PeerAddress;
-use crate::raft::offline::{Reserved, founders};
 use roomcast_core::ids::{Entropy, NodeId};
+use roomcast_raft::offline::{Reserved, founders};
+use roomcast_raft::peers::PeerAddress;
 
 /// What says which node of which cluster it is, as for `serve`.
 const PLACE: [&str; 7] = [

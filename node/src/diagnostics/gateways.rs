@@ -15,9 +15,9 @@ use parking_lot::Mutex;
 use roomcast_proto::peer::AskResponse;
 
 use crate::adapter::{Adapter, AskedByNodes, Unasked};
-use crate::peers::PeerAddress;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
+use roomcast_raft::peers::PeerAddress;
 
 /// A request between nodes. The request and the response are JSON lists of gateways that have shut
 /// down. API clients cannot send it, because every request that a node forwards has a query.

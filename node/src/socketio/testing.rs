@@ -16,10 +16,10 @@ use tokio_tungstenite::tungstenite::protocol::Role;
 
 use super::{Clients, Door, Namespaces};
 use crate::adapter::{Adapter, Start};
-use crate::raft::Timings;
 use roomcast_core::ids::Entropy;
 use roomcast_engine::WebSocketConnection;
 use roomcast_engine::{Acceptor, Engine, EngineConfig, Handshake};
+use roomcast_raft::Timings;
 
 /// Longest wait for anything; far more than any of it takes.
 const LIMIT: Duration = Duration::from_secs(20);

@@ -9,9 +9,9 @@ use prost::Message;
 use roomcast_proto::command::{Command, Op, Publish, op::Kind};
 use roomcast_proto::ops::Ops;
 
-use crate::raft::Consensus;
 use roomcast_core::ids::{GroupId, Position};
 use roomcast_core::limits;
+use roomcast_raft::Consensus;
 use roomcast_state::Event;
 
 /// Reads a group's events.

@@ -12,9 +12,9 @@ use parking_lot::RwLock;
 use tokio::sync::{mpsc, watch};
 
 use crate::adapter::upkeep::settings::Changes;
-use crate::raft::{Committed, FrozenState, RestoreError, StateMachine};
 use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_core::limits;
+use roomcast_raft::{Committed, FrozenState, RestoreError, StateMachine};
 use roomcast_state::{Effect, GroupState};
 
 /// Exit code when this node cannot go on applying the log (`EX_SOFTWARE`).

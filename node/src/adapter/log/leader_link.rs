@@ -11,10 +11,10 @@ use tokio::sync::{Notify, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::leadership::Leadership;
-use crate::peers::Class;
-use crate::raft::Consensus;
 use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_core::limits;
+use roomcast_raft::Consensus;
+use roomcast_raft::peers::Class;
 
 /// A group's leader as its proposer reaches it: commands keep their order, and may be lost.
 pub(crate) trait Leader: Send + 'static {

@@ -13,9 +13,9 @@ use tokio::time::Instant;
 use super::proposer::encode;
 use super::renewals::Renewals;
 use crate::adapter::delivery::replica::Replica;
-use crate::raft::{Consensus, ProposeError};
 use roomcast_base::clock::unix_ms;
 use roomcast_core::ids::{Entropy, GroupId, Incarnation, NodeId};
+use roomcast_raft::{Consensus, ProposeError};
 use roomcast_state::FEATURE_LEVEL;
 
 /// How often the leader looks whether something is due.

@@ -11,8 +11,8 @@ use tokio::time::Instant;
 use super::lease::Renewal;
 use crate::adapter::adapter::Adapter;
 use crate::adapter::group::{Group, lease_length};
-use crate::peers::Class;
 use roomcast_core::ids::NodeId;
+use roomcast_raft::peers::Class;
 use roomcast_state::FEATURE_LEVEL;
 
 /// How often leases are renewed, and looked at.

@@ -8,8 +8,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;
 
 use super::completion::{Completion, Failure};
-use crate::raft::ENTRY_BYTES_MAX;
 use roomcast_core::limits;
+use roomcast_raft::ENTRY_BYTES_MAX;
 
 const _: () = assert!(
     limits::OPERATION_BYTES_MAX + 64 * 1024 <= ENTRY_BYTES_MAX

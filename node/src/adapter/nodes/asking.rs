@@ -9,8 +9,8 @@ use roomcast_proto::peer::{AskRequest, AskResponse};
 use tonic::{Code, Status};
 
 use crate::adapter::adapter::Adapter;
-use crate::peers::Class;
 use roomcast_core::ids::NodeId;
+use roomcast_raft::peers::Class;
 
 /// Who answers what other nodes pass on; set by the floor above.
 #[async_trait]
@@ -61,6 +61,6 @@ impl Adapter {
 fn unasked(node: NodeId, status: &Status) -> Unasked {
     match status.code() {
         Code::Unimplemented => Unasked::Older(node),
-        _ => Unasked::Silent(node, crate::peers::innermost(status)),
+        _ => Unasked::Silent(node, roomcast_raft::peers::innermost(status)),
     }
 }

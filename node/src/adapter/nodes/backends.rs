@@ -13,8 +13,8 @@ use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
 use crate::adapter::adapter::Adapter;
-use crate::peers::{BackendStream, BackendsStream, Class};
 use roomcast_core::ids::NodeId;
+use roomcast_raft::peers::{BackendStream, BackendsStream, Class};
 
 /// Who answers other nodes about the backends here; set by the floor above.
 #[async_trait]

@@ -12,12 +12,12 @@ use tokio::sync::Semaphore;
 use tonic::Status;
 
 use super::upgrade::{self, outcome_of, read_outcome};
-use crate::peers::Class;
-use crate::raft::Consensus;
 use roomcast_base::late::Late;
 use roomcast_core::limits;
 use roomcast_engine::moving::RemoteSession;
 use roomcast_engine::{Engine, Forwarded, Owners, RequestError, Sid};
+use roomcast_raft::Consensus;
+use roomcast_raft::peers::Class;
 
 /// Reaches the owners of sessions.
 #[derive(Debug)]

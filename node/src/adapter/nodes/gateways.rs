@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use crate::adapter::adapter::Adapter;
 use crate::adapter::delivery::replica::Replica;
-use crate::peers::{Directory, PeerAddress, Waits};
 use roomcast_core::ids::NodeId;
+use roomcast_raft::peers::{Directory, PeerAddress, Waits};
 use roomcast_state::LEVEL_OF_GATEWAYS;
 
 /// How often a gateway looks whether the cluster knows of gateways.

@@ -15,10 +15,10 @@ use tonic::{Code, Status};
 
 use crate::adapter::adapter::Adapter;
 use crate::adapter::log::proposer::encode;
-use crate::peers::{Class, PeerAddress, innermost};
-use crate::raft::ChangeError;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits::NODE_ID_MAX;
+use roomcast_raft::ChangeError;
+use roomcast_raft::peers::{Class, PeerAddress, innermost};
 use roomcast_state::{GivenNode, LEVEL_OF_GATEWAYS};
 
 /// How long a wish may wait for a leader, and for a majority.

@@ -23,11 +23,13 @@ use super::requests::Answer;
 use super::upgrade;
 use crate::adapter::adapter::Adapter;
 use crate::adapter::delivery::unlogged::UnloggedClass;
-use crate::peers::{BackendStream, BackendsStream, PeerHandler, ProposeStream, UpgradeStream};
-use crate::raft::ProposeError;
 use roomcast_base::late::Late;
 use roomcast_core::ids::{GroupId, NodeId, Position, SocketId};
 use roomcast_engine::Engine;
+use roomcast_raft::ProposeError;
+use roomcast_raft::peers::{
+    BackendStream, BackendsStream, PeerHandler, ProposeStream, UpgradeStream,
+};
 use roomcast_state::{COMMAND_VERSION, Event};
 
 /// See the module's text. What is asked of a part that has not started is refused as unavailable.

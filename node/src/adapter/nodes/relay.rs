@@ -16,10 +16,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::requests::Answer;
 use super::server_events::ServerEvent;
 use crate::adapter::delivery::unlogged::UnloggedClass;
-use crate::peers;
-use crate::raft::Consensus;
 use roomcast_core::ids::{GroupId, NodeId, SocketId};
 use roomcast_core::limits;
+use roomcast_raft::Consensus;
+use roomcast_raft::peers;
 use roomcast_state::Event;
 
 /// Pause before a broken stream is opened again.

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use crate::adapter::adapter::Adapter;
 use crate::adapter::group::Group;
-use crate::raft::Consensus;
 use roomcast_core::ids::GroupId;
 use roomcast_core::limits;
+use roomcast_raft::Consensus;
 
 /// How often it is looked whether a snapshot has come.
 const LOOK_EVERY: Duration = Duration::from_secs(1);

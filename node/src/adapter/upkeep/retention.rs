@@ -11,9 +11,9 @@ use roomcast_proto::kept;
 
 use crate::adapter::adapter::Adapter;
 use crate::adapter::group::Group;
-use crate::raft::{Needs, Part, SnapshotError};
 use roomcast_core::ids::GroupId;
 use roomcast_core::limits;
+use roomcast_raft::{Needs, Part, SnapshotError};
 use roomcast_state::GroupState;
 
 /// How often one group is looked at.

@@ -9,9 +9,9 @@ use tokio::time::{sleep, timeout};
 use crate::adapter::Adapter;
 use crate::cli::client::own_set::{Pod, PodError, Size};
 use crate::config::parse;
-use crate::peers::PeerAddress;
 use roomcast_base::logging::with_causes;
 use roomcast_core::ids::NodeId;
+use roomcast_raft::peers::PeerAddress;
 
 /// Turns this module on. Its value is the time that a stopping node may spend here.
 const VARIABLE: &str = "ROOMCAST_LEAVE_TIMEOUT";

@@ -13,10 +13,11 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
 use super::{Asking, OperatorError};
-use crate::api::http::{BACKUP_PATH, Download};
+use crate::api::http::BACKUP_PATH;
 use crate::backup::{self, FileError};
 use crate::cli::TO_FLAG;
 use crate::cli::client::{Asked, RequestError};
+use crate::cli::download::Download;
 use crate::config::Scope;
 use roomcast_base::clock::unix_time;
 use roomcast_core::limits;

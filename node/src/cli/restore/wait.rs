@@ -8,8 +8,8 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use super::Failure;
-use crate::raft::offline::{OfflineError, Reserved};
 use roomcast_base::process::EndSignals;
+use roomcast_raft::offline::{OfflineError, Reserved};
 
 /// A restore writes this file last, and every node's directory has it.
 const IDENTITY_FILE: &str = "node.json";

@@ -9,12 +9,12 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 use super::{carry_both, from_wire, read_outcome, send_bytes, write_bytes};
-use crate::peers::Class;
-use crate::raft::Consensus;
 use roomcast_base::metrics;
 use roomcast_core::limits;
 use roomcast_engine::moving::{Carried, OwnerLost, RemoteSession, Taken};
 use roomcast_engine::{RequestError, Sid};
+use roomcast_raft::Consensus;
+use roomcast_raft::peers::Class;
 
 /// An upgrade under way with the session's owner.
 struct Upgrade {

@@ -13,10 +13,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::{carry_both, outcome_of, send_bytes, to_wire, write_bytes};
-use crate::peers::UpgradeStream;
 use roomcast_core::limits;
 use roomcast_engine::moving::{Confirmed, Left, MovingSession, RemoteProbe};
 use roomcast_engine::{Engine, Sid};
+use roomcast_raft::peers::UpgradeStream;
 
 /// The steps of the node where the WebSocket landed.
 type Steps = BoxStream<'static, Result<UpgradeRequest, Status>>;

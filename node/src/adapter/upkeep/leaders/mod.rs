@@ -19,9 +19,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use self::rule::{Move, Picture};
 use self::shyness::Shyness;
 use crate::adapter::adapter::Adapter;
-use crate::raft::ProposeError;
 use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_core::limits;
+use roomcast_raft::ProposeError;
 
 /// How often a node looks at who leads.
 const LOOK_EVERY: Duration = Duration::from_millis(500);

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::changes::Change;
-use crate::raft;
 use roomcast_base::files::replace_file;
 use roomcast_core::ids::NodeId;
 
@@ -67,7 +66,7 @@ impl SettingsMemory {
             }),
             Err(_) if is_missing => {
                 // A node without a cluster has proposed nothing yet.
-                let is_new = matches!(raft::stored_groups(dir), Ok(None));
+                let is_new = matches!(roomcast_raft::stored_groups(dir), Ok(None));
                 Content {
                     proposed: is_new.then(BTreeMap::new),
                     ..Content::default()

@@ -16,9 +16,9 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 
-use super::client::Asked;
 use super::*;
 use crate::adapter::SettingInForce;
+use crate::cli::client::{self, Asked};
 use roomcast_core::ids::{GroupId, NodeId};
 
 #[derive(Default)]

@@ -10,9 +10,9 @@ use super::super::*;
 use crate::adapter::log::completion::{Attach, Attached, Opening};
 use crate::adapter::log::proposer::encode;
 use crate::adapter::testing::texts;
-use crate::raft::{Committed, StateMachine};
 use roomcast_core::ids::{Entropy, Pid};
 use roomcast_engine::{Counters, EngineConfig, SessionHandle, Sid};
+use roomcast_raft::{Committed, StateMachine};
 
 const NODE: u64 = 1;
 

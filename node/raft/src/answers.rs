@@ -1,0 +1,138 @@
+//! Which appends of a stream are answered, and by when.
+//!
+//! Every second append of a quiet group only tells of a commit, and its answer would repeat the one
+//! before. A follower leaves those out if its leader allows it. One of an earlier version sends
+//! them all the same, so a leader does not count answers: it looks how far they reach.
+
+use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout};
+
+use super::settings::APPEND_TIMEOUT;
+use super::types::{LogId, TypeConfig};
+
+/// Where a log ends; `None` for an empty one.
+type End = Option<LogId>;
+
+/// What a follower has told its leader on one stream.
+#[derive(Debug, Default)]
+pub(super) struct Told(Option<End>);
+
+impl Told {
+    /// Whether the next answer says anything that the last one did not.
+    pub(super) fn is_news(&mut self, answer: &StreamAppendResult<TypeConfig>) -> bool {
+        match answer {
+            Ok(end) => self.0.replace(*end) != Some(*end),
+            Err(_) => true,
+        }
+    }
+}
+
+/// What a leader waits for on one stream. Its deadline runs from the last sign of life, and only
+/// while something is unanswered: an idle stream stays open.
+#[derive(Debug)]
+pub(super) struct Awaited(Mutex<Ends>);
+
+#[derive(Debug)]
+struct Ends {
+    sent: Option<End>,
+    answered: Option<End>,
+    /// The last answer, or the first append after all were answered.
+    since: Instant,
+}
+
+impl Awaited {
+    pub(super) fn new() -> Self {
+        Self(Mutex::new(Ends {
+            sent: None,
+            answered: None,
+            since: Instant::now(),
+        }))
+    }
+
+    pub(super) fn sent(&self, append: &AppendEntriesRequest<TypeConfig>) {
+        let last = append.entries.last().map(|entry| entry.log_id);
+        let mut ends = self.0.lock();
+        if ends.sent <= ends.answered {
+            ends.since = Instant::now();
+        }
+        ends.sent = Some(last.or(append.prev_log_id));
+    }
+
+    pub(super) fn answered(&self, end: End) {
+        let mut ends = self.0.lock();
+        ends.answered = Some(end);
+        ends.since = Instant::now();
+    }
+
+    fn is_late(&self) -> bool {
+        let ends = self.0.lock();
+        ends.sent > ends.answered && ends.since.elapsed() > APPEND_TIMEOUT
+    }
+
+    /// Waits for the follower; `None` when it is late.
+    pub(super) async fn wait<T>(&self, answer: impl Future<Output = T>) -> Option<T> {
+        let mut answer = std::pin::pin!(answer);
+        loop {
+            match timeout(APPEND_TIMEOUT / 4, answer.as_mut()).await {
+                Ok(answer) => return Some(answer),
+                Err(_) if self.is_late() => return None,
+                Err(_) => {}
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::raft::StreamAppendError;
+    use tokio::time::sleep;
+
+    use super::*;
+    use crate::types::{Content, LogEntry, Vote, log_id};
+
+    /// The entries behind `after`, up to `last`.
+    fn append(after: u64, last: u64) -> AppendEntriesRequest<TypeConfig> {
+        let entry = |index| LogEntry {
+            log_id: log_id(1, index),
+            content: Content::Blank,
+        };
+        AppendEntriesRequest {
+            vote: Vote::new_committed(1, 1),
+            prev_log_id: Some(log_id(1, after)),
+            leader_commit: None,
+            entries: (after + 1..=last).map(entry).collect(),
+        }
+    }
+
+    async fn gives_up(awaited: &Awaited) -> bool {
+        awaited.wait(sleep(APPEND_TIMEOUT * 2)).await.is_none()
+    }
+
+    #[test]
+    fn only_a_success_that_repeats_the_last_one_is_left_out() {
+        let (mut told, id) = (Told::default(), log_id(1, 5));
+        let conflict = Err(StreamAppendError::Conflict(id));
+        let answers = [Ok(None), Ok(None), Ok(Some(id)), Ok(Some(id)), conflict];
+        let news = answers.map(|answer| told.is_news(&answer));
+        assert_eq!(news, [true, false, true, false, true]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_waits_for_its_first_append_and_for_entries_but_not_for_commits() {
+        let awaited = Awaited::new();
+        awaited.sent(&append(5, 5));
+        assert!(gives_up(&awaited).await, "the first one");
+        awaited.answered(Some(log_id(1, 5)));
+        awaited.sent(&append(5, 5));
+        assert!(!gives_up(&awaited).await, "a commit");
+        awaited.sent(&append(5, 7));
+        assert!(!awaited.is_late(), "the idle time does not count");
+        awaited.sent(&append(7, 7));
+        // An earlier version answers the commit before them.
+        awaited.answered(Some(log_id(1, 5)));
+        assert!(gives_up(&awaited).await, "entries");
+        awaited.answered(Some(log_id(1, 7)));
+        assert!(!gives_up(&awaited).await);
+    }
+}

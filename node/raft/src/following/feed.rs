@@ -1,0 +1,217 @@
+//! What a replica sends to a gateway of one group. It is read from the log when the gateway takes
+//! it: a slow one costs a place in the log, not memory. One that the log has left behind gets the
+//! state anew.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ::metrics::Counter;
+use futures_util::StreamExt;
+use futures_util::stream::{self, BoxStream};
+use roomcast_proto::peer as pb;
+use roomcast_proto::peer::follow_response::Step;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until, timeout};
+use tonic::Status;
+
+use crate::api::GroupStatus;
+use crate::convert::entry_to_wire;
+use crate::group::Group;
+use crate::peers::Peers;
+use crate::settings::SNAPSHOT_CHUNK_BYTES;
+use crate::snapshot::SnapshotFile;
+use crate::state_machine::blocking;
+use crate::types::{Content, LogEntry};
+use roomcast_base::metrics;
+use roomcast_core::ids::NodeId;
+
+/// How often a gateway is told at least where the group stands: one that hears nothing goes to
+/// another replica.
+pub(super) const TELL_EVERY: Duration = Duration::from_secs(1);
+/// How long a gateway waits here that has more than this node, because it comes from a faster one.
+const CATCH_UP_MAX: Duration = Duration::from_secs(2);
+
+/// One gateway's way through a group's log.
+pub(crate) struct Feed {
+    gateway: NodeId,
+    group: Arc<Group>,
+    peers: Arc<Peers>,
+    /// Moves with what is applied here.
+    applied: watch::Receiver<u64>,
+    status: watch::Receiver<GroupStatus>,
+    /// The last entry that the gateway has been sent, in a state or by itself.
+    sent: u64,
+    /// A state on its way, and how much of it was sent.
+    state: Option<(SnapshotFile, u64)>,
+    /// Nothing was sent yet behind the last state.
+    is_new: bool,
+    /// Leader and term as they were told last, and when.
+    told: Option<(Option<NodeId>, u64)>,
+    told_at: Instant,
+    sent_bytes: Counter,
+}
+
+impl Feed {
+    /// For a gateway that has the state up to an entry; 0: it has none.
+    pub(crate) async fn begin(
+        group: &Arc<Group>,
+        peers: &Arc<Peers>,
+        gateway: NodeId,
+        has: u64,
+    ) -> Result<Self, Status> {
+        let mut applied = group.told.clone();
+        let reached = applied.wait_for(|applied| *applied >= has.max(1));
+        if !matches!(timeout(CATCH_UP_MAX, reached).await, Ok(Ok(_))) {
+            return Err(Status::out_of_range("this node has applied less"));
+        }
+        let mut feed = Self {
+            gateway,
+            group: Arc::clone(group),
+            peers: Arc::clone(peers),
+            applied,
+            status: group.watch(),
+            sent: has,
+            state: None,
+            is_new: false,
+            told: None,
+            told_at: Instant::now(),
+            sent_bytes: metrics::follow_sent_bytes(group.id.to_string()),
+        };
+        if has == 0 {
+            feed.begin_anew().await?;
+        }
+        Ok(feed)
+    }
+
+    /// All that the gateway is sent, as fast as it takes it.
+    pub(crate) fn steps(self) -> BoxStream<'static, Result<pb::FollowResponse, Status>> {
+        let steps = stream::unfold(Some(self), |feed| async {
+            let mut feed = feed?;
+            let step = feed.next().await;
+            let rest = step.is_ok().then_some(feed);
+            Some((
+                step.map(|step| pb::FollowResponse { step: Some(step) }),
+                rest,
+            ))
+        });
+        steps.boxed()
+    }
+
+    async fn next(&mut self) -> Result<Step, Status> {
+        loop {
+            if let Some(standing) = self.news() {
+                return Ok(Step::Standing(standing));
+            }
+            if let Some((file, at)) = self.state.take() {
+                return self.piece(file, at).await;
+            }
+            self.applied.mark_unchanged();
+            let end = self.group.log.settled(self.group.applied());
+            if self.sent >= end {
+                self.wait().await?;
+                continue;
+            }
+            let page = self.group.log.read_page(self.sent + 1, end + 1).await;
+            let page = page.map_err(|e| Status::unavailable(format!("log not readable: {e}")))?;
+            if let Some(last) = page.last() {
+                (self.sent, self.is_new) = (last.log_id.index, false);
+                let entries = self.for_gateway(page);
+                let bytes = prost::Message::encoded_len(&entries);
+                self.sent_bytes.increment(bytes as u64);
+                return Ok(Step::Entries(entries));
+            }
+            if self.is_new {
+                return Err(Status::unavailable("the log has left its snapshot behind"));
+            }
+            self.begin_anew().await?;
+        }
+    }
+
+    /// Leaves out what concerns no socket of the gateway.
+    fn for_gateway(&self, page: Vec<LogEntry>) -> pb::NextEntries {
+        let mut next = pb::NextEntries::default();
+        for mut entry in page {
+            if let Content::Command(command) = &entry.content
+                && let Some(less) = self.group.state.for_gateway(self.gateway, command)
+            {
+                next.partial.push(entry.log_id.index);
+                entry.content = Content::Command(less);
+            }
+            next.entries.push(entry_to_wire(&entry));
+        }
+        next
+    }
+
+    /// The newest snapshot is next; one is made when there is none.
+    async fn begin_anew(&mut self) -> Result<(), Status> {
+        let snapshots = &self.group.snapshots;
+        if snapshots.current().is_none() {
+            let made = self.group.snapshot().await;
+            made.map_err(|e| Status::unavailable(e.to_string()))?;
+        }
+        let newest = snapshots.current();
+        let newest = newest.ok_or_else(|| Status::unavailable("there is no snapshot"))?;
+        (self.state, self.is_new) = (Some((newest, 0)), true);
+        Ok(())
+    }
+
+    async fn piece(&mut self, file: SnapshotFile, at: u64) -> Result<Step, Status> {
+        let read = file.clone();
+        let data = blocking(move || read.read(at, SNAPSHOT_CHUNK_BYTES)).await;
+        let data = data.map_err(|e| Status::internal(format!("snapshot not readable: {e}")))?;
+        if at > 0 {
+            // The first one tells the gateway what it waits for.
+            self.peers.bulk.take(data.len()).await;
+        }
+        metrics::transfer_sent_bytes("state").increment(data.len() as u64);
+        let piece = pb::StatePiece {
+            index: file.meta.last_log_id.map_or(0, |id| id.index),
+            length: file.state_len,
+            checksum: file.state_checksum,
+            data,
+        };
+        let next = at + piece.data.len() as u64;
+        if next < piece.length {
+            self.state = Some((file, next));
+        } else {
+            self.sent = piece.index;
+        }
+        Ok(Step::State(piece))
+    }
+
+    /// Where the group stands, when it is time to say so.
+    fn news(&mut self) -> Option<pb::Standing> {
+        let status = *self.status.borrow_and_update();
+        let now = Some((status.leader, status.term));
+        if self.told == now && self.told_at.elapsed() < TELL_EVERY {
+            return None;
+        }
+        (self.told, self.told_at) = (now, Instant::now());
+        let peers = &self.peers;
+        let members = self.group.members().into_iter();
+        Some(pb::Standing {
+            without_vote: self.group.without_vote(),
+            leader: status.leader.filter(|id| peers.may_lead(*id)).unwrap_or(0),
+            term: status.term,
+            applied: self.group.applied(),
+            members: members
+                .map(|(id, address)| (id, peers.address(id).unwrap_or(address)))
+                .collect(),
+        })
+    }
+
+    /// Waits for an entry, another leader, or the time to say that there is neither.
+    async fn wait(&mut self) -> Result<(), Status> {
+        let told = self.told;
+        let other = |status: &GroupStatus| Some((status.leader, status.term)) != told;
+        let is_open = tokio::select! {
+            changed = self.applied.changed() => changed.is_ok(),
+            changed = self.status.wait_for(other) => changed.is_ok(),
+            () = sleep_until(self.told_at + TELL_EVERY) => true,
+        };
+        match is_open {
+            true => Ok(()),
+            false => Err(Status::unavailable("this node ends")),
+        }
+    }
+}

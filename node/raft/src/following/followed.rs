@@ -1,0 +1,291 @@
+//! One group as a gateway has it: the state, where the group stands, and the last entries.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use roomcast_proto::peer as pb;
+use tokio::sync::{Notify, watch};
+use tonic::Status;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::recent::Recent;
+use crate::api::{Committed, GroupStatus, ReadError, StateMachine};
+use crate::convert::entry_from_wire;
+use crate::types::Content;
+use roomcast_core::ids::{GroupId, NodeId};
+
+/// See the module's text.
+pub(crate) struct Followed {
+    /// Its number.
+    pub(crate) id: GroupId,
+    machine: Arc<dyn StateMachine>,
+    status: watch::Sender<GroupStatus>,
+    source: Mutex<Source>,
+    recent: Mutex<Recent>,
+    /// Told when what comes may be old.
+    pub(super) doubt: Notify,
+}
+
+/// What the replica that is followed says.
+#[derive(Debug, Default, Clone)]
+pub(super) struct Source {
+    /// Which one it is.
+    pub(super) node: Option<NodeId>,
+    /// The last entry that it had applied.
+    pub(super) applied: u64,
+    /// The group's members, and where they are.
+    pub(super) members: BTreeMap<NodeId, String>,
+    /// Those of them without a vote.
+    pub(super) without_vote: Vec<NodeId>,
+}
+
+/// A state on its way here.
+#[derive(Debug, Default)]
+pub(super) struct Arriving(Vec<u8>);
+
+impl Arriving {
+    pub(super) fn is_begun(&self) -> bool {
+        !self.0.is_empty()
+    }
+}
+
+impl Followed {
+    pub(super) fn new(id: GroupId, machine: Arc<dyn StateMachine>, recent_bytes: usize) -> Self {
+        Self {
+            id,
+            machine,
+            status: watch::Sender::default(),
+            source: Mutex::default(),
+            recent: Mutex::new(Recent::new(recent_bytes)),
+            doubt: Notify::new(),
+        }
+    }
+
+    pub(crate) fn status(&self) -> GroupStatus {
+        *self.status.borrow()
+    }
+
+    pub(crate) fn watch(&self) -> watch::Receiver<GroupStatus> {
+        self.status.subscribe()
+    }
+
+    pub(super) fn source(&self) -> Source {
+        self.source.lock().clone()
+    }
+
+    pub(crate) fn without_vote(&self) -> Vec<NodeId> {
+        self.source.lock().without_vote.clone()
+    }
+
+    pub(crate) fn members(&self) -> BTreeMap<NodeId, String> {
+        self.source.lock().members.clone()
+    }
+
+    /// Whether this node has all that its source had when that last said so.
+    pub(super) fn is_level(&self) -> bool {
+        self.status().applied >= self.source.lock().applied
+    }
+
+    /// Waits until the state is here, and as new as its source's when that last said so.
+    pub(super) async fn caught_up(&self) {
+        let mut status = self.watch();
+        while self.status().applied == 0 || !self.is_level() {
+            // The sender lives as long as `self`.
+            status.changed().await.ok();
+        }
+    }
+
+    /// What comes may be old: the group's leader has not confirmed it for a while.
+    pub(crate) fn doubt(&self) {
+        self.doubt.notify_one();
+    }
+
+    /// Commands that are in memory, in the order asked for; all or none.
+    pub(crate) fn read(&self, indexes: &[u64]) -> Result<Vec<(u64, Bytes)>, ReadError> {
+        let applied = self.status().applied;
+        if let Some(&index) = indexes.iter().find(|index| **index > applied) {
+            return Err(ReadError::NotACommand { index });
+        }
+        let here = self.read_some(indexes);
+        match here.len() == indexes.len() {
+            true => Ok(here),
+            false => Err(ReadError::Hole { first: applied + 1 }),
+        }
+    }
+
+    /// Those of these commands that are in memory.
+    pub(crate) fn read_some(&self, indexes: &[u64]) -> Vec<(u64, Bytes)> {
+        let recent = self.recent.lock();
+        let here = indexes.iter();
+        here.filter_map(|index| Some((*index, recent.get(*index)?)))
+            .collect()
+    }
+
+    /// Another node has read these for it: others here may want them, too.
+    pub(crate) fn remember(&self, commands: &[(u64, Bytes)]) {
+        let mut recent = self.recent.lock();
+        for (index, command) in commands {
+            recent.keep(*index, command.clone());
+        }
+    }
+
+    /// Bytes of entries in memory.
+    pub(crate) fn recent_bytes(&self) -> usize {
+        self.recent.lock().bytes()
+    }
+
+    /// A replica is followed from now on.
+    pub(super) fn begins(&self, node: NodeId) {
+        self.source.lock().node = Some(node);
+    }
+
+    pub(super) fn stands(&self, standing: pb::Standing) {
+        let leader = Some(standing.leader).filter(|leader| *leader != 0);
+        let mut source = self.source.lock();
+        (source.applied, source.members) =
+            (standing.applied, standing.members.into_iter().collect());
+        source.without_vote = standing.without_vote;
+        drop(source);
+        self.status.send_if_modified(|status| {
+            let before = (status.leader, status.term);
+            (status.leader, status.term) = (leader, standing.term);
+            before != (leader, standing.term)
+        });
+    }
+
+    /// Applies what comes next in the log.
+    pub(super) async fn apply(&self, next: pb::NextEntries) -> Result<(), Status> {
+        let pb::NextEntries { entries, partial } = next;
+        let mut applied = self.status().applied;
+        let mut commands = Vec::with_capacity(entries.len());
+        for entry in entries {
+            let entry = entry_from_wire(entry)?;
+            let index = entry.log_id.index;
+            if index != applied + 1 {
+                let what = format!("entry {index} came behind entry {applied}");
+                return Err(Status::data_loss(what));
+            }
+            applied = index;
+            if let Content::Command(command) = entry.content {
+                commands.push(Committed { index, command });
+            }
+        }
+        {
+            let mut recent = self.recent.lock();
+            let whole = commands.iter().filter(|c| !partial.contains(&c.index));
+            whole.for_each(|c| recent.keep(c.index, c.command.clone()));
+        }
+        if !commands.is_empty() {
+            self.machine.apply(commands).await;
+        }
+        self.has_applied(applied);
+        Ok(())
+    }
+
+    /// Takes in a piece of a state, and with the last one the state.
+    pub(super) async fn restore(
+        &self,
+        arriving: &mut Arriving,
+        piece: pb::StatePiece,
+    ) -> Result<(), Status> {
+        let Arriving(bytes) = arriving;
+        bytes.extend_from_slice(&piece.data);
+        if (bytes.len() as u64) < piece.length {
+            return Ok(());
+        }
+        let state = std::mem::take(bytes);
+        if state.len() as u64 != piece.length || xxh3_64(&state) != piece.checksum {
+            return Err(Status::data_loss("the state is not what was sent"));
+        }
+        let restored = self.machine.restore(state.into()).await;
+        restored.map_err(|error| Status::data_loss(error.to_string()))?;
+        self.recent.lock().clear();
+        self.has_applied(piece.index);
+        Ok(())
+    }
+
+    fn has_applied(&self, index: u64) {
+        self.status.send_modify(|status| {
+            (status.applied, status.first) = (index, index + 1);
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::convert::entry_to_wire;
+    use crate::tests::Memory;
+    use crate::types::{LogEntry, log_id};
+
+    fn entries(indexes: std::ops::Range<u64>) -> pb::NextEntries {
+        let entry = |index| {
+            let content = match index % 3 {
+                0 => Content::Blank,
+                _ => Content::Command(Bytes::from(format!("c{index}"))),
+            };
+            entry_to_wire(&LogEntry {
+                log_id: log_id(1, index),
+                content,
+            })
+        };
+        pb::NextEntries {
+            entries: indexes.map(entry).collect(),
+            partial: vec![2],
+        }
+    }
+
+    #[tokio::test]
+    async fn entries_are_applied_without_a_gap_or_not_at_all() {
+        let machine = Arc::new(Memory::default());
+        let followed = Followed::new(0, Arc::<Memory>::clone(&machine), 1 << 20);
+        followed.apply(entries(1..5)).await.unwrap();
+        assert_eq!((followed.status().applied, machine.count()), (4, 3));
+        assert!(followed.apply(entries(6..8)).await.is_err(), "5 is missing");
+        assert!(followed.apply(entries(4..8)).await.is_err(), "4 was there");
+        assert_eq!((followed.status().applied, machine.count()), (4, 3));
+        let read = followed.read(&[4, 1]).unwrap();
+        assert_eq!(read, [(4, "c4".into()), (1, "c1".into())]);
+        assert!(matches!(
+            followed.read(&[5]),
+            Err(ReadError::NotACommand { index: 5 })
+        ));
+        for hole in [&[1, 3], &[1, 2]] {
+            let read = followed.read(hole);
+            assert!(matches!(read, Err(ReadError::Hole { .. })), "{hole:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_state_counts_when_it_is_whole() {
+        let machine = Arc::new(Memory::default());
+        let followed = Followed::new(0, Arc::<Memory>::clone(&machine), 1 << 20);
+        followed.apply(entries(1..5)).await.unwrap();
+        let state = machine.freeze().encode();
+        let piece = |data: &[u8]| pb::StatePiece {
+            index: 40,
+            length: state.len() as u64,
+            checksum: xxh3_64(&state),
+            data: Bytes::copy_from_slice(data),
+        };
+        let (head, tail) = state.split_at(7);
+        let mut arriving = Arriving::default();
+        followed.restore(&mut arriving, piece(head)).await.unwrap();
+        assert_eq!(followed.status().applied, 4);
+        assert!(
+            followed
+                .restore(&mut arriving, piece(&state))
+                .await
+                .is_err()
+        );
+        followed.restore(&mut arriving, piece(head)).await.unwrap();
+        followed.restore(&mut arriving, piece(tail)).await.unwrap();
+        assert_eq!(
+            (followed.status().applied, *machine.restored.lock()),
+            (40, 1)
+        );
+        assert!(followed.read(&[4]).is_err(), "of another life");
+    }
+}

@@ -1,0 +1,263 @@
+//! A node that follows every group and has a log of none: how it finds its cluster, and what it
+//! answers to those who take it for more.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use parking_lot::Mutex;
+use roomcast_proto::peer as pb;
+use tokio::net::TcpListener;
+use tokio::time::{sleep, timeout};
+use tonic::{Status, Streaming};
+
+use super::followed::Followed;
+use super::{pull, replaced};
+use crate::api::{Config, StartError, StateMachine};
+use crate::consensus::{Consensus, Part};
+use crate::founding::{ROUND, canonical};
+use crate::peers::{
+    AppendStream, Class, FollowStream, Outside, PeerAddress, PeerHandler, PeerPort, Peers,
+    QUESTION_TIMEOUT, RaftHandler, Serving, SnapshotStream, Watch,
+};
+use crate::progress;
+use crate::survey::ask_one;
+use roomcast_core::ids::{Entropy, GroupId, NodeId};
+
+/// See the module's text.
+pub(crate) struct Gateway {
+    pub(crate) peers: Arc<Peers>,
+    /// By number.
+    pub(crate) groups: Vec<Arc<Followed>>,
+    port: Serving,
+}
+
+impl Gateway {
+    /// Returns when every group's state is here, and nearly what it is elsewhere.
+    pub(crate) async fn start(
+        config: Config,
+        outside: Outside,
+        listener: TcpListener,
+        machine: impl Fn(GroupId) -> Arc<dyn StateMachine> + Send,
+        handler: Arc<dyn PeerHandler>,
+    ) -> Result<Self, StartError> {
+        if config.seeds.is_empty() {
+            return Err(StartError::Config("a gateway needs seeds".to_owned()));
+        }
+        let peers = Peers::new(config.node_id, &[], config.transfer_bytes_per_second);
+        let peers = Arc::new(peers.telling(outside.waits).secured(outside.tls));
+        let groups = Arc::new(Mutex::new(Vec::new()));
+        let answers = Answers {
+            peers: Arc::clone(&peers),
+            groups: Arc::clone(&groups),
+        };
+        let port = PeerPort {
+            peers: Arc::clone(&peers),
+            raft: Arc::new(answers),
+            above: handler,
+        };
+        let port = port.start(listener);
+
+        let count = find(&config.seeds, &peers, &outside.advertised).await;
+        let recent = config.log_cache_bytes_max / count as usize;
+        let followed = (0..count).map(|id| Arc::new(Followed::new(id, machine(id), recent)));
+        let followed: Vec<_> = followed.collect();
+        groups.lock().clone_from(&followed);
+        for group in &followed {
+            let pull = pull::run(Arc::clone(group), Arc::clone(&peers));
+            tokio::spawn(port.stop.clone().run_until_cancelled_owned(pull));
+        }
+        let first = Arc::clone(&followed[0]);
+        let replaced = replaced::watch(
+            config.seeds,
+            Arc::clone(&peers),
+            Arc::clone(&first),
+            config.on_fatal,
+        );
+        tokio::spawn(port.stop.clone().run_until_cancelled_owned(replaced));
+        for group in &followed {
+            let what = || {
+                let (id, has, all) = (group.id, group.status().applied, group.source().applied);
+                format!("group {id} to be as it is elsewhere: entry {has} of {all}")
+            };
+            progress::told(&peers.waits, what, group.caught_up()).await;
+        }
+        let watch = Watch {
+            peers: Arc::clone(&peers),
+            members: move || first.members().into_iter().collect(),
+            advertised: outside.advertised,
+            data_dir: None,
+        };
+        tokio::spawn(watch.run(port.stop.clone()));
+        Ok(Self {
+            peers,
+            groups: followed,
+            port,
+        })
+    }
+
+    pub(crate) fn group(&self, group: GroupId) -> &Arc<Followed> {
+        let group = self.groups.get(group as usize);
+        group.expect("callers take group numbers below group_count()")
+    }
+
+    /// Ends all streams, those of the peer port too.
+    pub(crate) async fn shutdown(&self) {
+        self.port.stop.cancel();
+        self.peers.disconnect();
+        self.port.end().await;
+    }
+}
+
+/// The id of a new gateway: a random one of the upper half of those that the number of a question
+/// to clients has room for (24 bits). Members have low ones.
+#[must_use]
+pub fn gateway_id(entropy: &Entropy) -> NodeId {
+    const UPPER_HALF: NodeId = 1 << 23;
+    UPPER_HALF | (entropy.bits64() % UPPER_HALF)
+}
+
+impl Consensus {
+    /// The leader of a group has not confirmed for a while that this node has what it has. What a
+    /// gateway gets may be old then: it goes to another replica, unless it lags by itself.
+    pub fn suspect(&self, group: GroupId) {
+        if let Part::Gateway(gateway) = &*self.part {
+            gateway.group(group).doubt();
+        }
+    }
+}
+
+/// Asks the seeds until one of them has a cluster, and enters it; how many groups that has.
+async fn find(seeds: &[String], peers: &Peers, advertised: &[String]) -> u32 {
+    let mut said = String::new();
+    loop {
+        let mut missing = Vec::new();
+        for seed in seeds {
+            let question = pb::IdentifyRequest {
+                from: peers.node_id(),
+                ..pb::IdentifyRequest::default()
+            };
+            match ask_one(seed, peers, question, QUESTION_TIMEOUT).await {
+                Ok(answer) if answer.stage() == pb::Stage::Member && answer.groups > 0 => {
+                    peers.enter(answer.cluster_id);
+                    peers.learn(answer.node_id, seed);
+                    learn_others(answer.node_id, peers, advertised).await;
+                    return answer.groups;
+                }
+                Ok(_) => missing.push(format!("{seed} has no cluster yet")),
+                Err(error) => missing.push(format!("{seed}: {error}")),
+            }
+        }
+        let what = format!(
+            "one of the seeds to have a cluster ({})",
+            missing.join("; ")
+        );
+        if what != said {
+            tracing::info!(what, "waiting for");
+            peers.waits.set(&what);
+            said = what;
+        }
+        sleep(ROUND).await;
+    }
+}
+
+/// Where the other nodes are, as one of them says. Without an answer that one is followed at first,
+/// which tells the same.
+async fn learn_others(node: NodeId, peers: &Peers, advertised: &[String]) {
+    let Some(mut client) = peers.client(node, Class::Control) else {
+        return;
+    };
+    let question = pb::ContactRequest {
+        header: Some(peers.header(node)),
+        addresses: advertised.to_vec(),
+    };
+    if let Ok(Ok(answer)) = timeout(QUESTION_TIMEOUT, client.contact(question)).await {
+        for (node, address) in answer.into_inner().addresses {
+            peers.learn(node, &address);
+        }
+    }
+}
+
+/// Answers the calls that belong to consensus.
+struct Answers {
+    peers: Arc<Peers>,
+    groups: Arc<Mutex<Vec<Arc<Followed>>>>,
+}
+
+fn no_log() -> Status {
+    Status::unimplemented("this node is a gateway: it has no log")
+}
+
+#[async_trait]
+impl RaftHandler for Answers {
+    async fn on_identify(
+        &self,
+        _question: pb::IdentifyRequest,
+    ) -> Result<pb::IdentifyResponse, Status> {
+        let groups = self.groups.lock().clone();
+        let members = groups.first().map_or(BTreeMap::new(), |g| g.members());
+        let members = members.into_iter();
+        let members: Vec<_> = members
+            .map(|(id, address)| PeerAddress { id, address })
+            .collect();
+        let stage = match self.peers.cluster_id().is_empty() {
+            true => pb::Stage::Empty,
+            false => pb::Stage::Member,
+        };
+        Ok(pb::IdentifyResponse {
+            node_id: self.peers.node_id(),
+            cluster_id: self.peers.cluster_id().to_owned(),
+            initial_cluster: canonical(&members),
+            stage: stage.into(),
+            groups: u32::try_from(groups.len()).unwrap_or(0),
+            ..pb::IdentifyResponse::default()
+        })
+    }
+
+    async fn on_append(
+        &self,
+        _first: pb::AppendRequest,
+        _rest: Streaming<pb::AppendRequest>,
+    ) -> Result<AppendStream, Status> {
+        Err(no_log())
+    }
+
+    async fn on_vote(
+        &self,
+        _from: NodeId,
+        _request: pb::VoteRequest,
+    ) -> Result<pb::VoteResponse, Status> {
+        Err(no_log())
+    }
+
+    async fn on_snapshot(
+        &self,
+        _from: NodeId,
+        _offer: pb::SnapshotOffer,
+        _pieces: Streaming<pb::SnapshotRequest>,
+    ) -> Result<SnapshotStream, Status> {
+        Err(no_log())
+    }
+
+    async fn on_transfer_leader(
+        &self,
+        _request: pb::TransferLeaderRequest,
+    ) -> Result<pb::TransferLeaderResponse, Status> {
+        Err(no_log())
+    }
+
+    async fn on_read_entries(
+        &self,
+        _request: pb::ReadEntriesRequest,
+    ) -> Result<pb::ReadEntriesResponse, Status> {
+        Err(no_log())
+    }
+
+    async fn on_follow(
+        &self,
+        _from: NodeId,
+        _request: pb::FollowRequest,
+    ) -> Result<FollowStream, Status> {
+        Err(no_log())
+    }
+}

@@ -1,0 +1,181 @@
+//! Brings a node into its cluster at its start. [`super::rules::bootstrap`] makes the decisions;
+//! this module asks the peers and stores the results.
+
+use std::time::Duration;
+
+use roomcast_proto::peer as pb;
+
+use super::api::{Config, StartError};
+use super::identity::{Identity, Origin, Stage};
+use super::local::Local;
+use super::rules::bootstrap::{Candidate, Step, decide};
+use super::rules::{Answers, Listened};
+use super::seeds::Seeds;
+use super::survey::{configured, survey, unidentified};
+use crate::peers::{PeerAddress, QUESTION_TIMEOUT, Waits};
+
+/// Between two rounds of questions.
+pub(crate) const ROUND: Duration = Duration::from_millis(200);
+/// What we wait for is logged when it changes, and again after this many rounds.
+const REPEAT_ROUNDS: u32 = 50;
+/// At a start with data, peers that do not answer within this are not waited for.
+const RESTART_QUESTION: Duration = Duration::from_millis(500);
+
+/// `1=host:port,2=host:port`, by id: equal lists have equal text.
+pub fn canonical(members: &[PeerAddress]) -> String {
+    let mut members: Vec<&PeerAddress> = members.iter().collect();
+    members.sort_by_key(|member| member.id);
+    let members: Vec<String> = members
+        .iter()
+        .map(|m| format!("{}={}", m.id, m.address))
+        .collect();
+    members.join(",")
+}
+
+/// Brings a node with data, or without, into its cluster; waits for the others as long as it takes.
+/// A node with data asks its peers once, which tells it whether its disk is an old one. It returns
+/// their answers for `members::check_removed`. No node of another cluster prevents its start.
+pub(super) async fn enter(
+    config: &Config,
+    local: &Local,
+    stored: Option<Identity>,
+    seeds: Option<&Seeds>,
+) -> Result<(Identity, Answers), StartError> {
+    match stored {
+        Some(identity) if identity.stage == Stage::Member => {
+            Ok((identity, survey(local, RESTART_QUESTION).await))
+        }
+        ready => {
+            let identity = find_cluster(config, local, ready, seeds).await?;
+            identity.store(&config.data_dir)?;
+            Ok((identity, Answers::new()))
+        }
+    }
+}
+
+async fn find_cluster(
+    config: &Config,
+    local: &Local,
+    mut ready: Option<Identity>,
+    seeds: Option<&Seeds>,
+) -> Result<Identity, StartError> {
+    let mut unknown_to = None;
+    let mut waiting = Waiting::new(local.peers.waits.clone());
+    loop {
+        // Taken before the requests, so that they include the address of every caller.
+        let listened = local.listened();
+        let answers = survey(local, QUESTION_TIMEOUT).await;
+        let configured = configured(local, QUESTION_TIMEOUT).await;
+        // Until then, an address without a response prevents a bootstrap anyway.
+        let unidentified = match listened {
+            Listened::ForStartingNodes => unidentified(&configured, &answers).await,
+            _ => None,
+        };
+        let me = Candidate {
+            node_id: config.node_id,
+            founders: &config.initial_cluster,
+            initial_cluster: &local.initial_cluster,
+            groups: ready.as_ref().map_or(config.groups, |it| it.groups),
+            ready: ready.as_ref().map(|it| it.token),
+            uses_seeds: seeds.is_some(),
+            configured: &configured,
+            unknown_to: unknown_to.as_deref(),
+            called_by: local.called_by().first().copied(),
+            unidentified,
+            listened,
+        };
+        let founder = || ready.clone().expect("a founder is ready first");
+        match decide(me, &answers) {
+            Step::Wait(what) => waiting.says(what),
+            Step::WaitToBeAdded(what, leader) => {
+                unknown_to = Some(leader.cluster_id.clone());
+                waiting.says(what);
+            }
+            Step::Ready => {
+                let identity = Identity {
+                    token: config.entropy.bits64(),
+                    ..Identity::ready(me.node_id, me.groups, me.founders)
+                };
+                identity.store(&config.data_dir)?;
+                local.becomes(&identity);
+                ready = Some(identity);
+                continue;
+            }
+            Step::Bootstrap { tokens } => {
+                let cluster = cluster_id(config);
+                tracing::info!(cluster, "founding a cluster");
+                let origin = Origin {
+                    created_ms: roomcast_base::clock::unix_ms(),
+                    founder_tokens: tokens,
+                };
+                return Ok(founder().entering(&cluster, origin));
+            }
+            Step::Enter(member) => {
+                return Ok(founder().entering(&member.cluster_id, Origin::of(member)));
+            }
+            Step::Join(member) => return Ok(Identity::added(config.node_id, member)),
+            Step::Apply(members) => {
+                let seeds = seeds.expect("only a node with seeds applies");
+                match seeds.apply(&local.peers, &members).await {
+                    Ok(identity) => return Ok(identity),
+                    Err(what) => waiting.says(what),
+                }
+            }
+            Step::Refuse(member) => return Err(known_id(config, member)),
+        }
+        tokio::time::sleep(ROUND).await;
+    }
+}
+
+fn cluster_id(config: &Config) -> String {
+    config
+        .entropy
+        .bits128()
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect()
+}
+
+fn known_id(config: &Config, member: &pb::IdentifyResponse) -> StartError {
+    let own = config
+        .initial_cluster
+        .iter()
+        .find(|m| m.id == config.node_id);
+    StartError::KnownIdEmptyDir {
+        node: config.node_id,
+        cluster: member.cluster_id.clone(),
+        peer: format!("node {}", member.node_id),
+        dir: config.data_dir.clone(),
+        address: own.map_or("HOST:PORT".to_owned(), |own| own.address.clone()),
+    }
+}
+
+/// Says what a node waits for, not too often.
+#[derive(Debug, Default)]
+pub(crate) struct Waiting {
+    /// For whoever asks.
+    waits: Waits,
+    /// What was said last.
+    what: String,
+    /// Rounds since.
+    rounds: u32,
+}
+
+impl Waiting {
+    fn new(waits: Waits) -> Self {
+        Self {
+            waits,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn says(&mut self, what: String) {
+        self.rounds += 1;
+        if self.what != what || self.rounds >= REPEAT_ROUNDS {
+            tracing::info!(what, "waiting for");
+            self.waits.set(&what);
+            self.what = what;
+            self.rounds = 0;
+        }
+    }
+}

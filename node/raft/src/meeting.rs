@@ -1,0 +1,235 @@
+//! Two clusters that meet: a node of one responds at an address that the other has for a member or
+//! a seed. Both raise an alert, and [`super::rules::meeting`] decides which one stops serving.
+
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::time::Duration;
+
+use roomcast_proto::peer as pb;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use super::api::StartError;
+use super::consensus::Consensus;
+use super::local::Local;
+use super::rules::Answers;
+use super::rules::meeting::{Side, yields};
+use super::rules::rejoin::forked_from;
+use super::state_machine::blocking;
+use super::survey::{ask, survey};
+use crate::peers::QUESTION_TIMEOUT;
+use roomcast_base::files::replace_json;
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits::NODE_ID_MAX;
+
+/// Keeps a cluster that has stopped serving from serving again after a restart.
+pub(super) const FILE_NAME: &str = "superseded.json";
+/// How often the addresses of unreachable members are asked which node is there.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Every address is asked in one of this many rounds.
+const SURVEY_ROUNDS: u32 = 30;
+/// The alert ends when the other cluster has not been met for this long.
+const ALERT_LASTS: Duration = Duration::from_secs(10);
+
+/// The last time that this node met another cluster.
+#[derive(Debug, Clone)]
+pub(super) struct Meeting {
+    other: pb::OtherCluster,
+    at: Instant,
+}
+
+/// The content of the file.
+#[derive(Debug, Serialize, Deserialize)]
+struct Stored {
+    cluster_id: String,
+    address: String,
+}
+
+/// Reads whether this cluster was superseded in an earlier run. Blocks.
+pub(super) fn load(local: &Local) -> Result<(), StartError> {
+    let path = local.data_dir.join(FILE_NAME);
+    let stored = match std::fs::read(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        Err(error) => Err(error.to_string()),
+        Ok(bytes) => serde_json::from_slice::<Stored>(&bytes).map_err(|e| e.to_string()),
+    };
+    let stored = stored.map_err(|reason| StartError::Damaged { path, reason })?;
+    let other = pb::OtherCluster {
+        cluster_id: stored.cluster_id,
+        address: stored.address,
+    };
+    stop_serving(local, other);
+    Ok(())
+}
+
+/// A request counts if it was sent to an address that this node advertises. Any other request came
+/// by a stale DNS entry, and was not meant for this machine.
+pub(super) fn on_request(local: &Local, request: &pb::IdentifyRequest) {
+    if let Some(cluster) = &request.cluster
+        && local.advertised.contains(&request.dialed)
+    {
+        let address = request.addresses.first().map_or("", String::as_str);
+        let claims = request.dialed_member;
+        let side = Side { cluster, claims };
+        met(local, request.from, &request.cluster_id, address, side);
+    }
+}
+
+/// A response counts if the responder advertises the address. Version 0.1 advertises none.
+pub(super) fn on_response(local: &Local, dialed: &str, response: &pb::IdentifyResponse) {
+    let advertised = &response.addresses;
+    if advertised.is_empty() || advertised.iter().any(|address| address == dialed) {
+        let cluster = &response.cluster.clone().unwrap_or_default();
+        let mut members = response.members.values();
+        let claims = members.any(|address| local.advertised.contains(address));
+        let side = Side { cluster, claims };
+        met(local, response.node_id, &response.cluster_id, dialed, side);
+    }
+}
+
+fn met(local: &Local, node: NodeId, cluster_id: &str, address: &str, side: Side<'_>) {
+    let Some(own) = local.cluster() else {
+        return;
+    };
+    if cluster_id.is_empty() || node > NODE_ID_MAX {
+        return;
+    }
+    if cluster_id == local.peers.cluster_id() {
+        // When one member has stopped, the whole cluster stops. A member that takes itself for the
+        // sole voter may have an old disk, and speaks only for itself.
+        if let Some(other) = &side.cluster.superseded_by
+            && side.cluster.voters > 1
+        {
+            stop_serving(local, other.clone());
+        }
+        return;
+    }
+    let other = pb::OtherCluster {
+        cluster_id: cluster_id.to_owned(),
+        address: address.to_owned(),
+    };
+    if yields(&own, side) {
+        stop_serving(local, other.clone());
+    }
+    if recent(local).is_none() {
+        tracing::warn!(
+            cluster = cluster_id,
+            address,
+            "met a node of another cluster"
+        );
+    }
+    let at = Instant::now();
+    *local.meeting.lock() = Some(Meeting { other, at });
+}
+
+/// The peer which proves that this node has served alone from an old disk, if there is one.
+pub(super) fn fork(local: &Local, answers: &Answers) -> Option<pb::OtherCluster> {
+    let leads = local.started().iter().any(|group| group.raft.is_leader());
+    let peer = forked_from(local.disk(&local.log_ends()), answers, leads)?;
+    Some(pb::OtherCluster {
+        cluster_id: peer.cluster_id.clone(),
+        address: peer.addresses.first().cloned().unwrap_or_default(),
+    })
+}
+
+/// From now on this node does not vote, lead or accept entries.
+pub(super) fn stop_serving(local: &Local, other: pb::OtherCluster) {
+    let reason = describe_superseded(local, &other);
+    if local.lives.gate.superseded_by.set(other).is_ok() {
+        tracing::error!("{reason}");
+        roomcast_base::metrics::other_cluster().set(2.0);
+    }
+}
+
+fn describe_superseded(local: &Local, other: &pb::OtherCluster) -> String {
+    if other.cluster_id == local.peers.cluster_id() {
+        return format!(
+            "this node has stopped serving because it ran as the only voter from an old disk, \
+             while the cluster at {} has more voters. Stop this node, move its data directory \
+             aside and start it as a replacement",
+            other.address
+        );
+    }
+    format!(
+        "this cluster has stopped serving because it met cluster {} at {}, which takes precedence. \
+         To join that cluster, stop this node, move its data directory aside and start it as a \
+         replacement. To keep this cluster instead, separate the two, stop all of its nodes and \
+         delete {FILE_NAME} in each data directory",
+        other.cluster_id, other.address
+    )
+}
+
+fn recent(local: &Local) -> Option<pb::OtherCluster> {
+    let meeting = local.meeting.lock().clone()?;
+    (meeting.at.elapsed() < ALERT_LASTS).then_some(meeting.other)
+}
+
+/// Whether a sole voter has been called by a node that its membership does not list.
+fn is_called_by_stranger(local: &Local) -> bool {
+    let members = local.other_members();
+    let is_unknown = |id: &NodeId| members.iter().all(|member| member.id != *id);
+    local.other_voters().is_empty() && local.called_by().iter().any(is_unknown)
+}
+
+/// Looks for other clusters, and keeps the file and the gauge current, until the node stops.
+pub(super) async fn watch(local: Arc<Local>, stop: CancellationToken) {
+    let rounds = async {
+        let (mut is_stored, mut was_forked) = (false, false);
+        for round in (0..SURVEY_ROUNDS).cycle() {
+            let superseded_by = local.lives.gate.superseded_by.get();
+            if let Some(other) = superseded_by.filter(|_| !is_stored) {
+                is_stored = store(&local, other).await;
+            }
+            let is_alarmed = superseded_by.is_some() || recent(&local).is_some();
+            roomcast_base::metrics::other_cluster().set(match superseded_by {
+                Some(_) => 2.0,
+                None => f64::from(u8::from(is_alarmed)),
+            });
+            sleep(LOOK_EVERY).await;
+            if is_alarmed || is_called_by_stranger(&local) || round == SURVEY_ROUNDS - 1 {
+                let fork = fork(&local, &survey(&local, QUESTION_TIMEOUT).await);
+                // Twice in a row, because a leader's view of its own last change can lag.
+                let was_before = std::mem::replace(&mut was_forked, fork.is_some());
+                if let Some(other) = fork.filter(|_| was_before) {
+                    stop_serving(&local, other);
+                }
+            } else {
+                let mut silent = local.other_members();
+                silent.retain(|member| local.peers.contact(member.id).failure.is_some());
+                if !silent.is_empty() {
+                    ask(&local, &silent, QUESTION_TIMEOUT).await;
+                }
+            }
+        }
+    };
+    stop.run_until_cancelled(rounds).await;
+}
+
+async fn store(local: &Local, other: &pb::OtherCluster) -> bool {
+    let stored = Stored {
+        cluster_id: other.cluster_id.clone(),
+        address: other.address.clone(),
+    };
+    let dir = local.data_dir.clone();
+    let written = blocking(move || replace_json(&dir, FILE_NAME, &stored)).await;
+    if let Err(error) = &written {
+        tracing::warn!(%error, "{FILE_NAME} was not written; trying again");
+    }
+    written.is_ok()
+}
+
+impl Consensus {
+    /// A description of the other cluster that this node has met, if there is one.
+    pub fn other_cluster(&self) -> Option<String> {
+        let local = &self.inner()?.local;
+        if let Some(other) = local.lives.gate.superseded_by.get() {
+            return Some(describe_superseded(local, other));
+        }
+        let other = recent(local)?;
+        Some(format!(
+            "the node at {} belongs to another cluster, {}",
+            other.address, other.cluster_id
+        ))
+    }
+}

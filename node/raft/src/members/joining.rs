@@ -1,0 +1,59 @@
+//! A learner reports ready only while no vote is due to it, and a new voter only after its vote is
+//! committed in every group. An operator who waits for readiness may then stop the next node.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::roll::rolls;
+use crate::consensus::Consensus;
+use crate::local::Local;
+use crate::peers::QUESTION_TIMEOUT;
+use crate::rules::change::has_vote;
+use crate::rules::plan::awaited_vote;
+use crate::survey::ask_members;
+use roomcast_core::ids::NodeId;
+
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// Keeps the reason for not being ready current, until this node has its vote.
+pub(super) async fn wait(local: &Local) {
+    let own = local.peers.node_id();
+    loop {
+        let mut complete = BTreeSet::new();
+        // Of two learners that become complete together, at least one sees the other.
+        if local.is_complete.load(Ordering::Relaxed) {
+            complete = complete_learners(local).await;
+            complete.insert(own);
+        }
+        let rolls = rolls(local);
+        *local.awaited_vote.lock() = awaited_vote(own, &rolls, &complete);
+        if has_vote(own, &rolls) {
+            return;
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+/// The other learners that have everything that a voter needs.
+pub(super) async fn complete_learners(local: &Local) -> BTreeSet<NodeId> {
+    let voters = local.started()[0].roll().voters;
+    let mut learners = local.other_members();
+    learners.retain(|member| !voters.contains(&member.id));
+    let responses = ask_members(local, &learners, QUESTION_TIMEOUT).await;
+    let complete = responses
+        .iter()
+        .filter(|it| it.is_complete && !it.cannot_store);
+    complete.map(|it| it.node_id).collect()
+}
+
+impl Consensus {
+    /// What this node waits for before it reports ready. The text completes "waits for".
+    pub fn awaited_vote(&self) -> Option<String> {
+        let local = &self.inner()?.local;
+        let awaited = local.awaited_vote.lock().clone()?;
+        (!has_vote(self.node_id(), &rolls(local))).then_some(awaited)
+    }
+}

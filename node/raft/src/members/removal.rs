@@ -1,0 +1,97 @@
+//! How a node learns that its cluster has let it go: its leader is silent, and the next one says
+//! so.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use roomcast_proto::peer as pb;
+use tokio::time::sleep;
+
+use crate::api::StartError;
+use crate::convert::{log_id_to_wire, membership_to_wire};
+use crate::identity::group_dir;
+use crate::local::Local;
+use crate::log_store::LogStore;
+use crate::peers::QUESTION_TIMEOUT;
+use crate::rules::Answers;
+use crate::rules::rejoin::was_removed;
+use crate::snapshot;
+use crate::state_machine::blocking;
+use crate::survey::survey;
+use crate::types::{Content, LogId, Membership};
+use crate::wal::Wal;
+
+/// A leader is heard many times a second.
+const SILENT_AFTER: Duration = Duration::from_secs(2);
+
+/// Waits until this node is no member any more.
+pub(super) async fn notice(local: &Arc<Local>) {
+    loop {
+        sleep(SILENT_AFTER).await;
+        let Some(first) = local.started().first() else {
+            continue;
+        };
+        if first.status().leading || first.heard.is_within(SILENT_AFTER) {
+            continue;
+        }
+        let answers = survey(local, QUESTION_TIMEOUT).await;
+        if was_removed(local.disk(&local.log_ends()), &answers) {
+            tracing::warn!("this node was removed from its cluster: it ends");
+            local.removed.cancel();
+            return;
+        }
+    }
+}
+
+/// A node that its cluster has removed does not start; its log is closed then. A leader's report
+/// is compared with the membership in the node's own log, if that is readable.
+pub(crate) async fn check_removed(
+    local: &Local,
+    wal: Option<&Wal>,
+    answers: &Answers,
+) -> Result<(), StartError> {
+    if !was_removed(local.disk(&[]), answers) {
+        return Ok(());
+    }
+    if let Some(wal) = wal {
+        let (read, dir) = (wal.clone(), local.data_dir.clone());
+        let logs = Vec::from_iter(blocking(move || last_membership(&read, &dir)).await);
+        if !was_removed(local.disk(&logs), answers) {
+            return Ok(());
+        }
+        let wal = wal.clone();
+        tokio::task::spawn_blocking(move || wal.close()).await.ok();
+    }
+    Err(StartError::Removed {
+        dir: local.data_dir.clone(),
+        node: local.peers.node_id(),
+        cluster: local.peers.cluster_id().to_owned(),
+    })
+}
+
+/// The newest membership of group 0, before the group has started. Blocks.
+fn last_membership(wal: &Wal, dir: &Path) -> io::Result<pb::LogEnd> {
+    let report = |id: Option<&LogId>, membership: &Membership| pb::LogEnd {
+        membership: Some(membership_to_wire(membership)),
+        membership_log_id: id.map(log_id_to_wire),
+        ..pb::LogEnd::default()
+    };
+    let snapshot = snapshot::newest(&group_dir(dir, 0).join("snapshots"))?.map(|file| file.meta);
+    let covered = snapshot.as_ref().and_then(|meta| meta.last_log_id);
+    let log = LogStore::new(wal.group(0), Arc::default());
+    let first = covered.map_or(log.first(), |id| log.first().max(id.index + 1));
+    let end = log.end().1.map_or(0, |last| last.index + 1);
+    for index in (first..end).rev() {
+        if let Some(entry) = log.entry(index)?
+            && let Content::Membership(membership) = &entry.content
+        {
+            return Ok(report(Some(&entry.log_id), membership));
+        }
+    }
+    let stored = snapshot
+        .map(|meta| meta.last_membership)
+        .unwrap_or_default();
+    Ok(report(stored.log_id().as_ref(), stored.membership()))
+}

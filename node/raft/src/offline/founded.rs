@@ -1,0 +1,285 @@
+//! Makes the data directory of a node whose cluster is founded with a state and its events. Raft
+//! finds a snapshot and a log that begins behind it; the events before it are history, as those
+//! that a replica gets from another one.
+//!
+//! Everything is made in a folder of its own and moved to its place at the end, `node.json` last:
+//! a node does not start on half of it.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::{OfflineError, log_options};
+use crate::api::StartError;
+use crate::identity::{self, Identity, Stage, UNFINISHED, create_durably, group_dir, log_dir};
+use crate::log_store::to_record;
+use crate::peers::PeerAddress;
+use crate::settings::BACKFILL_STORE_BYTES;
+use crate::snapshot::SnapshotStore;
+use crate::types::{
+    Content, LogEntry, Membership, PeerNode, SnapshotMeta, StoredMembership, log_id,
+};
+use crate::wal::{EntryId, Record, SavedVote, Wal};
+use roomcast_core::ids::{GroupId, NodeId};
+
+/// The term of everything that a cluster is founded with.
+const TERM: u64 = 1;
+/// No node has this id: nobody has led in that term.
+const NOBODY: NodeId = 0;
+/// What is no data of a node.
+const IGNORED: [&str; 3] = ["LOCK", "lost+found", UNFINISHED];
+/// How the folders begin that have what was there before.
+const KEPT: &str = "kept-";
+
+/// A directory that is ours until this is dropped.
+#[allow(missing_debug_implementations, reason = "it holds open files")]
+pub struct Reserved {
+    dir: PathBuf,
+    _lock: Arc<File>,
+}
+
+impl Reserved {
+    /// A directory without data. It is made if need be. Blocks.
+    pub fn empty(dir: &Path) -> Result<Self, OfflineError> {
+        let lock = Arc::new(identity::lock(dir)?);
+        let failed = |source| OfflineError::Disk {
+            dir: dir.to_owned(),
+            source,
+        };
+        match data(dir).map_err(failed)?.into_iter().next() {
+            Some(name) => Err(OfflineError::HasData {
+                dir: dir.to_owned(),
+                name,
+            }),
+            None => Ok(Self::with(dir, lock)),
+        }
+    }
+
+    /// A directory that whoever has its lock may replace.
+    pub fn with(dir: &Path, lock: Arc<File>) -> Self {
+        Self {
+            dir: dir.to_owned(),
+            _lock: lock,
+        }
+    }
+}
+
+/// Names of what is in a directory.
+fn data(dir: &Path) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        let name = entry?.file_name().to_string_lossy().into_owned();
+        if !IGNORED.contains(&name.as_str()) && !name.starts_with(KEPT) {
+            names.push(name);
+        }
+    }
+    names.sort_unstable();
+    Ok(names)
+}
+
+/// The cluster that is founded, and which of its nodes the directory is for.
+#[derive(Debug, Clone)]
+pub struct Founded {
+    pub(crate) cluster_id: String,
+    pub(crate) node_id: NodeId,
+    pub(crate) members: Vec<PeerAddress>,
+    pub(crate) groups: u32,
+}
+
+/// See the module's text.
+#[allow(missing_debug_implementations, reason = "it holds open files")]
+pub struct NewDirectory {
+    place: Reserved,
+    identity: Identity,
+    membership: Membership,
+    wal: Wal,
+    /// History that is not stored yet: more than a page, so that the files are few.
+    waiting: Vec<Record>,
+    waiting_bytes: usize,
+    is_finished: bool,
+}
+
+impl NewDirectory {
+    /// Begins with an empty log. Blocks.
+    pub fn begin(place: Reserved, founded: &Founded) -> Result<Self, OfflineError> {
+        let ready = Identity::ready(founded.node_id, founded.groups, &founded.members);
+        let identity = Identity {
+            stage: Stage::Member,
+            cluster_id: founded.cluster_id.clone(),
+            initialized: true,
+            ..ready
+        };
+        let nodes = founded.members.iter().map(|member| {
+            let address = member.address.clone();
+            (member.id, PeerNode { address })
+        });
+        let nodes: BTreeMap<NodeId, PeerNode> = nodes.collect();
+        let voters = nodes.keys().copied().collect();
+        let membership = Membership::new(vec![voters], nodes);
+        let membership = membership.map_err(|error| StartError::Config(error.to_string()))?;
+        let unfinished = place.dir.join(UNFINISHED);
+        let log = log_dir(&unfinished);
+        let made = remove_if_there(&unfinished).and_then(|()| create_durably(&place.dir, &log));
+        made.map_err(|source| OfflineError::Disk {
+            dir: place.dir.clone(),
+            source,
+        })?;
+        let options = log_options(&identity);
+        // Whoever waits for a write is told that it failed.
+        let opened = Wal::open(&log, options, Arc::new(|_: &str| {}));
+        let wal = opened.map_err(|error| StartError::Log {
+            dir: log,
+            reason: error.to_string(),
+        })?;
+        wal.give_up_waiting();
+        Ok(Self {
+            place,
+            identity,
+            membership,
+            wal,
+            waiting: Vec::new(),
+            waiting_bytes: 0,
+            is_finished: false,
+        })
+    }
+
+    fn unfinished(&self) -> PathBuf {
+        self.place.dir.join(UNFINISHED)
+    }
+
+    /// A group's log goes on behind this entry, the last one in its state. Comes first.
+    pub fn begin_group(&self, group: GroupId, last: u64) -> Result<(), OfflineError> {
+        let begin = || {
+            let log = self.wal.group(group);
+            let vote = SavedVote {
+                term: TERM,
+                voted_for: NOBODY,
+                committed: false,
+            };
+            log.save_vote(vote, Box::new(drop))?;
+            let last = EntryId {
+                term: TERM,
+                index: last,
+            };
+            log.purge(last, Box::new(drop))?;
+            self.wal.sync()
+        };
+        begin().map_err(|source| self.failed(source))
+    }
+
+    /// Commands of the group whose events can be replayed, ascending by index.
+    pub fn add_history(
+        &mut self,
+        group: GroupId,
+        commands: Vec<(u64, Bytes)>,
+    ) -> Result<(), OfflineError> {
+        for (index, command) in commands {
+            self.waiting_bytes += command.len();
+            self.waiting.push(to_record(LogEntry {
+                log_id: log_id(TERM, index),
+                content: Content::Command(command),
+            }));
+        }
+        match self.waiting_bytes >= BACKFILL_STORE_BYTES {
+            true => self.store_history(group),
+            false => Ok(()),
+        }
+    }
+
+    fn store_history(&mut self, group: GroupId) -> Result<(), OfflineError> {
+        let records = std::mem::take(&mut self.waiting);
+        self.waiting_bytes = 0;
+        let stored = self.wal.backfill(group, &records);
+        match stored.map_err(|source| self.failed(source))?.0 == records.len() {
+            true => Ok(()),
+            false => Err(self.failed(io::Error::other("entries are not in their order"))),
+        }
+    }
+
+    /// The group's state, of which `last` is the last entry. Comes last.
+    pub fn add_state(
+        &mut self,
+        group: GroupId,
+        last: u64,
+        state: &Bytes,
+    ) -> Result<(), OfflineError> {
+        self.store_history(group)?;
+        let last = Some(log_id(TERM, last));
+        let meta = SnapshotMeta {
+            last_log_id: last,
+            last_membership: StoredMembership::new(last, self.membership.clone()),
+        };
+        let write = || {
+            let dir = group_dir(&self.unfinished(), group).join("snapshots");
+            create_durably(&self.unfinished(), &dir)?;
+            let snapshots = SnapshotStore::open(dir)?;
+            let mut writer = snapshots.begin(meta)?;
+            writer.write(state)?;
+            snapshots.keep(&writer.finish()?)
+        };
+        write().map_err(|source| self.failed(source))
+    }
+
+    /// Moves everything to its place. What was there before is kept in a folder beside it, whose
+    /// path is the answer.
+    pub fn finish(mut self) -> Result<Option<PathBuf>, OfflineError> {
+        let finished = self.wal.sync().and_then(|()| {
+            self.wal.close();
+            let kept = put_aside(&self.place.dir)?;
+            let unfinished = self.unfinished();
+            for name in data(&unfinished)? {
+                fs::rename(unfinished.join(&name), self.place.dir.join(&name))?;
+            }
+            File::open(&self.place.dir)?.sync_all()?;
+            Ok(kept)
+        });
+        let kept = finished.map_err(|source| self.failed(source))?;
+        self.is_finished = true;
+        self.identity.store(&self.place.dir)?;
+        let removed = fs::remove_dir_all(self.unfinished());
+        removed.map_err(|source| self.failed(source))?;
+        Ok(kept)
+    }
+
+    fn failed(&self, source: io::Error) -> OfflineError {
+        let dir = self.place.dir.clone();
+        OfflineError::Disk { dir, source }
+    }
+}
+
+impl Drop for NewDirectory {
+    fn drop(&mut self) {
+        if !self.is_finished {
+            self.wal.close();
+            if let Err(error) = remove_if_there(&self.unfinished()) {
+                tracing::warn!(%error, "what is unfinished stays; the next attempt removes it");
+            }
+        }
+    }
+}
+
+fn remove_if_there(dir: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}
+
+/// Moves a node's data into a folder beside it, `node.json` first: without it nobody starts on the
+/// rest.
+fn put_aside(dir: &Path) -> io::Result<Option<PathBuf>> {
+    let mut names = data(dir)?;
+    if names.is_empty() {
+        return Ok(None);
+    }
+    names.sort_by_key(|name| name != identity::FILE_NAME);
+    let numbered = (1..).map(|number| dir.join(format!("{KEPT}{number}")));
+    let free = numbered.into_iter().find(|path| !path.exists());
+    let kept = free.expect("there is always a next number");
+    identity::move_aside(dir, &kept, &names)?;
+    Ok(Some(kept))
+}

@@ -1,0 +1,190 @@
+//! What a node that does not run has on its disk. Nothing there is changed, so that the disks that
+//! are left of a cluster can be compared.
+
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::{OfflineError, log_options};
+use crate::api::StartError;
+use crate::identity::{self, Identity, Stage, group_dir, log_dir};
+use crate::lives;
+use crate::log_store::LogStore;
+use crate::peers::PeerAddress;
+use crate::snapshot;
+use crate::types::Content;
+use crate::wal::{self, Wal};
+use roomcast_core::ids::{GroupId, NodeId};
+
+/// See the module's text.
+#[allow(missing_debug_implementations, reason = "it holds open files")]
+pub struct StoppedNode {
+    dir: PathBuf,
+    identity: Identity,
+    wal: Wal,
+    /// Keeps the node from starting meanwhile.
+    lock: Arc<File>,
+}
+
+/// Where a group's log ends on a disk. Of two disks the one with the later end has more.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LogEnd {
+    pub term: u64,
+    pub index: u64,
+}
+
+/// A group's state as a snapshot has it, and the last entry in it.
+type Snapshot = (LogEnd, Bytes);
+
+impl StoppedNode {
+    /// Reads the log of a node that was a member of a cluster. Blocks.
+    pub fn open(dir: &Path) -> Result<Self, OfflineError> {
+        let identity = Identity::load(dir)?.filter(|found| found.stage == Stage::Member);
+        let identity = identity.ok_or_else(|| OfflineError::NoData(dir.to_owned()))?;
+        let lock = Arc::new(identity::lock(dir)?);
+        let log_dir = log_dir(dir);
+        if wal::is_empty(&log_dir) {
+            return Err(StartError::LogMissing(log_dir).into());
+        }
+        let options = log_options(&identity);
+        let wal = Wal::open_unchanged(&log_dir, options).map_err(|error| StartError::Log {
+            dir: log_dir,
+            reason: error.to_string(),
+        })?;
+        Ok(Self {
+            dir: dir.to_owned(),
+            identity,
+            wal,
+            lock,
+        })
+    }
+
+    pub fn node_id(&self) -> NodeId {
+        self.identity.node_id
+    }
+
+    pub fn cluster_id(&self) -> &str {
+        &self.identity.cluster_id
+    }
+
+    pub fn groups(&self) -> u32 {
+        self.identity.groups
+    }
+
+    /// The nodes that founded its cluster.
+    pub fn founders(&self) -> Vec<PeerAddress> {
+        self.identity.founding_members()
+    }
+
+    /// Whether the disk may be older than the newest that this node ever had: the log lacks what
+    /// was durable once, or the directory is a copy.
+    pub fn may_be_old(&self) -> bool {
+        self.wal.has_loss() || lives::is_in_doubt(&self.dir)
+    }
+
+    /// For whoever replaces what is in the directory.
+    pub fn lock(&self) -> Arc<File> {
+        Arc::clone(&self.lock)
+    }
+
+    /// Where a group's log ends; none when nothing was ever written to it.
+    pub fn end(&self, group: GroupId) -> Option<LogEnd> {
+        let last = self.wal.group(group).marks().last?;
+        Some(LogEnd {
+            term: last.term,
+            index: last.index,
+        })
+    }
+
+    /// The last entry of a group that the log records as committed. After a crash, the record may
+    /// lack the commits of the last second.
+    pub fn committed(&self, group: GroupId) -> Option<u64> {
+        Some(self.wal.group(group).marks().committed?.index)
+    }
+
+    /// A group's newest snapshot. Blocks.
+    pub fn snapshot(&self, group: GroupId) -> Result<Option<Snapshot>, OfflineError> {
+        let dir = group_dir(&self.dir, group).join("snapshots");
+        let read = || {
+            let Some(file) = snapshot::newest(&dir)? else {
+                return Ok(None);
+            };
+            let Some(last) = file.meta.last_log_id else {
+                return Ok(None);
+            };
+            let end = LogEnd {
+                term: last.leader_id.term,
+                index: last.index,
+            };
+            Ok(Some((end, file.state()?)))
+        };
+        let found: io::Result<_> = read();
+        found.map_err(|source| OfflineError::Disk {
+            dir: dir.clone(),
+            source,
+        })
+    }
+
+    /// The indexes of the entries that come behind a snapshot, whether or not the node knew that
+    /// they were committed: a majority may have had them.
+    pub fn behind(
+        &self,
+        group: GroupId,
+        snapshot: Option<LogEnd>,
+    ) -> Result<std::ops::Range<u64>, OfflineError> {
+        let log = self.wal.group(group);
+        let (first, next) = (log.marks().first(), log.marks().next());
+        let Some(snapshot) = snapshot else {
+            return self.whole(group, first, 0, next);
+        };
+        let from = snapshot.index + 1;
+        // Behind a snapshot that came from another node there may be a tail of a former leader's.
+        let is_other = log
+            .term(snapshot.index)
+            .is_some_and(|of| of != snapshot.term);
+        if next <= from || is_other {
+            return Ok(from..from);
+        }
+        self.whole(group, first, from, next)
+    }
+
+    fn whole(
+        &self,
+        group: GroupId,
+        first: u64,
+        from: u64,
+        next: u64,
+    ) -> Result<std::ops::Range<u64>, OfflineError> {
+        if first <= from {
+            return Ok(from..next);
+        }
+        let reason = format!(
+            "entries {from} to {} of group {group} are neither there nor in a snapshot",
+            first - 1
+        );
+        let dir = log_dir(&self.dir);
+        Err(StartError::Log { dir, reason }.into())
+    }
+
+    /// Those of a group's entries that are not here.
+    pub fn lacking(&self, group: GroupId, indexes: &[u64]) -> Vec<u64> {
+        self.wal.group(group).lacking(indexes)
+    }
+
+    /// A command of the log, whole or as an archive has it; none when the entry is something else,
+    /// or is not here. Blocks.
+    pub fn command(&self, group: GroupId, index: u64) -> Result<Option<Bytes>, OfflineError> {
+        let log = LogStore::new(self.wal.group(group), Arc::default());
+        let entry = log.entry(index).map_err(|source| OfflineError::Disk {
+            dir: log_dir(&self.dir),
+            source,
+        })?;
+        Ok(entry.and_then(|entry| match entry.content {
+            Content::Command(command) => Some(command),
+            Content::Blank | Content::Membership(_) => None,
+        }))
+    }
+}

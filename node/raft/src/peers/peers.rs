@@ -1,0 +1,380 @@
+//! The other nodes as this one reaches them: addresses, connections by class of traffic, and the
+//! header that every message carries and every receiver checks.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use http::Uri;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use roomcast_proto::peer as pb;
+use roomcast_proto::peer::peer_client::PeerClient;
+use tonic::Status;
+use tonic::transport::{Channel, Endpoint};
+use tower::{BoxError, Service, ServiceExt, service_fn};
+
+use super::bandwidth::Bandwidth;
+use super::contacts::{Contacts, Waits};
+use super::settings::{
+    ANSWERS_WINDOW_BYTES, CONNECT_TIMEOUT, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, SECURED_TIMEOUT,
+    STREAM_WINDOW_BYTES,
+};
+use roomcast_base::late::Late;
+use roomcast_base::tls::{Link, MemberTls};
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits::{NODE_ID_MAX, PEER_MESSAGE_BYTES_MAX};
+
+/// A peer of the cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PeerAddress {
+    /// Its id.
+    pub id: NodeId,
+    /// `host:port` of its peer port.
+    pub address: String,
+}
+
+/// Knows the nodes that are no members; the floors above say who they are.
+pub trait Directory: fmt::Debug + Send + Sync + 'static {
+    /// The gateways as of now.
+    fn gateways(&self) -> Vec<PeerAddress>;
+}
+
+/// Classes of traffic; each has a connection of its own, so that one never delays another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Class {
+    /// Votes, heartbeats, questions.
+    Control,
+    /// Entries.
+    Append,
+    /// Snapshots.
+    Bulk,
+    /// What the floors above send.
+    Traffic,
+    /// Requests of clients: many that wait long.
+    Forward,
+    /// Calls to backends.
+    Backend,
+}
+
+/// The other nodes.
+#[derive(Debug)]
+pub struct Peers {
+    /// This node; 0 before it has an id.
+    node_id: AtomicU64,
+    /// Set once, when this node has a cluster.
+    cluster_id: OnceLock<String>,
+    /// Addresses from the command line; they go before those of the membership, because an operator
+    /// gives them when nodes have moved.
+    configured: BTreeMap<NodeId, String>,
+    /// Addresses from the membership.
+    learned: Mutex<BTreeMap<NodeId, String>>,
+    /// Where gateways are.
+    directory: Late<Arc<dyn Directory>>,
+    /// Told what this node waits for while it starts.
+    pub(crate) waits: Waits,
+    /// Which of them answer, and where those are that have moved.
+    pub contacts: Contacts,
+    /// Lazily connected; remade when the address has changed.
+    links: Mutex<BTreeMap<(NodeId, Class), (String, Channel)>>,
+    /// How fast snapshots and history are sent to them.
+    pub bulk: Bandwidth,
+    /// What secures the connections, if anything does.
+    pub(crate) tls: Option<MemberTls>,
+}
+
+impl Peers {
+    /// Knows only the configured addresses at first; sends in bulk `bulk_rate` bytes per second.
+    pub(crate) fn new(node_id: NodeId, configured: &[PeerAddress], bulk_rate: u64) -> Self {
+        Self {
+            node_id: AtomicU64::new(node_id),
+            cluster_id: OnceLock::new(),
+            configured: configured
+                .iter()
+                .map(|m| (m.id, m.address.clone()))
+                .collect(),
+            learned: Mutex::default(),
+            directory: Late::new(),
+            waits: Waits::default(),
+            contacts: Contacts::default(),
+            links: Mutex::default(),
+            bulk: Bandwidth::new(bulk_rate),
+            tls: None,
+        }
+    }
+
+    /// The same, telling somebody what this node waits for.
+    pub(crate) fn telling(self, waits: Waits) -> Self {
+        Self { waits, ..self }
+    }
+
+    /// The same over secured connections.
+    pub(crate) fn secured(self, tls: Option<MemberTls>) -> Self {
+        Self { tls, ..self }
+    }
+
+    /// This node, as the others know it.
+    pub(crate) fn node_id(&self) -> NodeId {
+        self.node_id.load(Ordering::Relaxed)
+    }
+
+    /// Whether a leader can be believed in: a node that is cut off goes on to name the last one.
+    pub(crate) fn may_lead(&self, node: NodeId) -> bool {
+        node == self.node_id() || self.contacts.may_lead(node)
+    }
+
+    /// A cluster gives this node its id. Before that it neither sends nor takes any message.
+    pub(crate) fn is_now(&self, node_id: NodeId) {
+        debug_assert!(self.cluster_id().is_empty() || node_id == self.node_id());
+        self.node_id.store(node_id, Ordering::Relaxed);
+    }
+
+    /// From now on messages of this cluster are accepted.
+    pub(crate) fn enter(&self, cluster_id: String) {
+        let id = self.cluster_id.get_or_init(|| cluster_id.clone());
+        assert_eq!(*id, cluster_id, "a node enters one cluster in its life");
+    }
+
+    /// Empty before there is one.
+    pub(crate) fn cluster_id(&self) -> &str {
+        self.cluster_id.get().map_or("", String::as_str)
+    }
+
+    /// Takes an address from the membership.
+    pub(crate) fn learn(&self, node: NodeId, address: &str) {
+        self.learned.lock().insert(node, address.to_owned());
+    }
+
+    /// From now on gateways are known.
+    pub fn look_up_in(&self, directory: Arc<dyn Directory>) {
+        self.directory.set(directory);
+    }
+
+    /// The gateways of the cluster, this node left out if it is one.
+    pub fn gateways(&self) -> Vec<PeerAddress> {
+        let directory = self.directory.get();
+        let mut gateways = directory.map_or_else(Vec::new, |directory| directory.gateways());
+        gateways.retain(|gateway| gateway.id != self.node_id());
+        gateways
+    }
+
+    /// Where a node listens, if known: where it was found, else as configured, else as the
+    /// membership has it, else as a gateway has registered.
+    pub(crate) fn address(&self, node: NodeId) -> Option<String> {
+        let found = self.contacts.found(node);
+        let found = found.or_else(|| self.given_addresses(node).into_iter().next());
+        found.or_else(|| {
+            let gateways = self.gateways().into_iter();
+            let mut found = gateways.filter(|gateway| gateway.id == node);
+            found.next().map(|gateway| gateway.address)
+        })
+    }
+
+    /// What this node was told of another one's address, by others than that node; best first.
+    pub(crate) fn given_addresses(&self, node: NodeId) -> Vec<String> {
+        let configured = self.configured.get(&node).cloned();
+        let learned = self.learned.lock().get(&node).cloned();
+        // This node never dials itself, so it would not notice that its own entry is out of date.
+        match node == self.node_id() {
+            true => learned.into_iter().chain(configured).collect(),
+            false => configured.into_iter().chain(learned).collect(),
+        }
+    }
+
+    /// Where each known node listens, this one left out.
+    pub(crate) fn addresses(&self) -> BTreeMap<NodeId, String> {
+        let mut nodes: Vec<NodeId> = self.learned.lock().keys().copied().collect();
+        nodes.extend(self.configured.keys());
+        let known = nodes.into_iter().filter(|node| *node != self.node_id());
+        known
+            .filter_map(|node| Some((node, self.address(node)?)))
+            .collect()
+    }
+
+    /// The header of a message to a node.
+    pub fn header(&self, to: NodeId) -> pb::Header {
+        pb::Header {
+            cluster_id: self.cluster_id().to_owned(),
+            from: self.node_id(),
+            to,
+        }
+    }
+
+    /// Who sent it, when it is of this cluster and meant for this node. An address that was reused
+    /// must not connect two clusters, or make one node answer for another.
+    pub(crate) fn check(&self, header: Option<&pb::Header>) -> Result<NodeId, Status> {
+        let header = header.ok_or_else(|| Status::invalid_argument("header is missing"))?;
+        let ours = self.cluster_id();
+        if ours.is_empty() {
+            // Evidence that a cluster exists, and that this node must not bootstrap another.
+            self.called_without_cluster(header.from, Vec::new());
+            return Err(Status::unavailable("this node has no cluster yet"));
+        }
+        if header.cluster_id != ours {
+            return Err(Status::failed_precondition(format!(
+                "this node belongs to cluster {ours}, not to {}",
+                header.cluster_id
+            )));
+        }
+        if header.to != self.node_id() {
+            return Err(Status::failed_precondition(format!(
+                "this is node {}, not node {}",
+                self.node_id(),
+                header.to
+            )));
+        }
+        if header.from == self.node_id() {
+            return Err(Status::failed_precondition("a node does not call itself"));
+        }
+        self.contacts.heard(header.from);
+        Ok(header.from)
+    }
+
+    /// Notes a call by a member of some cluster, if this node has no cluster yet.
+    pub(crate) fn called_without_cluster(&self, from: NodeId, addresses: Vec<String>) {
+        if self.cluster_id().is_empty() && from <= NODE_ID_MAX {
+            self.contacts.heard(from);
+            self.contacts.told(from, addresses);
+        }
+    }
+
+    /// A connection to a node; not tried before it is used. `None` when its address is not known.
+    pub(crate) fn channel(&self, node: NodeId, class: Class) -> Option<Channel> {
+        let address = self.address(node)?;
+        let mut links = self.links.lock();
+        if let Some((known, channel)) = links.get(&(node, class))
+            && *known == address
+        {
+            return Some(channel.clone());
+        }
+        let channel = connect_lazily(&address, self.tls.as_ref())?;
+        links.insert((node, class), (address, channel.clone()));
+        Some(channel)
+    }
+
+    /// A client over [`Self::channel`] with this cluster's message sizes.
+    pub fn client(&self, node: NodeId, class: Class) -> Option<PeerClient<Channel>> {
+        self.channel(node, class).map(client_over)
+    }
+
+    /// The same, or why not.
+    pub fn reach(&self, node: NodeId, class: Class) -> Result<PeerClient<Channel>, Status> {
+        let unknown = || Status::unavailable(format!("node {node} has no address"));
+        self.client(node, class).ok_or_else(unknown)
+    }
+
+    /// Closes every connection that nothing uses any more.
+    pub(crate) fn disconnect(&self) {
+        self.links.lock().clear();
+    }
+}
+
+/// A connection to an address, made when it is first used and again whenever it is lost.
+pub(crate) fn connect_lazily(address: &str, tls: Option<&MemberTls>) -> Option<Channel> {
+    let endpoint = match Endpoint::from_shared(format!("http://{address}")) {
+        Ok(endpoint) => endpoint,
+        Err(e) => {
+            tracing::error!(address, error = %e, "peer address is not usable");
+            return None;
+        }
+    };
+    let endpoint = endpoint
+        .connect_timeout(tls.map_or(CONNECT_TIMEOUT, |_| SECURED_TIMEOUT))
+        .tcp_nodelay(true)
+        .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
+        .keep_alive_timeout(KEEPALIVE_TIMEOUT)
+        .keep_alive_while_idle(true)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(ANSWERS_WINDOW_BYTES);
+    Some(match tls {
+        None => endpoint.connect_lazy(),
+        Some(tls) => endpoint.connect_with_connector_lazy(connector(tls.clone())),
+    })
+}
+
+/// Finds the other node as tonic does without TLS, and secures the connection.
+fn connector(
+    tls: MemberTls,
+) -> impl Service<Uri, Response = TokioIo<Link>, Error = BoxError, Future: Send> + Send + 'static {
+    let mut tcp = HttpConnector::new();
+    tcp.set_nodelay(true);
+    tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    service_fn(move |address: Uri| {
+        let (tcp, tls) = (tcp.clone(), tls.clone());
+        async move {
+            let dial = || {
+                let stream = tcp.clone().oneshot(address.clone());
+                async {
+                    stream
+                        .await
+                        .map(TokioIo::into_inner)
+                        .map_err(io::Error::other)
+                }
+            };
+            tls.connect(dial)
+                .await
+                .map(TokioIo::new)
+                .map_err(BoxError::from)
+        }
+    })
+}
+
+/// A client whose messages may be as large as they may be between nodes.
+pub(crate) fn client_over(channel: Channel) -> PeerClient<Channel> {
+    PeerClient::new(channel)
+        .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+    use tonic::Code;
+
+    use super::*;
+    use roomcast_base::tls::Plain;
+    use roomcast_base::tls::testing::{Authority, member};
+
+    #[tokio::test]
+    async fn a_busy_node_has_time_for_its_handshake() {
+        let folder = tempfile::tempdir().unwrap();
+        let files = member(folder.path(), &Authority::new());
+        let tls = MemberTls::open("test", files, Plain::Refused).unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let mut client = client_over(connect_lazily(&address, Some(&tls)).unwrap());
+        tokio::spawn(async move { client.vote(pb::VoteRequest::default()).await });
+        let (stream, _) = listener.accept().await.unwrap();
+        tokio::time::sleep(CONNECT_TIMEOUT.mul_f32(1.3)).await;
+        tls.accept(stream).await.unwrap();
+    }
+
+    #[test]
+    fn only_messages_of_this_cluster_to_this_node_are_taken() {
+        let peers = Peers::new(2, &[], 1);
+        let header = |cluster: &str, from, to| pb::Header {
+            cluster_id: cluster.into(),
+            from,
+            to,
+        };
+        let code = |header: pb::Header| peers.check(Some(&header)).map_err(|s| s.code());
+        assert_eq!(
+            code(header("", 1, 2)),
+            Err(Code::Unavailable),
+            "no cluster yet"
+        );
+        peers.enter("c1".to_owned());
+        assert_eq!(code(header("c1", 1, 2)), Ok(1));
+        assert_eq!(code(header("c2", 1, 2)), Err(Code::FailedPrecondition));
+        assert_eq!(code(header("", 1, 2)), Err(Code::FailedPrecondition));
+        assert_eq!(code(header("c1", 1, 3)), Err(Code::FailedPrecondition));
+        assert_eq!(code(header("c1", 2, 2)), Err(Code::FailedPrecondition));
+        assert_eq!(
+            peers.check(None).map_err(|s| s.code()),
+            Err(Code::InvalidArgument)
+        );
+    }
+}

@@ -1,0 +1,222 @@
+//! What a node with an empty data directory does: join an existing cluster, or bootstrap one.
+//!
+//! A founder that finds no cluster stores that it is *ready*, with a random token. When all
+//! founders are ready, the one with the lowest id creates the cluster from their tokens. The other
+//! founders enter the cluster that has their token. Any other node without a cluster on its disk
+//! is a newcomer, even if the cluster knows its id: the earlier owner of that id may have voted.
+
+use roomcast_proto::peer as pb;
+
+use super::{Answer, Listened};
+use crate::peers::PeerAddress;
+use roomcast_core::ids::NodeId;
+
+/// What this node knows about itself.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Candidate<'a> {
+    /// Its id; with seeds, the id that it would have as a founder, or 0.
+    pub(crate) node_id: NodeId,
+    /// The founders, this node included. Empty if this node cannot bootstrap a cluster.
+    pub(crate) founders: &'a [PeerAddress],
+    /// The same list in canonical form.
+    pub(crate) initial_cluster: &'a str,
+    /// The number of groups that it would bootstrap a cluster with.
+    pub(crate) groups: u32,
+    /// Its token, after it has stored that it is ready.
+    pub(crate) ready: Option<u64>,
+    /// Whether the cluster assigns its id (`seeds`), or the operator does.
+    pub(crate) uses_seeds: bool,
+    /// The addresses of other nodes in its configuration.
+    pub(crate) configured: &'a [PeerAddress],
+    /// The cluster whose leader did not know its id earlier in this run. The id is new there.
+    pub(crate) unknown_to: Option<&'a str>,
+    /// A member of some cluster that has called this node recently.
+    pub(crate) called_by: Option<NodeId>,
+    /// A configured address whose server gave no response, and the error. It may be a member that
+    /// hangs or has other TLS settings; the calls of such a member do not arrive either.
+    pub(crate) unidentified: Option<(&'a str, &'a str)>,
+    pub(crate) listened: Listened,
+}
+
+/// What to do after a round of requests.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Step<'a> {
+    /// Ask again. The text completes "waiting for".
+    Wait(String),
+    /// Ask again: the leader does not know this node's id, so an operator may add it.
+    WaitToBeAdded(String, &'a pb::IdentifyResponse),
+    /// Store that this node is ready to bootstrap.
+    Ready,
+    /// Create the cluster from the founders' tokens.
+    Bootstrap { tokens: Vec<u64> },
+    /// Enter this member's cluster as one of its founders.
+    Enter(&'a pb::IdentifyResponse),
+    /// Join this member's cluster under the id that an operator has added.
+    Join(&'a pb::IdentifyResponse),
+    /// Ask these members of one cluster to admit this node under a new id.
+    Apply(Vec<Member<'a>>),
+    /// Do not start: this member knows the node's id, and the data of that id is lost.
+    Refuse(&'a pb::IdentifyResponse),
+}
+
+/// A node that has a cluster, and the address at which it responded.
+pub(crate) type Member<'a> = (&'a str, &'a pb::IdentifyResponse);
+
+/// Decides from the answers of every address that this node knows.
+pub(crate) fn decide<'a>(me: Candidate<'_>, answers: &'a [Answer]) -> Step<'a> {
+    let members = members_of_one_cluster(me.configured, answers);
+    if !members.is_empty() {
+        return join(me, members);
+    }
+    if let Some(node) = me.called_by {
+        return Step::Wait(format!(
+            "a configured node to respond as a member: node {node} of an existing cluster calls \
+             this address, so this node does not bootstrap a new cluster"
+        ));
+    }
+    if me.founders.is_empty() {
+        return Step::Wait(
+            "a seed to have a cluster (this node's address is not among the seeds that bootstrap \
+             it)"
+            .to_owned(),
+        );
+    }
+    let others = me.founders.iter().filter(|peer| peer.id != me.node_id);
+    let others: Result<Vec<_>, _> = others.map(|peer| founder(me, peer, answers)).collect();
+    let others = match others {
+        Ok(others) => others,
+        Err(obstacle) => return Step::Wait(obstacle),
+    };
+    if !me.listened.is_enough_for(answers) {
+        return Step::Wait("calls from the members of an existing cluster".to_owned());
+    }
+    if let Some((address, error)) = me.unidentified {
+        return Step::Wait(format!(
+            "the server at {address} to respond ({error}): it may be a member of an existing \
+             cluster, so this node does not bootstrap a new one. Check that both have the same \
+             peer TLS settings"
+        ));
+    }
+    let Some(token) = me.ready else {
+        return Step::Ready;
+    };
+    if let Some(late) = others.iter().find(|one| one.stage() != pb::Stage::Ready) {
+        return Step::Wait(format!("node {} to be ready", late.node_id));
+    }
+    match others.iter().map(|one| one.node_id).min() {
+        Some(lowest) if lowest < me.node_id => {
+            Step::Wait(format!("node {lowest} to bootstrap the cluster"))
+        }
+        _ => Step::Bootstrap {
+            tokens: others.iter().map(|one| one.token).chain([token]).collect(),
+        },
+    }
+}
+
+/// The members that responded, of a cluster that the configuration leads to. A caller alone does
+/// not choose the cluster, unless the configuration names no other node: it may be calling an
+/// earlier owner of this address. Of several clusters, one that serves wins, and then the oldest.
+fn members_of_one_cluster<'a>(
+    configured: &[PeerAddress],
+    answers: &'a [Answer],
+) -> Vec<Member<'a>> {
+    let mut members: Vec<Member<'_>> = answers
+        .iter()
+        .filter_map(|(peer, answer)| Some((peer.address.as_str(), answer.as_ref().ok()?)))
+        .filter(|(_, answer)| answer.stage() == pb::Stage::Member)
+        .collect();
+    let rank = |answer: &pb::IdentifyResponse| match &answer.cluster {
+        Some(it) => (it.superseded_by.is_some(), !it.has_quorum, it.created_ms),
+        None => (false, !answer.leads, 0),
+    };
+    let is_configured = |address: &str| configured.iter().any(|peer| peer.address == address);
+    let wanted = members.iter().filter(|(address, answer)| {
+        let mut listed = answer.members.values();
+        configured.is_empty() || is_configured(address) || listed.any(|it| is_configured(it))
+    });
+    let best = wanted.map(|(_, answer)| *answer).min_by_key(|it| rank(it));
+    members.retain(|(_, answer)| best.is_some_and(|best| best.cluster_id == answer.cluster_id));
+    members
+}
+
+fn join<'a>(me: Candidate<'_>, members: Vec<Member<'a>>) -> Step<'a> {
+    let find = |which: &dyn Fn(&pb::IdentifyResponse) -> bool| {
+        members.iter().copied().find(|(_, answer)| which(answer))
+    };
+    if let Some(token) = me.ready
+        && let Some((_, member)) = find(&|answer| was_bootstrapped_with(answer, token))
+    {
+        return Step::Enter(member);
+    }
+    if me.uses_seeds {
+        return Step::Apply(members);
+    }
+    let leader = find(&|answer| answer.leads);
+    if let Some((_, member)) = find(&|answer| answer.knows_sender) {
+        // Only the leader knows for sure that the id has no vote.
+        let was_unknown = me.unknown_to == Some(member.cluster_id.as_str());
+        if was_unknown || leader.is_some_and(|(_, leader)| leader.may_be_empty) {
+            return Step::Join(member);
+        }
+        return match member.may_be_empty {
+            true => Step::Wait("the cluster's leader to confirm that this node is new".to_owned()),
+            false => Step::Refuse(member),
+        };
+    }
+    let (address, member) = leader.unwrap_or(members[0]);
+    let (node, cluster, peer) = (me.node_id, &member.cluster_id, member.node_id);
+    let what = format!(
+        "node {node} to be added to cluster {cluster} of node {peer} at {address}: roomcast \
+         add-node {node}=HOST:PORT --api ADDR"
+    );
+    match leader {
+        Some(_) => Step::WaitToBeAdded(what, member),
+        None => Step::Wait(what),
+    }
+}
+
+/// Version 0.1 has no tokens and no creation time: there the founder's id has to do.
+fn was_bootstrapped_with(member: &pb::IdentifyResponse, token: u64) -> bool {
+    match member.cluster.as_ref().filter(|it| it.created_ms > 0) {
+        Some(cluster) => cluster.founder_tokens.contains(&token),
+        None => member.knows_sender,
+    }
+}
+
+/// The response of another founder, or why it does not allow a bootstrap.
+fn founder<'a>(
+    me: Candidate<'_>,
+    peer: &PeerAddress,
+    answers: &'a [Answer],
+) -> Result<&'a pb::IdentifyResponse, String> {
+    let PeerAddress { id, address } = peer;
+    let answer = answers.iter().find(|(asked, _)| asked.address == *address);
+    let answer = match answer.map(|(_, answer)| answer) {
+        Some(Ok(answer)) => answer,
+        Some(Err(error)) => return Err(format!("node {id} at {address} to answer ({error})")),
+        None => {
+            return Err(format!(
+                "node {id} to have an address of its own, not {address}"
+            ));
+        }
+    };
+    if answer.node_id != *id {
+        let found = answer.node_id;
+        return Err(format!(
+            "{address} to be node {id}: node {found} answers there"
+        ));
+    }
+    if answer.initial_cluster != me.initial_cluster {
+        return Err(format!(
+            "node {id} to have the same initial cluster: it has {}, this node has {}",
+            answer.initial_cluster, me.initial_cluster
+        ));
+    }
+    if answer.groups != me.groups {
+        return Err(format!(
+            "node {id} to have the same number of groups: it has {}, this node has {}",
+            answer.groups, me.groups
+        ));
+    }
+    Ok(answer)
+}

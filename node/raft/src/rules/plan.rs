@@ -1,0 +1,234 @@
+//! What the leader of the first group does about the members by itself. Pure.
+//!
+//! A newcomer gets a vote once it has everything, when that takes the place of somebody who is
+//! gone, or makes the number of voters odd: a fourth voter would bear no more losses than three.
+
+use core::time::Duration;
+use std::collections::BTreeSet;
+
+use super::change::{Roll, has_vote, pending};
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits::{VOTER_GONE_AFTER, VOTER_SILENT_AFTER, VOTERS_MAX};
+
+/// A member as that leader sees it.
+#[derive(Debug, Clone)]
+pub(crate) struct Seen {
+    pub(crate) id: NodeId,
+    pub(crate) address: String,
+    pub(crate) votes: bool,
+    /// How long it has not answered.
+    pub(crate) silent: Duration,
+    /// It has everything that a voter needs.
+    pub(crate) is_complete: bool,
+}
+
+/// One change of the members.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Change {
+    /// Who votes from then on.
+    pub(crate) voters: BTreeSet<NodeId>,
+    /// Who is no member any more.
+    pub(crate) forgotten: BTreeSet<NodeId>,
+}
+
+/// The next change, if there is one to make.
+pub(crate) fn plan(members: &[Seen]) -> Option<Change> {
+    let voters: BTreeSet<NodeId> = ids(members, |member| member.votes);
+    let ready = |member: &&Seen| !member.votes && member.is_complete && is_there(member);
+    let ready: Vec<&Seen> = members.iter().filter(ready).collect();
+    let newcomer = ready.first()?;
+    let gone = |after: Duration| {
+        let voters = members.iter().filter(|member| member.votes);
+        voters.filter(move |member| member.silent >= after)
+    };
+    // A new disk, or a new machine, at the address of one that is gone.
+    let replaces = |old: &Seen| ready.iter().find(|new| new.address == old.address);
+    let mut replaced = gone(VOTER_SILENT_AFTER);
+    let replaced = replaced.find_map(|old| Some((old.id, replaces(old)?.id)));
+    let change = if let Some((old, new)) = replaced {
+        Change {
+            voters: exchanged(&voters, old, new),
+            forgotten: [old].into(),
+        }
+    } else if let Some(old) = gone(VOTER_GONE_AFTER).next() {
+        // It stays a member: when it comes back, it is the one in reserve.
+        Change {
+            voters: exchanged(&voters, old.id, newcomer.id),
+            ..Change::default()
+        }
+    } else {
+        let room = VOTERS_MAX.saturating_sub(voters.len());
+        // Who stands at the address of a voter takes its place, once that has been silent.
+        let waits = |new: &Seen| {
+            let mut voters = members.iter().filter(|member| member.votes);
+            voters.any(|old| old.address == new.address)
+        };
+        let more = ready.iter().filter(|new| !waits(new)).take(room);
+        let mut more: Vec<NodeId> = more.map(|member| member.id).collect();
+        if (voters.len() + more.len()).is_multiple_of(2) {
+            more.pop();
+        }
+        if more.is_empty() {
+            return None;
+        }
+        Change {
+            voters: voters.into_iter().chain(more).collect(),
+            ..Change::default()
+        }
+    };
+    has_majority(members, &change.voters).then_some(change)
+}
+
+/// Why a node must not report ready yet: the cluster would tolerate one
+/// failure less than the operator expects. `None` when its vote is committed in every group, or
+/// when no vote is due to it. `complete` lists the learners that have everything.
+pub(crate) fn awaited_vote(
+    node: NodeId,
+    groups: &[Roll],
+    complete: &BTreeSet<NodeId>,
+) -> Option<String> {
+    if has_vote(node, groups) {
+        return None;
+    }
+    let first = &groups[0];
+    if let Some(lost) = stands_in_for(node, first) {
+        return Some(format!("the vote of node {lost}, whose place it takes"));
+    }
+    if !pending(groups).is_empty() || !first.nodes.contains_key(&node) {
+        return Some("its membership to be committed in every group".to_owned());
+    }
+    if !complete.contains(&node) {
+        return Some("a copy of all retained events".to_owned());
+    }
+    let members = first.nodes.iter().map(|(id, address)| Seen {
+        id: *id,
+        address: address.clone(),
+        votes: first.voters.contains(id),
+        silent: Duration::ZERO,
+        is_complete: complete.contains(id),
+    });
+    let change = plan(&members.collect::<Vec<_>>())?;
+    Some(format!("the voters to become {:?}", change.voters))
+}
+
+/// The voter at whose address this learner runs.
+pub(crate) fn stands_in_for(node: NodeId, roll: &Roll) -> Option<NodeId> {
+    let address = roll.nodes.get(&node)?;
+    let mut voters = roll.voters.iter().copied();
+    let lost = voters.find(|id| roll.nodes.get(id) == Some(address));
+    lost.filter(|_| !roll.voters.contains(&node))
+}
+
+/// Whether more than half of these nodes answer.
+fn has_majority(members: &[Seen], voters: &BTreeSet<NodeId>) -> bool {
+    let there = ids(members, |member| {
+        voters.contains(&member.id) && is_there(member)
+    });
+    there.len() * 2 > voters.len()
+}
+
+fn is_there(member: &Seen) -> bool {
+    member.silent < VOTER_SILENT_AFTER
+}
+
+fn ids(members: &[Seen], which: impl Fn(&Seen) -> bool) -> BTreeSet<NodeId> {
+    let chosen = members.iter().filter(|member| which(member));
+    chosen.map(|member| member.id).collect()
+}
+
+fn exchanged(voters: &BTreeSet<NodeId>, old: NodeId, new: NodeId) -> BTreeSet<NodeId> {
+    let rest = voters.iter().copied().filter(|id| *id != old);
+    rest.chain([new]).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GONE: Duration = VOTER_GONE_AFTER;
+    const SILENT: Duration = VOTER_SILENT_AFTER;
+
+    fn voter(id: NodeId, silent: Duration) -> Seen {
+        Seen {
+            id,
+            address: format!("h{id}:1"),
+            votes: true,
+            silent,
+            is_complete: true,
+        }
+    }
+
+    fn newcomer(id: NodeId, address: &str) -> Seen {
+        Seen {
+            address: address.to_owned(),
+            votes: false,
+            ..voter(id, Duration::ZERO)
+        }
+    }
+
+    fn voters(count: u64) -> Vec<Seen> {
+        (1..=count).map(|id| voter(id, Duration::ZERO)).collect()
+    }
+
+    fn planned(members: &[Seen]) -> Option<(Vec<NodeId>, Vec<NodeId>)> {
+        let list = |ids: BTreeSet<NodeId>| ids.into_iter().collect();
+        plan(members).map(|change| (list(change.voters), list(change.forgotten)))
+    }
+
+    #[test]
+    fn votes_are_given_to_an_odd_number_at_once() {
+        let grown = |count, more: u64| {
+            let new = (0..more).map(|n| newcomer(100 + n, "new:1"));
+            let members: Vec<Seen> = voters(count).into_iter().chain(new).collect();
+            planned(&members).map(|(voters, _)| voters.len())
+        };
+        for (count, more, then) in [
+            (1, 1, None),
+            (1, 2, Some(3)),
+            (1, 3, Some(3)),
+            (2, 1, Some(3)),
+            (3, 0, None),
+            (3, 1, None),
+            (3, 2, Some(5)),
+            (4, 1, Some(5)),
+            (5, 4, Some(7)),
+            (7, 2, None),
+        ] {
+            assert_eq!(grown(count, more), then, "{count} and {more}");
+        }
+        let mut late = voters(3);
+        late.extend([newcomer(4, "d:1"), newcomer(5, "e:1")]);
+        late[4].is_complete = false;
+        assert_eq!(planned(&late), None, "one has not caught up");
+    }
+
+    #[test]
+    fn a_newcomer_at_the_address_of_a_silent_voter_takes_its_place() {
+        let mut members = voters(3);
+        members.push(newcomer(4, "h2:1"));
+        assert_eq!(planned(&members), None, "it still answers");
+        members.push(newcomer(5, "e:1"));
+        assert_eq!(
+            planned(&members),
+            None,
+            "nor does one in reserve change that"
+        );
+        members.pop();
+        members[1].silent = SILENT;
+        assert_eq!(planned(&members), Some((vec![1, 3, 4], vec![2])));
+        members[3].address = "elsewhere:1".to_owned();
+        assert_eq!(planned(&members), None, "it may come back");
+        members[1].silent = GONE;
+        assert_eq!(planned(&members), Some((vec![1, 3, 4], vec![])));
+    }
+
+    #[test]
+    fn only_one_is_replaced_at_a_time_and_never_without_a_majority() {
+        let mut members = voters(5);
+        members.extend([newcomer(6, "h1:1"), newcomer(7, "h2:1")]);
+        (members[0].silent, members[1].silent) = (SILENT, SILENT);
+        assert_eq!(planned(&members), Some((vec![2, 3, 4, 5, 6], vec![1])));
+        (members[2].silent, members[3].silent) = (SILENT, SILENT);
+        assert_eq!(planned(&members), None, "one voter of five is left");
+    }
+}

@@ -1,0 +1,238 @@
+//! When a node may trust its disk again, and when it has been removed.
+//!
+//! A disk in doubt may have forgotten entries, votes and membership changes. The node therefore
+//! takes the newest membership that any peer reports, and waits for enough of its voters that one
+//! of them was in every majority.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use roomcast_proto::peer as pb;
+
+use super::{Answer, Listened, first_silent, responses};
+use roomcast_core::ids::NodeId;
+
+/// The term and index of an entry. Positions compare as Raft compares the ends of logs.
+pub(crate) type Position = Option<(u64, u64)>;
+
+/// What this node's disk says.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Disk<'a> {
+    pub(crate) node_id: NodeId,
+    pub(crate) cluster_id: &'a str,
+    /// One entry per group.
+    pub(crate) logs: &'a [pb::LogEnd],
+}
+
+/// What a node must have of a group before it votes again.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Needs {
+    /// The highest term in which it may have voted.
+    pub(crate) term: u64,
+    /// A log that ends here has every acknowledged entry.
+    pub(crate) last: Position,
+}
+
+/// The other nodes of this cluster that have reported their logs, by id.
+type Witnesses<'a> = BTreeMap<NodeId, &'a pb::IdentifyResponse>;
+
+fn witnesses<'a>(disk: Disk<'_>, answers: &'a [Answer]) -> Witnesses<'a> {
+    responses(answers)
+        .filter(|answer| answer.cluster_id == disk.cluster_id && answer.node_id != disk.node_id)
+        .filter(|answer| answer.log_ends.len() == disk.logs.len())
+        .map(|answer| (answer.node_id, answer))
+        .collect()
+}
+
+fn position(id: Option<&pb::LogId>) -> Position {
+    id.map(|id| (id.term, id.index))
+}
+
+fn membership_at(log: &pb::LogEnd) -> Position {
+    position(log.membership_log_id.as_ref())
+}
+
+/// The log that has the newest membership of a group.
+fn newest<'a>(group: usize, disk: Disk<'a>, witnesses: &Witnesses<'a>) -> &'a pb::LogEnd {
+    let logs = witnesses.values().map(|answer| &answer.log_ends[group]);
+    logs.fold(&disk.logs[group], |newest, log| {
+        match membership_at(log) > membership_at(newest) {
+            true => log,
+            false => newest,
+        }
+    })
+}
+
+/// The sets of voters that each need a majority: two during a change.
+fn configs(log: &pb::LogEnd) -> Vec<BTreeSet<NodeId>> {
+    let configs = log.membership.iter().flat_map(|it| &it.configs);
+    configs
+        .map(|config| config.voters.iter().copied().collect())
+        .collect()
+}
+
+fn lists(log: &pb::LogEnd, node: NodeId) -> bool {
+    let membership = log.membership.as_ref();
+    membership.is_some_and(|it| it.nodes.contains_key(&node))
+}
+
+/// What a node whose disk is in doubt needs of each group. The error completes "waiting for".
+pub(crate) fn needs(
+    disk: Disk<'_>,
+    answers: &[Answer],
+    called_by: &[NodeId],
+    listened: Listened,
+) -> Result<Vec<Needs>, String> {
+    let witnesses = witnesses(disk, answers);
+    let of_group = |group: usize| {
+        let newest = newest(group, disk, &witnesses);
+        let mut configs = configs(newest);
+        // Version 0.1 reports no membership. If it is unknown here, it may have a vote by now.
+        let unlisted = witnesses
+            .iter()
+            .filter(|(id, answer)| answer.cluster.is_none() && !lists(newest, **id));
+        configs.extend(unlisted.map(|(id, _)| BTreeSet::from([*id])));
+        if configs.is_empty() {
+            return Err("a member to report the current membership".to_owned());
+        }
+        let voters: BTreeSet<NodeId> = configs.iter().flatten().copied().collect();
+        if voters.iter().all(|voter| *voter == disk.node_id) {
+            alone(&witnesses, answers, called_by, listened)?;
+        }
+        for config in &configs {
+            if let Some(node) = missing_voter(disk.node_id, config, &witnesses) {
+                return Err(describe_missing(node, answers));
+            }
+        }
+        let log = |answer: &&pb::IdentifyResponse| answer.log_ends[group].clone();
+        // A learner cannot be elected, so an entry that only learners have would never arrive.
+        let of_voters = voters.iter().filter_map(|id| witnesses.get(id)).map(log);
+        let terms = witnesses.values().map(|it| it.log_ends[group].term);
+        Ok(Needs {
+            term: terms.max().unwrap_or_default(),
+            last: of_voters.filter_map(|it| position(it.last.as_ref())).max(),
+        })
+    };
+    (0..disk.logs.len()).map(of_group).collect()
+}
+
+/// A sole voter can grow its cluster without any other node, so no majority can vouch for its
+/// membership. It needs a response from every address and every caller instead.
+fn alone(
+    witnesses: &Witnesses<'_>,
+    answers: &[Answer],
+    called_by: &[NodeId],
+    listened: Listened,
+) -> Result<(), String> {
+    if let Some((peer, error)) = first_silent(answers) {
+        return Err(format!(
+            "{} to report whether the cluster has grown since this copy was made ({error}); if no \
+             node will run there, remove the address from the configuration, or create the file \
+             `newest` in the data directory, and restart this node",
+            peer.address
+        ));
+    }
+    if let Some(node) = called_by.iter().find(|id| !witnesses.contains_key(id)) {
+        return Err(describe_missing(*node, answers));
+    }
+    match listened {
+        Listened::ForStartingNodes => Ok(()),
+        _ => Err("calls from nodes that joined after this copy was made".to_owned()),
+    }
+}
+
+/// A voter that has to respond, unless the trusted responders already overlap every majority.
+/// When every voter has responded, the furthest log is the best there is, trusted or not.
+fn missing_voter(own: NodeId, config: &BTreeSet<NodeId>, witnesses: &Witnesses) -> Option<NodeId> {
+    let is_trusted = |id: &&NodeId| witnesses.get(id).is_some_and(|it| !it.in_doubt);
+    if config.iter().filter(is_trusted).count() >= config.len().div_ceil(2) {
+        return None;
+    }
+    let mut others = config.iter().copied().filter(|id| *id != own);
+    others.find(|id| !witnesses.contains_key(id))
+}
+
+fn describe_missing(node: NodeId, answers: &[Answer]) -> String {
+    let Some((peer, answer)) = answers.iter().find(|(peer, _)| peer.id == node) else {
+        return format!("node {node} to report its log");
+    };
+    let reason = match answer {
+        Ok(answer) if answer.node_id != node => "another node responds there",
+        Ok(_) => "it has not read its log, or belongs to another cluster",
+        Err(error) => error,
+    };
+    let address = &peer.address;
+    format!("node {node} at {address} to report its log ({reason})")
+}
+
+/// What a sole voter does at its start when nothing on its disk shows that it is old.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SoleVoter {
+    /// Ask again.
+    Wait,
+    /// The disk is old: a peer knows a later membership.
+    Doubt,
+    /// Stand for election.
+    Lead,
+}
+
+/// A sole voter needs no vote to lead, so no peer could stop it later. It asks first. The wait is
+/// bounded, because a silent address is no evidence against the disk.
+pub(crate) fn sole_voter(
+    disk: Disk<'_>,
+    answers: &[Answer],
+    called_by: &[NodeId],
+    listened: Listened,
+) -> SoleVoter {
+    let witnesses = witnesses(disk, answers);
+    let has_grown = (0..disk.logs.len()).any(|group| {
+        let newest = newest(group, disk, &witnesses);
+        let mut voters = configs(newest).into_iter().flatten();
+        membership_at(newest) > membership_at(&disk.logs[group])
+            && voters.any(|voter| voter != disk.node_id)
+    });
+    let is_unknown = |id: &NodeId| !witnesses.contains_key(id) && !lists(&disk.logs[0], *id);
+    if has_grown {
+        SoleVoter::Doubt
+    } else if listened.is_enough_for(answers) && !called_by.iter().any(is_unknown) {
+        SoleVoter::Lead
+    } else {
+        SoleVoter::Wait
+    }
+}
+
+/// A peer which proves that this node has committed entries as the sole voter of a cluster that had
+/// grown. Its log has then forked, and Raft cannot repair that. `leads` says whether the node has
+/// led in this run.
+pub(crate) fn forked_from<'a>(
+    disk: Disk<'_>,
+    answers: &'a [Answer],
+    leads: bool,
+) -> Option<&'a pb::IdentifyResponse> {
+    let alone = [BTreeSet::from([disk.node_id])];
+    let has_forked = |(own, other): (&pb::LogEnd, &pb::LogEnd)| {
+        // A joint membership may be uncommitted. A single configuration comes after its commit.
+        let has_grown = configs(other).len() == 1 && configs(other) != alone;
+        let is_later = membership_at(other) > membership_at(own);
+        // A prefix of the peer's log that reached this far would contain that membership.
+        let has_passed = position(own.last.as_ref()) >= membership_at(other);
+        configs(own) == alone && has_grown && is_later && (leads || has_passed)
+    };
+    let mut witnesses = witnesses(disk, answers).into_values();
+    witnesses.find(|peer| disk.logs.iter().zip(&peer.log_ends).any(has_forked))
+}
+
+/// Whether a leader reports that this node was removed, and no later membership lists the node.
+/// `disk.logs` is empty if the node cannot read its log.
+pub(crate) fn was_removed(disk: Disk<'_>, answers: &[Answer]) -> bool {
+    let ours = || responses(answers).filter(|answer| answer.cluster_id == disk.cluster_id);
+    let logs = ours().filter_map(|answer| answer.log_ends.first());
+    let listing = logs
+        .chain(disk.logs.first())
+        .filter(|log| lists(log, disk.node_id));
+    let last_listed = listing.filter_map(membership_at).max();
+    ours().filter(|answer| answer.was_removed).any(|leader| {
+        let at = leader.log_ends.first().and_then(membership_at);
+        // Version 0.1 reports no membership.
+        leader.cluster.is_none() || at > last_listed
+    })
+}

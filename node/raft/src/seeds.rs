@@ -1,0 +1,144 @@
+//! How a node comes into a cluster where nobody gives it an id: it asks the seeds. The first time
+//! they found a cluster together, each with its place in the list as its id. Whoever comes later,
+//! with a lost disk too, is admitted under an id that nobody had.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use roomcast_proto::peer as pb;
+
+use super::api::{Config, StartError};
+use super::identity::{self, Identity};
+use super::lives;
+use super::meeting;
+use super::rules::bootstrap::Member;
+use super::state_machine::blocking;
+use crate::peers::{Outside, PeerAddress, Peers, client_over, connect_lazily, innermost};
+use roomcast_core::ids::NodeId;
+
+/// How long the leader may take to admit a node.
+const ADMIT_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Whom a node asks for a cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Seeds {
+    /// `host:port` of their peer ports; the first ones are the same at every node, in this order.
+    addresses: Vec<String>,
+    /// So many of the first ones found a cluster.
+    expect: usize,
+    /// Where the others reach this node.
+    own: String,
+}
+
+impl Seeds {
+    /// Those of a configuration, if it has any.
+    pub(super) fn of(config: &Config, outside: &Outside) -> Result<Option<Self>, StartError> {
+        if config.seeds.is_empty() {
+            return Ok(None);
+        }
+        let own = outside.advertised.first().cloned();
+        let addresses = in_order(&config.seeds, config.bootstrap_expect);
+        let missing = || StartError::Config("nobody said where the others reach this node".into());
+        Ok(Some(Self {
+            addresses,
+            expect: config.bootstrap_expect,
+            own: own.ok_or_else(missing)?,
+        }))
+    }
+
+    /// Gives a configuration the id and the founding list that this node has, or would found a
+    /// cluster with. Id 0: it can only be admitted.
+    pub(super) fn place(&self, config: &mut Config, stored: Option<&Identity>) {
+        if let Some(identity) = stored {
+            config.node_id = identity.node_id;
+            config.initial_cluster = identity.founding_members();
+            return;
+        }
+        let founders = founders(&self.addresses, self.expect);
+        let own = founders.iter().find(|member| member.address == self.own);
+        config.node_id = own.map_or(0, |own| own.id);
+        config.initial_cluster = match own {
+            Some(_) => founders,
+            None => Vec::new(),
+        };
+    }
+
+    /// Asks these members, one after the other, to admit this node. The error completes "waiting
+    /// for".
+    pub(super) async fn apply(
+        &self,
+        peers: &Peers,
+        members: &[Member<'_>],
+    ) -> Result<Identity, String> {
+        let mut obstacle = String::new();
+        for (address, member) in members {
+            match self.ask(peers, address).await {
+                Ok(admitted) if admitted.cluster_id == member.cluster_id => {
+                    let (node, cluster) = (admitted.node_id, admitted.cluster_id);
+                    tracing::info!(node, cluster, "admitted");
+                    return Ok(Identity::added(node, member));
+                }
+                Ok(_) => obstacle = format!("{address} to stay in one cluster"),
+                Err(error) => {
+                    obstacle = format!("the cluster of {address} to admit this node ({error})");
+                }
+            }
+        }
+        Err(obstacle)
+    }
+
+    async fn ask(&self, peers: &Peers, address: &str) -> Result<pb::AdmitResponse, String> {
+        let channel = connect_lazily(address, peers.tls.as_ref());
+        let mut client = client_over(channel.ok_or("the address is not usable")?);
+        let request = pb::AdmitRequest {
+            address: self.own.clone(),
+        };
+        let answer = tokio::time::timeout(ADMIT_TIMEOUT, client.admit(request)).await;
+        match answer.map_err(|_| "no answer in time")? {
+            Ok(answer) => Ok(answer.into_inner()),
+            Err(status) => Err(innermost(&status)),
+        }
+    }
+}
+
+/// The nodes that found a cluster by these seeds.
+pub fn founders(seeds: &[String], expect: usize) -> Vec<PeerAddress> {
+    let addresses = in_order(seeds, expect);
+    numbered(&addresses).take(expect).collect()
+}
+
+/// Nodes may have those that found the cluster in different orders.
+fn in_order(seeds: &[String], expect: usize) -> Vec<String> {
+    let mut addresses = seeds.to_vec();
+    let founders = addresses.len().min(expect);
+    addresses[..founders].sort_unstable();
+    addresses
+}
+
+fn numbered(addresses: &[String]) -> impl Iterator<Item = PeerAddress> {
+    let addresses = addresses.iter().cloned();
+    addresses
+        .zip(1..)
+        .map(|(address, id)| PeerAddress { id, address })
+}
+
+/// Puts the data of a node aside that its cluster has let go, so that the directory can be a new
+/// one's. Nothing is deleted. After a crash on the way it goes on: the identity is moved last.
+pub(super) async fn set_aside(dir: &Path, node: NodeId) -> Result<PathBuf, StartError> {
+    let (from, to) = (dir.to_owned(), dir.join(format!("removed-node-{node}")));
+    let kept = to.clone();
+    let names = [
+        "log",
+        "groups",
+        lives::FILE_NAME,
+        meeting::FILE_NAME,
+        identity::FILE_NAME,
+    ];
+    let moved = blocking(move || identity::move_aside(&from, &to, &names));
+    let failed = |source| StartError::DataDir {
+        dir: dir.to_owned(),
+        source,
+    };
+    moved.await.map_err(failed)?;
+    Ok(kept)
+}

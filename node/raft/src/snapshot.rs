@@ -1,0 +1,491 @@
+//! Snapshot files of one group: written to a temporary name, synced, renamed, directory synced; a
+//! checksum over everything. The newest one is kept. Never decides when.
+//!
+//! Format: `RCSNAP01`, u32 length of the meta data, meta data (`SnapshotMeta`, protobuf), u64
+//! length of the state, state, XXH3-64 of all before it. Numbers are big endian.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use nix::errno::Errno;
+use nix::sys::statvfs::fstatvfs;
+use parking_lot::Mutex;
+use prost::Message;
+use roomcast_proto::peer as pb;
+use xxhash_rust::xxh3::Xxh3;
+
+use super::api::FrozenState;
+use super::convert::{snapshot_meta_from_wire, snapshot_meta_to_wire};
+use super::types::SnapshotMeta;
+use crate::wal::Shortage;
+
+const MAGIC: &[u8; 8] = b"RCSNAP01";
+const CHECKSUM_BYTES: u64 = 8;
+/// Meta data is a membership of some nodes.
+const META_BYTES_MAX: usize = 1024 * 1024;
+/// How the file is read for its checksum.
+const READ_BYTES: usize = 1024 * 1024;
+
+/// The snapshots of one group.
+#[derive(Debug)]
+pub(crate) struct SnapshotStore {
+    /// Their directory.
+    dir: PathBuf,
+    /// The newest one.
+    current: Mutex<Option<SnapshotFile>>,
+    /// Numbers temporary files.
+    sequence: AtomicU64,
+    /// An empty one, over the directory itself: what is answered for a snapshot that could not be
+    /// made when there is none before it. Also syncs names without opening a file.
+    nothing: SnapshotFile,
+    /// How many could not be made for want of room or of an open file.
+    refused: AtomicU64,
+}
+
+/// A complete snapshot file; clones share it. It stays readable when a newer one replaces it.
+#[derive(Debug, Clone)]
+pub(crate) struct SnapshotFile {
+    /// What it contains.
+    pub(crate) meta: SnapshotMeta,
+    /// Where it is.
+    place: Arc<Place>,
+    /// Where the state begins.
+    state_offset: u64,
+    /// Length of the state.
+    pub(crate) state_len: u64,
+    /// XXH3-64 of the state.
+    pub(crate) state_checksum: u64,
+}
+
+/// A file that is removed with its last handle unless it was given its final name.
+#[derive(Debug)]
+struct Place {
+    /// The open file.
+    file: File,
+    /// Its name; changes once, when it is adopted.
+    path: Mutex<PathBuf>,
+    /// True until it has its final name.
+    temporary: Mutex<bool>,
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        if *self.temporary.lock() {
+            let path = self.path.lock();
+            if let Err(e) = fs::remove_file(&*path) {
+                tracing::warn!(path = %path.display(), error = %e, "temporary file not removed");
+            }
+        }
+    }
+}
+
+impl SnapshotStore {
+    /// Opens the directory, removes what a crash left, and finds the newest snapshot. Blocks.
+    pub(crate) fn open(dir: PathBuf) -> io::Result<Self> {
+        fs::create_dir_all(&dir)?;
+        for (index, path) in files(&dir)? {
+            if index.is_none() {
+                fs::remove_file(path)?;
+            }
+        }
+        // Older ones go when the next one is kept.
+        let current = newest(&dir)?;
+        let nothing = Place {
+            file: File::open(&dir)?,
+            path: Mutex::new(dir.clone()),
+            temporary: Mutex::new(false),
+        };
+        Ok(Self {
+            dir,
+            current: Mutex::new(current),
+            sequence: AtomicU64::new(0),
+            nothing: SnapshotFile {
+                meta: SnapshotMeta::default(),
+                place: Arc::new(nothing),
+                state_offset: 0,
+                state_len: 0,
+                state_checksum: 0,
+            },
+            refused: AtomicU64::new(0),
+        })
+    }
+
+    /// Makes the newest snapshot of a state. When room or an open file is lacking, the one before
+    /// it stays the newest and is the answer: a group whose snapshot fails ends, and what is
+    /// lacking comes back by itself. Blocks.
+    pub(crate) fn make(
+        &self,
+        meta: SnapshotMeta,
+        state: &dyn FrozenState,
+    ) -> io::Result<SnapshotFile> {
+        let made = self.write(meta, state);
+        if let Err(error) = &made
+            && Shortage::of(error).is_some()
+        {
+            tracing::warn!(%error, "no snapshot was made: the log is kept instead");
+            self.refused.fetch_add(1, Ordering::AcqRel);
+            return Ok(self.current().unwrap_or_else(|| self.nothing.clone()));
+        }
+        made
+    }
+
+    /// How often [`Self::make`] has made nothing.
+    pub(crate) fn refused(&self) -> u64 {
+        self.refused.load(Ordering::Acquire)
+    }
+
+    fn write(&self, meta: SnapshotMeta, state: &dyn FrozenState) -> io::Result<SnapshotFile> {
+        // Before the work is done: it will not be much smaller than the last one.
+        self.want_room(self.current().map_or(0, |current| current.state_len))?;
+        let state = state.encode();
+        self.want_room(state.len() as u64)?;
+        let mut writer = self.begin(meta)?;
+        writer.write(&state)?;
+        let file = writer.finish()?;
+        self.keep(&file)?;
+        Ok(file)
+    }
+
+    /// A snapshot must not take the last room of the disk from the log.
+    fn want_room(&self, bytes: u64) -> io::Result<()> {
+        let space = fstatvfs(&self.nothing.place.file)?;
+        let free = space.blocks_available() as u64 * space.fragment_size() as u64;
+        match free > bytes {
+            true => Ok(()),
+            false => Err(Errno::ENOSPC.into()),
+        }
+    }
+
+    /// The newest one.
+    pub(crate) fn current(&self) -> Option<SnapshotFile> {
+        self.current.lock().clone()
+    }
+
+    /// Begins a file; it is gone unless it is finished and kept.
+    pub(crate) fn begin(&self, meta: SnapshotMeta) -> io::Result<SnapshotWriter> {
+        let number = self.sequence.fetch_add(1, Ordering::Relaxed);
+        SnapshotWriter::begin(self.dir.join(format!("snap-{number}.tmp")), meta)
+    }
+
+    /// Gives a finished file its final name, durably, and drops older ones. Blocks.
+    pub(crate) fn keep(&self, file: &SnapshotFile) -> io::Result<()> {
+        let index = file.meta.last_log_id.as_ref().map_or(0, |id| id.index);
+        let path = self.dir.join(format!("snap-{index:020}"));
+        if *file.place.path.lock() != path {
+            self.rename_or_copy(file, &path)?;
+        }
+        let mut current = self.current.lock();
+        let known = current
+            .as_ref()
+            .and_then(|current| current.meta.last_log_id);
+        if known > file.meta.last_log_id {
+            return Ok(());
+        }
+        *current = Some(file.clone());
+        drop(current);
+        if let Err(error) = self.remove_before(index) {
+            tracing::warn!(%error, "older snapshots stay until the next one is kept");
+        }
+        Ok(())
+    }
+
+    fn rename_or_copy(&self, file: &SnapshotFile, path: &Path) -> io::Result<()> {
+        let mut from = file.place.path.lock();
+        let mut temporary = file.place.temporary.lock();
+        if *temporary && from.parent() == Some(&self.dir) {
+            fs::rename(&*from, path)?;
+            *temporary = false;
+            path.clone_into(&mut from);
+        } else {
+            let number = self.sequence.fetch_add(1, Ordering::Relaxed);
+            let copy = self.dir.join(format!("snap-{number}.tmp"));
+            fs::copy(&*from, &copy)?;
+            File::open(&copy)?.sync_all()?;
+            fs::rename(&copy, path)?;
+        }
+        self.nothing.place.file.sync_all()
+    }
+
+    fn remove_before(&self, index: u64) -> io::Result<()> {
+        for (number, path) in files(&self.dir)? {
+            if number.is_some_and(|number| number < index) {
+                fs::remove_file(path)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The snapshots in a directory, each with the index of its last entry; unfinished ones have none.
+fn files(dir: &Path) -> io::Result<Vec<(Option<u64>, PathBuf)>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        let path = entry?.path();
+        let name = path.file_name().and_then(|name| name.to_str());
+        if let Some(index) = name.and_then(|name| name.strip_prefix("snap-")) {
+            files.push((index.parse().ok(), path));
+        }
+    }
+    Ok(files)
+}
+
+/// The newest snapshot in a directory; none in one that is not there. Blocks.
+pub(super) fn newest(dir: &Path) -> io::Result<Option<SnapshotFile>> {
+    let files = match files(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        files => files?,
+    };
+    let finished = files.into_iter().filter(|(index, _)| index.is_some());
+    let newest = finished.max();
+    newest.map(|(_, path)| SnapshotFile::open(path)).transpose()
+}
+
+impl SnapshotFile {
+    /// Opens a file under its final name and checks all of it.
+    fn open(path: PathBuf) -> io::Result<Self> {
+        let file = File::open(&path)?;
+        let damaged = |what: &str| {
+            let message = format!("snapshot {} is damaged: {what}", path.display());
+            io::Error::new(io::ErrorKind::InvalidData, message)
+        };
+        let mut head = [0; 12];
+        file.read_exact_at(&mut head, 0)?;
+        if &head[..8] != MAGIC {
+            return Err(damaged("it is not one"));
+        }
+        let meta_len = u32::from_be_bytes([head[8], head[9], head[10], head[11]]) as usize;
+        if meta_len > META_BYTES_MAX {
+            return Err(damaged("meta data"));
+        }
+        let mut meta = vec![0; meta_len];
+        file.read_exact_at(&mut meta, 12)?;
+        let meta = pb::SnapshotMeta::decode(meta.as_slice()).map_err(|_| damaged("meta data"))?;
+        let meta = snapshot_meta_from_wire(meta).map_err(|_| damaged("meta data"))?;
+        let mut len = [0; 8];
+        let len_offset = 12 + meta_len as u64;
+        file.read_exact_at(&mut len, len_offset)?;
+        let state_offset = len_offset + 8;
+        let state_len = u64::from_be_bytes(len);
+        if file.metadata()?.len() != state_offset + state_len + CHECKSUM_BYTES {
+            return Err(damaged("length"));
+        }
+        let mut stored = [0; 8];
+        file.read_exact_at(&mut stored, state_offset + state_len)?;
+        let (whole, state_checksum) = checksums(&file, state_offset, state_len)?;
+        if u64::from_be_bytes(stored) != whole {
+            return Err(damaged("checksum"));
+        }
+        let place = Place {
+            file,
+            path: Mutex::new(path),
+            temporary: Mutex::new(false),
+        };
+        Ok(Self {
+            meta,
+            place: Arc::new(place),
+            state_offset,
+            state_len,
+            state_checksum,
+        })
+    }
+
+    /// A piece of the state. Blocks.
+    pub(crate) fn read(&self, offset: u64, len: usize) -> io::Result<Bytes> {
+        let left = usize::try_from(self.state_len.saturating_sub(offset)).unwrap_or(usize::MAX);
+        let mut piece = vec![0; len.min(left)];
+        self.place
+            .file
+            .read_exact_at(&mut piece, self.state_offset + offset)?;
+        Ok(Bytes::from(piece))
+    }
+
+    /// The whole state. Blocks.
+    pub(crate) fn state(&self) -> io::Result<Bytes> {
+        self.read(
+            0,
+            usize::try_from(self.state_len).map_err(io::Error::other)?,
+        )
+    }
+}
+
+/// XXH3-64 of the file up to the end of its state, and of its state.
+fn checksums(file: &File, state_offset: u64, state_len: u64) -> io::Result<(u64, u64)> {
+    let (mut whole, mut state) = (Xxh3::new(), Xxh3::new());
+    let mut buffer = vec![0; READ_BYTES];
+    let mut at = 0;
+    while at < state_offset + state_len {
+        // A piece is of the head or of the state.
+        let (hash_state, end) = match at < state_offset {
+            true => (false, state_offset),
+            false => (true, state_offset + state_len),
+        };
+        let left = usize::try_from(end - at).unwrap_or(READ_BYTES);
+        let piece = &mut buffer[..left.min(READ_BYTES)];
+        file.read_exact_at(piece, at)?;
+        whole.update(piece);
+        if hash_state {
+            state.update(piece);
+        }
+        at += piece.len() as u64;
+    }
+    Ok((whole.digest(), state.digest()))
+}
+
+/// A snapshot being written.
+pub(crate) struct SnapshotWriter {
+    /// Removed when dropped unfinished.
+    place: Place,
+    /// What it will contain.
+    meta: SnapshotMeta,
+    /// Where the state begins.
+    state_offset: u64,
+    /// Bytes of state so far.
+    pub(crate) state_len: u64,
+}
+
+impl SnapshotWriter {
+    fn begin(path: PathBuf, meta: SnapshotMeta) -> io::Result<Self> {
+        let file = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .open(&path)?;
+        let place = Place {
+            file,
+            path: Mutex::new(path),
+            temporary: Mutex::new(true),
+        };
+        let wire = snapshot_meta_to_wire(&meta).encode_to_vec();
+        let mut head = Vec::with_capacity(20 + wire.len());
+        head.extend_from_slice(MAGIC);
+        let meta_len = u32::try_from(wire.len()).map_err(io::Error::other)?;
+        head.extend_from_slice(&meta_len.to_be_bytes());
+        head.extend_from_slice(&wire);
+        // The length of the state is not known yet: `finish` writes it.
+        head.extend_from_slice(&[0; 8]);
+        (&place.file).write_all(&head)?;
+        let state_offset = head.len() as u64;
+        Ok(Self {
+            place,
+            meta,
+            state_offset,
+            state_len: 0,
+        })
+    }
+
+    /// Adds a piece of the state. Blocks.
+    pub(crate) fn write(&mut self, piece: &[u8]) -> io::Result<()> {
+        (&self.place.file).write_all(piece)?;
+        self.state_len += piece.len() as u64;
+        Ok(())
+    }
+
+    /// Completes and syncs it; [`SnapshotStore::keep`] gives it its name. Blocks.
+    pub(crate) fn finish(self) -> io::Result<SnapshotFile> {
+        let file = &self.place.file;
+        file.write_all_at(&self.state_len.to_be_bytes(), self.state_offset - 8)?;
+        // Read back rather than hashed on the way: the length stands before the state.
+        let (whole, state_checksum) = checksums(file, self.state_offset, self.state_len)?;
+        let end = self.state_offset + self.state_len;
+        file.write_all_at(&whole.to_be_bytes(), end)?;
+        file.sync_all()?;
+        Ok(SnapshotFile {
+            meta: self.meta,
+            place: Arc::new(self.place),
+            state_offset: self.state_offset,
+            state_len: self.state_len,
+            state_checksum,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::{StoredMembership, log_id};
+
+    fn meta(index: u64) -> SnapshotMeta {
+        let last_membership = StoredMembership::default();
+        SnapshotMeta {
+            last_log_id: Some(log_id(1, index)),
+            last_membership,
+        }
+    }
+
+    fn kept(store: &SnapshotStore, index: u64, state: &[u8]) -> SnapshotFile {
+        let mut writer = store.begin(meta(index)).unwrap();
+        writer.write(state).unwrap();
+        let file = writer.finish().unwrap();
+        store.keep(&file).unwrap();
+        file
+    }
+
+    #[test]
+    fn the_newest_snapshot_survives_and_older_ones_go() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = SnapshotStore::open(dir.path().to_owned()).unwrap();
+        let old = kept(&store, 5, b"old");
+        kept(&store, 9, b"new state");
+        drop(store.begin(meta(11)).unwrap());
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+        assert_eq!(
+            old.state().unwrap(),
+            "old",
+            "a sender may still be reading it"
+        );
+
+        let store = SnapshotStore::open(dir.path().to_owned()).unwrap();
+        let current = store.current().unwrap();
+        assert_eq!(current.meta, meta(9));
+        assert_eq!(current.state().unwrap(), "new state");
+        assert_eq!(current.read(4, 100).unwrap(), "state");
+    }
+
+    struct State(&'static [u8]);
+
+    impl FrozenState for State {
+        fn encode(&self) -> Bytes {
+            Bytes::from_static(self.0)
+        }
+    }
+
+    #[test]
+    fn without_room_the_snapshot_before_it_stays_the_newest() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = SnapshotStore::open(dir.path().to_owned()).unwrap();
+        // The next temporary file is on a full disk.
+        let fill = |number| {
+            let next = dir.path().join(format!("snap-{number}.tmp"));
+            std::os::unix::fs::symlink("/dev/full", next).unwrap();
+        };
+        fill(0);
+        let made = store.make(meta(5), &State(b"first")).unwrap();
+        assert_eq!((made.meta.last_log_id, store.refused()), (None, 1));
+        assert!(store.current().is_none());
+        store.make(meta(7), &State(b"second")).unwrap();
+        fill(2);
+        let made = store.make(meta(9), &State(b"third")).unwrap();
+        assert_eq!((made.meta, store.refused()), (meta(7), 2));
+        assert_eq!(store.current().unwrap().state().unwrap(), "second");
+    }
+
+    #[test]
+    fn one_flipped_bit_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = SnapshotStore::open(dir.path().to_owned()).unwrap();
+        kept(&store, 5, b"some state");
+        let path = dir.path().join("snap-00000000000000000005");
+        let mut bytes = fs::read(&path).unwrap();
+        let middle = bytes.len() - 12;
+        bytes[middle] ^= 1;
+        fs::write(&path, bytes).unwrap();
+        let refused = SnapshotStore::open(dir.path().to_owned()).unwrap_err();
+        assert_eq!(refused.kind(), io::ErrorKind::InvalidData);
+    }
+}

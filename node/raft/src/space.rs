@@ -1,0 +1,207 @@
+//! What a node does when its disk is nearly full or does not keep up (docs/disks.md). It reports
+//! the problem, and the adapter transfers its groups to healthier nodes.
+//!
+//! Below half of the reserve, a follower rejects entries with events and disconnects its clients.
+//! The exception is a leader that rejects new events itself, which happens when all disks are low.
+//! Its followers then keep up with it, because only committed entries can free space.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use prost::Message;
+use roomcast_proto::command::{Batch, Command, command::Body, op::Kind};
+use roomcast_proto::peer as pb;
+use tokio::task::JoinHandle;
+use tokio::time::{MissedTickBehavior, interval};
+use tokio_util::sync::CancellationToken;
+use tonic::Status;
+
+use super::consensus::Consensus;
+use super::group::Group;
+use super::state_machine::blocking;
+use crate::wal::{Space, Wal};
+use roomcast_core::ids::GroupId;
+use roomcast_core::limits;
+
+/// How often the disk is looked at. A segment is preallocated, so that what is written meanwhile
+/// has its place already.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// How long a leader's report that it rejects new events stays valid. Each renewal repeats it.
+const OVERDRAFT_FOR: Duration = Duration::from_secs(10);
+/// Events never take the last free bytes of a follower: a snapshot needs them to free space.
+const OVERDRAFT_FLOOR_BYTES: u64 = 4 << 20;
+
+/// Runs until the node stops.
+pub(super) async fn watch(wal: Wal, stop: CancellationToken) {
+    let mut every = interval(LOOK_EVERY);
+    every.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut stalled = false;
+    let mut looking: Option<JoinHandle<()>> = None;
+    loop {
+        tokio::select! {
+            biased;
+            () = stop.cancelled() => return,
+            _ = every.tick() => {}
+        }
+        // A disk that hangs may not even answer this.
+        if looking.as_ref().is_none_or(JoinHandle::is_finished) {
+            looking = Some(tokio::spawn(look_at_space(wal.clone())));
+        }
+        if wal.look_at_pace(limits::LOG_WRITE_MAX) != stalled {
+            stalled = !stalled;
+            match wal.trouble() {
+                Some(trouble) if stalled => tracing::error!("{trouble}: others take over"),
+                _ => tracing::info!("this node's disk keeps up again"),
+            }
+        }
+        gauges(&wal);
+    }
+}
+
+async fn look_at_space(wal: Wal) {
+    if let Err(error) = blocking(move || wal.look_at_space()).await {
+        tracing::warn!(%error, "the disk's space is not known");
+    }
+}
+
+#[allow(clippy::cast_precision_loss, reason = "gauges")]
+fn gauges(wal: &Wal) {
+    let (free, reserve) = wal.free_and_reserve();
+    if free < u64::MAX {
+        roomcast_base::metrics::disk_free_bytes().set(free as f64);
+    }
+    roomcast_base::metrics::disk_reserve_bytes().set(reserve as f64);
+    roomcast_base::metrics::log_space_low().set(match wal.space() {
+        Space::Enough => 0.0,
+        Space::Low => 1.0,
+        Space::Exhausted => 2.0,
+    });
+    roomcast_base::metrics::log_stalled().set(f64::from(u8::from(wal.is_stalled())));
+    roomcast_base::metrics::log_waiting_bytes().set(wal.waiting_bytes() as f64);
+}
+
+/// Whether the disk can store new events: it has room for them and keeps up.
+pub(super) fn can_store(wal: &Wal) -> bool {
+    wal.space() > Space::Exhausted && !wal.is_stalled()
+}
+
+/// Rejects entries from a leader that this node's disk must not store.
+pub(super) fn admit(group: &Group, entries: &[pb::Entry]) -> Result<(), Status> {
+    let wal = &group.wal;
+    if entries.is_empty() || can_store(wal) {
+        return Ok(());
+    }
+    let (free, _) = wal.free_and_reserve();
+    let overdraft = wal.may_overdraw(group.id).then_some(free);
+    if !wal.is_stalled() && fits_below_half(entries, overdraft) {
+        return Ok(());
+    }
+    let trouble = wal.trouble().unwrap_or_default();
+    Err(Status::resource_exhausted(trouble))
+}
+
+/// Whether a disk below half of its reserve takes these entries. `overdraft` has the free bytes if
+/// the leader rejects new events.
+///
+/// A log has no holes, so events that the leader accepted earlier stand before the entries that
+/// make room. They are taken as long as they leave space for a snapshot.
+fn fits_below_half(entries: &[pb::Entry], overdraft: Option<u64>) -> bool {
+    let commands = entries.iter().filter_map(|entry| match &entry.payload {
+        Some(pb::entry::Payload::Command(command)) => Some(command),
+        _ => None,
+    });
+    let with_events = commands.filter(|command| has_events(command));
+    let bytes: u64 = with_events.map(|command| command.len() as u64).sum();
+    bytes == 0 || overdraft.is_some_and(|free| bytes <= free.saturating_sub(OVERDRAFT_FLOOR_BYTES))
+}
+
+/// Whether a command publishes an event.
+fn has_events(command: &Bytes) -> bool {
+    let body = Command::decode(command.clone()).ok().and_then(|of| of.body);
+    let Some(Body::Batch(batch)) = body else {
+        return false;
+    };
+    let ops = Batch::decode(batch).unwrap_or_default().ops;
+    ops.iter()
+        .any(|op| matches!(op.kind, Some(Kind::Publish(_))))
+}
+
+/// Whether this node has room for a leader's snapshot. A snapshot has no event payloads, and it
+/// tells a lagging node which events it may delete, so even an exhausted disk takes one that fits.
+pub(super) fn has_room_for_snapshot(wal: &Wal, bytes: u64) -> bool {
+    wal.space() > Space::Exhausted || bytes <= wal.free_and_reserve().0 / 2
+}
+
+impl Consensus {
+    /// What is wrong with this node's disk, for people; `None` when it has room and keeps up.
+    #[must_use]
+    pub fn disk_trouble(&self) -> Option<String> {
+        self.inner()?.wal.trouble()
+    }
+
+    /// Whether what a group's leader writes reaches this node's disk: a node that takes no entries
+    /// knows less every moment.
+    #[must_use]
+    pub fn takes_entries(&self, group: GroupId) -> bool {
+        let Some(inner) = self.inner() else {
+            return true;
+        };
+        let wal = &inner.wal;
+        let is_in_step = || self.status(group).leading || wal.may_overdraw(group);
+        !wal.is_stalled() && (wal.space() > Space::Exhausted || is_in_step())
+    }
+
+    /// Whether this node's disk has stopped completing writes.
+    pub fn is_stalled(&self) -> bool {
+        self.inner().is_some_and(|inner| inner.wal.is_stalled())
+    }
+
+    /// Records whether the leader of a group has just reported that it rejects new events.
+    pub fn leader_rejects_events(&self, group: GroupId, rejects: bool) {
+        if let Some(inner) = self.inner() {
+            let until = rejects.then(|| Instant::now() + OVERDRAFT_FOR);
+            inner.wal.allow_overdraft(group, until);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use roomcast_proto::command::{Configure, Join, Op, Publish};
+
+    use super::*;
+
+    fn entry(body: Option<Body>) -> pb::Entry {
+        let command = Command {
+            body,
+            ..Command::default()
+        };
+        pb::Entry {
+            log_id: None,
+            payload: Some(pb::entry::Payload::Command(command.encode_to_vec().into())),
+        }
+    }
+
+    fn batch(kind: Kind) -> pb::Entry {
+        let batch = Batch {
+            ops: vec![Op { kind: Some(kind) }],
+            ..Batch::default()
+        };
+        entry(Some(Body::Batch(batch.encode_to_vec().into())))
+    }
+
+    #[test]
+    fn an_exhausted_disk_takes_events_only_from_a_leader_that_rejects_new_ones() {
+        let mut entries = vec![
+            pb::Entry::default(),
+            entry(None),
+            entry(Some(Body::Configure(Configure::default()))),
+            batch(Kind::Join(Join::default())),
+        ];
+        assert!(fits_below_half(&entries, None));
+        entries.push(batch(Kind::Publish(Publish::default())));
+        assert!(!fits_below_half(&entries, None));
+        assert!(fits_below_half(&entries, Some(2 * OVERDRAFT_FLOOR_BYTES)));
+        assert!(!fits_below_half(&entries, Some(OVERDRAFT_FLOOR_BYTES)));
+    }
+}

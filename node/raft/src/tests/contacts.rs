@@ -1,0 +1,107 @@
+//! Nodes that do not answer, and nodes that have moved.
+
+use tokio::net::TcpListener;
+
+use super::{Cluster, Node, Seat, start, until};
+use crate::PeerContact;
+use roomcast_core::ids::NodeId;
+
+fn contact(node: &Node, id: NodeId) -> PeerContact {
+    let mut all = node.consensus.contacts().into_iter();
+    all.find(|contact| contact.id == id).expect("a member")
+}
+
+impl Seat {
+    /// Another port, known to nobody.
+    async fn move_away(&mut self) {
+        let moved = Seat::new(self.id, self.dir.clone()).await;
+        *self = moved;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn who_is_missing_is_known_and_does_not_lead() {
+    let mut cluster = Cluster::running(3).await;
+    until("all have heard all", || {
+        cluster.running_nodes().all(|node| {
+            let mut contacts = node.consensus.contacts().into_iter();
+            contacts.all(|peer| peer.silent.is_some() && peer.failure.is_none())
+        })
+    })
+    .await;
+    let leader = cluster.leader(0).await;
+    let (other, last) = ((leader + 1) % 3, (leader + 2) % 3);
+    let id = cluster.seats[leader].id;
+    until("the leader is known", || {
+        cluster.node(last).consensus.leader(0) == Some(id)
+    })
+    .await;
+    cluster.kill(other).await;
+    cluster.kill(leader).await;
+
+    let rest = cluster.node(last);
+    until("both are missed", || {
+        [other, leader].iter().all(|place| {
+            let missed = contact(rest, cluster.seats[*place].id);
+            missed.failure.is_some_and(|why| why.contains("refused"))
+        })
+    })
+    .await;
+    until("it leads no more", || rest.consensus.leader(0).is_none()).await;
+    assert_eq!(contact(rest, cluster.seats[last].id).failure, None);
+
+    cluster.start_one(leader).await.unwrap();
+    let rest = cluster.node(last);
+    until("it is there again", || contact(rest, id).failure.is_none()).await;
+    cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_has_moved_is_found_and_stays_found() {
+    let mut cluster = Cluster::running(3).await;
+    let before = cluster.members();
+    cluster.propose(0, "before").await;
+    cluster.applied(0, 1).await;
+    cluster.kill(2).await;
+    cluster.seats[2].move_away().await;
+    let moved = cluster.seats[2].address.clone();
+
+    // Only its own list names the new place.
+    cluster.start_one(2).await.unwrap();
+    until("the others have found it", || {
+        let mut others = cluster.nodes[..2].iter().flatten();
+        others.all(|node| contact(node, 3).address == moved)
+    })
+    .await;
+    cluster.propose(0, "after").await;
+    cluster.applied(0, 2).await;
+    cluster.assert_equal(0);
+
+    cluster.kill_all().await;
+    let alone = start(&cluster.seats[0], before, cluster.timings).await;
+    let alone = alone.unwrap();
+    until("it knows the members", || {
+        alone.consensus.contacts().len() == 3
+    })
+    .await;
+    assert_eq!(contact(&alone, 3).address, moved, "after a restart, too");
+    alone.consensus.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_address_is_believed_when_its_node_answers_there() {
+    let mut cluster = Cluster::running(3).await;
+    let (old, other) = (
+        cluster.seats[2].address.clone(),
+        cluster.seats[1].address.clone(),
+    );
+    cluster.kill(2).await;
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let silent = silent.local_addr().unwrap().to_string();
+    let node = cluster.node(0);
+    let peers = &node.consensus.inner().unwrap().local.peers;
+    peers.contacts.told(3, vec![other, silent]);
+    until("it is missed", || contact(node, 3).failure.is_some()).await;
+    assert_eq!(contact(node, 3).address, old);
+    cluster.kill_all().await;
+}

@@ -1,0 +1,216 @@
+//! Nodes that come into a cluster, and those that must not.
+
+use std::time::Duration;
+
+use super::super::founding::canonical;
+use super::{Cluster, GROUPS, LIMIT, PeerAddress, Seat, start, until};
+use crate::StartError;
+
+#[test]
+fn equal_lists_have_equal_text() {
+    let peer = |id, address: &str| PeerAddress {
+        id,
+        address: address.to_owned(),
+    };
+    assert_eq!(canonical(&[peer(2, "b:2"), peer(1, "a:1")]), "1=a:1,2=b:2");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_cluster_is_founded_before_every_founding_member_answers() {
+    let mut cluster = Cluster::seats(3).await;
+    let (members, timings) = (cluster.members(), cluster.timings);
+    let seats = cluster.seats.clone();
+    let early = |seat: Seat| {
+        let members = members.clone();
+        tokio::spawn(async move { start(&seat, members, timings).await })
+    };
+    let (one, two) = (early(seats[0].clone()), early(seats[1].clone()));
+    tokio::time::sleep(Duration::from_millis(1500)).await;
+    assert!(!one.is_finished() && !two.is_finished());
+    cluster.start_one(2).await.unwrap();
+    for (place, started) in [(0, one), (1, two)] {
+        let node = tokio::time::timeout(LIMIT, started).await.unwrap().unwrap();
+        cluster.nodes[place] = Some(node.unwrap());
+    }
+    let id = cluster.node(0).consensus.cluster_id().to_owned();
+    assert_eq!(id.len(), 32);
+    assert!(
+        cluster
+            .running_nodes()
+            .all(|node| node.consensus.cluster_id() == id)
+    );
+    cluster.propose(0, "founded").await;
+    cluster.applied(0, 1).await;
+    cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_lost_its_disk_is_refused_with_what_to_do() {
+    let mut cluster = Cluster::running(3).await;
+    cluster.kill(2).await;
+    std::fs::remove_dir_all(&cluster.seats[2].dir).unwrap();
+    let refused = cluster.start_one(2).await.unwrap_err();
+    assert!(matches!(
+        refused,
+        StartError::KnownIdEmptyDir { node: 3, .. }
+    ));
+    let text = refused.to_string();
+    assert!(
+        text.contains("Put back a copy") && text.contains("roomcast add-node"),
+        "{text}"
+    );
+    cluster.kill_all().await;
+}
+
+/// All members start at once, so that none of them has a leader to ask.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_disk_is_noticed_in_a_cluster_that_starts() {
+    let mut cluster = Cluster::running(3).await;
+    cluster.propose(0, "kept").await;
+    cluster.applied(0, 1).await;
+    cluster.kill_all().await;
+    std::fs::remove_dir_all(&cluster.seats[0].dir).unwrap();
+    let members = cluster.members();
+    let starts = cluster
+        .seats
+        .iter()
+        .map(|seat| start(seat, members.clone(), cluster.timings));
+    let mut started = futures_util::future::join_all(starts).await.into_iter();
+    let refused = started.next().unwrap().err().unwrap();
+    assert!(
+        matches!(refused, StartError::KnownIdEmptyDir { node: 1, .. }),
+        "{refused}"
+    );
+    for (place, node) in started.enumerate() {
+        cluster.nodes[place + 1] = Some(node.unwrap());
+    }
+    cluster.leader(0).await;
+    cluster.applied(0, 1).await;
+    cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn data_of_another_node_or_process_is_refused_and_a_stranger_stops_no_start() {
+    let mut cluster = Cluster::running(1).await;
+    let mut other = Cluster::seats(2).await;
+    other.start_all().await;
+
+    let seat = cluster.seats[0].clone();
+    let members = cluster.members();
+    let elsewhere = Seat::new(1, seat.dir.clone()).await;
+    let twice = start(&elsewhere, members.clone(), cluster.timings)
+        .await
+        .err()
+        .unwrap();
+    assert!(matches!(twice, StartError::Locked(_)), "{twice}");
+    cluster.kill(0).await;
+
+    let seat5 = Seat {
+        id: 5,
+        ..seat.clone()
+    };
+    let five = PeerAddress {
+        id: 5,
+        address: seat.address.clone(),
+    };
+    let renamed = start(&seat5, vec![five], cluster.timings)
+        .await
+        .err()
+        .unwrap();
+    assert!(
+        matches!(
+            renamed,
+            StartError::OtherNode {
+                stored: 1,
+                configured: 5,
+                ..
+            }
+        ),
+        "{renamed}"
+    );
+
+    let mut mixed = members;
+    mixed.push(PeerAddress {
+        id: 2,
+        address: other.seats[1].address.clone(),
+    });
+    let beside = start(&seat, mixed, cluster.timings)
+        .await
+        .unwrap()
+        .consensus;
+    until("it leads", || beside.status(0).leading).await;
+    let stranger = &other.node(1).consensus;
+    assert!(
+        beside
+            .other_cluster()
+            .unwrap()
+            .contains(stranger.cluster_id())
+    );
+    assert!(
+        stranger
+            .other_cluster()
+            .unwrap()
+            .contains(beside.cluster_id())
+    );
+    assert_eq!(
+        stranger.doubt(),
+        None,
+        "no member of the older cluster is there"
+    );
+    beside.shutdown().await;
+
+    std::fs::remove_dir_all(seat.dir.join("log")).unwrap();
+    let halved = cluster.start_one(0).await.unwrap_err();
+    assert!(matches!(halved, StartError::LogMissing(_)), "{halved}");
+    other.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_was_added_takes_part_and_one_that_was_removed_does_not_count() {
+    let mut cluster = Cluster::running(3).await;
+    for group in 0..GROUPS {
+        cluster.propose(group, "before").await;
+    }
+    let new = Seat::new(4, cluster.seats[0].dir.with_file_name("node4")).await;
+    let address = PeerAddress {
+        id: 4,
+        address: new.address.clone(),
+    };
+    let mut known = cluster.members();
+    known.push(address.clone());
+    let (seat, timings) = (new.clone(), cluster.timings);
+    let joining = tokio::spawn(async move { start(&seat, known, timings).await });
+    // Added before it has asked, it would be taken for a node that has lost its disk.
+    until("it has asked", || new.waits.what().contains("to be added")).await;
+    tokio::time::sleep(Duration::from_millis(800)).await;
+    assert!(!joining.is_finished(), "it waits to be added");
+
+    // One node leads both groups.
+    let leader = cluster.lasting_leader(0).await;
+    cluster.hand_over(1, leader).await;
+    cluster.lasting_leader(1).await;
+    let adding = cluster.node(leader).consensus.add_node(&address);
+    tokio::time::timeout(LIMIT, adding).await.unwrap().unwrap();
+    let node = tokio::time::timeout(LIMIT, joining)
+        .await
+        .unwrap()
+        .unwrap()
+        .unwrap();
+    cluster.seats.push(new);
+    cluster.nodes.push(Some(node));
+    cluster.propose(0, "after").await;
+    cluster.applied(0, 2).await;
+    cluster.assert_equal(0);
+    assert_eq!(cluster.node(leader).consensus.members().len(), 4);
+
+    let gone = (0..3).find(|place| *place != leader).unwrap();
+    let gone_id = cluster.seats[gone].id;
+    cluster.kill(gone).await;
+    let removing = cluster.node(leader).consensus.remove_node(gone_id);
+    tokio::time::timeout(LIMIT, removing)
+        .await
+        .unwrap()
+        .unwrap();
+    assert_eq!(cluster.node(leader).consensus.members().len(), 3);
+    cluster.kill_all().await;
+}

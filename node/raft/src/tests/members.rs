@@ -1,0 +1,127 @@
+//! The first group decides who is a member, and the others come after it.
+
+use std::time::Duration;
+
+use super::super::members::test::{demote_leader, spared, votes};
+use super::{Cluster, GROUPS, LIMIT, Seat, start, until};
+use crate::ChangeError;
+use crate::peers::PeerAddress;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_group_follows_a_leader_of_group_0_that_has_no_vote() {
+    let cluster = Cluster::running(3).await;
+    for group in 1..GROUPS {
+        cluster.hand_over(group, 0).await;
+    }
+    cluster.hand_over(0, 2).await;
+    demote_leader(&cluster.node(2).consensus).await.unwrap();
+    until("every group has the voters of group 0", || {
+        let groups = votes(&cluster.node(0).consensus);
+        groups.iter().all(|voters| *voters == [1, 2])
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_group_comes_after_the_first_one() {
+    let mut cluster = Cluster::running(3).await;
+    for group in 0..GROUPS {
+        cluster.propose(group, "before").await;
+    }
+    // Two more come: they get their votes together.
+    for id in [4, 5] {
+        let new = Seat::new(id, cluster.seats[0].dir.with_file_name(format!("node{id}"))).await;
+        let address = PeerAddress {
+            id,
+            address: new.address.clone(),
+        };
+        loop {
+            let leader = cluster.leader(0).await;
+            match cluster.node(leader).consensus.admit(address.clone()).await {
+                Ok(()) => break,
+                Err(ChangeError::NotLeader { .. }) => {}
+                Err(error) => panic!("{error}"),
+            }
+        }
+        cluster.seats.push(new);
+        cluster.nodes.push(None);
+    }
+    for place in [3, 4] {
+        cluster.start_one(place).await.unwrap();
+        cluster.node(place).consensus.is_complete(true);
+    }
+    let all = |cluster: &Cluster, expected: &[u64]| {
+        let mut groups = cluster
+            .running_nodes()
+            .flat_map(|node| votes(&node.consensus));
+        groups.all(|voters| voters == expected)
+    };
+    until("five vote everywhere", || all(&cluster, &[1, 2, 3, 4, 5])).await;
+    cluster.propose(1, "after").await;
+    cluster.applied(1, 2).await;
+    cluster.assert_equal(1);
+
+    // Whoever leads can go, too.
+    let leader = cluster.leader(0).await;
+    let gone = cluster.seats[leader].id;
+    let removed = cluster.node(leader).consensus.clone();
+    let dismissed = async {
+        loop {
+            let leader = cluster.leader(0).await;
+            if cluster.node(leader).consensus.dismiss(gone).await.is_ok() {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(LIMIT, dismissed).await.unwrap();
+    tokio::time::timeout(LIMIT, removed.removed())
+        .await
+        .expect("it notices");
+    cluster.kill(leader).await;
+    let rest: Vec<u64> = (1..=5).filter(|id| *id != gone).collect();
+    until("four vote everywhere", || all(&cluster, &rest)).await;
+    let refused = start(&cluster.seats[leader], cluster.members(), cluster.timings).await;
+    let refused = refused.err().unwrap().to_string();
+    assert!(refused.contains("has removed node"), "{refused}");
+    cluster.kill_all().await;
+}
+
+/// Else its vote would be missed there for ever: it ends as soon as it hears that it is gone.
+#[tokio::test(flavor = "multi_thread")]
+async fn who_is_removed_is_missed_by_no_group() {
+    let mut cluster = Cluster::running(2).await;
+    let stays = cluster.lasting_leader(0).await;
+    let goes = 1 - stays;
+    let (own, gone) = (cluster.seats[stays].id, cluster.seats[goes].id);
+    cluster.hand_over(1, goes).await;
+    let dismissed = cluster.node(stays).consensus.dismiss(gone);
+    tokio::time::timeout(LIMIT, dismissed)
+        .await
+        .unwrap()
+        .unwrap();
+    cluster.kill(goes).await;
+    assert_eq!(votes(&cluster.node(stays).consensus), [[own], [own]]);
+    for group in 0..GROUPS {
+        cluster.propose(group, "alone").await;
+        cluster.applied(group, 1).await;
+    }
+    cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_of_leaders_is_not_taken_for_a_lost_majority() {
+    let mut cluster = Cluster::running(3).await;
+    let old = cluster.lasting_leader(0).await;
+    let (new, gone) = ((old + 1) % 3, cluster.seats[(old + 2) % 3].id);
+    cluster.hand_over(0, new).await;
+    spared(&cluster.node(new).consensus, gone).await.unwrap();
+    let former = &cluster.node(old).consensus;
+    until("it leads no more", || !former.status(0).leading).await;
+    let answer = spared(former, gone).await;
+    assert!(
+        matches!(answer, Err(ChangeError::NotLeader { .. })),
+        "{answer:?}"
+    );
+    cluster.kill_all().await;
+}

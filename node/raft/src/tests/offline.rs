@@ -1,0 +1,95 @@
+//! Data directories that were made without a node, and read without one.
+
+use super::*;
+use crate::offline::{Founded, NewDirectory, OfflineError, Reserved, StoppedNode};
+
+/// The last entry of the state that a cluster is founded with, and the first ones in it.
+const LAST: u64 = 9;
+const FIRST: [(u64, &str); 2] = [(3, "first"), (7, "second")];
+
+fn founded(cluster: &Cluster, node_id: NodeId) -> Founded {
+    Founded {
+        cluster_id: "c9".to_owned(),
+        node_id,
+        members: cluster.members(),
+        groups: GROUPS,
+    }
+}
+
+/// Makes a node's directory, up to the last step.
+fn directory(cluster: &Cluster, place: usize) -> Result<NewDirectory, OfflineError> {
+    let seat = &cluster.seats[place];
+    let reserved = Reserved::empty(&seat.dir)?;
+    let mut new = NewDirectory::begin(reserved, &founded(cluster, seat.id))?;
+    let commands = FIRST.map(|(index, text)| (index, Bytes::from_static(text.as_bytes())));
+    let state = Frozen(commands.to_vec()).encode();
+    for group in 0..GROUPS {
+        new.begin_group(group, LAST)?;
+        new.add_history(group, commands.to_vec())?;
+        new.add_state(group, LAST, &state)?;
+    }
+    Ok(new)
+}
+
+#[tokio::test]
+async fn nodes_that_are_founded_with_a_state_go_on_from_it_and_have_its_history() {
+    let mut cluster = Cluster::seats(3).await;
+    for place in 0..3 {
+        let kept = directory(&cluster, place).unwrap().finish().unwrap();
+        assert_eq!(kept, None);
+    }
+    cluster.start_all().await;
+    for group in 0..GROUPS {
+        cluster.propose(group, "third").await;
+        cluster.applied(group, 3).await;
+        cluster.assert_equal(group);
+        for node in cluster.running_nodes() {
+            assert_eq!(node.consensus.cluster_id(), "c9");
+            let read = node.consensus.read(group, &[3, 7]).await.unwrap();
+            assert_eq!(read.len(), 2);
+            assert_eq!(&read[1].1[..], b"second");
+        }
+    }
+    cluster.kill_all().await;
+
+    // What is read without the node is what the node had.
+    let stopped = StoppedNode::open(&cluster.seats[0].dir).unwrap();
+    let (end, state) = stopped.snapshot(0).unwrap().unwrap();
+    assert_eq!((end.index, state.is_empty()), (LAST, false));
+    let behind = stopped.behind(0, Some(end)).unwrap();
+    assert_eq!(Some(behind.end - 1), stopped.end(0).map(|end| end.index));
+    let commands = behind.filter_map(|index| stopped.command(0, index).unwrap());
+    assert_eq!(commands.collect::<Vec<_>>(), ["third"]);
+    assert_eq!(stopped.lacking(0, &[3, 5, 7]), [5]);
+    assert!(!stopped.may_be_old());
+    drop(stopped);
+    cluster.start_all().await;
+    cluster.applied(0, 3).await;
+    cluster.kill_all().await;
+}
+
+#[tokio::test]
+async fn no_node_starts_on_half_a_directory_and_none_is_made_over_data() {
+    let mut cluster = Cluster::seats(1).await;
+    let dir = cluster.seats[0].dir.clone();
+    let unfinished = directory(&cluster, 0).unwrap();
+    let refused = cluster.start_one(0).await.unwrap_err();
+    assert!(matches!(refused, StartError::Locked(_)), "{refused}");
+    // As a crash leaves it.
+    std::fs::create_dir_all(dir.join("log")).unwrap();
+    std::fs::copy(
+        dir.join("unfinished/log/log-0000000000"),
+        dir.join("log/log-0000000000"),
+    )
+    .unwrap();
+    drop(unfinished);
+    assert!(!dir.join("unfinished").exists());
+    let refused = cluster.start_one(0).await.unwrap_err().to_string();
+    assert!(refused.contains("was interrupted"), "{refused}");
+    let refused = directory(&cluster, 0).map(drop).unwrap_err().to_string();
+    assert!(refused.contains("it has log"), "{refused}");
+    std::fs::remove_dir_all(dir.join("log")).unwrap();
+    directory(&cluster, 0).unwrap().finish().unwrap();
+    cluster.start_one(0).await.unwrap();
+    cluster.kill_all().await;
+}
