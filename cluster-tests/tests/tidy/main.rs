@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 use floors::{floors, imports};
 
 /// Lines of a file at most; above [`FILE_LINES_REPORTED`] it is named in the output.
-const FILE_LINES_MAX: usize = 500;
-const FILE_LINES_REPORTED: usize = 400;
+const FILE_LINES_MAX: usize = 1000;
+const FILE_LINES_REPORTED: usize = 800;
 /// Characters of a line.
 const LINE_CHARS_MAX: usize = 100;
 
