@@ -210,7 +210,7 @@ async fn a_static_token_is_told_what_to_do_when_it_has_ended() {
         .wait_for("given up", SOON, |state| state.gave_up.is_some())
         .await;
     let why = state.connect_errors.last().unwrap();
-    assert!(why.contains("give `auth` as a function"), "{why}");
+    assert!(why.contains("pass `auth` as a function"), "{why}");
 }
 
 #[tokio::test]

@@ -166,7 +166,7 @@ mod tests {
         assert!(other.ends_with("the file does not list it"), "{other}");
         let opaque = run(&["--policy", path, "--token", "opaque"]).unwrap_err();
         assert!(
-            opaque.starts_with("flag --token this is no JWT"),
+            opaque.starts_with("flag --token the token is not a JWT"),
             "{opaque}"
         );
         assert!(

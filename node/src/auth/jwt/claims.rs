@@ -2,38 +2,40 @@
 
 use serde_json::{Map, Value};
 
-/// The claims of a token that was checked.
+/// The claims of a verified token.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Claims(Map<String, Value>);
 
 impl Claims {
-    /// The payload of a token.
+    /// Wraps the payload of a token.
     #[must_use]
     pub fn new(all: Map<String, Value>) -> Self {
         Self(all)
     }
 
-    /// All of them.
+    /// Returns all claims.
     #[must_use]
     pub fn all(&self) -> &Map<String, Value> {
         &self.0
     }
 
-    /// `sub`: whom the token is about.
+    /// Returns the `sub` claim, which identifies the token's user.
     #[must_use]
     pub fn subject(&self) -> Option<&str> {
         self.0.get("sub")?.as_str()
     }
 
-    /// A claim by its name. Names of providers have dots and slashes, so a whole name comes first;
-    /// then dots lead into objects: `realm_access.roles`.
+    /// Returns a claim by name.
+    ///
+    /// An exact match takes precedence, because providers use dots and slashes in claim names.
+    /// Otherwise dots select nested fields, as in `realm_access.roles`.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Value> {
         find(&self.0, name)
     }
 
-    /// The texts of a claim: of a text or a number one, of a list one for each of its items. What
-    /// is neither has none.
+    /// Returns a claim as strings: one for a string or a number, and one per item for a list. Other
+    /// values are skipped.
     #[must_use]
     pub fn texts(&self, name: &str) -> Vec<String> {
         match self.get(name) {

@@ -1,5 +1,4 @@
-//! The signatures of tokens, by `ring`, which TLS has already brought: the crate `jsonwebtoken`
-//! leaves them to a provider.
+//! A crypto provider for `jsonwebtoken` that uses `ring`, which TLS already depends on.
 
 use std::sync::Once;
 
@@ -13,22 +12,24 @@ use ring::{hmac, signature::RsaParameters};
 static PROVIDER: CryptoProvider = CryptoProvider {
     signer_factory: signer,
     verifier_factory: verifier,
-    // Only for making sets of keys, which nobody does here.
+    // Only needed to create JWKs, which this crate never does.
     key_utils: KeyUtils::new_unimplemented(),
 };
 
-/// Comes before any call that signs or verifies. An application that has a provider of its own
-/// keeps it: there is one for a process, and this one cannot sign with private keys.
+/// Installs the provider. Must be called before any signing or verification.
+///
+/// A process has a single provider, and this one cannot sign with private keys. So if the
+/// application has installed its own, that one stays.
 pub(super) fn install() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
         if CryptoProvider::try_get_default().is_none() && PROVIDER.install_default().is_err() {
-            tracing::debug!("another provider was there first");
+            tracing::debug!("another JWT crypto provider was installed first");
         }
     });
 }
 
-/// Signs with a secret. Nobody here has a private key.
+/// Signs and verifies with a shared secret. The server never signs with a private key.
 struct Hmac {
     algorithm: Algorithm,
     key: hmac::Key,
@@ -142,7 +143,7 @@ fn rsa(
     let DecodingKeyKind::RsaModulusExponent { n, e } = key.kind() else {
         return Err(new_error(ErrorKind::InvalidKeyFormat));
     };
-    // Some write a sign in front, which `ring` refuses.
+    // Some encoders add a leading zero as a sign byte, which `ring` rejects.
     let unsigned = |number: &[u8]| {
         let zeros = number.iter().take_while(|byte| **byte == 0).count();
         number[zeros..].to_vec()

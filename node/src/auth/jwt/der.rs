@@ -1,4 +1,4 @@
-//! A public key as files have it: `SubjectPublicKeyInfo` (RFC 5280, 4.1).
+//! Parses a DER-encoded public key: `SubjectPublicKeyInfo` (RFC 5280, 4.1).
 
 use jsonwebtoken::DecodingKey;
 use rustls::pki_types::alg_id;
@@ -7,10 +7,11 @@ use roomcast_base::der::{SEQUENCE, inside};
 
 const INTEGER: u8 = 0x02;
 const BIT_STRING: u8 = 0x03;
-/// No key has more.
+/// An upper bound on the size of any real key.
 const KEY_BYTES_MAX: usize = 0xffff;
 
-/// The key of a `SubjectPublicKeyInfo`; `None`: a kind that signs no tokens, or damaged.
+/// Parses a `SubjectPublicKeyInfo`. Returns `None` if it is malformed or its key type is not
+/// supported.
 pub(super) fn public_key(mut der: &[u8]) -> Option<DecodingKey> {
     let mut info = inside(SEQUENCE, &mut der).filter(|info| info.len() <= KEY_BYTES_MAX)?;
     let algorithm = inside(SEQUENCE, &mut info)?;

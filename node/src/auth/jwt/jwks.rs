@@ -1,4 +1,4 @@
-//! Sets of keys as providers publish them (RFC 7517).
+//! Parses JSON Web Key Sets (RFC 7517), in which providers publish their keys.
 
 use std::str::FromStr;
 
@@ -14,7 +14,7 @@ struct Set {
     keys: Vec<Value>,
 }
 
-/// What is said of a key beside the key itself.
+/// The metadata of a key.
 #[derive(Deserialize)]
 struct About {
     kid: Option<String>,
@@ -23,16 +23,17 @@ struct About {
     purpose: Option<String>,
 }
 
-/// The public keys of a set that verify tokens. Others are passed over: sets have keys for
-/// encryption, and of kinds that nobody here knows.
+/// Returns the public keys of a set that can verify tokens. Skips encryption keys and keys of
+/// unknown types.
 pub(super) fn read(text: &str) -> Result<Vec<Key>, String> {
-    let set: Set = serde_json::from_str(text).map_err(|_| "is no set of keys (JWKS)".to_owned())?;
+    let set: Set =
+        serde_json::from_str(text).map_err(|_| "is not a valid key set (JWKS)".to_owned())?;
     Ok(set.keys.into_iter().filter_map(key).collect())
 }
 
 fn key(value: Value) -> Option<Key> {
     let About { kid, alg, purpose } = About::deserialize(&value).ok()?;
-    // A secret has no place among public keys: everybody may have read it.
+    // A symmetric key in a public set is not secret: anyone may have read it.
     let is_public = value.get("kty")? != "oct";
     if !is_public || purpose.is_some_and(|purpose| purpose != "sig") {
         return None;

@@ -1,5 +1,7 @@
-//! Keys that verify tokens. Each knows its algorithms, and a token's header can only choose among
-//! them: a public key never serves as the secret that everybody knows.
+//! Keys that verify tokens.
+//!
+//! Each key has a fixed list of algorithms, and a token's header can only choose from that list.
+//! This prevents algorithm confusion, in which a public key is used as an HMAC secret.
 
 use std::fmt;
 
@@ -9,24 +11,22 @@ use rustls::pki_types::pem::{PemObject, SectionKind};
 use super::{der, jwks};
 use roomcast_base::files::credential_lines;
 
-/// Shortest secret, in bytes: a token shows whoever tries whether he has guessed it (RFC 7518,
-/// 3.2).
+/// The minimum length of a secret. Any token lets an attacker test guesses offline (RFC 7518, 3.2).
 const SECRET_BYTES_MIN: usize = 32;
-/// Longest secret, in bytes.
 const SECRET_BYTES_MAX: usize = 1024;
-/// Secrets at once: each token may be tried with all of them.
+/// The maximum number of secrets. A token may have to be tried against all of them.
 const SECRETS_MAX: usize = 16;
-/// Shortest modulus of an RSA key, in bytes: 2048 bits (RFC 7518, 3.3).
+/// The minimum length of an RSA modulus: 2048 bits (RFC 7518, 3.3).
 const RSA_BYTES_MIN: usize = 256;
-/// Public keys at once; providers have two to ten.
+/// The maximum number of public keys. Providers publish two to ten.
 const PUBLIC_MAX: usize = 64;
 
-const PRIVATE: &str = "has a private key, which belongs to who signs; the public one is made by: \
-    openssl pkey -in private.pem -pubout";
+const PRIVATE: &str = "has a private key, which only the token issuer should have; extract the public key with: \
+     openssl pkey -in private.pem -pubout";
 
-/// A key, and what it may be used for.
+/// A key and the algorithms that it may be used with.
 pub(super) struct Key {
-    /// `kid`, by which tokens name it.
+    /// The `kid` by which tokens refer to the key.
     pub(super) id: Option<String>,
     pub(super) algorithms: Vec<Algorithm>,
     pub(super) key: DecodingKey,
@@ -44,7 +44,7 @@ impl Key {
         })
     }
 
-    /// `None`: too short, or of a curve that is not known here.
+    /// Returns `None` if the key is too short or its curve is not supported.
     pub(super) fn public(id: Option<String>, key: DecodingKey) -> Option<Self> {
         let algorithms = match (key.family(), key.kind()) {
             (AlgorithmFamily::Rsa, DecodingKeyKind::RsaModulusExponent { n, .. }) => {
@@ -70,7 +70,7 @@ impl Key {
         })
     }
 
-    /// The same key for one of its algorithms; `None` if it is none of them.
+    /// Restricts the key to one algorithm. Returns `None` if the key does not support it.
     pub(super) fn only_for(mut self, algorithm: Algorithm) -> Option<Self> {
         self.algorithms.retain(|own| *own == algorithm);
         (!self.algorithms.is_empty()).then_some(self)
@@ -91,17 +91,17 @@ impl PartialEq for Key {
     }
 }
 
-/// Keys of one origin: secrets, or public keys.
+/// The keys from one source: either secrets or public keys.
 pub(crate) struct Keys(Vec<Key>);
 
-/// Never shows a key.
+/// Shows only the number of keys.
 impl fmt::Debug for Keys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Keys({})", self.0.len())
     }
 }
 
-/// The same keys, in any order.
+/// Ignores the order of the keys.
 impl PartialEq for Keys {
     fn eq(&self, other: &Self) -> bool {
         self.0.len() == other.0.len() && self.0.iter().all(|key| other.0.contains(key))
@@ -109,20 +109,20 @@ impl PartialEq for Keys {
 }
 
 impl Keys {
-    /// Secrets, a line each. The error says what is wrong with the text, without any of it.
+    /// Parses secrets, one per line. The error never quotes the text.
     pub(crate) fn secrets(text: &str) -> Result<Self, String> {
         let keys = secret_lines(text)?.into_iter().filter_map(Key::secret);
         Ok(Self(keys.collect()))
     }
 
-    /// Public keys that an operator has: PEM, one behind the other, or a set (JWKS).
+    /// Parses public keys from a key file: concatenated PEM blocks, or a JWKS.
     pub(crate) fn public(text: &str) -> Result<Self, String> {
         if text.trim_start().starts_with('{') {
             return Self::set(text);
         }
         let mut keys = Vec::new();
         for section in <(SectionKind, Vec<u8>)>::pem_slice_iter(text.as_bytes()) {
-            let (kind, der) = section.map_err(|_| "has damaged PEM".to_owned())?;
+            let (kind, der) = section.map_err(|_| "has malformed PEM".to_owned())?;
             match kind {
                 SectionKind::PublicKey => {}
                 SectionKind::PrivateKey
@@ -130,22 +130,25 @@ impl Keys {
                 | SectionKind::EcPrivateKey => return Err(PRIVATE.to_owned()),
                 SectionKind::Certificate => {
                     let cure = "openssl x509 -pubkey -noout -in certificate.pem";
-                    return Err(format!("has a certificate; its key is told by: {cure}"));
+                    return Err(format!(
+                        "has a certificate; extract its public key with: {cure}"
+                    ));
                 }
-                _ => return Err("has PEM that is no public key".to_owned()),
+                _ => return Err("has a PEM block that is not a public key".to_owned()),
             }
             let key = der::public_key(&der).and_then(|key| Key::public(None, key));
             let number = keys.len() + 1;
             keys.push(key.ok_or_else(|| {
                 format!(
-                    "has a key ({number}) that is not RSA from 2048 bits, P-256, P-384, Ed25519"
+                    "has an unsupported key (number {number}); expected: RSA of at least 2048 \
+                     bits, P-256, P-384 or Ed25519"
                 )
             })?);
         }
         Self::checked(keys)
     }
 
-    /// Those of a set (JWKS) that verify tokens.
+    /// Parses a JWKS and keeps the keys that can verify tokens.
     pub(crate) fn set(text: &str) -> Result<Self, String> {
         Self::checked(jwks::read(text)?)
     }
@@ -163,8 +166,10 @@ impl Keys {
         self.0.iter().any(|key| key.id.as_deref() == Some(id))
     }
 
-    /// The keys with which a token may have been signed: the one that it names; if that is none of
-    /// these, those without a name; if it names none, all.
+    /// Returns the keys that may have signed a token.
+    ///
+    /// If the token's `kid` is known, these are the keys with that `kid`. If it is unknown, they
+    /// are the keys without a `kid`. A token without a `kid` is tried against all keys.
     pub(super) fn fitting<'a>(
         &'a self,
         id: Option<&'a str>,
@@ -180,10 +185,11 @@ impl Keys {
     }
 }
 
-/// The secrets of a text, the first of which signs. There are none if all are commented out.
+/// Returns the secrets in a text. The first one is used for signing. The list is empty if all lines
+/// are commented out.
 pub(crate) fn secret_lines(text: &str) -> Result<Vec<&str>, String> {
     if text.contains("-----BEGIN") {
-        return Err("has a key in PEM, which is no secret: it belongs to jwt-key-file".to_owned());
+        return Err("has a PEM key, not a secret; give public keys in jwt-key-file".to_owned());
     }
     if text.trim().is_empty() {
         return Err("is empty".to_owned());

@@ -5,29 +5,29 @@ use serde_json::Value;
 use super::Claims;
 use roomcast_core::limits;
 
-/// How far the clocks of who issues and who checks may differ, in seconds.
+/// The allowed clock skew between the issuer and this server, in seconds.
 pub(crate) const LEEWAY_S: u64 = 30;
-/// The code of a token whose time is over.
+/// The error code for an expired token.
 pub(crate) const EXPIRED: &str = "token_expired";
-/// The code of one that was never good here.
+/// The error code for a token that is rejected for any other reason.
 const INVALID: &str = "token_invalid";
 
-/// Why a token is refused, for who brought it. No part of the token is in it.
+/// Why a token was rejected. It is sent to the client and never quotes the token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Refused {
-    /// For programs.
+    /// The machine-readable error code.
     pub(crate) code: &'static str,
-    /// For people: what is wrong, and what to do.
+    /// What is wrong, and how to fix it.
     pub(crate) message: String,
 }
 
 impl Refused {
-    /// `why` goes on after "the token is refused:".
+    /// Creates an error whose message is "the token was rejected: " followed by `why`.
     pub(crate) fn invalid(why: impl AsRef<str>) -> Self {
-        Self::opaque(format!("the token is refused: {}", why.as_ref()))
+        Self::opaque(format!("the token was rejected: {}", why.as_ref()))
     }
 
-    /// `message` is a sentence of its own.
+    /// Creates an error with a complete message.
     pub(super) fn opaque(message: impl Into<String>) -> Self {
         Self {
             code: INVALID,
@@ -37,8 +37,8 @@ impl Refused {
 
     fn expired(ago_s: u64) -> Self {
         let message = format!(
-            "the token expired {ago_s} s ago: give `auth` as a function, so that every connect \
-             brings a new one: auth: cb => getToken().then(token => cb({{ token }}))"
+            "the token expired {ago_s} s ago: pass `auth` as a function, so that every connect \
+             sends a fresh token: auth: cb => getToken().then(token => cb({{ token }}))"
         );
         Self {
             code: EXPIRED,
@@ -47,7 +47,7 @@ impl Refused {
     }
 }
 
-/// The claims that are times, in Unix seconds.
+/// The time claims, in Unix seconds.
 pub(super) struct Times {
     pub(super) expires_s: u64,
     pub(super) begins_s: Option<u64>,
@@ -55,8 +55,8 @@ pub(super) struct Times {
 }
 
 impl Times {
-    /// Also refuses what every token must have, and a wrong type of anything that means something
-    /// here.
+    /// Reads the time claims. Also rejects a token that lacks a required claim or has a registered
+    /// claim of the wrong type.
     pub(super) fn read(claims: &Claims) -> Result<Self, Refused> {
         for name in ["sub", "iss", "jti"] {
             if claims
@@ -64,11 +64,11 @@ impl Times {
                 .get(name)
                 .is_some_and(|claim| !claim.is_string())
             {
-                return Err(Refused::invalid(format!("its `{name}` is no text")));
+                return Err(Refused::invalid(format!("its `{name}` is not a string")));
             }
         }
         if claims.subject().is_none_or(str::is_empty) {
-            let why = "it has no `sub`, which says whose it is";
+            let why = "it has no `sub` claim to identify its user";
             return Err(Refused::invalid(why));
         }
         let bytes_max = limits::IDENTITY_BYTES_MAX;
@@ -76,9 +76,8 @@ impl Times {
             let why = format!("its `sub` has more than {bytes_max} bytes");
             return Err(Refused::invalid(why));
         }
-        let expires_s = time(claims, "exp")?.ok_or_else(|| {
-            Refused::invalid("it has no `exp`: one that never ends is as good as a password")
-        })?;
+        let expires_s = time(claims, "exp")?
+            .ok_or_else(|| Refused::invalid("it has no `exp` claim, and tokens must expire"))?;
         Ok(Self {
             expires_s,
             begins_s: time(claims, "nbf")?,
@@ -94,8 +93,8 @@ impl Times {
             let ahead_s = time.unwrap_or_default().saturating_sub(now_s);
             if ahead_s > LEEWAY_S {
                 let why = format!(
-                    "it begins in {ahead_s} s (`{name}`): the clock of who issued it, or of this \
-                     server, is wrong"
+                    "it becomes valid in {ahead_s} s (`{name}`): the clock of the issuer or of \
+                     this server is wrong"
                 );
                 return Err(Refused::invalid(why));
             }
@@ -104,7 +103,7 @@ impl Times {
     }
 }
 
-/// Seconds since 1970; they may have a fraction (RFC 7519, 2).
+/// Reads a time claim in Unix seconds. The value may have a fraction (RFC 7519, 2).
 fn time(claims: &Claims, name: &str) -> Result<Option<u64>, Refused> {
     let Some(value) = claims.all().get(name) else {
         return Ok(None);
@@ -112,24 +111,24 @@ fn time(claims: &Claims, name: &str) -> Result<Option<u64>, Refused> {
     let seconds = match value.as_f64() {
         Some(seconds) if seconds >= 0.0 => value.as_u64().unwrap_or(seconds as u64),
         _ => {
-            let why = format!("its `{name}` is no time in seconds since 1970");
+            let why = format!("its `{name}` is not a time in seconds since 1970");
             return Err(Refused::invalid(why));
         }
     };
     Ok(Some(seconds))
 }
 
-/// A claim that shows that a token is meant for this server.
+/// A claim and value that show that a token is intended for this server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Expected {
-    /// `aud`, or what a provider has instead of it.
+    /// The claim's name: `aud`, or the claim that a provider uses instead.
     pub claim: String,
-    /// What it says, or one of its items.
+    /// The value that the claim must equal or, if it is a list, contain.
     pub value: String,
 }
 
 impl Expected {
-    /// Whether the claims have one of these; without any, all do.
+    /// Checks that the claims match at least one of `all`. An empty list accepts every token.
     pub(super) fn check(all: &[Self], claims: &Claims) -> Result<(), Refused> {
         let says = |expected: &Self| match claims.get(&expected.claim) {
             Some(Value::String(text)) => *text == expected.value,
@@ -142,8 +141,8 @@ impl Expected {
         let mut names: Vec<_> = all.iter().map(|one| format!("`{}`", one.claim)).collect();
         names.dedup();
         let why = format!(
-            "it is not meant for this server: its {} is none of the server's jwt-audience; ask \
-             your provider for a token with that audience",
+            "it is not meant for this server: its {} does not match the server's jwt-audience; \
+             request a token with that audience from your provider",
             names.join(" or ")
         );
         Err(Refused::invalid(why))

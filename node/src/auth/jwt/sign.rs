@@ -5,12 +5,13 @@ use serde_json::{Map, Value};
 
 use super::crypto;
 
-/// A token with these claims, signed with a secret (HS256).
+/// Creates a token with these claims and signs it with a secret (HS256), as an application's server
+/// would.
 ///
 /// # Panics
-/// When the secret is empty.
+/// If the secret is empty.
 pub(crate) fn sign(claims: &Map<String, Value>, secret: &str) -> String {
     crypto::install();
-    let key = EncodingKey::from_secret(secret.as_bytes()).expect("a secret is not empty");
+    let key = EncodingKey::from_secret(secret.as_bytes()).expect("the secret is not empty");
     encode(&Header::new(Algorithm::HS256), claims, &key).expect("claims are JSON")
 }

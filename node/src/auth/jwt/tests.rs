@@ -91,7 +91,7 @@ fn the_key_decides_the_algorithm_and_never_the_header() {
         let text = token(&json!({ "alg": algorithm }), &claims(json!({})), "");
         let refused = check(&text, &secrets(), &[]).unwrap_err();
         assert!(
-            refused.starts_with("token_invalid: the token is refused: its `alg`"),
+            refused.starts_with("token_invalid: the token was rejected: its `alg`"),
             "{refused}"
         );
     }
@@ -122,35 +122,35 @@ fn a_refusal_says_what_is_wrong_and_nothing_of_the_token() {
     for (more, words) in [
         (
             json!({ "exp": NOW_S - 30 }),
-            "token_expired: the token expired 30 s ago: give `auth` as",
+            "token_expired: the token expired 30 s ago: pass `auth` as",
         ),
         (
             json!({ "exp": null }),
-            "token_invalid: the token is refused: it has no `exp`",
+            "token_invalid: the token was rejected: it has no `exp`",
         ),
-        (json!({ "exp": "soon" }), "its `exp` is no time"),
-        (json!({ "exp": -1 }), "its `exp` is no time"),
+        (json!({ "exp": "soon" }), "its `exp` is not a time"),
+        (json!({ "exp": -1 }), "its `exp` is not a time"),
         (
             json!({ "nbf": NOW_S + 31 }),
-            "it begins in 31 s (`nbf`): the clock",
+            "it becomes valid in 31 s (`nbf`): the clock",
         ),
         (
             json!({ "iat": NOW_S + 90 }),
-            "it begins in 90 s (`iat`): the clock",
+            "it becomes valid in 90 s (`iat`): the clock",
         ),
-        (json!({ "nbf": [] }), "its `nbf` is no time"),
+        (json!({ "nbf": [] }), "its `nbf` is not a time"),
         (json!({ "sub": null }), "it has no `sub`"),
         (json!({ "sub": "" }), "it has no `sub`"),
-        (json!({ "sub": 42 }), "its `sub` is no text"),
+        (json!({ "sub": 42 }), "its `sub` is not a string"),
         (
             json!({ "sub": "s".repeat(257) }),
             "its `sub` has more than 256 bytes",
         ),
-        (json!({ "iss": ["a"] }), "its `iss` is no text"),
-        (json!({ "jti": 7 }), "its `jti` is no text"),
+        (json!({ "iss": ["a"] }), "its `iss` is not a string"),
+        (json!({ "jti": 7 }), "its `jti` is not a string"),
         (
             json!({ "aud": "others" }),
-            "its `aud` or `azp` is none of the server's jwt-audience",
+            "its `aud` or `azp` does not match the server's jwt-audience",
         ),
         (
             json!({ "aud": { "rooms": 1 } }),
@@ -209,7 +209,8 @@ fn what_is_no_jwt_is_called_so() {
     ] {
         let refused = check(text, &secrets(), &[]).unwrap_err();
         assert!(
-            refused.starts_with("token_invalid: this is no JWT; ask your provider for an audience"),
+            refused
+                .starts_with("token_invalid: the token is not a JWT; request it with an audience"),
             "{text}: {refused}"
         );
     }
@@ -224,7 +225,7 @@ fn files_that_hold_other_keys_are_refused_with_what_to_do() {
     assert!(public(&file("for-tests-only.rsa.pem")).contains("openssl pkey"));
     assert!(public("").contains("no public key"));
     assert!(public(r#"{"keys":[{"kty":"oct","k":"AAAA"}]}"#).contains("no public key"));
-    assert!(public(r#"{"keys":"#).contains("no set of keys"));
+    assert!(public(r#"{"keys":"#).contains("not a valid key set"));
     let both = file("rsa.public.pem") + &file("p256.public.pem");
     assert_eq!(format!("{:?}", Keys::public(&both).unwrap()), "Keys(2)");
     let secrets = |text: &str| Keys::secrets(text).unwrap_err();

@@ -9,16 +9,19 @@ use serde_json::{Map, Value};
 use super::rules::{Refused, Times};
 use super::{Claims, Expected, Keys, crypto};
 
-/// Longest token, in bytes; a larger one is refused unread. Those with the most roles have 10,000.
+/// The maximum token size. A larger token is rejected before parsing. Tokens with very many roles
+/// have about 10,000 bytes.
 const TOKEN_BYTES_MAX: usize = 16 * 1024;
 
-const OPAQUE: &str = "this is no JWT; ask your provider for an audience: without one it gives \
-    tokens that only itself can read";
-const ALGORITHM: &str = "its `alg` is none that is taken here: HS, RS or PS with 256, 384 or 512, \
-    ES256, ES384 or EdDSA";
+const OPAQUE: &str = "the token is not a JWT; request it with an audience, because providers otherwise issue \
+     opaque tokens that only they can read";
+const ALGORITHM: &str = "its `alg` is not supported; expected: HS, RS or PS with 256, 384 or 512, ES256, ES384 or \
+     EdDSA";
 
-/// A text that says that it is a token. What it claims may be looked at to find the keys, and to
-/// refuse it; only [`Unproven::prove`] hands its claims out.
+/// A parsed token whose signature has not been verified.
+///
+/// Its claims may be used to select keys or to reject it. Only [`Unproven::prove`] returns claims
+/// that can be trusted.
 pub(crate) struct Unproven<'a> {
     text: &'a str,
     algorithm: Algorithm,
@@ -26,32 +29,31 @@ pub(crate) struct Unproven<'a> {
     claims: Claims,
 }
 
-/// What a genuine token says.
+/// The contents of a token whose signature is valid.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Verified {
-    /// All of it.
     pub(crate) claims: Arc<Claims>,
-    /// `exp`: when it ends, in Unix seconds, without the leeway.
+    /// The `exp` claim, in Unix seconds, without the leeway.
     pub(crate) expires_s: u64,
-    /// `iat`: when it was issued, in Unix seconds.
+    /// The `iat` claim, in Unix seconds.
     pub(crate) issued_s: Option<u64>,
-    /// `jti`: its own name, by which it can be revoked.
+    /// The `jti` claim, by which the token can be revoked.
     pub(crate) id: Option<String>,
 }
 
-/// What keys say of a token.
+/// The result of verifying a token's signature against a set of keys.
 #[derive(Debug)]
 pub(crate) enum Proof {
-    /// One of them signed it.
+    /// One of the keys signed the token.
     Genuine(Verified),
-    /// None of them did, and newer keys would not either: it names one of these.
+    /// The token names one of the keys, but the signature is wrong. Newer keys would not help.
     Forged,
-    /// None of them did; a key that is not among them may have.
+    /// None of the keys signed the token, but a key outside the set may have.
     UnknownKey,
 }
 
 impl<'a> Unproven<'a> {
-    /// Reads a text. Nothing in the error comes from it.
+    /// Parses a token. The error never quotes it.
     pub(crate) fn read(text: &'a str) -> Result<Self, Refused> {
         if text.len() > TOKEN_BYTES_MAX {
             let max = TOKEN_BYTES_MAX / 1024;
@@ -75,29 +77,32 @@ impl<'a> Unproven<'a> {
         })
     }
 
-    /// What it says of its bearer, whoever wrote it: to be shown, never to be believed.
+    /// Returns the unverified claims. They may be displayed but must never be trusted.
     pub(crate) fn claimed(&self) -> &Claims {
         &self.claims
     }
 
-    /// `iss`, to choose among issuers that are known. Never an address to ask.
+    /// Returns the `iss` claim, to select one of the configured issuers. It must never be used as a
+    /// URL to fetch.
     pub(crate) fn issuer(&self) -> Option<&str> {
         self.claimed().all().get("iss")?.as_str()
     }
 
-    /// Whether it says that it was signed with a secret.
+    /// Whether the header names an HMAC algorithm.
     pub(crate) fn is_by_secret(&self) -> bool {
         self.algorithm.family() == AlgorithmFamily::Hmac
     }
 
-    /// Whether what it claims would be enough, if it is genuine. Comes first: it costs less than a
-    /// signature, and an old token is called old even when its key is gone.
+    /// Validates the times and the audience.
+    ///
+    /// This runs before the signature is verified, because it is cheaper, and so that an expired
+    /// token is reported as expired even after its key has been removed.
     pub(crate) fn check(&self, expected: &[Expected], now_s: u64) -> Result<(), Refused> {
         Times::read(&self.claims)?.check(now_s)?;
         Expected::check(expected, &self.claims)
     }
 
-    /// What it says, if one of these keys signed it.
+    /// Verifies the signature against `keys`.
     pub(crate) fn prove(&self, keys: &Keys) -> Proof {
         crypto::install();
         let mut only_signature = Validation::new(self.algorithm);
@@ -131,7 +136,7 @@ impl Verified {
         })
     }
 
-    /// Whether its time is not over.
+    /// Checks that the token has not expired.
     pub(crate) fn check(&self, now_s: u64) -> Result<(), Refused> {
         Times {
             expires_s: self.expires_s,

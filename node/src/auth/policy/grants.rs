@@ -11,24 +11,25 @@ use super::rights::{Right, Rights};
 use crate::auth::jwt::Claims;
 use roomcast_core::limits;
 
-/// The claim that gives one token more than the rules do: `{"order:7": "join history"}`.
+/// The claim that grants one token more than the rules do: `{"order:7": "join history"}`.
 const ROOMS: &str = "rooms";
 
-/// The claims of a token stand for more rooms than [`limits::GRANTED_ROOMS_MAX`].
+/// The error for a token whose claims expand to more than [`limits::GRANTED_ROOMS_MAX`] rooms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the claims of this token stand for more than {} rooms",
+    "the claims of this token expand to more than {} rooms",
     limits::GRANTED_ROOMS_MAX
 )]
 pub struct TooMany;
 
-/// See the module's text.
+/// What one client may do in a namespace: the policy's rules with the client's claims substituted,
+/// plus the rights in the token's `rooms` claim.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Grants {
     rooms: BTreeMap<String, Rights>,
-    /// For every room whose name begins so.
+    /// Rights by prefix of the room name.
     beginnings: BTreeMap<String, Rights>,
-    /// It may send private messages to sockets.
+    /// Whether the client may send private messages to sockets.
     to_sockets: bool,
 }
 
@@ -60,7 +61,7 @@ impl Grants {
             if grants.len() >= limits::GRANTED_ROOMS_MAX {
                 return Err(TooMany);
             }
-            // A word of a later version takes nothing from the others.
+            // An unknown right, perhaps of a later version, does not invalidate the others.
             let words = words.as_str().unwrap_or_default().split([' ', ',']);
             let known = words.filter_map(|word| Rights::parse(word).ok());
             let rights = known.fold(Rights::default(), Rights::and);
@@ -73,7 +74,7 @@ impl Grants {
         self.rooms.len() + self.beginnings.len()
     }
 
-    /// What may be done with a room.
+    /// Returns the client's rights in a room.
     #[must_use]
     pub fn rights(&self, room: &str) -> Rights {
         let named = self.rooms.get(room).copied().unwrap_or_default();
@@ -82,20 +83,20 @@ impl Grants {
         fitting.fold(named, |rights, (_, more)| rights.and(*more))
     }
 
-    /// Whether it may publish to rooms that belong to sockets.
+    /// Whether the client may publish to the private rooms of sockets.
     #[must_use]
     pub fn reaches_sockets(&self) -> bool {
         self.to_sockets
     }
 
-    /// The rooms that it is put into.
+    /// Returns the rooms that the client joins automatically.
     pub fn joined(&self) -> impl Iterator<Item = &str> {
         let rooms = self.rooms.iter();
         let joined = rooms.filter(|(_, rights)| rights.has(Right::Joined));
         joined.map(|(room, _)| room.as_str())
     }
 
-    /// The rooms that it may be in: names, and beginnings of names.
+    /// Returns the rooms that the client may be a member of, as exact names and as prefixes.
     #[must_use]
     pub fn may_be_in(&self) -> (Vec<String>, Vec<String>) {
         let of = |map: &BTreeMap<String, Rights>| {
@@ -105,8 +106,8 @@ impl Grants {
         (of(&self.rooms), of(&self.beginnings))
     }
 
-    /// What it may do, a line for each room or beginning: all lines of the file that fit a room
-    /// count together.
+    /// Returns the client's rights for display, one entry per room or prefix. The entry of a room
+    /// combines all rules that match it.
     pub fn lines(&self) -> impl Iterator<Item = (String, Rights)> {
         let rooms = self.rooms.keys();
         let rooms = rooms.map(|room| (room.clone(), self.rights(room)));

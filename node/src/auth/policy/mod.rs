@@ -33,25 +33,25 @@ pub use grants::{Grants, TooMany};
 use pattern::Pattern;
 pub use rights::{Right, Rights};
 
-/// The table of a namespace for clients without a token.
+/// The key of the table that holds a namespace's rules for clients without a token.
 const GUESTS: &str = "guests";
 
-/// What a permission file says.
+/// A parsed policy file.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Permissions {
     namespaces: Vec<(NamespacePattern, NamespaceRules)>,
 }
 
-/// The rules of the namespaces that one name or pattern stands for.
+/// The rules for the namespaces that match one name or pattern.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 struct NamespaceRules {
-    /// For clients with a token.
+    /// The rules for clients with a token.
     known: Vec<Rule>,
-    /// For those without one; `None`: they are not let in.
+    /// The rules for clients without a token. `None` rejects such clients.
     guests: Option<Vec<Rule>>,
 }
 
-/// One line.
+/// One line of the policy file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Rule {
     rooms: Pattern,
@@ -59,36 +59,37 @@ struct Rule {
 }
 
 impl Permissions {
-    /// Reads a file. Blocks.
+    /// Reads and parses a policy file. Blocks.
     ///
     /// # Errors
-    /// What is wrong, as the end of a sentence that begins with the file's name.
+    /// A description of the problem, worded to follow the file's name.
     pub fn read(path: &Path) -> Result<Self, String> {
         Self::parse(&text::read(path)?)
     }
 
-    /// Reads the text of such a file.
+    /// Parses the text of a policy file.
     ///
     /// # Errors
-    /// The first thing that is wrong, and where.
+    /// A description of the first problem and its location.
     pub fn parse(text: &str) -> Result<Self, String> {
         let table: Table = text
             .parse()
-            .map_err(|error: toml::de::Error| format!("is no TOML: {}", error.message()))?;
+            .map_err(|error: toml::de::Error| format!("is not valid TOML: {}", error.message()))?;
         let mut namespaces = Vec::new();
         for (name, rules) in table {
             let pattern = NamespacePattern::parse(&name)
                 .map_err(|wrong| format!("has the namespace `{name}`, which {wrong}"))?;
             let Value::Table(rules) = rules else {
                 return Err(format!(
-                    "has `{name}` outside of a namespace: rooms stand below a line such as [\"/\"]"
+                    "has `{name}` outside of a namespace: list rooms below a header such as \
+                     [\"/\"]"
                 ));
             };
             let rules = NamespaceRules::read(rules).map_err(|wrong| format!("{name}: {wrong}"))?;
             namespaces.push((pattern, rules));
         }
         if namespaces.is_empty() {
-            return Err("has no namespace: nobody may do anything".to_owned());
+            return Err("has no namespace, so it would reject every client".to_owned());
         }
         Ok(Self { namespaces })
     }
@@ -99,17 +100,18 @@ impl Permissions {
         self.rules(namespace).is_some()
     }
 
-    /// Whether a namespace lets clients in that have no token.
+    /// Whether a namespace admits clients without a token.
     #[must_use]
     pub fn takes_guests(&self, namespace: &str) -> bool {
         let rules = self.rules(namespace);
         rules.is_some_and(|rules| rules.guests.is_some())
     }
 
-    /// What a client may do in a namespace; without claims it is a guest. `None`: it is not let in.
+    /// Returns what a client may do in a namespace, or `None` if it may not connect. A client
+    /// without claims is a guest.
     ///
     /// # Errors
-    /// When its claims stand for too many rooms.
+    /// [`TooMany`] if the claims expand to too many rooms.
     pub fn grants(
         &self,
         namespace: &str,
@@ -125,7 +127,7 @@ impl Permissions {
         }
     }
 
-    /// Claims that rules of a namespace name, and these claims do not have.
+    /// Returns the claims that a namespace's rules refer to and that `claims` lacks.
     #[must_use]
     pub fn missing(&self, namespace: &str, claims: &Claims) -> Vec<&str> {
         let rules = self.rules(namespace).into_iter();
@@ -138,12 +140,12 @@ impl Permissions {
         missing
     }
 
-    /// Names and patterns of its namespaces, as they were written.
+    /// Returns the namespace names and patterns as written in the file.
     pub fn namespaces(&self) -> impl Iterator<Item = &str> {
         self.namespaces.iter().map(|(pattern, _)| pattern.as_str())
     }
 
-    /// Those of the name or pattern that fits best.
+    /// Returns the rules of the most specific name or pattern that matches.
     fn rules(&self, namespace: &str) -> Option<&NamespaceRules> {
         let fitting = self.namespaces.iter().filter_map(|(pattern, rules)| {
             let fit = pattern.fit(namespace)?;
@@ -173,7 +175,7 @@ fn of_guests(table: Table) -> Result<Vec<Rule>, String> {
         let claim = rule.rooms.claims().next().map(str::to_owned);
         match claim {
             Some(claim) => Err(format!(
-                "{GUESTS}: `{name}` names the claim `{claim}`, and guests have no token"
+                "{GUESTS}: `{name}` refers to the claim `{claim}`, but guests have no token"
             )),
             None => Ok(rule),
         }
@@ -187,7 +189,9 @@ impl Rule {
         let rooms = Pattern::parse(name).map_err(of_room)?;
         let rights = match value {
             Value::String(words) => Rights::parse(words),
-            _ => Err("needs words in quotes, for example \"join publish history\"".to_owned()),
+            _ => Err(
+                "needs a quoted list of rights, for example \"join publish history\"".to_owned(),
+            ),
         };
         let rights = rights.map_err(of_room)?;
         rooms.refuse(rights).map_err(of_room)?;

@@ -3,20 +3,22 @@
 use super::rights::{Right, Rights};
 use crate::auth::jwt::Claims;
 
-/// Stands for the rooms that belong to sockets: to publish there is a private message.
+/// The pattern for the private rooms of sockets. Publishing to one sends a private message.
 const SOCKET: &str = "{socket}";
 
-/// A name in which `{claim}` stands for the texts of a claim, a list for one room each, and a `*`
-/// at the end for any characters. `{{` and `}}` are the signs themselves.
+/// The rooms that a rule applies to.
+///
+/// `{claim}` expands to the claim's value, or to one room per item if the claim is a list. A
+/// trailing `*` matches any suffix. `{{` and `}}` are literal braces.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Pattern {
-    /// Rooms by their names.
+    /// Rooms by name.
     Rooms {
         parts: Vec<Part>,
-        /// Every name that begins so.
+        /// Whether the pattern ends with `*`.
         is_beginning: bool,
     },
-    /// Those that belong to sockets.
+    /// The private rooms of sockets.
     Sockets,
 }
 
@@ -54,10 +56,17 @@ impl Pattern {
                     rest = behind;
                     claim
                 }
-                _ => return Err("has a brace without a claim's name: {sub}".to_owned()),
+                _ => {
+                    return Err(
+                        "has a brace without a claim name; expected a form such as {sub}"
+                            .to_owned(),
+                    );
+                }
             };
             if claim == "socket" {
-                return Err("has {socket} beside other text: it stands alone".to_owned());
+                return Err(
+                    "combines {socket} with other text; {socket} must stand alone".to_owned(),
+                );
             }
             if !plain.is_empty() {
                 parts.push(Part::Text(std::mem::take(&mut plain)));
@@ -69,7 +78,7 @@ impl Pattern {
             parts.push(Part::Text(plain));
         }
         if parts.is_empty() && !is_beginning {
-            return Err("is no room's name".to_owned());
+            return Err("is not a valid room name".to_owned());
         }
         Ok(Self::Rooms {
             parts,
@@ -77,21 +86,23 @@ impl Pattern {
         })
     }
 
-    /// Rights that make no sense for such rooms.
+    /// Rejects rights that make no sense for this kind of pattern.
     pub(super) fn refuse(&self, rights: Rights) -> Result<(), String> {
         let wrong = match self {
             Self::Sockets if rights != Rights::only(Right::Publish) => {
-                "are rooms of sockets: \"publish\" is all that can be allowed there"
+                "matches the private rooms of sockets, where only \"publish\" can be allowed"
             }
             Self::Rooms {
                 is_beginning: true, ..
-            } if rights.has(Right::Joined) => "is no single room: nobody can be `joined` to it",
+            } if rights.has(Right::Joined) => {
+                "matches many rooms, but `joined` needs a single room"
+            }
             _ => return Ok(()),
         };
         Err(wrong.to_owned())
     }
 
-    /// The claims that it names.
+    /// Returns the claims that the pattern refers to.
     pub(super) fn claims(&self) -> impl Iterator<Item = &str> {
         let parts = match self {
             Self::Rooms { parts, .. } => &parts[..],
@@ -104,9 +115,11 @@ impl Pattern {
     }
 }
 
-/// The names that parts stand for: one for each combination of the claims' texts, and none when a
-/// claim is missing or empty. What stands in a claim is text, whatever signs it has. `None`: more
-/// than `names_max`.
+/// Expands a pattern to one name per combination of claim values, or returns `None` if there would
+/// be more than `names_max`.
+///
+/// A missing or empty claim yields no names. Claim values are literal: `*` and braces in them have
+/// no special meaning.
 pub(super) fn names(parts: &[Part], claims: &Claims, names_max: usize) -> Option<Vec<String>> {
     let mut names = vec![String::new()];
     for part in parts {

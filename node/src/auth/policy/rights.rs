@@ -5,17 +5,17 @@ use std::fmt;
 /// One thing that a client may do with a room.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Right {
-    /// To join it.
+    /// Join the room.
     Join,
-    /// To publish to it.
+    /// Publish to the room.
     Publish,
-    /// To ask who is in it.
+    /// List the room's members.
     Members,
-    /// To read its events.
+    /// Read the room's history.
     History,
-    /// To be told who comes and goes.
+    /// Subscribe to changes in the room's membership.
     Presence,
-    /// It is put into the room when it connects, and cannot leave.
+    /// The client joins the room automatically when it connects, and cannot leave it.
     Joined,
 }
 
@@ -29,11 +29,11 @@ const WORDS: [(&str, Right); 6] = [
 ];
 
 impl Right {
-    /// Its word in the file.
+    /// Returns the right's name in the policy file.
     #[must_use]
     pub fn word(self) -> &'static str {
         let word = WORDS.iter().find(|(_, right)| *right == self);
-        word.expect("each has its word").0
+        word.expect("every right has a name").0
     }
 
     const fn bit(self) -> u8 {
@@ -41,47 +41,47 @@ impl Right {
     }
 }
 
-/// Some of them.
+/// A set of [`Right`]s.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Rights(u8);
 
 impl Rights {
-    /// Reads words with blanks or commas between them.
+    /// Parses rights that are separated by spaces or commas.
     ///
     /// # Errors
-    /// Which word is none.
+    /// A message that names the unknown right.
     pub fn parse(words: &str) -> Result<Self, String> {
         let mut rights = Self::default();
         let is_break = |c: char| c == ',' || c.is_whitespace();
         for word in words.split(is_break).filter(|word| !word.is_empty()) {
             let Some((_, right)) = WORDS.iter().find(|(known, _)| *known == word) else {
                 let known = WORDS.map(|(word, _)| word).join(" ");
-                return Err(format!("has `{word}`, which is none of: {known}"));
+                return Err(format!("has the unknown right `{word}`; expected: {known}"));
             };
             rights = rights.and(Self::only(*right));
         }
         Ok(rights)
     }
 
-    /// One of them.
+    /// Returns the set that contains only `right`.
     #[must_use]
     pub const fn only(right: Right) -> Self {
         Self(right.bit())
     }
 
-    /// These and those.
+    /// Returns the union of two sets.
     #[must_use]
     pub const fn and(self, other: Self) -> Self {
         Self(self.0 | other.0)
     }
 
-    /// Whether it is among them.
+    /// Whether the set contains `right`.
     #[must_use]
     pub const fn has(self, right: Right) -> bool {
         self.0 & right.bit() != 0
     }
 
-    /// Whether they let a client be in the room.
+    /// Whether these rights allow a client to be a member of the room.
     #[must_use]
     pub const fn may_be_in(self) -> bool {
         self.has(Right::Join) || self.has(Right::Joined)

@@ -109,7 +109,7 @@ fn a_token_that_stands_for_too_many_rooms_is_refused() {
 fn each_wrong_file_says_where_and_what_would_be_right() {
     for (file, wrong) in [
         ("", "has no namespace"),
-        ("[\"/\"", "is no TOML"),
+        ("[\"/\"", "is not valid TOML"),
         (
             "lobby = \"join\"",
             "has the namespace `lobby`, which begins with no slash",
@@ -117,9 +117,9 @@ fn each_wrong_file_says_where_and_what_would_be_right() {
         ("\"/\" = \"join\"", "has `/` outside of a namespace"),
         (
             "[\"/\"]\na = \"jion\"",
-            "/: `a` has `jion`, which is none of: join publish",
+            "/: `a` has the unknown right `jion`; expected: join publish",
         ),
-        ("[\"/\"]\na = 7", "/: `a` needs words in quotes"),
+        ("[\"/\"]\na = 7", "/: `a` needs a quoted list of rights"),
         (
             "[\"/\"]\n\"a*b\" = \"join\"",
             "/: `a*b` has a * that is not at its end",
@@ -130,19 +130,19 @@ fn each_wrong_file_says_where_and_what_would_be_right() {
             "/: `a{}` has a brace without",
         ),
         ("[\"/\"]\n\"a}\" = \"join\"", "/: `a}` has a brace without"),
-        ("[\"/\"]\n\"\" = \"join\"", "/: `` is no room's name"),
-        ("[\"/\"]\n\"a*\" = \"joined\"", "/: `a*` is no single room"),
+        ("[\"/\"]\n\"\" = \"join\"", "/: `` is not a valid room name"),
+        ("[\"/\"]\n\"a*\" = \"joined\"", "/: `a*` matches many rooms"),
         (
             "[\"/\"]\n\"x{socket}\" = \"publish\"",
-            "has {socket} beside other text",
+            "combines {socket} with other text",
         ),
         (
             "[\"/\"]\n\"{socket}\" = \"join\"",
-            "/: `{socket}` are rooms of sockets",
+            "/: `{socket}` matches the private rooms of sockets",
         ),
         (
             "[\"/\".guests]\n\"u:{sub}\" = \"join\"",
-            "/: guests: `u:{sub}` names the claim `sub`",
+            "/: guests: `u:{sub}` refers to the claim `sub`",
         ),
     ] {
         let refused = Permissions::parse(file).unwrap_err();

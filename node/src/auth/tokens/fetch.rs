@@ -1,5 +1,6 @@
-//! Asks a provider for its keys (OpenID Connect Discovery 1.0, 4). Where to ask comes from the
-//! configuration alone, never from a token.
+//! Fetches a provider's keys (OpenID Connect Discovery 1.0, 4).
+//!
+//! The issuer's URL comes only from the configuration, never from a token.
 
 use std::io;
 use std::time::Duration;
@@ -20,20 +21,20 @@ use roomcast_base::https;
 use roomcast_base::logging::with_causes;
 
 const CONFIGURATION: &str = "/.well-known/openid-configuration";
-/// Bytes of an answer; providers' have 1 to 10 KB.
+/// The maximum size of a response. Providers send 1 to 10 KB.
 const ANSWER_BYTES_MAX: usize = 512 * 1024;
-/// Characters of what a provider says that are shown.
+/// The maximum number of characters from a provider that an error quotes.
 const SHOWN_MAX: usize = 200;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const AGENT: &str = concat!("roomcast/", env!("CARGO_PKG_VERSION"));
 
-/// Makes the requests to all providers.
+/// The HTTP client for all providers.
 #[derive(Debug)]
 pub(super) struct Client {
     http: legacy::Client<HttpsConnector<HttpConnector>, Empty<Bytes>>,
 }
 
-/// What of a provider's configuration matters here.
+/// The relevant fields of a provider's discovery document.
 #[derive(Deserialize)]
 struct Configuration {
     issuer: String,
@@ -41,18 +42,17 @@ struct Configuration {
 }
 
 impl Client {
-    /// # Errors
-    /// When an issuer is reached over TLS and this machine has no root certificates.
+    /// Creates the client. Fails if an issuer uses TLS and this machine has no root certificates.
     pub(super) fn new(issuers: &[String]) -> io::Result<Self> {
         let is_secured = issuers.iter().any(|issuer| issuer.starts_with("https:"));
         let http = legacy::Client::builder(TokioExecutor::new())
-            // The next request comes in five minutes.
+            // The next request is five minutes away, so idle connections are not kept.
             .pool_max_idle_per_host(0)
             .build(https::connector(is_secured, CONNECT_TIMEOUT)?);
         Ok(Self { http })
     }
 
-    /// The keys of an issuer. The error says what it did wrong.
+    /// Fetches the keys of an issuer.
     pub(super) async fn keys(&self, issuer: &str) -> Result<Keys, String> {
         let base = issuer.strip_suffix('/').unwrap_or(issuer);
         let text = self.get(&format!("{base}{CONFIGURATION}"), issuer).await?;
@@ -63,9 +63,9 @@ impl Client {
 
     async fn get(&self, address: &str, issuer: &str) -> Result<String, String> {
         let wrong = |why: &str| format!("{} {why}", shown(address));
-        let url: Uri = address.parse().map_err(|_| wrong("is no URL"))?;
+        let url: Uri = address.parse().map_err(|_| wrong("is not a valid URL"))?;
         if !may_ask(&url, issuer) {
-            return Err(wrong("is no address to fetch keys from: it has no TLS"));
+            return Err(wrong("does not use TLS, so keys are not fetched from it"));
         }
         let request = Request::get(url)
             .header(ACCEPT, "application/json")
@@ -77,38 +77,38 @@ impl Client {
         match answer.status() {
             StatusCode::OK => {}
             status if status.is_redirection() => {
-                return Err(wrong("answers with a redirect, which is not followed"));
+                return Err(wrong("responded with a redirect, which is not followed"));
             }
-            status => return Err(wrong(&format!("answers with status {status}"))),
+            status => return Err(wrong(&format!("responded with status {status}"))),
         }
         let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX);
         let body = body.collect().await;
         let body = body.map_err(|error| wrong(&format!("cannot be read: {error}")))?;
-        String::from_utf8(body.to_bytes().into()).map_err(|_| wrong("is no text"))
+        String::from_utf8(body.to_bytes().into()).map_err(|_| wrong("is not valid UTF-8"))
     }
 }
 
-/// Whether an issuer's keys may be fetched from there. One that is elsewhere must not make this
-/// node ask its own machine.
+/// Whether an issuer's keys may be fetched from `url`. A remote issuer must not be able to make
+/// this node send requests to its own machine.
 fn may_ask(url: &Uri, issuer: &str) -> bool {
     let is_secured = url.scheme_str() == Some("https");
     is_safe_source(url) && (is_secured || issuer.starts_with("http:"))
 }
 
-/// Where an issuer's keys are, as its configuration says.
+/// Returns the `jwks_uri` of a discovery document, after checking the document's issuer.
 pub(super) fn keys_address(configuration: &str, issuer: &str) -> Result<String, String> {
     let told: Configuration = serde_json::from_str(configuration)
-        .map_err(|_| format!("its {CONFIGURATION} is no OpenID configuration"))?;
+        .map_err(|_| format!("its {CONFIGURATION} is not a valid OpenID configuration"))?;
     if told.issuer != issuer {
         let name = shown(&told.issuer);
         return Err(format!(
-            "it calls itself {name}: write it so in jwt-issuers"
+            "the provider's issuer is {name}: use exactly that value in jwt-issuers"
         ));
     }
     Ok(told.jwks_uri)
 }
 
-/// What others wrote, as far as it fits a line of the log.
+/// Truncates and escapes untrusted text for a log line.
 fn shown(text: &str) -> String {
     let start: String = text.chars().take(SHOWN_MAX).collect();
     start.escape_debug().to_string()

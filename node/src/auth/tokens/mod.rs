@@ -17,5 +17,5 @@ use std::time::Duration;
 pub(crate) use crate::auth::jwt::Verified;
 pub(crate) use tokens::{Tokens, Unverified};
 
-/// How long a token is good beyond its end: clocks differ.
+/// How long a token is still accepted after it has expired, to allow for clock skew.
 pub(crate) const LEEWAY: Duration = Duration::from_secs(crate::auth::jwt::LEEWAY_S);

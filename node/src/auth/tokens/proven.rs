@@ -10,23 +10,28 @@ use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 
 use crate::auth::jwt::{Keys, LEEWAY_S, Verified};
 
-/// Bytes of the tokens that are remembered: 20,000 of 1.6 KB. Above, those go that are over, and if
-/// that does not help, all.
+/// The maximum total size of the cached tokens: 20,000 tokens of 1.6 KB. Above it, expired entries
+/// are evicted. If that frees too little, the cache is cleared.
 const BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// Stands for a token, which is not kept.
+/// The SHA-256 of a token. The token itself is not stored.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Digest([u8; SHA256_OUTPUT_LEN]);
 
 impl Digest {
     pub(super) fn of(token: &str) -> Self {
         let digest = digest(&SHA256, token.as_bytes());
-        Self(digest.as_ref().try_into().expect("its own length"))
+        Self(
+            digest
+                .as_ref()
+                .try_into()
+                .expect("a SHA-256 digest has this length"),
+        )
     }
 }
 
-/// What a token says, and the keys that verified it: when they are gone, it has to be verified
-/// anew.
+/// A verified token and the keys that verified it. After those keys have been replaced, the token
+/// must be verified again.
 type Proof = (Arc<Verified>, Weak<Keys>);
 
 #[derive(Default)]
@@ -51,7 +56,7 @@ impl Proven {
         (keys.strong_count() > 0).then(|| Arc::clone(verified))
     }
 
-    /// `bytes` is the token's length.
+    /// Caches a token. `bytes` is the token's length.
     pub(super) fn insert(&self, digest: Digest, bytes: usize, proof: Proof, now_s: u64) {
         let mut remembered = self.0.lock();
         if remembered.bytes + bytes > BYTES_MAX {
@@ -64,7 +69,7 @@ impl Proven {
 }
 
 impl Remembered {
-    /// Makes room for many more: it looks at everything.
+    /// Scans the whole cache, and therefore frees at least half of it.
     fn forget(&mut self, now_s: u64) {
         self.proofs.retain(|_, (_, (verified, keys))| {
             keys.strong_count() > 0 && now_s < verified.expires_s.saturating_add(LEEWAY_S)

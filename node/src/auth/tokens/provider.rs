@@ -1,8 +1,8 @@
-//! A provider's keys: fetched in the background, shared by all who need them.
+//! Keeps an OpenID provider's keys up to date in the background.
 //!
-//! Keys are trusted for ten minutes, so that one that was taken away soon counts for nothing. When
-//! the provider does not answer, its last keys serve for an hour. One task asks it, so a client
-//! that leaves takes nothing from others that wait.
+//! Keys are trusted for ten minutes, so a withdrawn key soon stops working. While the provider is
+//! unreachable, its last keys are used for up to an hour. A single task does the fetching, so a
+//! client that disconnects does not cancel a fetch that other clients wait for.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,47 +19,47 @@ use crate::auth::jwt::{Keys, Proof, Refused, Unproven, Verified};
 use roomcast_base::logging::Seldom;
 use roomcast_base::metrics;
 
-/// From one fetch to the next.
+/// The interval between fetches.
 const REFRESH: Duration = Duration::from_secs(5 * 60);
-/// The same after one that failed.
+/// The interval after a failed fetch.
 const RETRY: Duration = Duration::from_secs(30);
-/// The same when a token names an unknown key: anybody can write such a token.
+/// The minimum interval when tokens name an unknown key. Anyone can create such a token.
 const AGAIN: Duration = Duration::from_secs(10);
-/// How long keys are trusted while the provider answers.
+/// How long keys are trusted while the provider responds.
 const TRUSTED: Duration = Duration::from_secs(10 * 60);
-/// How long they are while it does not.
+/// How long keys are trusted while the provider is unreachable.
 const KEPT: Duration = Duration::from_secs(60 * 60);
-/// How long a fetch may take.
+/// The timeout of one fetch.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// How long a token waits for the next one to end.
+/// How long a token waits for the next fetch to finish.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-const FORGED: &str = "none of its issuer's keys has signed it";
+const FORGED: &str = "its signature matches no key of its issuer";
 
 static AWAY: Seldom = Seldom::new();
 
 type Fetch = dyn Fn() -> BoxFuture<'static, Result<Keys, String>> + Send + Sync;
 
 pub(super) struct Provider {
-    /// As its tokens have it.
+    /// The `iss` claim of the provider's tokens.
     issuer: String,
     fetch: Box<Fetch>,
     known: watch::Sender<Known>,
-    /// Somebody waits for newer keys.
+    /// Notified when a caller needs newer keys.
     wanted: Notify,
 }
 
-/// What the last fetches have brought.
+/// The result of the latest fetches.
 #[derive(Clone, Default)]
 struct Known {
     keys: Option<Arc<Keys>>,
-    /// When the fetch that brought them began.
+    /// When the fetch that returned `keys` started.
     since: Option<Instant>,
-    /// The last fetch failed.
+    /// Whether the last fetch failed.
     is_away: bool,
-    /// One is under way.
+    /// Whether a fetch is in progress.
     is_asking: bool,
-    /// How many have ended.
+    /// The number of finished fetches.
     ended: u64,
 }
 
@@ -94,7 +94,7 @@ impl Provider {
         &self.issuer
     }
 
-    /// What a token says, and the keys that have proved it.
+    /// Verifies a token's signature. Returns its contents and the keys that verified it.
     pub(super) async fn prove(
         &self,
         token: &Unproven<'_>,
@@ -103,7 +103,7 @@ impl Provider {
         match token.prove(&keys) {
             Proof::Genuine(verified) => return Ok((verified, keys)),
             Proof::Forged => return Err(Refused::invalid(FORGED).into()),
-            // It may have been signed with a key that is newer than these.
+            // The provider may have rotated its keys since the last fetch.
             Proof::UnknownKey => self.next_fetch().await,
         }
         let known = self.known.borrow().clone();
@@ -115,7 +115,8 @@ impl Provider {
         }
     }
 
-    /// The keys that are trusted now. Waits only where a fetch may bring some.
+    /// Returns the keys that are currently trusted. Waits for a fetch only if the last one did not
+    /// fail.
     async fn keys(&self) -> Option<Arc<Keys>> {
         let known = self.known.borrow().clone();
         if let Some(keys) = known.trusted() {
@@ -129,7 +130,7 @@ impl Provider {
         self.known.borrow().trusted()
     }
 
-    /// Waits for the end of the fetch that is under way, or else of the next.
+    /// Waits until the current fetch has finished, or the next one if none is in progress.
     async fn next_fetch(&self) {
         let mut known = self.known.subscribe();
         let Known {
@@ -140,11 +141,14 @@ impl Provider {
         }
         let next = known.wait_for(|known| known.ended > ended);
         if timeout(PATIENCE, next).await.is_err() {
-            tracing::debug!(issuer = self.issuer, "nobody asks for its keys any more");
+            tracing::debug!(
+                issuer = self.issuer,
+                "timed out waiting for the provider's keys"
+            );
         }
     }
 
-    /// Fetches keys until told to stop.
+    /// Fetches keys periodically until `stop` is cancelled.
     pub(super) async fn run(self: Arc<Self>, stop: CancellationToken) {
         loop {
             let began = Instant::now();
@@ -171,12 +175,12 @@ impl Provider {
     async fn ask(&self, began: Instant) {
         self.known.send_modify(|known| known.is_asking = true);
         let fetched = timeout(DEADLINE, (self.fetch)()).await;
-        let fetched = fetched.unwrap_or_else(|_| Err("no answer in time".to_owned()));
+        let fetched = fetched.unwrap_or_else(|_| Err("the request timed out".to_owned()));
         let outcome = if fetched.is_ok() { "fetched" } else { "failed" };
         metrics::key_fetches(outcome).increment(1);
         if let Err(error) = &fetched {
             AWAY.count(&format!("{}: {error}", self.issuer), |issuer, count| {
-                tracing::warn!(issuer, count, "keys of a provider cannot be fetched");
+                tracing::warn!(issuer, count, "cannot fetch the keys of a token provider");
             });
         }
         self.known.send_modify(|known| {
@@ -199,7 +203,7 @@ impl Known {
         match fetched {
             Ok(keys) => {
                 self.since = Some(began);
-                // The same keys stay, and with them what they have proved.
+                // Keep the `Arc` if the keys are unchanged, so that cached tokens stay valid.
                 if self.keys.as_deref() != Some(&keys) {
                     self.keys = Some(Arc::new(keys));
                 }

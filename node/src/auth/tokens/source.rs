@@ -10,23 +10,26 @@ use crate::auth::jwt::Refused;
 use crate::config::TokenCookie;
 use roomcast_engine::Handshake;
 
-/// The code of a cookie that another origin's page has sent.
+/// The error code for a cookie that was sent by a page of another origin.
 const ORIGIN_FORBIDDEN: &str = "origin_forbidden";
-/// What tokens are called in URLs.
+/// Query parameters in which clients commonly put a token.
 const PARAMETERS: [&str; 3] = ["token", "access_token", "jwt"];
 
-/// The token of a connect, if it brings one. The first place that has one counts.
+/// Returns the token of a connect request, if it has one.
+///
+/// The first of `auth.token`, the `Authorization` header and the cookie wins. A token in the URL is
+/// rejected, because URLs end up in logs.
 pub(super) fn find(
     auth: &Value,
     handshake: &Handshake,
     cookie: Option<&TokenCookie>,
 ) -> Result<Option<String>, Unverified> {
     match &auth["token"] {
-        // Pages that nobody is logged in to send these.
+        // Pages send these values when no user is logged in.
         Value::Null => {}
         Value::String(token) if token.is_empty() => {}
         Value::String(token) => return Ok(Some(bearer(token).unwrap_or(token).to_owned())),
-        _ => return Err(Refused::invalid("`auth.token` is no text").into()),
+        _ => return Err(Refused::invalid("`auth.token` is not a string").into()),
     }
     let header = handshake.header(AUTHORIZATION.as_str());
     if let Some(token) = header.and_then(bearer) {
@@ -45,22 +48,23 @@ pub(super) fn find(
         None => Ok(None),
         Some(name) => {
             let why = format!(
-                "it came in the URL (`{name}`), which ends up in logs: give it as `auth`, \
-                 auth: cb => getToken().then(token => cb({{ token }}))"
+                "it was sent in the URL (`{name}`), which ends up in logs; pass it in `auth` \
+                 instead: auth: cb => getToken().then(token => cb({{ token }}))"
             );
             Err(Refused::invalid(why).into())
         }
     }
 }
 
-/// What stands behind `Bearer`, in whatever case (RFC 9110, 11.1).
+/// Returns the text after the case-insensitive scheme `Bearer` (RFC 9110, 11.1).
 fn bearer(text: &str) -> Option<&str> {
     let (scheme, token) = text.trim().split_once(' ')?;
     let token = token.trim_start();
     (scheme.eq_ignore_ascii_case("bearer") && !token.is_empty()).then_some(token)
 }
 
-/// The value of a cookie. HTTP/2 may bring each in a header of its own (RFC 9113, 8.2.3).
+/// Returns the value of a cookie. HTTP/2 may send each cookie in a separate header (RFC 9113,
+/// 8.2.3).
 fn value<'a>(handshake: &'a Handshake, name: &str) -> Option<&'a str> {
     let headers = handshake.headers.get_all(COOKIE).into_iter();
     let texts = headers.filter_map(|header| std::str::from_utf8(header.as_bytes()).ok());
@@ -72,9 +76,10 @@ fn value<'a>(handshake: &'a Handshake, name: &str) -> Option<&'a str> {
     (!value.is_empty()).then_some(value)
 }
 
-/// Whether the page that opened the session may use its user's cookie: browsers send it for any
-/// page, and let every page open a WebSocket. A request without `Origin` is none of another page:
-/// browsers leave it out only where a page asks its own server.
+/// Whether the page that opened the connection may authenticate with its user's cookie.
+///
+/// Browsers let any page open a WebSocket and attach the cookie to it. A request without `Origin`
+/// is not cross-origin: browsers omit the header only on same-origin requests.
 fn may_use(handshake: &Handshake, cookie: &TokenCookie) -> bool {
     let Some(listed) = &cookie.origins else {
         return true;
@@ -88,8 +93,8 @@ fn may_use(handshake: &Handshake, cookie: &TokenCookie) -> bool {
     listed.iter().any(|own| own == origin) || is_own(handshake, origin)
 }
 
-/// Whether the page is from this server's own address, as the browser wrote it in `Host`. A proxy
-/// in front may say by which scheme.
+/// Whether `origin` matches the `Host` header. If a proxy sets `X-Forwarded-Proto`, the scheme must
+/// match too.
 fn is_own(handshake: &Handshake, origin: &str) -> bool {
     let (Ok(origin), Some(host)) = (origin.parse::<Uri>(), handshake.header(HOST.as_str())) else {
         return false;
@@ -101,7 +106,7 @@ fn is_own(handshake: &Handshake, origin: &str) -> bool {
     };
     let told = handshake.header("x-forwarded-proto").unwrap_or(scheme);
     let told = told.split(',').next().unwrap_or_default().trim();
-    // Some write what a WebSocket is called.
+    // Some proxies report `ws` or `wss`.
     let is_told = told == scheme || told == scheme.replace("http", "ws");
     let authority = origin
         .authority()

@@ -17,14 +17,14 @@ use roomcast_base::metrics;
 use roomcast_base::shutdown::Tasks;
 use roomcast_engine::Handshake;
 
-const NO_SECRET: &str = "it is signed with a secret (HS256), and this server has none: \
-    jwt-secret-file";
-const NO_ISSUER: &str = "its issuer (`iss`) is none of this server's: jwt-issuers has them \
-    exactly, with or without the last slash";
-const ROOTS: &str = "install ca-certificates, or name them in SSL_CERT_FILE";
-const FORGED: &str = "no key of this server has signed it";
+const NO_SECRET: &str =
+    "it is signed with a secret (HS256), but this server has no jwt-secret-file";
+const NO_ISSUER: &str = "its issuer (`iss`) is not in this server's jwt-issuers; the values must match exactly, \
+     including any trailing slash";
+const ROOTS: &str = "install ca-certificates, or set SSL_CERT_FILE to a file of root certificates";
+const FORGED: &str = "its signature matches no key of this server";
 
-/// Checks the tokens that clients bring.
+/// Verifies clients' tokens against the configured secrets, public keys and providers.
 #[derive(Debug)]
 pub(crate) struct Tokens {
     secrets: Option<Watched<Keys>>,
@@ -35,17 +35,17 @@ pub(crate) struct Tokens {
     proven: Proven,
 }
 
-/// Why a token counts for nothing.
+/// Why a token was not accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Unverified {
-    /// It is wrong, and stays so: its client is refused.
+    /// The token is permanently invalid, and the client is rejected.
     Refused {
-        /// For programs.
+        /// The machine-readable error code.
         code: &'static str,
-        /// For people: what is wrong, and what to do. No part of the token is in it.
+        /// What is wrong, and how to fix it. Never quotes the token.
         message: String,
     },
-    /// Nobody can tell for now, because its provider is away: its client should come again.
+    /// The token's provider is unreachable. The client should retry.
     Later,
 }
 
@@ -56,11 +56,10 @@ impl From<Refused> for Unverified {
 }
 
 impl Tokens {
-    /// Reads the files. Blocks.
+    /// Reads the key files. Blocks.
     ///
     /// # Errors
-    /// What is wrong with a file, or that this machine has no root certificates to reach a
-    /// provider.
+    /// If a file is invalid, or if this machine has no root certificates to reach a provider.
     pub(crate) fn open(config: &JwtConfig) -> Result<Arc<Self>, String> {
         let providers = match config.issuers.is_empty() {
             true => Vec::new(),
@@ -82,7 +81,7 @@ impl Tokens {
         }))
     }
 
-    /// Those that are signed with the secrets of a file.
+    /// Creates a verifier that uses only a file of secrets.
     #[cfg(test)]
     pub(crate) fn of_secrets(path: &Path) -> Result<Arc<Self>, String> {
         Self::open(&JwtConfig {
@@ -95,7 +94,8 @@ impl Tokens {
         })
     }
 
-    /// Looks after files and providers until told to stop. Before, no provider's token is verified.
+    /// Starts the tasks that reload the key files and fetch the providers' keys. A provider's
+    /// tokens cannot be verified before this call.
     pub(crate) fn start(self: &Arc<Self>, tasks: &Tasks) {
         for file in [&self.secrets, &self.public].into_iter().flatten() {
             let (file, stop) = (file.clone(), tasks.token());
@@ -106,7 +106,7 @@ impl Tokens {
         }
     }
 
-    /// The token of a connect, if it brings one.
+    /// Returns the token of a connect request, if it has one.
     pub(crate) fn of_connect(
         &self,
         auth: &Value,
@@ -115,7 +115,7 @@ impl Tokens {
         source::find(auth, handshake, self.cookie.as_ref())
     }
 
-    /// What a token says, if it is genuine and meant for this server. May wait for its provider.
+    /// Verifies a token's signature, times and audience. May wait for the provider's keys.
     pub(crate) async fn check(&self, token: &str) -> Result<Arc<Verified>, Unverified> {
         let checked = self.check_at(token, unix_time().as_secs()).await;
         let outcome = match &checked {
@@ -150,8 +150,9 @@ impl Tokens {
         Ok(verified)
     }
 
-    /// Asks whoever may have signed it, and nobody else: a secret proves nothing of a provider's
-    /// token, and one provider nothing of another's.
+    /// Verifies the signature with the keys of the one source that may have signed the token. A
+    /// secret never verifies a provider's token, and a provider's keys never verify another
+    /// provider's token.
     async fn prove(&self, token: &Unproven<'_>) -> Result<(Verified, Arc<Keys>), Unverified> {
         let file = if token.is_by_secret() {
             let secrets = self.secrets.as_ref();
@@ -174,7 +175,7 @@ impl Tokens {
 
 type Read = fn(&Path) -> Result<Keys, (String, String)>;
 
-/// The keys of a file, when there is one.
+/// Opens a key file for reloading, if one is configured.
 fn watch(
     key: &'static str,
     path: Option<&PathBuf>,
@@ -184,9 +185,8 @@ fn watch(
         return Ok(None);
     };
     let paths = vec![path.clone()];
-    let read = move || {
-        read(&path).map_err(|(wrong, right)| format!("{key} {wrong}; right would be: {right}"))
-    };
+    let read =
+        move || read(&path).map_err(|(wrong, right)| format!("{key} {wrong}; expected: {right}"));
     Watched::open(key, paths, read).map(Some)
 }
 

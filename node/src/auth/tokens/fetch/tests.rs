@@ -70,8 +70,12 @@ async fn keys_are_found_by_discovery() {
 #[tokio::test]
 async fn a_provider_that_does_wrong_gives_no_keys() {
     let sites: [(Site, &str, &str); 8] = [
-        (good, "/realms/a/", "it calls itself http://127.0.0.1:"),
-        (good, "/realms/b", "answers with status 404"),
+        (
+            good,
+            "/realms/a/",
+            "the provider's issuer is http://127.0.0.1:",
+        ),
+        (good, "/realms/b", "responded with status 404"),
         (
             |_, _| ("200 OK", "endless".into()),
             "",
@@ -80,12 +84,12 @@ async fn a_provider_that_does_wrong_gives_no_keys() {
         (
             |_, base| ("302 Found\r\nlocation: /realms/a", base.into()),
             "",
-            "answers with a redirect, which is not followed",
+            "responded with a redirect, which is not followed",
         ),
         (
             |_, _| ("200 OK", "<html>".into()),
             "",
-            "is no OpenID configuration",
+            "is not a valid OpenID configuration",
         ),
         (
             |_, base| {
@@ -96,7 +100,7 @@ async fn a_provider_that_does_wrong_gives_no_keys() {
                 )
             },
             "",
-            "/keys is no address to fetch keys from",
+            "/keys does not use TLS",
         ),
         (
             |path, base| {
@@ -117,7 +121,7 @@ async fn a_provider_that_does_wrong_gives_no_keys() {
         (
             |_, base| ("200 OK", json!({ "issuer": base }).to_string()),
             "",
-            "is no OpenID",
+            "is not a valid OpenID",
         ),
     ];
     for (site, path, words) in sites {

@@ -61,14 +61,18 @@ fn auth_comes_before_the_header_and_the_header_before_the_cookie() {
         ""
     );
     let refused = find_in(&json!({ "token": { "a": 1 } }), &[], &headers);
-    assert!(refused.ends_with("`auth.token` is no text"), "{refused}");
+    assert!(
+        refused.ends_with("`auth.token` is not a string"),
+        "{refused}"
+    );
 }
 
 #[test]
 fn a_token_in_the_url_is_refused_unless_there_is_another() {
     for name in ["token", "access_token", "jwt"] {
         let refused = find_in(&json!({}), &[(name, "secret")], &[]);
-        let words = format!("token_invalid: the token is refused: it came in the URL (`{name}`)");
+        let words =
+            format!("token_invalid: the token was rejected: it was sent in the URL (`{name}`)");
         assert!(
             refused.starts_with(&words) && !refused.contains("secret"),
             "{refused}"

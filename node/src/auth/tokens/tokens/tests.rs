@@ -110,7 +110,7 @@ async fn only_who_may_have_signed_a_token_is_asked() {
     ] {
         let refused = refusal(&tokens, &forged).await;
         assert!(
-            refused.starts_with("token_invalid") && refused.contains("signed it"),
+            refused.starts_with("token_invalid") && refused.contains("its signature matches no"),
             "{refused}"
         );
     }
