@@ -1,11 +1,12 @@
-//! What clients are answered: `{"ok":true,…}`, or a refusal with one of the fixed codes.
+//! Formats acknowledgements: `{"ok":true,…}`, or an error with one of the fixed codes.
 
 use roomcast_proto::offset::Offset;
 
 use crate::socketio::Ack;
 pub(crate) use crate::socketio::{Code, Refusal};
 
-/// `[{"ok":true,"offset":"…"}]`, with `"duplicate":true` when a key was seen.
+/// Formats `[{"ok":true,"offset":"…"}]`, with `"duplicate":true` if the idempotency key was already
+/// used.
 pub(crate) fn ok_offset(offset: &Offset, duplicate: bool) -> String {
     let duplicate = if duplicate {
         r#","duplicate":true"#
@@ -15,13 +16,13 @@ pub(crate) fn ok_offset(offset: &Offset, duplicate: bool) -> String {
     format!(r#"[{{"ok":true,"offset":"{offset}"{duplicate}}}]"#)
 }
 
-/// `[{"ok":false,"error":{…}}]`.
+/// Formats `[{"ok":false,"error":{…}}]`.
 pub(crate) fn refused(refusal: &Refusal) -> String {
     let answer = refusal.to_answer();
     String::from_utf8_lossy(&answer.data).into_owned()
 }
 
-/// Answers now, when an answer was asked for.
+/// Sends the acknowledgement, if the client requested one.
 pub(crate) fn reply(ack: Option<Ack>, answer: Result<String, Refusal>) {
     let args = answer.unwrap_or_else(|refusal| refused(&refusal));
     if let Some(ack) = ack {

@@ -1,5 +1,6 @@
-//! How much clients may publish here, and how many rooms they may open. Who is above it is refused,
-//! and told when to try again.
+//! Limits how fast clients publish and how many rooms they create.
+//!
+//! A client that exceeds a rate gets an error that says when to retry.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,14 +16,15 @@ use roomcast_base::logging::Seldom;
 use roomcast_base::metrics;
 use roomcast_base::rates::Buckets;
 
-/// Clones count together. By default there are no limits.
+/// The rate and room limits of the built-in handler. Clones share their counters. The default has
+/// no limits.
 #[derive(Debug, Clone, Default)]
 pub struct Floods {
-    /// Publishes of one identity; of a client that is nobody, of its session.
+    /// Publishes per identity, or per socket for a client without an identity.
     by_identity: Option<Arc<Buckets>>,
-    /// Publishes in one namespace.
+    /// Publishes per namespace.
     by_namespace: Option<Arc<Buckets>>,
-    /// Rooms of one namespace, sockets' own ones apart.
+    /// Rooms per namespace, not counting the private rooms of sockets.
     rooms_max: Option<usize>,
 }
 
@@ -40,7 +42,7 @@ impl From<&RatesConfig> for Floods {
 }
 
 impl Floods {
-    /// The answer to an event that is one too many.
+    /// Returns the error acknowledgement for an event that exceeds a limit.
     pub(super) fn refusal(&self, socket: &Socket, event: &Event) -> Option<String> {
         match event.name.as_str() {
             "publish" => self.rate(socket).or_else(|| self.rooms(socket, event)),
@@ -60,7 +62,11 @@ impl Floods {
                 metrics::limits_reached("publishes_per_identity").increment(1);
                 let who = socket.identity().unwrap_or_else(|| socket.id());
                 REACHED.count(who, |who, count| {
-                    tracing::warn!(who, count, "publishes refused: publishes_per_identity");
+                    tracing::warn!(
+                        who,
+                        count,
+                        "publishes rejected: publishes_per_identity exceeded"
+                    );
                 });
                 return Some(too_fast("you publish", buckets, wait));
             }
@@ -71,7 +77,7 @@ impl Floods {
         Some(too_fast("this namespace publishes", buckets, wait))
     }
 
-    /// Only a full namespace costs more than a look.
+    /// Checks the room limit. The event is parsed only if the namespace is full.
     fn rooms(&self, socket: &Socket, event: &Event) -> Option<String> {
         let max = self.rooms_max.filter(|max| socket.room_count() >= *max)?;
         let rooms = request::rooms_named(event);
@@ -79,19 +85,19 @@ impl Floods {
             return None;
         }
         metrics::limits_reached("rooms_per_namespace").increment(1);
-        let message = format!("this namespace has {max} rooms, and no place for a new one");
+        let message = format!("this namespace has reached its limit of {max} rooms");
         Some(refused(&Refusal::new(Code::Overloaded, message)))
     }
 }
 
-/// The refusal `rate_limited`, with the time after which there is a place again.
+/// Formats the `rate_limited` error, with the time to wait before a retry.
 fn too_fast(who: &str, buckets: &Buckets, wait: Duration) -> String {
     let refusal = Refusal::new(
         Code::Other("rate_limited"),
         format!("{who} more than {} events a second", buckets.rate()),
     );
     refusal.count();
-    // Rounded up: who comes at that time is not to be refused again.
+    // Round up, so that a retry at exactly that time succeeds.
     let retry_after_ms = wait.as_millis() + 1;
     json!([{ "ok": false, "error": {
         "code": refusal.code.word(),

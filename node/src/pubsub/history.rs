@@ -1,4 +1,4 @@
-//! `history`: a room's events, oldest first, page by page.
+//! The `history` event, which returns a room's events in pages, oldest first.
 
 use bytes::Bytes;
 use roomcast_proto::socketio::{Parser, args, binary};
@@ -43,12 +43,12 @@ fn read(event: &Event) -> Result<(String, HistoryFrom, usize), Refusal> {
     let options: Options = argument(event, 1, "the options")?.unwrap_or_default();
     let limit = options.limit.unwrap_or(limits::HISTORY_PAGE_MAX);
     if limit == 0 || limit > limits::HISTORY_PAGE_MAX {
-        let message = format!("limit is from 1 to {}", limits::HISTORY_PAGE_MAX);
+        let message = format!("limit must be from 1 to {}", limits::HISTORY_PAGE_MAX);
         return Err(Refusal::new(Code::Invalid, message));
     }
     let from = match (options.after, options.last) {
         (Some(_), Some(_)) => {
-            return Err(Refusal::invalid("after and last exclude each other"));
+            return Err(Refusal::invalid("after and last cannot be used together"));
         }
         (Some(after), None) => HistoryFrom::After(parse_offset(&after)?),
         (None, Some(last)) => HistoryFrom::Last(last),
@@ -57,10 +57,10 @@ fn read(event: &Event) -> Result<(String, HistoryFrom, usize), Refusal> {
     Ok((room, from, limit))
 }
 
-/// A page is one packet: it ends before the event that would bring too many attachments.
+/// Shortens a page so that it fits one packet with at most `attachments_max` attachments.
 ///
-/// A text event may hold an object that looks like a placeholder. In a packet with attachments a
-/// client would read it as one, so such an event never shares a page with a binary event.
+/// A text event may contain an object that looks like a placeholder. In a packet with attachments
+/// the client would treat it as one, so such an event never shares a page with a binary event.
 fn cut(page: &mut HistoryPage, attachments_max: usize) {
     if page
         .events
@@ -103,14 +103,14 @@ fn page_json(page: &HistoryPage) -> (String, Vec<Bytes>) {
     (answer, attachments)
 }
 
-/// One event, its name and arguments as they were sent; its placeholders count on from the
-/// attachments of those before it.
+/// Formats one event with its original name and arguments. Its placeholders are renumbered to
+/// follow the attachments of the earlier events.
 fn event_json(offset: &str, event: &roomcast_state::Event, attachments: &mut Vec<Bytes>) -> String {
-    // A program may have emitted more arguments than a client may send, or what is no JSON.
+    // A backend may have emitted invalid JSON, or more arguments than a client may send.
     let unreadable = |_| (Bytes::from_static(b"null"), Bytes::from_static(b"[]"));
     let (name, args) = args::apart(&event.event).unwrap_or_else(unreadable);
     let count = event.attachments.len();
-    // A false placeholder could otherwise name an attachment of another event.
+    // Otherwise a false placeholder could refer to another event's attachment.
     let args = Bytes::from(binary::without_false_placeholders(&args, count).into_owned());
     let args = binary::renumbered(&args, count, attachments.len());
     attachments.extend(event.attachments.iter().cloned());

@@ -1,4 +1,4 @@
-//! `members`: who is in a room, read from this node's replica at a stated position.
+//! The `members` event, which lists a room's members from this node's replica.
 
 use roomcast_proto::socketio::plain;
 use serde::Deserialize;
@@ -11,7 +11,7 @@ use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 use roomcast_state::Member;
 
-/// About what a member takes in an answer beside its identity and data.
+/// The approximate size of a member in a response, without its identity and data.
 const MEMBER_BYTES: usize = 128;
 
 #[derive(Deserialize, Default)]
@@ -29,13 +29,14 @@ pub(crate) fn answer(socket: &Socket, event: &Event) -> Result<String, Refusal> 
     let options: Options = argument(event, 1, "the options")?.unwrap_or_default();
     let after = match &options.after {
         None => None,
-        Some(text) => {
-            Some(SocketId::parse(text).ok_or_else(|| Refusal::invalid("after is no socket's id"))?)
-        }
+        Some(text) => Some(
+            SocketId::parse(text)
+                .ok_or_else(|| Refusal::invalid("after is not a valid socket ID"))?,
+        ),
     };
     let limit = options.limit.unwrap_or(limits::MEMBERS_PAGE_MAX);
     if limit > limits::MEMBERS_PAGE_MAX {
-        let message = format!("limit is at most {}", limits::MEMBERS_PAGE_MAX);
+        let message = format!("limit must be at most {}", limits::MEMBERS_PAGE_MAX);
         return Err(Refusal::invalid(message));
     }
     let (page, offset) = socket.members(&room, after, limit, options.away);
@@ -54,7 +55,8 @@ pub(crate) fn answer(socket: &Socket, event: &Event) -> Result<String, Refusal> 
     Ok(answer.to_string())
 }
 
-/// As many as fit one answer, and if not all did, the last one's id.
+/// Returns the members that fit one response. If some are left over, also returns the ID of the
+/// last one included.
 pub(super) fn fitting<'a>(
     all: impl Iterator<Item = &'a Member>,
     limit: usize,
@@ -72,12 +74,12 @@ pub(super) fn fitting<'a>(
     (members, None)
 }
 
-/// About what a member takes in an answer.
+/// Returns the approximate size of a member in a response.
 pub(super) fn member_bytes(member: &Member) -> usize {
     MEMBER_BYTES + member.identity.as_deref().map_or(0, str::len) + member.data.len()
 }
 
-/// A member as lists show it.
+/// Formats a member for a list.
 pub(super) fn member_json(member: &Member) -> Value {
     let mut object = Map::new();
     object.insert("id".into(), member.id.to_string().into());
@@ -93,7 +95,7 @@ pub(super) fn member_json(member: &Member) -> Value {
     Value::Object(object)
 }
 
-/// The data of a member; `null` without any.
+/// Returns a member's data, or `null` if it has none.
 pub(super) fn data_json(member: &Member) -> Value {
     plain::read(&member.data).unwrap_or(Value::Null)
 }

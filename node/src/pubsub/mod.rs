@@ -41,22 +41,23 @@ use request::Publish;
 pub(crate) use request::rooms_named;
 use roomcast_core::limits;
 
-/// See the module's text. In development mode every namespace is served by it. Its clones are one
-/// handler.
+/// The built-in publish/subscribe handler.
+///
+/// It serves the events `join`, `leave`, `publish`, `ack`, `members`, `presence` and `history`. In
+/// development mode it serves every namespace. Clones share their state.
 #[derive(Debug, Clone, Default)]
 pub struct Pubsub {
-    /// Who is told the membership of which rooms.
     presence: Presence,
-    /// Clients are nobody, whatever they say.
+    /// Whether `auth.identity` and `auth.data`, which a client declares about itself, are ignored.
     ignores_claims: bool,
-    /// What clients may do; `None`: everything.
+    /// Enforces the policy file. `None` allows everything.
     permits: Option<Permits>,
-    /// How much clients may do.
     floods: Floods,
 }
 
 impl Pubsub {
-    /// For production: who a client says that it is counts for nothing.
+    /// Creates a handler for production, which ignores the unverified `auth.identity` and
+    /// `auth.data` of clients. The claims of a verified token still apply.
     #[must_use]
     pub fn without_claims() -> Self {
         Self {
@@ -65,7 +66,7 @@ impl Pubsub {
         }
     }
 
-    /// Lets clients do what a permission file says.
+    /// Restricts clients to what a policy file allows.
     #[must_use]
     pub(crate) fn permitting(self, permits: Option<Permits>) -> Self {
         Self {
@@ -79,7 +80,7 @@ impl Pubsub {
         self.permits.as_ref()?.of(socket)
     }
 
-    /// Holds back who publishes too much.
+    /// Applies rate and room limits.
     #[must_use]
     pub fn limited(self, floods: Floods) -> Self {
         Self { floods, ..self }
@@ -88,8 +89,8 @@ impl Pubsub {
 
 #[async_trait]
 impl Handler for Pubsub {
-    /// Development mode: everybody may connect and says who they are (`auth.identity`,
-    /// `auth.data`).
+    /// Takes the identity and data that a client declares in `auth.identity` and `auth.data`,
+    /// unless the handler ignores them.
     async fn admit(&self, request: &ConnectRequest<'_>) -> Result<Admission, Rejection> {
         if self.ignores_claims {
             return Ok(Admission::default());
@@ -117,7 +118,7 @@ impl Handler for Pubsub {
         })
     }
 
-    /// Who a token is about is who the client is, whatever it says besides.
+    /// Applies the policy. A verified token overrides the identity that the client declares.
     async fn decide_with(
         &self,
         request: &ConnectRequest<'_>,
@@ -155,7 +156,7 @@ impl Handler for Pubsub {
         }
         let grants = self.grants(socket);
         let grants = grants.as_deref();
-        // What is wrong with a request is said first: there is no room yet to be forbidden.
+        // A malformed request is reported first, because it names no room to check.
         let may = |right| match grants {
             Some(_) => request::room_name(&event)
                 .and_then(|room| permits::check_read(grants, socket, &room, right)),
@@ -193,7 +194,7 @@ impl Handler for Pubsub {
                 let members = may(Right::Members);
                 reply(ack, members.and_then(|()| members::answer(socket, &event)));
             }
-            // Both boxed: every publish would carry room for them.
+            // Both futures are boxed, so that they do not enlarge the future of every publish.
             "presence" => match may(Right::Presence) {
                 Ok(()) => Box::pin(self.presence.answer(socket, &event, ack)).await,
                 Err(refusal) => reply(ack, Err(refusal)),
@@ -203,7 +204,7 @@ impl Handler for Pubsub {
                 Err(refusal) => reply(ack, Err(refusal)),
             },
             name => {
-                let message = format!("there is no event {name:?} here");
+                let message = format!("unknown event {name:?}");
                 reply(ack, Err(Refusal::new(Code::UnknownEvent, message)));
             }
         }
@@ -216,7 +217,7 @@ impl Handler for Pubsub {
     }
 }
 
-/// Goes on with a request that could be read, or refuses it.
+/// Runs `go` with a valid request, or replies with the error.
 fn with<T>(request: Result<T, Refusal>, ack: Option<Ack>, go: impl FnOnce(T, Option<Ack>)) {
     match request {
         Ok(request) => go(request, ack),
@@ -224,8 +225,8 @@ fn with<T>(request: Result<T, Refusal>, ack: Option<Ack>, go: impl FnOnce(T, Opt
     }
 }
 
-/// Answers at the operation's position: no event of the room before a join's ack, none missed after
-/// it.
+/// Acknowledges at the operation's position in the log. The client gets no event of a room before
+/// the acknowledgement of its join, and misses none after it.
 fn in_order(operation: Operation, ack: Option<Ack>) {
     operation.answer(ack, Place::InOrder, |result| match result {
         Ok((offset, _)) => ok_offset(&offset, false),

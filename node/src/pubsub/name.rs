@@ -1,11 +1,11 @@
-//! Names that clients and webhooks give: text, or the numbers that their databases have.
+//! Room and event names from clients and webhooks, which may be strings or numeric IDs.
 
 use serde::{Deserialize, Deserializer};
 use serde_json::Number;
 
-/// The name of a room or an event. A number is its digits, as JavaScript writes it: 42 is `42`.
+/// The name of a room or an event. A number is converted as JavaScript would: 42 becomes `42`.
 #[derive(Debug, Clone, Deserialize)]
-#[serde(untagged, expecting = "a name is a string or a number")]
+#[serde(untagged, expecting = "a name must be a string or a number")]
 pub(crate) enum Name {
     Text(String),
     Number(Number),
@@ -23,7 +23,7 @@ impl From<Name> for String {
     }
 }
 
-/// A list of names; none when it is absent or `null`.
+/// Deserializes a list of names. Returns `None` if it is absent or `null`.
 pub(crate) fn names<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<String>>, D::Error> {
     let names = Option::<Vec<Name>>::deserialize(from)?;
     Ok(names.map(|names| names.into_iter().map(String::from).collect()))

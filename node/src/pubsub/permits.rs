@@ -1,4 +1,7 @@
-//! What each client may do, where a permission file says so: see `config::Permissions`.
+//! Enforces the policy file on the sockets of the built-in handler.
+//!
+//! [`Permits`] decides about connects, and updates the rooms of connected sockets when the file or
+//! a token changes. The `check` functions authorize single events.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,33 +22,34 @@ use roomcast_base::files::Watched;
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 
-/// The event that tells a client of rooms that it is not in any more.
+/// The event that tells a client which rooms it was removed from.
 const LEFT: &str = "left";
-/// The event that tells who comes and goes.
+/// The event that carries presence diffs.
 const PRESENCE: &str = "presence";
-/// So few sockets are never looked through.
+/// The number of tracked sockets below which dead ones are not pruned.
 const SERVED_MIN: usize = 1024;
-/// How often it is looked whether a socket's operations have ended.
+/// The interval for polling whether a socket's operations have completed.
 const SETTLE_STEP: Duration = Duration::from_millis(50);
 
-/// A socket's connection: see [`Socket::life`].
+/// One connection of a socket. See [`Socket::life`].
 type Life = (SocketId, u64);
 
-/// The rules of this node, and the sockets that they are for. Clones are one.
+/// The policy file, and the sockets of this node that it applies to. Clones share their state.
 #[derive(Debug, Clone)]
 pub(crate) struct Permits {
     file: Watched<Permissions>,
-    /// Development mode: a namespace that the file does not list is open to everybody.
+    /// Whether namespaces that the file does not list are open to all clients, as in development
+    /// mode.
     opens_others: bool,
     served: Arc<Mutex<Served>>,
 }
 
-/// The sockets of this node that the rules are for.
+/// The sockets of this node that the policy applies to.
 #[derive(Debug, Default)]
 struct Served {
     sockets: BTreeMap<Life, WeakSocket>,
-    /// How many there are before those that have gone are forgotten: whoever took a socket over
-    /// does not tell.
+    /// The size at which dead sockets are next pruned. A socket that is taken over by another
+    /// connection is not reported.
     looked_through_at: usize,
 }
 
@@ -59,7 +63,7 @@ impl Served {
     }
 }
 
-/// What a socket may do, for as long as neither the file nor its token changes.
+/// A socket's cached grants. They are valid until the policy file or the token changes.
 #[derive(Clone)]
 struct Granted {
     permissions: Arc<Permissions>,
@@ -76,14 +80,15 @@ impl Permits {
         }
     }
 
-    /// Looks after the file until told to stop. What a change takes from clients is gone at once.
+    /// Reloads the file until `stop` is cancelled. Rights that a change removes are withdrawn from
+    /// connected clients immediately.
     pub(crate) async fn watch(self, stop: CancellationToken) {
         let changed = |_: &Arc<Permissions>| {
             let served: Vec<WeakSocket> = self.served.lock().sockets.values().cloned().collect();
             for socket in served.iter().filter_map(WeakSocket::upgrade) {
                 match self.lists(socket.namespace()) {
                     true => self.settle(&socket),
-                    // It comes again, and is told that nobody is let in any more.
+                    // The client reconnects and is then rejected with the reason.
                     false => socket.close_for_now(),
                 }
             }
@@ -91,29 +96,29 @@ impl Permits {
         self.file.watch(stop, changed).await;
     }
 
-    /// What the file says now.
+    /// Returns the current policy.
     pub(crate) fn permissions(&self) -> Arc<Permissions> {
         self.file.get()
     }
 
-    /// Whether the file has a namespace.
+    /// Whether the policy lists a namespace.
     pub(crate) fn lists(&self, namespace: &str) -> bool {
         self.file.get().lists(namespace)
     }
 
-    /// Whether it lets clients in there that have no token.
+    /// Whether the policy admits clients without a token to a namespace.
     pub(crate) fn takes_guests(&self, namespace: &str) -> bool {
         self.file.get().takes_guests(namespace)
     }
 
-    /// A socket is served by these rules from here on.
+    /// Starts to enforce the policy on a socket.
     pub(super) fn arrived(&self, socket: &Socket) {
         if self.opens_others && !self.file.get().lists(socket.namespace()) {
             return;
         }
         self.served.lock().add(socket);
         tell_left(socket, socket.lost_rooms());
-        // A resume keeps its rooms: a token that gives more has to be carried out.
+        // A recovered session keeps its old rooms, but its new token may grant more.
         self.settle(socket);
     }
 
@@ -121,7 +126,8 @@ impl Permits {
         self.served.lock().sockets.remove(&socket.life());
     }
 
-    /// Decides about a client; `None` when the file does not say anything about its namespace.
+    /// Decides whether a client may connect. Returns `None` if the policy does not apply to the
+    /// namespace.
     pub(super) fn decide(
         &self,
         namespace: &str,
@@ -136,8 +142,10 @@ impl Permits {
         })?;
         let Some(grants) = grants else {
             let message = match permissions.lists(namespace) {
-                true => "guests are not let in here: a token is needed",
-                false => "nobody is let in here: the policy file does not list this namespace",
+                true => "this namespace does not allow guests: a token is needed",
+                false => {
+                    "the policy file does not list this namespace, so no client may connect to it"
+                }
             };
             return Err(Rejection::new(message).with_data(json!({ "code": "forbidden" })));
         };
@@ -150,7 +158,8 @@ impl Permits {
         }))
     }
 
-    /// What a socket may do; `None`: everything, for a program of the user's has let it in.
+    /// Returns what a socket may do. `None` allows everything, because the application's own code
+    /// admitted the socket.
     pub(super) fn of(&self, socket: &Socket) -> Option<Arc<Grants>> {
         let permissions = self.file.get();
         let known: Option<Granted> = socket.extensions().get();
@@ -171,7 +180,7 @@ impl Permits {
             return Some(known.grants);
         }
         let grants = permissions.grants(socket.namespace(), claims.as_deref());
-        // Nothing is left to whom the file does not name any more.
+        // A socket that the file no longer covers has no rights.
         let grants = Arc::new(grants.ok().flatten().unwrap_or_default());
         let granted = Granted {
             permissions,
@@ -182,8 +191,10 @@ impl Permits {
         Some(grants)
     }
 
-    /// Leaves the rooms that the socket may not be in any more, and joins those that it is put
-    /// into. A join that is under way was allowed before, so it is looked at again.
+    /// Makes the socket leave the rooms that it may no longer be in, and join its automatic rooms.
+    ///
+    /// A pending join was authorized under the old rights, so the check is repeated after pending
+    /// operations have completed.
     pub(super) fn settle(&self, socket: &Socket) {
         let is_settled = socket.is_settled();
         self.settle_now(socket);
@@ -195,14 +206,15 @@ impl Permits {
                         sleep(SETTLE_STEP).await;
                     }
                 };
-                // Whatever is open for longer has failed.
+                // An operation that is pending for longer has failed.
                 let _late = timeout(limits::OPERATION_DEADLINE, settled).await;
                 permits.settle_now(&socket);
             });
         }
     }
 
-    /// A room that cannot be left now is left by the resume that follows.
+    /// Updates the socket's rooms once. If leaving fails, the connection is closed and session
+    /// recovery removes the rooms.
     fn settle_now(&self, socket: &Socket) {
         let Some(grants) = self.of(socket) else {
             return;
@@ -228,31 +240,33 @@ impl Permits {
         }
     }
 
-    /// Whether a client may read something of a room. Nobody reads what others are sent privately.
+    /// Whether a client may read a room's members, presence or history. Private rooms can never be
+    /// read.
     pub(super) fn may_read(&self, socket: &Socket, room: &str, right: Right) -> bool {
         check_read(self.of(socket).as_deref(), socket, room, right).is_ok()
     }
 }
 
-/// Tells a client which rooms it was taken out of: it could not know that it misses something.
+/// Tells a client which rooms it was removed from. Otherwise it would miss events without knowing.
 fn tell_left(socket: &Socket, rooms: Vec<String>) {
     if !rooms.is_empty() {
         socket.emit(LEFT, (rooms,)).forget();
     }
 }
 
-/// Whether a client may publish an event of this name: others take some for the node's own words.
+/// Checks that a client may publish an event with this name. Other clients trust that `left` and
+/// `presence` come from the server.
 pub(super) fn check_name(grants: Option<&Grants>, event: &Bytes) -> Result<(), Refusal> {
     let name = args::event_name(event).unwrap_or_default();
     match grants.is_some() && [LEFT, PRESENCE].contains(&name.as_str()) {
         true => Err(Refusal::forbidden(format!(
-            "the event {name:?} is the server's own"
+            "the event name {name:?} is reserved for the server"
         ))),
         false => Ok(()),
     }
 }
 
-/// Whether a client may do something with a room; without grants it may do everything.
+/// Checks that a client has a right in a room. Without grants, everything is allowed.
 pub(super) fn check(grants: Option<&Grants>, room: &str, right: Right) -> Result<(), Refusal> {
     let Some(grants) = grants else { return Ok(()) };
     let rights = grants.rights(room);
@@ -266,7 +280,8 @@ pub(super) fn check(grants: Option<&Grants>, room: &str, right: Right) -> Result
     }
 }
 
-/// Whether it may ask who is in a room, or what was said: never in one that is a session's own.
+/// Checks that a client may read a room's members, presence or history. This is never allowed for a
+/// session's private room.
 pub(super) fn check_read(
     grants: Option<&Grants>,
     socket: &Socket,
@@ -279,18 +294,18 @@ pub(super) fn check_read(
     }
 }
 
-/// Whether it may leave a room: not one that it was put into.
+/// Checks that a client may leave a room. It may not leave a room that it joins automatically.
 pub(super) fn check_leave(grants: Option<&Grants>, room: &str) -> Result<(), Refusal> {
     let rights = grants.map_or(Rights::default(), |grants| grants.rights(room));
     match rights.has(Right::Joined) {
         true => Err(Refusal::forbidden(format!(
-            "this client is always in {room:?}"
+            "this client cannot leave {room:?}: the policy keeps it in that room"
         ))),
         false => Ok(()),
     }
 }
 
-/// Whether it may publish to all of these rooms.
+/// Checks that a client may publish to all rooms of a target.
 pub(super) fn check_target(
     grants: Option<&Grants>,
     socket: &Socket,

@@ -1,4 +1,4 @@
-//! Reads clients' requests; whatever is wrong with one is said in words.
+//! Parses and validates the arguments of clients' events.
 
 use bytes::Bytes;
 use roomcast_proto::offset::Offset;
@@ -10,10 +10,10 @@ use super::answer::{Code, Refusal};
 use super::name::Name;
 use crate::socketio::{Class, Event, Socket, Target, UnloggedClass};
 
-/// JSON depth of an event that a client publishes.
+/// The maximum JSON depth of a published event.
 const EVENT_DEPTH_MAX: usize = 100;
 
-/// Reads argument `index`; absent and `null` are the same.
+/// Reads argument `index`. An absent argument and `null` are equivalent.
 pub(crate) fn argument<T: DeserializeOwned>(
     event: &Event,
     index: usize,
@@ -25,7 +25,7 @@ pub(crate) fn argument<T: DeserializeOwned>(
     plain::read::<Option<T>>(raw).map_err(|error| Refusal::invalid(format!("{what}: {error}")))
 }
 
-/// Reads an argument that must be there.
+/// Reads a required argument.
 pub(crate) fn required<T: DeserializeOwned>(
     event: &Event,
     index: usize,
@@ -34,7 +34,7 @@ pub(crate) fn required<T: DeserializeOwned>(
     argument(event, index, what)?.ok_or_else(|| Refusal::invalid(format!("{what} is missing")))
 }
 
-/// The room of a `join` or `leave`. Rooms named by socket ids belong to their sockets.
+/// Reads the room of a `join` or `leave`. Rejects the private rooms of sockets.
 pub(crate) fn room(socket: &Socket, event: &Event) -> Result<String, Refusal> {
     let room = room_name(event)?;
     if socket.is_socket_room(&room) {
@@ -46,7 +46,7 @@ pub(crate) fn room(socket: &Socket, event: &Event) -> Result<String, Refusal> {
     Ok(room)
 }
 
-/// The first argument as a room's name.
+/// Reads the first argument as a room name.
 pub(crate) fn room_name(event: &Event) -> Result<String, Refusal> {
     let room = String::from(required::<Name>(event, 0, "the room")?);
     if room.is_empty() {
@@ -55,7 +55,7 @@ pub(crate) fn room_name(event: &Event) -> Result<String, Refusal> {
     Ok(room)
 }
 
-/// The rooms that a `join` or a `publish` names; none when it cannot be read.
+/// Returns the rooms that a `join` or `publish` names, or none if the argument is invalid.
 pub(crate) fn rooms_named(event: &Event) -> Vec<String> {
     let rooms = match argument(event, 0, "the rooms") {
         Ok(Some(WireTarget::Room(room))) => vec![room],
@@ -70,13 +70,13 @@ pub(crate) fn parse_offset(text: &str) -> Result<Offset, Refusal> {
         .map_err(|error| Refusal::invalid(format!("the offset {text:?}: {error}")))
 }
 
-/// A `publish`.
+/// A parsed `publish` event.
 #[derive(Debug)]
 pub(crate) struct Publish {
     pub(crate) target: Target,
     pub(crate) key: Option<String>,
     pub(crate) class: Class,
-    /// JSON array, name first.
+    /// A JSON array that starts with the event name.
     pub(crate) event: Bytes,
     pub(crate) attachments: Vec<Bytes>,
 }
@@ -101,7 +101,7 @@ struct WireRooms {
 
 impl Publish {
     pub(crate) fn read(event: Event) -> Result<Self, Refusal> {
-        const FORM: &str = "the target is a room, or {rooms, except?, key?, volatile?}";
+        const FORM: &str = "the target must be a room, or {rooms, except?, key?, volatile?}";
         let Some(target) = event.args.first() else {
             return Err(Refusal::invalid("the target is missing"));
         };

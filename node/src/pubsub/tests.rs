@@ -24,8 +24,16 @@ const REFUSALS: &[(&str, &str, &str)] = &[
     (r#"["join",""]"#, "invalid", "empty"),
     (r#"["leave"]"#, "invalid", "the room is missing"),
     (r#"["publish"]"#, "invalid", "the target is missing"),
-    (r#"["publish",null,"e"]"#, "invalid", "the target is a room"),
-    (r#"["publish",[7],"e"]"#, "invalid", "the target is a room"),
+    (
+        r#"["publish",null,"e"]"#,
+        "invalid",
+        "the target must be a room",
+    ),
+    (
+        r#"["publish",[7],"e"]"#,
+        "invalid",
+        "the target must be a room",
+    ),
     (
         r#"["publish","","e"]"#,
         "invalid",
@@ -44,17 +52,17 @@ const REFUSALS: &[(&str, &str, &str)] = &[
     (
         r#"["publish",{"rooms":"r"},"e"]"#,
         "invalid",
-        "the target is a room",
+        "the target must be a room",
     ),
     (
         r#"["publish",{"rooms":["r"],"keys":"k"},"e"]"#,
         "invalid",
-        "the target is a room",
+        "the target must be a room",
     ),
     (
         r#"["publish",{"except":["r"]},"e"]"#,
         "invalid",
-        "the target is a room",
+        "the target must be a room",
     ),
     (
         r#"["publish","r"]"#,
@@ -64,7 +72,7 @@ const REFUSALS: &[(&str, &str, &str)] = &[
     (
         r#"["publish","r",[7]]"#,
         "invalid",
-        "the event's name: a name is a string or a number",
+        "the event's name: a name must be a string or a number",
     ),
     (
         r#"["publish","r","connect"]"#,
@@ -74,18 +82,18 @@ const REFUSALS: &[(&str, &str, &str)] = &[
     (r#"["publish","r","disconnecting"]"#, "invalid", "reserved"),
     (r#"["ack"]"#, "invalid", "the offset is missing"),
     (r#"["ack","1.2"]"#, "invalid", "the offset \"1.2\""),
-    (r#"["ack","zzzz.1.0"]"#, "invalid", "is of another log"),
+    (r#"["ack","zzzz.1.0"]"#, "invalid", "belongs to another log"),
     (r#"["members"]"#, "invalid", "the room is missing"),
     (
         r#"["members","r",{"limit":1001}]"#,
         "invalid",
-        "limit is at most 1000",
+        "limit must be at most 1000",
     ),
     (r#"["members","r",{"limit":-1}]"#, "invalid", "the options"),
     (
         r#"["members","r",{"after":"nobody"}]"#,
         "invalid",
-        "after is no socket's id",
+        "after is not a valid socket ID",
     ),
     (
         r#"["members","r",{"away":"yes"}]"#,
@@ -100,17 +108,17 @@ const REFUSALS: &[(&str, &str, &str)] = &[
     (
         r#"["history","r",{"limit":0}]"#,
         "invalid",
-        "limit is from 1 to 500",
+        "limit must be from 1 to 500",
     ),
     (
         r#"["history","r",{"limit":501}]"#,
         "invalid",
-        "limit is from 1 to 500",
+        "limit must be from 1 to 500",
     ),
     (
         r#"["history","r",{"after":"x","last":1}]"#,
         "invalid",
-        "exclude each other",
+        "cannot be used together",
     ),
     (
         r#"["history","r",{"after":"Z.1.1"}]"#,
@@ -121,9 +129,9 @@ const REFUSALS: &[(&str, &str, &str)] = &[
     (
         r#"["subscribe","r"]"#,
         "unknown_event",
-        "there is no event \"subscribe\" here",
+        "unknown event \"subscribe\"",
     ),
-    (r#"[7]"#, "unknown_event", "there is no event \"7\" here"),
+    (r#"[7]"#, "unknown_event", "unknown event \"7\""),
 ];
 
 #[tokio::test]

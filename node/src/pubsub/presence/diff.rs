@@ -1,5 +1,6 @@
-//! What became of a room's membership between two positions, net: who came and went in between is
-//! not told.
+//! The net change of a room's membership between two log positions.
+//!
+//! A socket that both joined and left in between is not reported.
 
 use serde_json::{Map, Value, json};
 
@@ -7,12 +8,12 @@ use crate::pubsub::members::{data_json, member_bytes, member_json};
 use roomcast_core::limits;
 use roomcast_state::Member;
 
-/// The net change; bounded, whatever happened.
+/// The net change of a room's membership. Its size is bounded, however much changed.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Diff {
-    /// Members that have changed.
+    /// The number of changed members.
     ids: usize,
-    /// About what it takes in an event.
+    /// The approximate encoded size.
     bytes: usize,
     join: Vec<Value>,
     leave: Vec<Value>,
@@ -22,7 +23,7 @@ pub(super) struct Diff {
 }
 
 impl Diff {
-    /// What became of one socket: a member before, a member now, or not.
+    /// Records the change of one socket. `None` means that it was not, or is not, a member.
     pub(super) fn note(&mut self, before: Option<&Member>, now: Option<&Member>) {
         if same(before, now) {
             return;
@@ -54,17 +55,16 @@ impl Diff {
         }
     }
 
-    /// Whether nothing has changed.
     pub(super) fn is_empty(&self) -> bool {
         self.ids == 0
     }
 
-    /// Whether too much has changed to be told; then it is not kept either.
+    /// Whether the diff is too large to send. Further changes are then only counted.
     pub(super) fn is_too_large(&self) -> bool {
         self.ids > limits::PRESENCE_DIFF_MAX || self.bytes > limits::PAGE_BYTES_MAX
     }
 
-    /// Its lists, empty ones left out.
+    /// Adds the non-empty lists to `object`.
     pub(super) fn write(self, object: &mut Map<String, Value>) {
         for (name, list) in [
             ("join", self.join),
@@ -80,7 +80,7 @@ impl Diff {
     }
 }
 
-/// Whether a client would be shown the same; since when it is so is not told.
+/// Whether two states look the same to a client. Diffs do not report changes of `since`.
 fn same(before: Option<&Member>, now: Option<&Member>) -> bool {
     let shown = |member: &Member| {
         (

@@ -1,13 +1,15 @@
-//! `presence`: who is in a room, and from then on what becomes of it, as a chain of diffs.
-//! `docs/presence.md` has what clients ask and are told.
+//! The `presence` event, which returns a room's members and then streams changes as a chain of
+//! diffs.
 //!
-//! Diffs are not logged, and may be lost by a client that does not read; it sees that by their
-//! offsets and asks again. A client's presence ends with its socket's connection.
+//! - `room`: the members and subscribers of one room.
+//! - `diff`: the net change between two log positions.
 //!
-//! One task on each node for each room: it follows the room's lifecycle through the replicated
-//! records, so that a storm costs one diff for each interval, whatever its size.
+//! `docs/presence.md` describes the protocol. Diffs are not logged, so a client that does not read
+//! may lose some. It detects the gap from the offsets and subscribes again. A subscription ends
+//! with the socket's connection.
 //!
-//! In reading order: the rooms (here), one room, and what a diff says.
+//! Each node runs one task per subscribed room. The task reads the room's replicated lifecycle
+//! records, so a burst of changes costs one diff per interval, whatever its size.
 
 mod room;
 
@@ -37,19 +39,19 @@ use roomcast_core::limits;
 /// Namespace and room.
 type Key = (String, String);
 
-/// The rooms of this node whose membership is told. Its clones are one.
+/// Serves `presence` subscriptions on this node. Clones share their state.
 #[derive(Debug, Clone, Default)]
 pub struct Presence {
     places: Arc<Mutex<Places>>,
-    /// Who may still be told; `None`: whoever was let in.
+    /// Decides which subscribers may still get diffs. `None` keeps all of them.
     permits: Option<Permits>,
 }
 
 #[derive(Debug, Default)]
 struct Places {
-    /// The way to each room's task.
+    /// The request channel of each room's task.
     rooms: BTreeMap<Key, mpsc::Sender<Request>>,
-    /// The rooms of each socket, by its connection.
+    /// The rooms that each connection subscribes to.
     sockets: BTreeMap<Life, BTreeSet<String>>,
 }
 
@@ -63,20 +65,23 @@ struct Options {
 }
 
 impl Presence {
-    /// Ends what a permission file takes away.
+    /// Ends subscriptions when the policy file no longer allows them.
     pub(super) fn permitting(self, permits: Option<Permits>) -> Self {
         Self { permits, ..self }
     }
 
-    /// Answers a `presence` request about any room: whether its client may ask is up to the caller.
+    /// Handles a `presence` event for any room. The caller must authorize the request.
     pub async fn answer(&self, socket: &Socket, event: &Event, ack: Option<Ack>) {
         self.answer_to(Grant::Any, socket, event, ack).await;
     }
 
-    /// Answers one about a room that the socket is in, others are `forbidden`: to join grants it,
-    /// and to leave ends it, after the diff that tells so.
+    /// Handles a `presence` event for a room that the socket is a member of. Other rooms are
+    /// `forbidden`.
+    ///
+    /// The subscription ends when the socket leaves the room, after the diff that reports this.
     pub async fn answer_member(&self, socket: &Socket, event: &Event, ack: Option<Ack>) {
-        // Its join may be under way: nobody need wait for that before an answer.
+        // A join may be pending: clients need not wait for its acknowledgement before they
+        // subscribe.
         let joined = async {
             while !socket.is_settled() {
                 sleep(limits::PRESENCE_INTERVAL / 10).await;
@@ -91,7 +96,7 @@ impl Presence {
             Err(refusal) => reply(ack, Err(refusal)),
             Ok((room, Options { end: true, .. })) => self.end(socket, &room, ack),
             Ok((room, options)) => {
-                // Without an answer it would not know where the chain begins.
+                // Without an acknowledgement, the client would not know where the diffs start.
                 let Some(ack) = ack else { return };
                 match start(socket, options).await {
                     Ok(start) => {
@@ -139,7 +144,7 @@ impl Presence {
                 Room::refuse(request, OperationError::Overloaded);
             }
             Err(TrySendError::Closed(request)) => {
-                // Its task has panicked; the next one asks a new one.
+                // The room's task has panicked. The next request starts a new task.
                 places.close(&key);
                 Room::refuse(request, OperationError::Unavailable);
             }
@@ -154,14 +159,15 @@ impl Presence {
         sender
     }
 
-    /// A room's task: whatever is asked is answered between two diffs.
+    /// Runs a room's task. Requests are handled between two diffs.
     async fn serve(&self, key: Key, io: Io, mut requests: mpsc::Receiver<Request>) {
         let mut room = Room::open(io, key.1.clone(), self.permits.clone());
         let mut ticks = tokio::time::interval(limits::PRESENCE_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
-            // Asked before the state is read: an answer has all that its client has seen.
+            // Take the requests before reading the state, so that a response includes everything
+            // that its client has already seen.
             let asked: Vec<Request> = std::iter::from_fn(|| requests.try_recv().ok()).collect();
             room.catch_up();
             asked.into_iter().for_each(|request| room.take(request));
@@ -179,7 +185,7 @@ impl Presence {
         }
     }
 
-    /// Answered by the room's task: what was told before is before the answer, and nothing behind.
+    /// Ends a subscription. The room's task sends the acknowledgement, so no diff follows it.
     fn end(&self, socket: &Socket, room: &str, ack: Option<Ack>) {
         let key = (socket.namespace().to_owned(), room.to_owned());
         let life = socket.life();
@@ -193,7 +199,7 @@ impl Presence {
             Some(TrySendError::Full(request)) => {
                 return Room::refuse(request, OperationError::Overloaded);
             }
-            // Nobody is told anything.
+            // The room has no subscribers.
             Some(TrySendError::Closed(request)) => request.ended(),
             None => {}
         }
@@ -202,7 +208,7 @@ impl Presence {
 }
 
 impl Places {
-    /// The socket is not told of the room any more.
+    /// Records that a connection no longer subscribes to a room.
     fn leave(&mut self, life: &Life, room: &str) {
         if let Some(rooms) = self.sockets.get_mut(life) {
             rooms.remove(room);
@@ -223,16 +229,18 @@ fn read(event: &Event) -> Result<(String, Options), Refusal> {
     let options: Options = argument(event, 1, "the options")?.unwrap_or_default();
     let given = [options.after.is_some(), options.page.is_some(), options.end];
     if given.iter().filter(|given| **given).count() > 1 {
-        return Err(Refusal::invalid("after, page and end exclude each other"));
+        return Err(Refusal::invalid(
+            "only one of after, page and end may be given",
+        ));
     }
     Ok((room, options))
 }
 
-/// What it is told first.
+/// Determines the first response to a subscription.
 async fn start(socket: &Socket, options: Options) -> Result<Start, Refusal> {
     if let Some(page) = options.page {
-        let page =
-            SocketId::parse(&page).ok_or_else(|| Refusal::invalid("page is no socket's id"))?;
+        let page = SocketId::parse(&page)
+            .ok_or_else(|| Refusal::invalid("page is not a valid socket ID"))?;
         return Ok(Start::Members(Some(page)));
     }
     let Some(after) = options.after else {
@@ -247,7 +255,7 @@ async fn start(socket: &Socket, options: Options) -> Result<Start, Refusal> {
 
 #[cfg(test)]
 impl Presence {
-    /// Whether nobody is told anything.
+    /// Whether there are no subscriptions.
     pub(super) fn is_empty(&self) -> bool {
         let places = self.places.lock();
         places.rooms.is_empty() && places.sockets.is_empty()

@@ -1,4 +1,4 @@
-//! One room whose membership is told: its members as of the chain's end, and who is told.
+//! The presence state of one room: its members as of the last diff, and its subscribers.
 
 use std::collections::BTreeMap;
 
@@ -19,22 +19,17 @@ use roomcast_state::Member;
 /// One connection of a session.
 pub(super) type Life = (SocketId, u64);
 
-/// What a client wants.
+/// A client's request to a room's task.
 #[derive(Debug)]
 pub(super) enum Request {
-    /// To be told from now on.
+    /// Start a subscription.
     Subscribe(Subscribe),
-    /// To be told no more.
-    End {
-        /// Who.
-        life: Life,
-        /// What it waits for.
-        ack: Option<Ack>,
-    },
+    /// End a subscription.
+    End { life: Life, ack: Option<Ack> },
 }
 
 impl Request {
-    /// Answers one that wants to be told no more, once that is so.
+    /// Acknowledges an `End` request after the subscription has ended.
     pub(super) fn ended(self) {
         if let Self::End { ack, .. } = self {
             reply(ack, Ok(r#"[{"ok":true}]"#.to_owned()));
@@ -42,67 +37,63 @@ impl Request {
     }
 }
 
-/// See [`Request`].
+/// A request to subscribe to a room.
 #[derive(Debug)]
 pub(super) struct Subscribe {
-    /// Who.
     pub(super) socket: Socket,
-    /// Where it begins.
+    /// Carries the first response. Diffs start after it.
     pub(super) ack: Ack,
-    /// What it is told first.
     pub(super) start: Start,
-    /// Who may ask.
     pub(super) grant: Grant,
 }
 
-/// Who is told of a room.
+/// Which sockets may subscribe to a room.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Grant {
-    /// Whoever asks.
+    /// Any socket.
     Any,
-    /// Its members, as long as they are.
+    /// The room's members, for as long as they are members.
     Members,
 }
 
-/// What a subscriber is told first.
+/// The first response to a subscription.
 #[derive(Debug)]
 pub(super) enum Start {
-    /// The members with ids after this one.
+    /// The page of members after this ID.
     Members(Option<SocketId>),
-    /// What became of the room since an offset that this node has applied.
+    /// The changes since an offset that this node has applied.
     Since(Offset),
 }
 
-/// Who is told.
 #[derive(Debug)]
 struct Subscriber {
     socket: Socket,
     grant: Grant,
-    /// It has missed a diff, and is told nothing before it knows that.
+    /// Whether it has missed a diff. It gets no further diffs until it has been notified of the
+    /// gap.
     behind: bool,
 }
 
-/// See the module's text.
+/// A room that has presence subscribers on this node.
 #[derive(Debug)]
 pub(super) struct Room {
     io: Io,
     name: String,
-    /// As of the chain's end.
+    /// The members as of the last diff.
     members: BTreeMap<SocketId, Member>,
     /// The offset of the last diff.
     end: Offset,
-    /// Where the members were looked at last.
+    /// The offset at which the members were last read.
     read: Offset,
-    /// By their connections.
     subscribers: BTreeMap<Life, Subscriber>,
-    /// Who was told, or wanted to be, and is not any more.
+    /// Connections whose subscription has ended or was rejected.
     ended: Vec<Life>,
-    /// Who may still be told.
+    /// Decides which subscribers may still get diffs.
     permits: Option<Permits>,
 }
 
 impl Room {
-    /// Reads the members.
+    /// Reads the room's current members.
     pub(super) fn open(io: Io, name: String, permits: Option<Permits>) -> Self {
         let roster = io.roster(&name);
         let (members, end) = (by_id(roster.members()), roster.offset());
@@ -118,18 +109,18 @@ impl Room {
         }
     }
 
-    /// Whether nobody is told.
+    /// Whether the room has no subscribers.
     pub(super) fn is_idle(&self) -> bool {
         self.subscribers.is_empty()
     }
 
-    /// Who is told no more since the last time, unless they wanted that: they have gone, have left
-    /// the room, or were refused.
+    /// Returns the connections that have disconnected, left the room or been rejected since the
+    /// last call. Those that unsubscribed are not included.
     pub(super) fn ended(&mut self) -> Vec<Life> {
         std::mem::take(&mut self.ended)
     }
 
-    /// Tells what has changed.
+    /// Sends a diff if the membership has changed, and drops subscribers that are gone.
     pub(super) fn catch_up(&mut self) {
         let (diff, end) = self.changes();
         if !diff.is_empty() {
@@ -148,7 +139,7 @@ impl Room {
         self.tell_who_is_behind();
     }
 
-    /// A right may be gone since it was asked for.
+    /// Drops subscribers that have lost the `presence` right since they subscribed.
     fn drop_unpermitted(&mut self) {
         let Some(permits) = &self.permits else {
             return;
@@ -163,7 +154,7 @@ impl Room {
         });
     }
 
-    /// Brings the members up to now.
+    /// Updates the members, and returns the diff and its offset.
     fn changes(&mut self) -> (Diff, Offset) {
         let mut diff = Diff::default();
         let roster = self.io.roster(&self.name);
@@ -178,7 +169,7 @@ impl Room {
                 };
             }
         } else {
-            // The records have a gap: the lists have none.
+            // The lifecycle records have a gap, so compare the full lists.
             let members = by_id(roster.members());
             let before = self.members.values();
             let gone = before.filter(|member| !members.contains_key(&member.id));
@@ -204,7 +195,7 @@ impl Room {
         self.send(object, kind, false);
     }
 
-    /// A lost diff shows at once, not with the next one.
+    /// Notifies subscribers that have missed a diff, without waiting for the next diff.
     fn tell_who_is_behind(&mut self) {
         let mut subscribers = self.subscribers.values();
         if subscribers.any(|subscriber| subscriber.behind) {
@@ -214,7 +205,7 @@ impl Room {
         }
     }
 
-    /// Tells those that are behind, or all others.
+    /// Sends an event to the subscribers whose `behind` flag has the given value.
     fn send(&mut self, object: Map<String, Value>, kind: &'static str, behind: bool) {
         let Ok(mut telling) = self.io.telling("presence", Value::from(object)) else {
             return;
@@ -226,7 +217,7 @@ impl Room {
         }
     }
 
-    /// What every diff has.
+    /// Returns the fields that every diff has.
     fn object(&self, end: Offset) -> Map<String, Value> {
         let mut object = Map::new();
         object.insert("room".into(), self.name.as_str().into());
@@ -236,7 +227,7 @@ impl Room {
         object
     }
 
-    /// Does what a client wants, between two diffs.
+    /// Handles a request. Called between two diffs.
     pub(super) fn take(&mut self, request: Request) {
         match request {
             Request::End { life, .. } => {
@@ -257,14 +248,17 @@ impl Room {
         let life = socket.life();
         if grant == Grant::Members && !self.members.contains_key(&life.0) {
             self.ended.push(life);
-            let refusal = Refusal::new(Code::Forbidden, "members alone are told of a room");
+            let refusal = Refusal::new(
+                Code::Forbidden,
+                "only members of a room may subscribe to its presence",
+            );
             return reply(Some(ack), Err(refusal));
         }
         let answer = match start {
             Start::Members(after) => self.page(after),
             Start::Since(from) => self.since(from),
         };
-        // At once: where it is answered, its diffs begin.
+        // Send immediately, so that the response precedes the first diff.
         ack.send_now(Value::from(vec![answer]).to_string().as_bytes());
         if socket.is_gone() {
             self.ended.push(life);
@@ -278,7 +272,7 @@ impl Room {
         }
     }
 
-    /// A page of the members.
+    /// Returns a page of the members.
     fn page(&self, after: Option<SocketId>) -> Value {
         let behind = self.members.values();
         let behind = behind.skip_while(|member| after.is_some_and(|after| member.id <= after));
@@ -292,9 +286,11 @@ impl Room {
         })
     }
 
-    /// What became of the room; the first page when that cannot be told.
+    /// Returns the changes since an offset, or the first page of members if the changes are
+    /// unavailable or too large.
     fn since(&self, from: Offset) -> Value {
-        // Whose change comes with the next diff is told twice: as it was, and as it is.
+        // A member that changes in the next diff is reported twice: in its old state here, and in
+        // its new state there.
         let touched = self.io.roster(&self.name).touched(from);
         let few = touched.filter(|touched| touched.len() <= limits::PRESENCE_DIFF_MAX);
         let Some(touched) = few else {
@@ -324,7 +320,7 @@ impl Room {
         object.into()
     }
 
-    /// Refuses what a client wants, when there is no room.
+    /// Rejects a request that cannot be passed to a room's task.
     pub(super) fn refuse(request: Request, error: OperationError) {
         let ack = match request {
             Request::Subscribe(subscribe) => Some(subscribe.ack),

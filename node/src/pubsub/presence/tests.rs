@@ -246,8 +246,11 @@ async fn rooms_are_bounded_and_given_back_when_their_sockets_go() {
     let again = wire.ask(r#"["presence","r0"]"#).await;
     assert_eq!(again["ok"], true, "{again}");
     for (options, word) in [
-        (r#"{"after":"0.1.1","end":true}"#, "exclude each other"),
-        (r#"{"page":"nobody"}"#, "page is no socket's id"),
+        (
+            r#"{"after":"0.1.1","end":true}"#,
+            "only one of after, page and end",
+        ),
+        (r#"{"page":"nobody"}"#, "page is not a valid socket ID"),
         (r#"{"from":"0.1.1"}"#, "unknown field"),
     ] {
         let refused = wire.ask(&format!(r#"["presence","r",{options}]"#)).await;
