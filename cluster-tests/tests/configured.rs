@@ -155,7 +155,7 @@ async fn clients_that_nobody_serves_leave_a_trace() {
     let deadline = Instant::now() + SOON;
     let line = loop {
         let said = cluster.nodes[0].output();
-        if let Some(line) = said.lines().find(|line| line.contains("clients refused")) {
+        if let Some(line) = said.lines().find(|line| line.contains("clients rejected")) {
             break line.to_owned();
         }
         assert!(Instant::now() < deadline, "{said}");

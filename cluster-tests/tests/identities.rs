@@ -106,7 +106,10 @@ async fn one_tab_too_many_ends_the_oldest_or_is_refused() {
         connected(&open(&driver, &cluster, 2, "bob").await).await;
         if policy == "refuse" {
             let refused = gave_up(&tabs[2]).await;
-            assert!(refused.connect_errors[0].contains("2 times"), "{refused:?}");
+            assert!(
+                refused.connect_errors[0].contains("has 2 sessions"),
+                "{refused:?}"
+            );
             assert!(connected(&tabs[0]).await.disconnects.is_empty());
             // A tab that closes makes room.
             tabs[1].close().await;

@@ -1,4 +1,4 @@
-//! The answer to an event that asked for one.
+//! The acknowledgement of an event from a client.
 
 use std::sync::Arc;
 
@@ -13,8 +13,10 @@ use roomcast_base::denials::{self, Refused};
 use roomcast_core::ids::Position;
 use roomcast_engine::Frames;
 
-/// Answers one event, once. Dropped by a handler that panics, it answers with the code `internal`;
-/// dropped otherwise, it answers nothing, and the client's time-out runs.
+/// Sends the acknowledgement of one event, at most once.
+///
+/// If the handler panics, dropping the `Ack` replies with the error code `internal`. In any other
+/// case dropping it sends nothing, and the client waits until its timeout.
 #[derive(Debug)]
 pub struct Ack {
     socket: Arc<LocalSocket>,
@@ -32,49 +34,52 @@ impl Ack {
         }
     }
 
-    /// Answers: a tuple is several arguments of the client's callback, anything else is one. It
-    /// leaves after the operations that were issued before it on this socket have been applied.
-    /// (docs/design.md, "Answers".)
+    /// Sends the acknowledgement. A tuple becomes several arguments of the client's callback, and
+    /// any other value becomes one.
+    ///
+    /// The acknowledgement is sent after all operations issued earlier on this socket have been
+    /// applied (docs/design.md, "Answers").
     pub fn send<A: Serialize>(self, args: A) {
         match arguments::answer(&args) {
             Ok(Answer { data, attachments }) => self.send_raw(&data, attachments),
             Err(error) => {
-                tracing::error!(%error, "an answer that is no JSON");
+                tracing::error!(%error, "cannot serialize an acknowledgement as JSON");
                 self.refuse(&Refusal::internal());
             }
         }
     }
 
-    /// As [`Ack::send`], with a JSON array and binary attachments for the placeholders in it.
+    /// Like [`Ack::send`], but takes a JSON array and the binary attachments for its placeholders.
     pub fn send_raw(mut self, args: &[u8], attachments: Vec<Bytes>) {
         self.answer(args, &attachments);
     }
 
-    /// Answers that the event was refused, and counts it.
+    /// Replies with an error, and counts the error in the metrics.
     pub fn refuse(self, refusal: &Refusal) {
         let answer = asker::on_behalf(Some(self.asker()), || refusal.to_answer());
         let Answer { data, attachments } = answer;
         self.send_raw(&data, attachments);
     }
 
-    /// Remembers that the application has refused it in words of its own.
+    /// Records an error that the application has formatted itself in the list of denials.
     pub(crate) fn note_refusal(&self, code: &str, message: &str) {
         denials::note(Refused::Event, (&self.asker()).into(), code, message);
     }
 
-    /// Who is refused: a handler may have left the answer to a task of its own.
+    /// Returns the sender of the event. The task-local may be unset, because a handler may
+    /// acknowledge from a task of its own.
     fn asker(&self) -> Asker {
         asker::present().unwrap_or_else(|| Asker::new(&self.socket, ""))
     }
 
-    /// Answers at a position of the log: after the events before it and before those after it.
+    /// Acknowledges at a log position: after the events before it, and before the events after it.
     pub(crate) fn send_at(mut self, position: Position, args: &[u8]) {
         let frames = self.frames(args, &[]);
         self.answered = true;
         self.socket.answer_at(position, frames);
     }
 
-    /// Answers now.
+    /// Acknowledges immediately, without waiting for pending operations.
     pub(crate) fn send_now(mut self, args: &[u8]) {
         let frames = self.frames(args, &[]);
         self.answered = true;

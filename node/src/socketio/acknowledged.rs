@@ -1,5 +1,7 @@
-//! The event `ack`: how far a client has handled what it got. Only the log knows cursors, so the
-//! node answers it, unless the application has an `ack` of its own.
+//! The `ack` event, with which a client reports the offset that it has processed.
+//!
+//! Cursors live in the replicated state, so the node handles this event unless the application has
+//! its own handler for `ack`.
 
 use roomcast_proto::offset::Offset;
 
@@ -10,18 +12,17 @@ use super::refusal::Refusal;
 use super::socket::Socket;
 use crate::adapter::Answer;
 
-/// Its name.
 const ACK: &str = "ack";
 
 impl Socket {
-    /// Whether an event asks to move this socket's cursor: of a namespace whose application has not
-    /// said that `ack` is its own.
+    /// Whether an event asks to advance this socket's cursor. For namespaces that have no handler
+    /// for `ack`.
     pub(crate) fn may_acknowledge(&self, event: &Event) -> bool {
         event.name == ACK && self.local.recoverable
     }
 
-    /// The same where the application takes every event: only an offset of this log cannot be meant
-    /// for it.
+    /// Like `may_acknowledge`, for applications that receive every event. The node takes only an
+    /// `ack` with an offset of this log, which cannot be meant for the application.
     pub(crate) fn acknowledges(&self, event: &Event) -> bool {
         self.may_acknowledge(event) && handled(event).is_ok_and(|offset| self.log_has(offset))
     }
@@ -31,13 +32,13 @@ impl Socket {
             .look(|state| state.has_offset(offset.epoch, offset.index))
     }
 
-    /// Moves the cursor, and answers at the operation's position.
+    /// Advances the cursor, and acknowledges at the operation's position.
     pub(crate) fn take_acknowledgement(&self, event: &Event, ack: Option<Ack>) {
         let of_this_log = |offset: Offset| match self.log_has(offset) {
             true => Ok(offset),
             false => Err(Refusal::invalid(format!(
-                "the offset {offset} is of another log: of a cluster that was founded anew, or of \
-                 another namespace"
+                "the offset {offset} belongs to another log: to another namespace, or to a \
+                 cluster that has since been bootstrapped again"
             ))),
         };
         match handled(event).and_then(of_this_log) {
@@ -59,7 +60,7 @@ impl Socket {
     }
 }
 
-/// The offset up to which the client has handled everything.
+/// Reads the offset up to which the client has processed all events.
 fn handled(event: &Event) -> Result<Offset, Refusal> {
     let missing = || Refusal::invalid("the offset is missing");
     let given = event.args.first().ok_or_else(missing)?;

@@ -1,4 +1,4 @@
-//! Clients' answers as Rust types.
+//! Deserializes clients' acknowledgements.
 
 use std::collections::BTreeMap;
 
@@ -9,19 +9,20 @@ use super::arguments::{self, ArgumentError};
 use crate::adapter::{Answer, Answers};
 
 impl Answer {
-    /// Reads it as the arguments of an event are read.
+    /// Deserializes the acknowledgement's arguments, by the same rules as [`crate::Event::read`].
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// If the arguments do not match `T`.
     pub fn read<T: DeserializeOwned>(&self) -> Result<T, ArgumentError> {
-        // What a client sends was checked when it came in.
+        // The packet was validated when it arrived.
         let args = args::split(&self.data).unwrap_or_default();
         arguments::read(&args, &self.attachments)
     }
 }
 
 impl Answers {
-    /// Reads all of them, by the sockets' ids; one that is no `T` says what is wrong with it.
+    /// Deserializes every acknowledgement, keyed by socket ID. One that does not match `T` yields
+    /// an error.
     ///
     /// ```no_run
     /// # async fn example(io: roomcast::Io) -> Result<(), roomcast::OperationError> {

@@ -10,18 +10,19 @@ use super::handler::{Admission, Rejection};
 use crate::auth::jwt::Claims;
 use roomcast_core::limits;
 
-/// Who connects, and how.
+/// The parameters of an admitted client that go into its `Connect` or `Resume` operation.
 pub(super) struct Applicant {
     pub(super) identity: Option<String>,
     pub(super) data: Bytes,
     pub(super) recoverable: bool,
     pub(super) subscriber: Option<Subscriber>,
     pub(super) manual: bool,
-    /// Rooms that a new session is in at once.
+    /// The rooms that a new session starts in.
     pub(super) rooms: Vec<String>,
-    /// The rooms that it may be in; `None`: any. A resume leaves the others that it joined.
+    /// The rooms that the client may be in, or `None` for any. A resume leaves the other rooms that
+    /// the client had joined.
     pub(super) allowed: Option<Allowed>,
-    /// What it proved its identity with, so that this can be revoked.
+    /// Identifies the client's token, so that it can be revoked.
     pub(super) token: Option<Token>,
 }
 
@@ -48,22 +49,22 @@ impl Applicant {
         }
     }
 
-    /// The durable subscriber that it is, unless that is to end.
+    /// Returns the name of the durable subscriber, unless the client asks to end it.
     pub(super) fn subscriber_name(&self) -> Option<String> {
         let subscriber = self.subscriber.as_ref().filter(|of| !of.end)?;
         Some(subscriber.name.clone())
     }
 }
 
-/// The claim `data`, for lists. What is too long for them is left out: it is the provider's, and no
-/// fault of the client.
+/// Returns the `data` claim for member lists. An oversized claim is omitted rather than rejected,
+/// because the provider set it, not the client.
 pub(super) fn shown_data(claims: &Claims) -> Option<Value> {
     let data = claims.all().get("data")?;
     let fits = data.to_string().len() <= limits::MEMBER_DATA_BYTES_MAX;
     fits.then(|| data.clone())
 }
 
-/// What an application says of a client is replicated with its session: it is bounded.
+/// Checks the size of the identity and the data, which are replicated with the session.
 pub(super) fn within_bounds(admission: &Admission) -> Result<(), Rejection> {
     let identity = admission.identity.as_ref().map_or(0, String::len);
     let data = admission.data.as_ref();
@@ -72,7 +73,7 @@ pub(super) fn within_bounds(admission: &Admission) -> Result<(), Rejection> {
         tracing::error!(
             identity,
             data,
-            "an admission with more bytes than may be kept"
+            "the handler admitted a client with an identity or data above the size limit"
         );
         return Err(Rejection::internal());
     }

@@ -1,8 +1,11 @@
-//! Arguments of events and answers: Rust types in handlers, a JSON array on the wire.
+//! Converts the arguments of events and acknowledgements between Rust types and JSON arrays.
 //!
-//! A tuple is several arguments, `()` is none, anything else is one, `null` too. A client may leave
-//! out trailing arguments that are optional, and may send more than the handler takes: the rest is
-//! ignored, as by a JavaScript function.
+//! - `binary`: binary attachments as serde values.
+//! - `read`: deserializes a client's arguments.
+//! - `shape`: detects how many arguments a value stands for.
+//!
+//! A tuple is several arguments, `()` is none, and any other value is one, including `null`. A
+//! client may omit trailing optional arguments. Extra arguments are ignored, as in JavaScript.
 
 mod binary;
 mod read;
@@ -17,7 +20,7 @@ pub use read::ArgumentError;
 pub(crate) use read::read;
 use shape::Shape;
 
-/// An event: a JSON array, name first, and its attachments.
+/// Encodes an event as a JSON array that starts with its name, and returns its attachments.
 pub(crate) fn event<A: Serialize + ?Sized>(
     name: &str,
     args: &A,
@@ -26,7 +29,7 @@ pub(crate) fn event<A: Serialize + ?Sized>(
     Ok((event?, attachments))
 }
 
-/// An event that cannot have attachments.
+/// Encodes an event that cannot have attachments.
 pub(crate) fn event_alone<A: Serialize + ?Sized>(
     name: &str,
     args: &A,
@@ -43,7 +46,7 @@ pub(crate) fn event_alone<A: Serialize + ?Sized>(
     Ok(text.into())
 }
 
-/// An answer: a JSON array and its attachments.
+/// Encodes an acknowledgement as a JSON array with attachments.
 pub(crate) fn answer<A: Serialize + ?Sized>(args: &A) -> Result<Answer, serde_json::Error> {
     let mut text = vec![b'['];
     let (written, attachments) = binary::written(|| write(&mut text, args));
@@ -53,7 +56,7 @@ pub(crate) fn answer<A: Serialize + ?Sized>(args: &A) -> Result<Answer, serde_js
     Ok(Answer { data, attachments })
 }
 
-/// Writes the arguments with commas between them.
+/// Writes the arguments, separated by commas.
 fn write<A: Serialize + ?Sized>(text: &mut Vec<u8>, args: &A) -> Result<(), serde_json::Error> {
     match Shape::of(args) {
         Shape::None => Ok(()),

@@ -1,15 +1,17 @@
-//! Whose event is being handled: a refusal, wherever it is made, is noted under its client's name.
-//! Every event pays for this, so it costs no memory of its own.
+//! A task-local that names the socket and event being handled.
+//!
+//! It lets an error be attributed to its client wherever the error is created. Every event sets it,
+//! so it does not allocate.
 
 use std::sync::Arc;
 
 use crate::adapter::LocalSocket;
 use roomcast_base::denials;
 
-/// Bytes of an event's name that are kept.
+/// The number of bytes of an event name that are stored.
 const NAME_BYTES: usize = 47;
 
-/// A socket, and the event that it has sent.
+/// A socket and the name of the event that it sent.
 #[derive(Debug, Clone)]
 pub(super) struct Asker {
     socket: Arc<LocalSocket>,
@@ -37,17 +39,17 @@ impl Asker {
     }
 }
 
-/// Handles an event.
+/// Runs a future with `asker` as the current event.
 pub(super) fn handling<F: Future>(asker: Asker, handling: F) -> impl Future<Output = F::Output> {
     ASKER.scope(asker, handling)
 }
 
-/// Whose event this task handles.
+/// Returns the event that this task is handling.
 pub(super) fn present() -> Option<Asker> {
     ASKER.try_with(Asker::clone).ok()
 }
 
-/// Goes on for the same client in a task that handles no event.
+/// Runs a closure with `asker` as the current event, in a task that is not handling one.
 pub(super) fn on_behalf<T>(asker: Option<Asker>, then: impl FnOnce() -> T) -> T {
     match asker {
         Some(asker) => ASKER.sync_scope(asker, then),

@@ -1,5 +1,6 @@
-//! What a client brings in its CONNECT packet besides what the application asks for: an earlier
-//! session to resume, whether it wants to be able to, and as which durable subscriber it comes.
+//! Parses the fields of a CONNECT payload that the server itself interprets.
+//!
+//! These are the session to resume, the client's recovery preference, and its durable subscriber.
 
 use bytes::Bytes;
 use roomcast_proto::command::{self, resume};
@@ -12,53 +13,53 @@ use roomcast_core::ids::Pid;
 use roomcast_core::limits;
 use roomcast_engine::Handshake;
 
-/// `auth.ack` of a client whose `ack` alone moves its cursor.
+/// The value of `auth.ack` with which only the `ack` event advances the cursor.
 const MANUAL: &str = "manual";
-/// `auth.ack` of a client whose PONGs move it too: what goes without saying.
+/// The default value of `auth.ack`, with which PONGs advance the cursor too.
 const PONG: &str = "pong";
 
-/// A CONNECT packet's payload, taken apart.
+/// The parsed payload of a CONNECT packet.
 #[derive(Debug, PartialEq)]
 pub(super) struct Brought {
-    /// The application's part.
+    /// The part that is passed to the application.
     pub(super) auth: Value,
-    /// What it brings of an earlier session, if anything.
+    /// The session that the client wants to resume, if any.
     pub(super) earlier: Option<Earlier>,
-    /// Whether it wants recovery.
+    /// Whether the client wants recovery.
     pub(super) wish: Wish,
-    /// The durable subscriber that it is; `Err` says in words what is wrong with it.
+    /// The durable subscriber that the client connects as, or an error message for the client.
     pub(super) subscriber: Result<Option<Subscriber>, String>,
-    /// Only its `ack` moves its cursor.
+    /// Whether only the `ack` event advances the cursor.
     pub(super) manual: bool,
-    /// It brings a `pid` and `"offset":null`, which only Dart's client writes.
+    /// Whether the payload has a `pid` and `"offset":null`, which only the Dart client sends.
     pub(super) is_dart: bool,
 }
 
-/// A durable subscriber, as its client says.
+/// A durable subscriber, as named by its client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Subscriber {
-    /// Its name within namespace and identity.
+    /// The name, which is unique per namespace and identity.
     pub(super) name: String,
-    /// It is to end.
+    /// Whether the client asks to end the subscriber.
     pub(super) end: bool,
 }
 
-/// What a client brings of an earlier session.
+/// A client's reference to a previous session.
 #[derive(Debug, PartialEq)]
 pub(super) struct Earlier {
-    /// None: the text cannot be one of our pids.
+    /// `None` if the client sent no valid `pid`.
     pub(super) pid: Option<Pid>,
     pub(super) offset: Option<resume::Offset>,
 }
 
-/// What a client says about recovery, in `auth.recovery` or in the query of its handshake.
+/// A client's recovery preference, from `auth.recovery` or the handshake's query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wish {
     /// `recovery: true` or `recovery=1`.
     Asked,
-    /// `recovery: false` or `recovery=0`, whatever else it says.
+    /// `recovery: false` or `recovery=0`. This overrides a request in the other place.
     Declined,
-    /// Nothing: it may never have heard of it.
+    /// No preference. The client may not know about recovery.
     Unsaid,
 }
 
@@ -74,8 +75,8 @@ impl Wish {
         }
     }
 
-    /// Whether a client with this wish gets a `pid` and offsets; `uses_offsets` is what its
-    /// handshake tells of it.
+    /// Whether the client gets a `pid` and offsets. `uses_offsets` says whether its library
+    /// supports them, judging by the handshake.
     pub(super) fn is_granted(self, recovery: Recovery, uses_offsets: bool) -> bool {
         match recovery {
             Recovery::Offered => self == Self::Asked || self == Self::Unsaid && uses_offsets,
@@ -87,11 +88,11 @@ impl Wish {
 }
 
 impl Brought {
-    /// Takes `pid` and `offset` out of the client's auth, and its wish.
+    /// Parses the client's `auth`, and removes `pid` and `offset` from it.
     pub(super) fn read(auth: Option<Bytes>, handshake: &Handshake) -> Self {
         let parsed = auth.and_then(|auth| plain::read::<Map<String, Value>>(&auth).ok());
         let mut auth = parsed.unwrap_or_default();
-        // Without a `pid` it is the application's own.
+        // Without a `pid`, a null `offset` comes from the application and does not indicate Dart.
         let has_pid = auth.get("pid").is_some_and(Value::is_string);
         let is_dart = has_pid && auth.get("offset") == Some(&Value::Null);
         let offset = match auth.remove("offset") {
@@ -103,7 +104,7 @@ impl Brought {
         let ends = matches!(&subscriber, Ok(Some(subscriber)) if subscriber.end);
         let earlier = match auth.remove("pid") {
             _ if ends => None,
-            // Its name is enough to come back.
+            // A durable subscriber can resume by name alone.
             None | Some(Value::Null) if is_subscriber => Some(Earlier { pid: None, offset }),
             None | Some(Value::Null) => None,
             Some(pid) => Some(Earlier {
@@ -127,8 +128,8 @@ impl Brought {
     }
 }
 
-/// `auth.subscriber`, with the two members that belong to it. They mean something else, or nothing,
-/// to an application whose clients are no durable subscribers, so they are judged here only.
+/// Reads `auth.subscriber`, and validates `auth.ack` and `auth.end` only if it is present. Other
+/// applications may use those two fields for their own purposes.
 fn read_subscriber(auth: &Map<String, Value>) -> Result<Option<Subscriber>, String> {
     let name = match auth.get("subscriber") {
         None | Some(Value::Null) => return Ok(None),
@@ -137,13 +138,13 @@ fn read_subscriber(auth: &Map<String, Value>) -> Result<Option<Subscriber>, Stri
     };
     let bytes_max = limits::SUBSCRIBER_NAME_BYTES_MAX;
     if name.is_empty() || name.len() > bytes_max {
-        return Err(format!("auth.subscriber has 1 to {bytes_max} bytes"));
+        return Err(format!("auth.subscriber must have 1 to {bytes_max} bytes"));
     }
     if auth
         .get("ack")
         .is_some_and(|ack| ack != MANUAL && ack != PONG)
     {
-        return Err(format!("auth.ack is \"{MANUAL}\" or \"{PONG}\""));
+        return Err(format!("auth.ack must be \"{MANUAL}\" or \"{PONG}\""));
     }
     let end = match auth.get("end") {
         None => false,

@@ -1,4 +1,5 @@
-//! Events on their way out: to whom, and in which class. (docs/design.md, "Classes of events".)
+//! Builders that select the recipients and the delivery class of an event (docs/design.md, "Classes
+//! of events").
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,17 +17,21 @@ use crate::adapter::{Answers, UnloggedClass, socket_ref};
 use roomcast_core::ids::Position;
 use roomcast_core::limits;
 
-/// What becomes of an event: its sender chooses.
+/// The delivery class of an event, chosen by its sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Class {
-    /// In the log's order, replayed to who is away.
+    /// Delivered in log order, and replayed to sessions that recover.
     Logged,
-    /// Never in the log.
+    /// Not written to the log.
     Unlogged(UnloggedClass),
 }
 
-/// An event that is logged: in log order, replayed to who is away. Made by [`super::Socket::to`],
-/// [`super::Io::to`] and their like.
+/// A selection of sockets to emit an event to or to operate on.
+///
+/// Create one with [`super::Socket::to`], [`super::Io::to`] or a similar method. Its events are
+/// written to the replicated log, delivered in log order, and replayed to disconnected clients when
+/// they recover their session. [`Broadcast::volatile`], [`Broadcast::transient`] and
+/// [`Broadcast::local`] bypass the log.
 ///
 /// ```no_run
 /// # async fn example(socket: roomcast::Socket) -> Result<(), roomcast::OperationError> {
@@ -54,43 +59,48 @@ impl Broadcast {
         }
     }
 
-    /// To these rooms as well; a socket in several of them gets the event once.
+    /// Adds target rooms. A socket that is in several of them gets the event once.
     pub fn to(mut self, rooms: impl Rooms) -> Self {
         self.target.rooms.extend(rooms.into_names());
         self
     }
 
-    /// Not to sockets in any of these rooms; the name of one's own room is a socket's id.
+    /// Excludes the sockets in any of these rooms. Pass a socket's ID to exclude that socket.
     pub fn except(mut self, rooms: impl Rooms) -> Self {
         self.target.except.extend(rooms.into_names());
         self
     }
 
-    /// A retry with the same key is one entry with one offset.
+    /// Sets an idempotency key. A retry with the same key is not logged again and returns the
+    /// original offset.
     pub fn key(mut self, key: impl Into<Option<String>>) -> Self {
         self.key = key.into();
         self
     }
 
-    /// How long [`Broadcast::emit_with_ack`] waits for answers; by default
+    /// Sets how long [`Broadcast::emit_with_ack`] waits for acknowledgements. The default is
     /// [`limits::ANSWER_DEADLINE`].
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
     }
 
-    /// Not logged: dropped where it cannot be written now.
+    /// Makes the event volatile. It is not logged, and is dropped for any socket to which it cannot
+    /// be written immediately.
     pub fn volatile(self) -> Unlogged {
         self.unlogged(UnloggedClass::Volatile)
     }
 
-    /// As [`Broadcast::volatile`], and to the sockets of this node alone.
+    /// Like [`Broadcast::volatile`], but reaches only the sockets on this node.
     pub fn local(self) -> Unlogged {
         self.unlogged(UnloggedClass::Local)
     }
 
-    /// Not logged, so it costs no disk: in the order of this node's emits, queued like any frame,
-    /// not replayed to who is away. Dropped for a socket whose outbox is full.
+    /// Makes the event transient. It is not logged, so it costs no disk write and is not replayed
+    /// on recovery.
+    ///
+    /// Unlike a volatile event, it is queued like any other frame, in the order of this node's
+    /// emits. It is dropped only for a socket whose send queue is full.
     pub fn transient(self) -> Unlogged {
         self.unlogged(UnloggedClass::Transient)
     }
@@ -102,8 +112,10 @@ impl Broadcast {
         }
     }
 
-    /// Emits an event: a tuple is several arguments, anything else is one. Await it for its offset,
-    /// then it is on stable storage at a majority; or [`Operation::forget`] it.
+    /// Emits an event. A tuple is sent as several arguments, and any other value as one.
+    ///
+    /// Await the operation to get the event's offset. At that point the event is on stable storage
+    /// on a majority of the voters. To send without waiting, call [`Operation::forget`].
     pub fn emit<A: Serialize>(self, name: &str, args: A) -> Operation {
         match arguments::event(name, &args) {
             Ok((event, attachments)) => self.emit_raw(event, attachments),
@@ -111,22 +123,22 @@ impl Broadcast {
         }
     }
 
-    /// Passes an event on under a name: its arguments as they came, with their attachments.
+    /// Forwards the arguments and attachments of a received event unchanged, under `name`.
     pub fn emit_event(self, name: &str, event: Event) -> Operation {
         self.emit_raw(event.renamed(name), event.attachments)
     }
 
-    /// As [`Broadcast::emit`]: `event` is a JSON array, name first, with placeholders for the
-    /// binary attachments.
+    /// Like [`Broadcast::emit`], but takes an encoded event: a JSON array that starts with the name
+    /// and has placeholders for the attachments.
     pub fn emit_raw(self, event: impl Into<Bytes>, attachments: Vec<Bytes>) -> Operation {
         self.publish(event.into(), attachments, None)
     }
 
-    /// As [`Broadcast::emit_raw`], in the class that its sender chose: a logged event is given back
-    /// to be issued, any other is on its way.
+    /// Like [`Broadcast::emit_raw`], in the given class. Returns the operation of a logged event
+    /// for the caller to issue. An unlogged event is sent immediately.
     ///
     /// # Errors
-    /// As [`Unlogged::emit`]; what is wrong with a logged event is the operation's to say.
+    /// As for [`Unlogged::emit`]. The errors of a logged event are reported by its operation.
     pub(crate) fn emit_as(
         self,
         class: Class,
@@ -142,13 +154,15 @@ impl Broadcast {
         }
     }
 
-    /// Logged but not replayed; waits until every socket that was a connected member at the event's
-    /// position has answered, or for the time-out. The counts are exact, and who has not answered
-    /// is named.
+    /// Emits an event and collects the clients' acknowledgements.
+    ///
+    /// Waits until every socket that was a connected member at the event's log position has
+    /// acknowledged, or until the timeout. The counts are exact, and the result lists the sockets
+    /// that did not acknowledge. The event is logged but not replayed on recovery.
     ///
     /// # Errors
-    /// When the event did not get into the log; `UnknownOutcome` when that is not known at the
-    /// time-out.
+    /// If the event was not written to the log. [`OperationError::UnknownOutcome`] if that is still
+    /// unknown at the timeout.
     pub async fn emit_with_ack<A: Serialize>(
         self,
         name: &str,
@@ -159,10 +173,11 @@ impl Broadcast {
         self.emit_with_ack_raw(event, attachments).await
     }
 
-    /// As [`Broadcast::emit_with_ack`], with an event as for [`Broadcast::emit_raw`].
+    /// Like [`Broadcast::emit_with_ack`], but takes an encoded event as [`Broadcast::emit_raw`]
+    /// does.
     ///
     /// # Errors
-    /// The same.
+    /// As for [`Broadcast::emit_with_ack`].
     pub async fn emit_with_ack_raw(
         self,
         event: impl Into<Bytes>,
@@ -211,48 +226,49 @@ impl Broadcast {
     }
 }
 
-/// An event that never stands in the log.
+/// A broadcast that bypasses the log. Create one with [`Broadcast::volatile`],
+/// [`Broadcast::transient`] or [`Broadcast::local`].
 #[must_use = "nothing is sent until `emit`"]
 #[derive(Debug, Clone)]
 pub struct Unlogged {
-    /// To whom; its key and its time-out mean nothing here.
+    /// The recipients. The key and the timeout are ignored.
     broadcast: Broadcast,
     class: UnloggedClass,
 }
 
 impl Unlogged {
-    /// As [`Broadcast::to`].
+    /// Adds target rooms. See [`Broadcast::to`].
     pub fn to(self, rooms: impl Rooms) -> Self {
         self.broadcast.to(rooms).unlogged(self.class)
     }
 
-    /// As [`Broadcast::except`].
+    /// Excludes the sockets in these rooms. See [`Broadcast::except`].
     pub fn except(self, rooms: impl Rooms) -> Self {
         self.broadcast.except(rooms).unlogged(self.class)
     }
 
-    /// Emits an event, at once and without a promise.
+    /// Emits an event immediately, without a delivery guarantee.
     ///
     /// # Errors
-    /// `TooLarge`, `EventName`: what a logged event may not be, it may not be either.
+    /// `TooLarge`, `EventName` or `Arguments`, as for a logged event.
     pub fn emit<A: Serialize>(self, name: &str, args: A) -> Result<(), OperationError> {
         let event = arguments::event(name, &args).map_err(|error| no_json(&error));
         let (event, attachments) = event?;
         self.emit_raw(event, attachments)
     }
 
-    /// As [`Broadcast::emit_event`].
+    /// Forwards a received event under `name`. See [`Broadcast::emit_event`].
     ///
     /// # Errors
-    /// As [`Unlogged::emit`].
+    /// As for [`Unlogged::emit`].
     pub fn emit_event(self, name: &str, event: Event) -> Result<(), OperationError> {
         self.emit_raw(event.renamed(name), event.attachments)
     }
 
-    /// As [`Unlogged::emit`], with an event as for [`Broadcast::emit_raw`].
+    /// Like [`Unlogged::emit`], but takes an encoded event as [`Broadcast::emit_raw`] does.
     ///
     /// # Errors
-    /// The same.
+    /// As for [`Unlogged::emit`].
     pub fn emit_raw(
         self,
         event: impl Into<Bytes>,
@@ -283,8 +299,8 @@ impl Unlogged {
     }
 }
 
-/// Checked before the proposal: an event that is too large costs the log nothing, and a reserved
-/// name would end the connections of stock clients.
+/// Validates an event before it is proposed, so that an oversized event never reaches the log. A
+/// reserved name would make Socket.IO clients disconnect.
 fn check(event: &Bytes, attachments: &[Bytes], bytes_max: usize) -> Result<(), OperationError> {
     args::event_name(event).map_err(|_| OperationError::EventName)?;
     let size = event.len() + attachments.iter().map(Bytes::len).sum::<usize>();
@@ -295,6 +311,6 @@ fn check(event: &Bytes, attachments: &[Bytes], bytes_max: usize) -> Result<(), O
 }
 
 fn no_json(error: &serde_json::Error) -> OperationError {
-    tracing::error!(%error, "arguments that are no JSON");
+    tracing::error!(%error, "cannot serialize an event's arguments as JSON");
     OperationError::Arguments
 }

@@ -1,4 +1,4 @@
-//! Panics of the application: each is its own socket's matter, logged and counted.
+//! Catches panics in application handlers, so that a panic affects only its own socket.
 
 use std::panic::AssertUnwindSafe;
 
@@ -6,7 +6,7 @@ use futures_util::FutureExt;
 
 use roomcast_base::metrics;
 
-/// Runs a handler; `None` when it panicked.
+/// Runs a handler. If it panics, logs and counts the panic and returns `None`.
 pub(super) async fn caught<T>(
     handler: &'static str,
     running: impl Future<Output = T>,

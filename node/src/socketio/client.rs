@@ -1,4 +1,5 @@
-//! One Engine.IO session's Socket.IO client: reassembles packets and brings each to its namespace.
+//! The Socket.IO side of one Engine.IO connection: reassembles packets and routes each to its
+//! namespace's socket.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -37,19 +38,19 @@ use roomcast_engine::{
 
 static NOT_SERVED: Seldom = Seldom::new();
 
-/// How long a client that cannot be served now should wait before it tries again.
+/// How long a client should wait before it retries, when the node cannot serve it.
 const RETRY_AFTER_SECONDS: u32 = 1;
 
-/// Makes a client for each session.
+/// The state that all Socket.IO connections of a node share.
 #[derive(Debug)]
 pub struct Clients {
     adapter: Arc<Adapter>,
     pub(super) namespaces: Namespaces,
-    /// Largest event by this node's configuration; the cluster may take a larger one.
+    /// The maximum event size in this node's configuration. The cluster's limit may be larger.
     event_bytes_max: usize,
-    /// CONNECT packets of one connection; `None`: any.
+    /// The rate limit for CONNECT packets per connection, if any.
     connects: Option<Rate>,
-    /// Who goes first when many connect at once.
+    /// Prioritizes resumes when many clients connect at once.
     turns: Arc<Turns>,
 }
 
@@ -60,7 +61,7 @@ impl Clients {
         Self::limited(adapter, namespaces, event_bytes_max, None)
     }
 
-    /// The same, where a connection may ask for so many namespaces in a second.
+    /// Like [`Clients::new`], with a rate limit for the CONNECT packets of each connection.
     pub(crate) fn limited(
         adapter: Arc<Adapter>,
         namespaces: Namespaces,
@@ -84,25 +85,26 @@ impl Clients {
         Arc::clone(&self.adapter)
     }
 
-    /// Payload and attachments of one packet together: an event, and what a publish needs beside
-    /// it, its name, target and key.
+    /// The maximum size of a packet with its attachments: an event, plus the name, target and key
+    /// that a publish adds.
     fn packet_bytes_max(&self) -> usize {
         let event_bytes_max = self.adapter.event_bytes_max().max(self.event_bytes_max);
         event_bytes_max + limits::PACKET_OVERHEAD_BYTES_MAX
     }
 }
 
-/// The acceptor that engine sessions are opened with: shut until the node is a member of a cluster.
+/// The [`Acceptor`] for Engine.IO connections. It rejects all clients until the node has joined a
+/// cluster and calls [`Door::unlock`].
 #[derive(Debug, Default)]
 pub struct Door {
     clients: Late<Arc<Clients>>,
     gate: Option<Gate>,
-    /// A client's message may be as large as the cluster's largest event.
+    /// Whether the maximum message size follows the cluster's maximum event size.
     follows_events: bool,
 }
 
 impl Door {
-    /// Lets clients send whatever event the cluster takes, as it is configured then.
+    /// Makes the maximum message size follow the cluster's current maximum event size.
     #[must_use]
     pub fn following_events(self) -> Self {
         Self {
@@ -111,7 +113,7 @@ impl Door {
         }
     }
 
-    /// One that asks the application about each handshake, if there is a gate.
+    /// Creates an acceptor that passes each handshake to `gate`, if there is one.
     #[must_use]
     pub fn behind(gate: Option<Gate>) -> Self {
         Self {
@@ -120,7 +122,7 @@ impl Door {
         }
     }
 
-    /// From here on clients are let in.
+    /// Starts to accept clients.
     pub fn unlock(&self, clients: Arc<Clients>) {
         self.clients.set(clients);
     }
@@ -129,9 +131,9 @@ impl Door {
 impl Acceptor for Door {
     fn admit(&self) -> Result<(), Refused> {
         let reason = match self.clients.get() {
-            None => "this node waits for its cluster",
+            None => "this node is waiting for its cluster",
             Some(clients) if !clients.adapter.has_lease() => "no quorum",
-            Some(clients) if clients.turns.is_full() => "too many clients connect at once",
+            Some(clients) if clients.turns.is_full() => "too many clients are connecting at once",
             Some(_) => return Ok(()),
         };
         Err(Refused {
@@ -157,7 +159,10 @@ impl Acceptor for Door {
     }
 
     fn open(&self, handshake: Handshake, session: SessionHandle) -> Box<dyn Handler> {
-        let clients = self.clients.get().expect("nobody is admitted before");
+        let clients = self
+            .clients
+            .get()
+            .expect("`admit` accepts no client before `unlock`");
         Box::new(Client::new(clients, handshake, session))
     }
 
@@ -172,11 +177,11 @@ pub(super) struct Client {
     pub(super) handshake: Arc<Handshake>,
     pub(super) decoder: Decoder,
     pub(super) slots: Arc<Slots>,
-    /// A place for each CONNECT under way.
+    /// One permit per CONNECT in progress.
     under_way: Arc<Semaphore>,
-    /// What it has taken of [`Clients::connects`].
+    /// This connection's token bucket for [`Clients::connects`].
     connects: Bucket,
-    /// It has left a namespace, or may have done so at another node.
+    /// Whether the client has left a namespace, or may have done so on another node.
     pub(super) has_left: bool,
 }
 
@@ -199,7 +204,7 @@ impl Handler for Client {
             })) => self.packet(packet, attachments).await,
             Ok(Some(Assembled::TooLarge { packet, .. })) => {
                 let bytes_max = self.clients.packet_bytes_max();
-                let message = format!("an event has at most {bytes_max} bytes");
+                let message = format!("an event may have at most {bytes_max} bytes");
                 self.refuse(&packet, &Refusal::new(Code::TooLarge, message))
             }
             Ok(Some(Assembled::Refused { packet, error })) => {
@@ -293,8 +298,8 @@ impl Client {
                 data,
                 ..
             } => {
-                // A client picks the id: only what it was asked for counts, and once. It may answer
-                // after it has left.
+                // The client controls the ID, so only an ID that it was sent counts, and only once.
+                // The acknowledgement may arrive after the client has left the namespace.
                 let slot = self.slots.get(namespace.as_str());
                 if let Some(socket) = slot.and_then(|slot| slot.socket())
                     && let Some(request) = socket.local.take_asked(id)
@@ -306,7 +311,7 @@ impl Client {
                 Ok(())
             }
             Packet::Disconnect { namespace } => {
-                // Some clients leave what they were never let into.
+                // Some clients leave a namespace that never admitted them.
                 self.has_left = true;
                 if let Some(slot) = self.slots.remove(namespace.as_str()) {
                     let reason = "client namespace disconnect";
@@ -318,7 +323,7 @@ impl Client {
         }
     }
 
-    /// An event that is not taken: its sender is told, if it asked for an answer.
+    /// Rejects an event, and tells the client if it requested an acknowledgement.
     fn refuse(&self, packet: &Packet, refusal: &Refusal) -> Result<(), CloseReason> {
         let slot = self.slot(packet.namespace().as_str())?;
         let socket = slot.and_then(|slot| slot.socket());
@@ -328,8 +333,8 @@ impl Client {
         Ok(())
     }
 
-    /// The slot of a namespace the client has joined; anything else is a violation, unless it may
-    /// be late, from before the client left.
+    /// Returns the slot of a namespace that the client is connected to. A packet for any other
+    /// namespace is a protocol violation, unless the client may have sent it before it left.
     fn slot(&self, namespace: &str) -> Result<Option<Arc<Slot>>, CloseReason> {
         match self.slots.get(namespace) {
             None if !self.has_left => Err(violation()),
@@ -353,13 +358,15 @@ impl Client {
                 tracing::warn!(
                     namespace,
                     count,
-                    "clients refused: nobody serves their namespace; see --backend-policies"
+                    "clients rejected: no handler or backend serves their namespace; see \
+                     --backend-policies"
                 );
             });
             metrics::connects("no_namespace").increment(1);
             return self.turn_away(namespace, &Rejection::new("Invalid namespace"));
         };
-        // One that left while it connected is on its way all the same. Nothing is read meanwhile.
+        // A connect keeps running even if the client leaves the namespace, so their number is
+        // bounded here. No packets are read while this waits.
         let place = Arc::clone(&self.under_way).acquire_owned().await;
         let connecting = self.connecting(namespace, handler);
         tokio::spawn(async move {
@@ -369,7 +376,7 @@ impl Client {
         Ok(())
     }
 
-    /// A client that asks for too many namespaces waits, and nothing is read from it meanwhile.
+    /// Delays a client that sends CONNECT packets too fast. No packets are read from it meanwhile.
     async fn wait_for_turn(&mut self) {
         let Some(rate) = self.clients.connects else {
             return;
@@ -381,7 +388,7 @@ impl Client {
         }
     }
 
-    /// Refuses a namespace for good; the connection goes on.
+    /// Sends a CONNECT_ERROR for a namespace. The connection stays open.
     fn turn_away(&self, namespace: &str, rejection: &Rejection) -> Result<(), CloseReason> {
         rejection.note(namespace, None);
         let messages = rejection.messages(self.clients.adapter.parser(), namespace);
@@ -389,7 +396,7 @@ impl Client {
         pushed.map_err(|_| CloseReason::SlowConsumer)
     }
 
-    /// A place for a socket that is on its way.
+    /// Creates the slot for a socket that is about to connect.
     pub(super) fn connecting(&mut self, namespace: &str, handler: SharedHandler) -> Connecting {
         let namespace: Arc<str> = namespace.into();
         let slot = Slot::connecting(Arc::clone(&handler), &self.slots);
@@ -407,9 +414,11 @@ impl Client {
     }
 }
 
-/// A client asks once more for a namespace that it has: it is told where it is. It may not have
-/// heard the first time, because its application had left and come back; React's strict mode does
-/// that. While the first answer is under way, it answers both.
+/// Repeats the CONNECT response to a client that connects to the same namespace again.
+///
+/// The client may have missed the first response because its application disconnected and
+/// reconnected, as React's strict mode does. If the first connect is still in progress, its
+/// response serves both.
 fn connected_already(slot: &Slot) {
     if let Some(Socket { local, .. }) = slot.socket() {
         let pid = local.recoverable.then(|| local.pid.reveal());
@@ -420,13 +429,14 @@ fn connected_already(slot: &Slot) {
     }
 }
 
-/// The client broke Socket.IO's rules: counted, and the connection ends.
+/// Counts a violation of the Socket.IO protocol, and returns the reason to close with.
 fn violation() -> CloseReason {
     metrics::protocol_errors("socketio").increment(1);
     CloseReason::Violation
 }
 
-/// A connection that is broken below ends its sessions; anything else can be resumed.
+/// Maps a close reason to the fate of the sessions. A parse error ends them. After any other reason
+/// they can be recovered.
 fn disconnection(reason: CloseReason) -> Disconnection {
     match reason {
         CloseReason::ParseError | CloseReason::NotUtf8 => Disconnection::ByClient {

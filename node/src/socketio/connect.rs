@@ -35,15 +35,15 @@ use roomcast_core::limits;
 use roomcast_engine::{ClientKind, CloseReason, Frames, Handshake, SessionHandle};
 use roomcast_state::{GroupState, LEVEL_OF_RIGHTS, Refusal, ResumeRefusal};
 
-/// Pause before a connect that found no leader is tried again.
+/// The pause before a connect that found no leader is retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// One CONNECT packet.
+/// One CONNECT packet in progress.
 pub(crate) struct Connecting {
     pub(crate) adapter: Arc<Adapter>,
     pub(crate) session: SessionHandle,
     pub(crate) handshake: Arc<Handshake>,
-    /// Checks its token.
+    /// Checks the client's token, if tokens are configured.
     pub(crate) guard: Option<Guard>,
     pub(crate) namespace: Arc<str>,
     pub(crate) handler: SharedHandler,
@@ -51,22 +51,22 @@ pub(crate) struct Connecting {
     pub(super) turns: Arc<Turns>,
 }
 
-/// A socket in place, its group, and whether it continues an earlier session.
+/// An attached socket, its group, and whether it recovered a previous session.
 pub(super) type InPlace = (Arc<LocalSocket>, Arc<Group>, bool);
 
-/// Why a client that was admitted has no socket.
+/// Why an admitted client did not get a socket.
 enum Unplaced {
-    /// What passes by itself: its transport is closed.
+    /// A temporary failure. The transport is closed.
     Failed(Failure),
-    /// Its namespace would be one more than this limit.
+    /// The cluster already has this many namespaces.
     NamespacesFull(u32),
-    /// It would be one durable subscriber more than this limit.
+    /// The limit of this many durable subscribers has been reached.
     SubscribersFull(u32),
-    /// Its identity would have one session more than this limit.
+    /// The identity already has this many sessions.
     TooManySessions(u32),
-    /// Its token puts it into more rooms than this, or into one whose name is too long.
+    /// The token joins the client to more than this many rooms, or to a room whose name is too
+    /// long.
     TooManyRooms(u32),
-    /// It has to bring another token.
     TokenRevoked,
 }
 
@@ -76,7 +76,7 @@ impl From<Failure> for Unplaced {
     }
 }
 
-/// Those of the rooms that a resume has left.
+/// Returns those of `rooms` that the resume removed the session from.
 fn lost((local, group, recovered): &InPlace, mut rooms: Vec<Arc<str>>) -> Vec<Arc<str>> {
     group.look(|state| {
         let session = state.session_by_id(&local.id).filter(|_| *recovered);
@@ -85,7 +85,7 @@ fn lost((local, group, recovered): &InPlace, mut rooms: Vec<Arc<str>>) -> Vec<Ar
     rooms
 }
 
-/// What became of a connect that was admitted, for the metric.
+/// Returns the metric label for the outcome of an admitted connect.
 fn outcome(attached: &Result<InPlace, Unplaced>) -> &'static str {
     match attached {
         Ok((_, _, true)) => "recovered",
@@ -101,7 +101,7 @@ fn outcome(attached: &Result<InPlace, Unplaced>) -> &'static str {
 }
 
 impl Connecting {
-    /// Runs until the socket is in place and its queue drained, or the connect has failed.
+    /// Runs until the socket is attached and its queue is drained, or until the connect has failed.
     pub(crate) async fn run(self, auth: Option<Bytes>) {
         let brought = Brought::read(auth, &self.handshake);
         let subscriber = match brought.subscriber.clone() {
@@ -172,7 +172,8 @@ impl Connecting {
         }
     }
 
-    /// The rooms of the session that a client resumes, if its rights may take some away.
+    /// Returns the rooms of the resumed session, if the client's new rights may remove some of
+    /// them.
     fn rooms_at_stake(&self, applicant: &Applicant, earlier: Option<&Earlier>) -> Vec<Arc<str>> {
         let pid = earlier.and_then(|earlier| earlier.pid);
         let pid = pid.filter(|_| applicant.allowed.is_some());
@@ -185,8 +186,8 @@ impl Connecting {
         self.adapter.group_of(&self.namespace).look(at)
     }
 
-    /// Whether the client gets a `pid` and offsets: as it says or the application has decided, else
-    /// by what can be told of it.
+    /// Whether the client gets a `pid` and offsets. The application's setting and the client's
+    /// preference decide. Otherwise the detected client library does.
     fn is_recoverable(&self, brought: &Brought, recovery: Recovery) -> bool {
         let is_judged = self.session.client() != ClientKind::Unjudged;
         if brought.is_dart && is_judged && !self.session.client().takes_codes() {
@@ -201,8 +202,8 @@ impl Connecting {
         granted
     }
 
-    /// Checks the client's token, if it needs one, and asks the application; one that panics admits
-    /// nobody.
+    /// Authenticates the client, if tokens are configured, and then calls the handler. A panic in
+    /// the handler rejects the client.
     async fn admit(
         &self,
         request: &ConnectRequest<'_>,
@@ -230,7 +231,7 @@ impl Connecting {
         Ok((pass, decision))
     }
 
-    /// The socket is in place: runs its connection handler, then what waited.
+    /// Runs the connect handler of an attached socket, and then its queued events.
     pub(super) async fn in_place(self, (local, group, recovered): InPlace, kept: Kept) {
         self.session.mark_in_namespace();
         let slot = Arc::downgrade(&self.slot);
@@ -289,10 +290,10 @@ impl Connecting {
         }
         let group = self.adapter.group_of(&self.namespace);
         if applicant.allowed.is_some() && group.look(GroupState::feature_level) < LEVEL_OF_RIGHTS {
-            // Some node would leave the client in rooms that it has lost.
+            // An older node would keep the session in rooms that it may no longer be in.
             return Ok(Err(ResumeRefusal::Unknown));
         }
-        // Who comes back by name is told the pid by the verdict.
+        // A subscriber that resumes by name gets its real `pid` from the operation's result.
         let pid = earlier.pid.unwrap_or_else(|| self.adapter.entropy().pid());
         let resume = Resume {
             pid: pid.0.to_vec().into(),
@@ -364,15 +365,18 @@ impl Connecting {
             }
             (Attached::Refused(Refusal::TokenRevoked), _) => Err(Unplaced::TokenRevoked),
             (Attached::Refused(refusal), _) => {
-                tracing::warn!(?refusal, "apply refused a connect");
+                tracing::warn!(?refusal, "the state machine rejected a connect");
                 Err(Failure::Unavailable.into())
             }
             (Attached::NotRecovered(_), _) => Err(Failure::Unavailable.into()),
         }
     }
 
-    /// Submits until it is accepted, the deadline has passed or the client is gone: no leader
-    /// passes by itself. A socket that arrived is taken in any case, or its end would be nobody's.
+    /// Submits an operation, and retries while there is no leader, until the deadline passes or the
+    /// client disconnects.
+    ///
+    /// A socket that has already been attached is always returned. Otherwise no task would ever
+    /// disconnect it.
     pub(super) async fn until(
         &self,
         deadline: Instant,
@@ -389,7 +393,7 @@ impl Connecting {
                 _ = self.session.closed() => None,
                 () = tokio::time::sleep_until(deadline) => None,
             };
-            // Closed first: from here on the fan-out knows that nobody waits.
+            // Close before the last check, so that the fan-out knows that no receiver is waiting.
             attached.close();
             let attached = answered
                 .or_else(|| attached.try_recv().ok())
@@ -424,12 +428,12 @@ impl Connecting {
         }
     }
 
-    /// Who it says to be, where its token is not taken.
+    /// Returns the unverified `sub` of a rejected client's token.
     fn claimed(&self, auth: &Value) -> Option<String> {
         self.guard.as_ref()?.claimed(auth, &self.handshake)
     }
 
-    /// What a client gets instead of a socket.
+    /// Rejects the client or closes its transport, depending on the error.
     fn turn_away(&self, unplaced: &Unplaced, who: Option<String>) {
         match *unplaced {
             Unplaced::NamespacesFull(limit) => {
@@ -451,13 +455,13 @@ impl Connecting {
         let messages = rejection.messages(self.adapter.parser(), &self.namespace);
         self.slot.fail();
         if self.session.try_push(&Frames::of(messages)).is_err() {
-            tracing::debug!("a refused client was gone before it was told");
+            tracing::debug!("a rejected client disconnected before the error was sent");
         }
     }
 }
 
 impl Rejection {
-    /// Remembers to whom it was said.
+    /// Records the rejection in the list of denials.
     pub(super) fn note(&self, namespace: &str, who: Option<String>) {
         let code = self.data.as_ref().and_then(|data| data["code"].as_str());
         let asker = denials::Asker {
@@ -469,7 +473,7 @@ impl Rejection {
         denials::note(Refused::Connect, asker, code, &self.message);
     }
 
-    /// The CONNECT_ERROR that tells a client.
+    /// Encodes the rejection as a CONNECT_ERROR packet.
     pub(super) fn messages(&self, parser: Parser, namespace: &str) -> Messages {
         let data = self.data.as_ref().map(ToString::to_string);
         let data = data.as_ref().map(String::as_bytes);

@@ -7,45 +7,52 @@ use super::handler::Admission;
 use crate::auth::jwt::Claims;
 use roomcast_core::ids::SocketId;
 
-/// What the node knows of a client that connects, beside what that says itself.
+/// What the node has established about a connecting client. Passed to [`Handler::decide_with`].
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Known<'a> {
-    /// What its token says, if it was checked.
+    /// The claims of the client's verified token. `None` for a guest, or if the node does not check
+    /// tokens.
     pub claims: Option<&'a Claims>,
-    /// The id that its socket will have, as far as this node can tell.
+    /// The ID that the client's socket is expected to get.
     pub socket: Option<SocketId>,
 }
 
-/// What a handler decides about a client.
+/// The result of admitting a client: who it is, and which rooms it is in.
+///
+/// Start from `Decision::default()` or convert an [`Admission`] with `into()`, and then set the
+/// fields that you need.
 #[derive(Debug, Clone, Default)]
 pub struct Decision {
-    /// Who it is.
+    /// The client's identity, data and recovery mode.
     pub admission: Admission,
-    /// Rooms that a new session is in from its first moment.
+    /// The rooms that a new session starts in.
     pub rooms: Vec<String>,
-    /// What a session that is resumed may stay in; `None`: everything. It leaves other rooms in the
-    /// same step, and gets nothing more of them; those into which the server put it are kept.
+    /// The rooms that a recovered session may stay in, or `None` for all.
+    ///
+    /// The session leaves its other rooms as part of the recovery, and gets no further events from
+    /// them. Rooms that the server joined it to are kept.
     pub may_stay: Option<RoomSet>,
-    /// The program outside that has decided.
+    /// The backend that made the decision.
     pub(crate) served_by: Option<ServedBy>,
 }
 
-/// The program outside that a socket is bound to: kept beside its connection, and taken along when
-/// that moves.
+/// The backend that a socket is bound to. It is stored with the connection, and moves with it to
+/// another node.
 #[derive(Debug, Clone)]
 pub(crate) struct ServedBy {
-    /// By the id of its stream.
+    /// The ID of the backend's stream.
     pub(crate) backend: Arc<str>,
-    /// The id under which it has let the client in; `None` once it knows that the socket is there.
+    /// The socket ID under which the backend admitted the client. `None` after the backend has been
+    /// told that the socket is connected.
     pub(crate) admitted: Option<SocketId>,
 }
 
-/// Rooms by their names.
+/// A set of rooms, given by exact names and by prefixes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RoomSet {
-    /// These.
+    /// Exact room names.
     pub names: Vec<String>,
-    /// Every room whose name begins so.
+    /// Prefixes. Every room whose name starts with one of them is in the set.
     pub beginnings: Vec<String>,
 }
 

@@ -1,5 +1,6 @@
-//! What an application keeps by type: beside one connection, or for all of its handlers. It stays
-//! in this process, and never gets into the log.
+//! Values that an application stores by type, per connection or for all handlers.
+//!
+//! They stay in this process and are never written to the log.
 
 use std::any::type_name;
 use std::fmt;
@@ -13,7 +14,7 @@ use super::pass::Pass;
 use crate::adapter::Adapter;
 use roomcast_core::limits;
 
-/// Values by their types, one of each, beside one connection of a socket; see
+/// A type map that holds one value per type for one connection of a socket. See
 /// [`crate::Socket::extensions`].
 #[derive(Default)]
 pub struct Extensions(Mutex<http::Extensions>);
@@ -25,38 +26,40 @@ impl fmt::Debug for Extensions {
 }
 
 impl Extensions {
-    /// Keeps a value, and gives the one of its type that was there. What changes is best kept as an
-    /// `Arc` of a lock or of an atomic number.
+    /// Stores a value, and returns the previous value of that type.
+    ///
+    /// [`Extensions::get`] returns a clone, so wrap mutable state in an `Arc` with a lock or an
+    /// atomic.
     pub fn insert<T: Clone + Send + Sync + 'static>(&self, value: T) -> Option<T> {
         self.0.lock().insert(value)
     }
 
-    /// The value of a type.
+    /// Returns a clone of the value of type `T`.
     #[must_use]
     pub fn get<T: Clone + Send + Sync + 'static>(&self) -> Option<T> {
         self.0.lock().get().cloned()
     }
 
-    /// Takes the value of a type out.
+    /// Removes and returns the value of type `T`.
     pub fn remove<T: Clone + Send + Sync + 'static>(&self) -> Option<T> {
         self.0.lock().remove()
     }
 }
 
-/// What is kept of a socket for the life of its connection. `Debug` shows nothing of it: there may
-/// be tokens.
+/// A socket's local state for the lifetime of its connection. `Debug` hides it, because it may
+/// contain tokens.
 #[derive(Default)]
 pub(crate) struct Kept {
-    /// The client's `auth` as JSON, `pid` and `offset` taken out; empty when it was too long. As
-    /// values it may take twenty times as much.
+    /// The client's `auth` without `pid` and `offset`, or empty if it was too long. It is stored as
+    /// JSON text, which can be twenty times smaller than a `Value`.
     auth: Bytes,
-    /// The same for whoever has asked for it.
+    /// `auth`, parsed on first use.
     read: OnceLock<Value>,
-    /// Its client's token, where the node checks them.
+    /// The client's token, if the node checks tokens.
     pub(super) pass: Option<Arc<Pass>>,
-    /// Rooms that its session was in before this resume, and may not be in any more.
+    /// The rooms that this resume removed the session from.
     pub(super) lost: Box<[Arc<str>]>,
-    /// The application's.
+    /// The application's values.
     pub(crate) extensions: Extensions,
 }
 
@@ -69,7 +72,10 @@ impl Kept {
         if auth.len() <= limits::AUTH_BYTES_KEPT_MAX {
             kept.auth = Bytes::copy_from_slice(auth);
         } else {
-            tracing::debug!(bytes = auth.len(), "a client's auth is too long to be kept");
+            tracing::debug!(
+                bytes = auth.len(),
+                "a client's auth is too long to be stored"
+            );
         }
         kept
     }
@@ -90,7 +96,7 @@ impl fmt::Debug for Kept {
     }
 }
 
-/// The state of this type that the application was started with.
+/// Returns the application state of type `T`.
 pub(super) fn state<T: Clone + Send + Sync + 'static>(adapter: &Adapter) -> T {
     let application = adapter.server_events().application();
     let state = application.and_then(|application| application.state().get().cloned());

@@ -1,5 +1,6 @@
-//! A namespace's events and what becomes of its sockets, each exactly once, in the log's order,
-//! from an offset on: read from this node's replica and its log at the pace of whoever reads.
+//! Streams a namespace's events and socket lifecycle records, exactly once and in log order.
+//!
+//! The stream is read from this node's replica and log, at the pace of the consumer.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,19 +19,23 @@ use roomcast_state::{
     Event, FollowCursor, FollowItem, FollowPage, FollowQuery, GroupState, LifecycleRecord,
 };
 
-/// What to follow; by default everything in the namespace, from now on.
+/// The options of [`Io::follow`]. The default streams everything in the namespace, starting now.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FollowOptions {
-    /// Only what concerns these rooms; none: the whole namespace. That is what is published to one
-    /// of them (to the whole namespace is not, as in a room's history), who joins and leaves them,
-    /// what becomes of their members while they are members, and all of a socket whose own room is
-    /// named. At most [`limits::FOLLOW_ROOMS_MAX`].
+    /// Restricts the stream to these rooms. An empty list means the whole namespace. At most
+    /// [`limits::FOLLOW_ROOMS_MAX`] rooms are allowed.
+    ///
+    /// The stream then contains:
+    /// - events published to one of the rooms, but not events published to the whole namespace;
+    /// - joins and leaves of the rooms;
+    /// - the lifecycle of sockets while they are members;
+    /// - everything about a socket whose private room is listed.
     pub rooms: Vec<String>,
-    /// Behind this offset; none: from now on.
+    /// Start after this offset. `None` starts now.
     pub after: Option<Offset>,
-    /// Events that are logged and replayed: not those that ask for answers.
+    /// Whether to include logged events. Events that request acknowledgements are never included.
     pub events: bool,
-    /// What becomes of sockets.
+    /// Whether to include the lifecycle records of sockets.
     pub lifecycle: bool,
 }
 
@@ -45,37 +50,42 @@ impl Default for FollowOptions {
     }
 }
 
-/// One thing that happened.
+/// One item of a [`Follow`] stream.
 #[derive(Debug, Clone)]
 pub struct Followed {
-    /// Where it stands in the log. Who goes on behind it has missed nothing if it was the last of
-    /// its offset: one entry of the log may end many sessions.
+    /// The item's offset in the log.
+    ///
+    /// Several items can share an offset, because one log entry can end many sessions. Resuming
+    /// after this offset misses nothing only if `last` is true.
     pub offset: Offset,
-    /// Nothing more has this offset.
+    /// Whether this is the last item with this offset.
     pub last: bool,
-    /// What it was.
+    /// The item's content.
     pub what: What,
 }
 
-/// What a follower is told.
+/// The content of a [`Followed`] item.
 #[derive(Debug, Clone)]
 pub enum What {
-    /// An event.
+    /// A published event.
     Event(Event),
-    /// What became of a socket.
+    /// A change in a socket's lifecycle.
     Lifecycle(Arc<LifecycleRecord>),
-    /// Something between where the follower was and here is not kept any more. Who keeps a list
-    /// reads it anew (`fetch_sockets`, `members`) and goes on from here: what follows ends where
-    /// the list was read, whatever of it the list has already. Comes first, or later when the
-    /// follower has not kept up.
+    /// Some items before this offset are no longer retained.
+    ///
+    /// A consumer that maintains a list should read it again (`fetch_sockets`, `members`) and
+    /// continue from here. The next items may repeat changes that the new list already has. A gap
+    /// comes as the first item, or later if the consumer falls behind.
     Gap,
-    /// Nothing: everything up to here has been told. Comes first when no gap does, and then now and
-    /// again.
+    /// A progress marker: everything up to this offset has been delivered. It comes as the first
+    /// item unless a gap does, and periodically after that.
     Mark,
 }
 
-/// A follower, made by [`Io::follow`]. It holds one page at most, and a place among the
-/// [`limits::FOLLOWERS_MAX`] of its node until it is dropped.
+/// A stream of a namespace's events and lifecycle records, created by [`Io::follow`].
+///
+/// It buffers at most one page. Until it is dropped, it counts towards the node's limit of
+/// [`limits::FOLLOWERS_MAX`] streams.
 #[derive(Debug)]
 pub struct Follow {
     group: Arc<Group>,
@@ -83,20 +93,20 @@ pub struct Follow {
     options: FollowOptions,
     /// The epoch of the log that `cursor` points into.
     epoch: u64,
-    /// How far it has been told, with what waits in `items`; nothing before it has started.
+    /// The read position, including the buffered `items`. `None` before the stream has started.
     cursor: Option<FollowCursor>,
-    /// The rest of a page.
+    /// The rest of the current page.
     items: VecDeque<Followed>,
-    /// The index of the last entry applied.
+    /// The index of the last applied entry.
     applied: watch::Receiver<u64>,
-    /// When it is told again that nothing happens.
+    /// When the next progress marker is due.
     mark_at: Instant,
     _place: Place,
 }
 
-/// One follower of this node.
+/// Counts one stream towards the node's limit.
 #[derive(Debug)]
-struct Place(#[expect(dead_code, reason = "its end gives the place back")] OwnedSemaphorePermit);
+struct Place(#[expect(dead_code, reason = "dropping it releases the permit")] OwnedSemaphorePermit);
 
 impl Place {
     fn new(permit: OwnedSemaphorePermit) -> Self {
@@ -112,8 +122,10 @@ impl Drop for Place {
 }
 
 impl Io {
-    /// Follows the namespace: [`Follow::next`] gives one thing after another. Any node tells the
-    /// same, and goes on from any offset that any node has told.
+    /// Streams the namespace's events and socket lifecycle records in log order.
+    ///
+    /// Call [`Follow::next`] for each item. Every node yields the same items, so a stream can
+    /// resume on any node from an offset that another node returned.
     ///
     /// ```no_run
     /// # async fn example(io: roomcast::Io) -> Result<(), roomcast::OperationError> {
@@ -130,8 +142,8 @@ impl Io {
     /// ```
     ///
     /// # Errors
-    /// `Overloaded` when this node has as many followers as it may have; `Invalid` with too many
-    /// rooms.
+    /// `Overloaded` if this node has reached its limit of streams. `Invalid` if the options list
+    /// too many rooms.
     pub fn follow(&self, options: FollowOptions) -> Result<Follow, OperationError> {
         if options.rooms.len() > limits::FOLLOW_ROOMS_MAX {
             return Err(OperationError::Invalid);
@@ -156,12 +168,11 @@ impl Io {
 }
 
 impl Follow {
-    /// The next thing that happened, or will happen. May be dropped and called again at any time:
-    /// nothing is lost.
+    /// Waits for the next item. This method is cancel safe: dropping its future loses no item.
     ///
     /// # Errors
-    /// `Unavailable` when this node lags behind the start for too long, or when neither it nor a
-    /// peer can read the next events: another node may, from the last offset told.
+    /// `Unavailable` if this node lags behind the start offset for too long, or if neither it nor a
+    /// peer can read the next events. Retry on another node from the last offset received.
     pub async fn next(&mut self) -> Result<Followed, OperationError> {
         loop {
             if let Some(followed) = self.items.pop_front() {
@@ -174,7 +185,7 @@ impl Follow {
             self.applied.mark_unchanged();
             let view = self.group.view();
             if view.epoch() != Some(self.epoch) {
-                // This gateway now has the state of a restored log.
+                // This gateway has switched to the state of a restored log.
                 return Err(OperationError::Unavailable);
             }
             match view.follow_page(&self.query(), cursor) {
@@ -208,7 +219,7 @@ impl Follow {
         }
     }
 
-    /// Finds where it begins, and says so.
+    /// Finds the start position, and queues the initial marker or gap.
     async fn start(&mut self) -> Result<(), OperationError> {
         let group = &self.group;
         let founded = self.applied.wait_for(|_| group.epoch() != 0);
@@ -224,7 +235,8 @@ impl Follow {
                 }
                 Some(Position::new(after.index, after.op))
             }
-            // Of another log, or later than the backup that this log was restored from.
+            // The offset belongs to another log, or is later than the backup that this log was
+            // restored from.
             Some(_) => None,
             None => Some(self.group.view().position()),
         };
@@ -257,9 +269,9 @@ impl Follow {
         });
     }
 
-    /// Waits until there is more than `told`, or until it is time to say that there is not.
+    /// Waits for entries after `told`, or queues a progress marker when one is due.
     async fn wait(&mut self, told: Position) -> Result<(), OperationError> {
-        // What concerns others may come without a pause, and is no reason to say nothing.
+        // Unrelated entries may arrive continuously, and must not delay the marker.
         if Instant::now() < self.mark_at {
             let more = tokio::time::timeout_at(self.mark_at, self.applied.changed());
             match more.await {
@@ -273,7 +285,7 @@ impl Follow {
         Ok(())
     }
 
-    /// A page with its events; nothing when they are not kept any more, so that there is a gap.
+    /// Loads the events of a page. Returns `None` if they are no longer retained, which is a gap.
     async fn read(
         &self,
         items: Vec<FollowItem>,
@@ -290,7 +302,8 @@ impl Follow {
                     if matches!(now, FollowPage::Gap(_)) {
                         return Ok(None);
                     }
-                    tracing::warn!(group = self.group.id, %error, "a follower cannot be told");
+                    tracing::warn!(group = self.group.id, %error,
+                        "cannot read events for a follow stream");
                     return Err(OperationError::Unavailable);
                 }
             }
@@ -303,7 +316,7 @@ impl Follow {
             let last = items.peek().map_or(!is_split, |next| next.position() != at);
             let what = match item {
                 FollowItem::Record(record) => What::Lifecycle(record),
-                FollowItem::Event(_) => What::Event(events.next().expect("one for each position")),
+                FollowItem::Event(_) => What::Event(events.next().expect("one event per position")),
             };
             let offset = offset(self.epoch, at);
             followed.push_back(Followed { offset, last, what });

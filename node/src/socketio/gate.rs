@@ -1,4 +1,4 @@
-//! What an application says to a client before that has a session, as `allowRequest` of Socket.IO.
+//! The application's handshake filter, equivalent to Socket.IO's `allowRequest`.
 
 use std::fmt;
 use std::future::Future;
@@ -15,7 +15,7 @@ use roomcast_engine::{Denied, Forbidden, Handshake, Refused};
 
 type Allow = dyn Fn(Handshake) -> BoxFuture<'static, Result<HeaderMap, Forbidden>> + Send + Sync;
 
-/// Asks the application about each handshake.
+/// A filter that accepts or rejects each Engine.IO handshake, before a connection exists.
 #[derive(Clone)]
 pub struct Gate(Arc<Allow>);
 
@@ -26,7 +26,8 @@ impl fmt::Debug for Gate {
 }
 
 impl Gate {
-    /// `allow` gives the headers of the answer, or refuses.
+    /// Creates a filter from a function that returns extra response headers, or rejects the
+    /// handshake.
     pub fn new<F, R>(allow: F) -> Self
     where
         F: Fn(Handshake) -> R + Send + Sync + 'static,
@@ -35,7 +36,7 @@ impl Gate {
         Self(Arc::new(move |handshake| allow(handshake).boxed()))
     }
 
-    /// The answer. One that does not come passes by itself; a panic admits nobody.
+    /// Runs the filter. A timeout is a temporary failure, and a panic rejects the client.
     pub(super) async fn ask(&self, handshake: &Handshake) -> Result<HeaderMap, Denied> {
         let asked = caught("allow", (self.0)(handshake.clone()));
         match timeout(limits::ALLOW_DEADLINE, asked).await {
@@ -45,7 +46,7 @@ impl Gate {
             })),
             Err(_) => Err(Denied::Refused(Refused {
                 retry_after_s: limits::RETRY_AFTER_S,
-                reason: "the application has not answered in time".to_owned(),
+                reason: "the application's handshake filter timed out".to_owned(),
             })),
         }
     }

@@ -11,18 +11,19 @@ use crate::auth::jwt::{EXPIRED, Unproven};
 use crate::auth::tokens::{Tokens, Unverified, Verified};
 use roomcast_engine::Handshake;
 
-/// Whether a namespace lets clients in without a token.
+/// Whether a namespace admits clients without a token.
 type TakesGuests = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
-/// Checks clients' tokens.
+/// Decides whether a connecting client needs a token, and verifies it. Runs before the
+/// application's handler.
 #[derive(Clone)]
 pub(crate) struct Guard {
     tokens: Arc<Tokens>,
     takes_guests: TakesGuests,
-    /// How long a connection lives at least after its token was checked, however short the token's
-    /// own life is; `None`: no connection ends for its token.
+    /// The minimum lifetime of a connection after its token was verified, however soon the token
+    /// expires. With `None`, token expiry never closes a connection.
     recheck: Option<Duration>,
-    /// A namespace that checks who comes by itself.
+    /// A namespace that authenticates its clients itself.
     left_alone: Option<Arc<str>>,
 }
 
@@ -48,7 +49,7 @@ impl Guard {
         }
     }
 
-    /// The same, but for one namespace.
+    /// Exempts one namespace from authentication.
     pub(crate) fn leaving_alone(self, namespace: Option<String>) -> Self {
         let left_alone = namespace.map(Arc::from);
         Self { left_alone, ..self }
@@ -58,9 +59,11 @@ impl Guard {
         self.recheck
     }
 
-    /// What the client's token says; `None` for a guest where guests are let in. On a connection
-    /// that `is_old`, what came with its handshake may have expired meanwhile: a new one brings the
-    /// cookie or header of now.
+    /// Returns the client's verified token, or `None` for a guest that may connect.
+    ///
+    /// `is_old` says that the connection has already been in a namespace. The token in its
+    /// handshake may have expired since then. Such a client is asked to reconnect, which sends its
+    /// current cookie or header.
     pub(super) async fn admit(
         &self,
         request: &ConnectRequest<'_>,
@@ -88,7 +91,8 @@ impl Guard {
         }
     }
 
-    /// Who a client says to be whose token is not taken: to be shown to operators, never believed.
+    /// Returns the unverified `sub` of a client's token. It may be shown to operators but must
+    /// never be trusted.
     pub(super) fn claimed(&self, auth: &Value, handshake: &Handshake) -> Option<String> {
         let token = self.tokens.of_connect(auth, handshake).ok()??;
         Unproven::read(&token)

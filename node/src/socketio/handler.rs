@@ -53,117 +53,124 @@ pub trait Handler: Send + Sync + 'static {
         self.decide(request).await.map(Decision::from)
     }
 
-    /// The client has brought a fresh token: [`Socket::claims`] may have changed. By default
-    /// nothing.
+    /// Called after the client has sent a fresh token, so [`Socket::claims`] may have changed. The
+    /// default does nothing.
     async fn on_renewed(&self, socket: &Socket) {
         let _: &Socket = socket;
     }
 
-    /// The socket is live. `socket.recovered()` tells a resume from a new one.
+    /// Called when the socket has connected, before its first event. [`Socket::recovered`] tells
+    /// whether it continues a previous session.
     async fn on_connect(&self, socket: &Socket);
 
-    /// An event of the client; `ack` when it asked for an answer.
+    /// Called for each event from the client. `ack` is present if the client requested an
+    /// acknowledgement.
     async fn on_event(&self, socket: &Socket, event: Event, ack: Option<Ack>);
 
-    /// The socket's transport is gone or the socket was disconnected; `reason` in Socket.IO's
-    /// words.
+    /// Called when the socket's transport has closed or the socket was disconnected. `reason` is
+    /// one of Socket.IO's disconnect reasons.
     async fn on_disconnect(&self, socket: &Socket, reason: &str);
 
-    /// A session of the namespace has ended while it was away: its resume window ran out, or a
-    /// limit of a durable subscriber. One node of the cluster is told, at most once: its end or an
-    /// overload loses it. Who must not miss one follows the lifecycle: see [`Io::follow`]. By
-    /// default nothing.
+    /// Called when a disconnected session has ended, because its recovery window ran out or its
+    /// durable subscriber reached a limit. The default does nothing.
+    ///
+    /// It is called on one node of the cluster, at most once. The call is lost if that node stops
+    /// or is overloaded. To see every expiry, use [`Io::follow`].
     async fn on_expire(&self, io: &Io, session: ExpiredSession) {
         let _: (&Io, ExpiredSession) = (io, session);
     }
 
-    /// An event of the application on another node: see [`Io::server_side_emit`].
+    /// Called for an event that the application on another node sent with [`Io::server_side_emit`].
     ///
     /// # Errors
-    /// Why it was refused; by default, that nobody handles it.
+    /// The error to send back. The default rejects every event with `unknown_event`.
     async fn on_server_event(&self, io: &Io, event: Event) -> Outcome {
         let _: &Io = io;
         Err(Refusal::new(
             Code::UnknownEvent,
-            format!("there is no event {:?} here", event.name),
+            format!("unknown event {:?}", event.name),
         ))
     }
 }
 
-/// A session that ended while it was away.
+/// A session that ended while its client was disconnected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExpiredSession {
-    /// Its socket's id.
+    /// The socket's ID.
     pub id: String,
-    /// Its namespace, with the leading slash.
+    /// The namespace, with its leading slash.
     pub namespace: String,
-    /// Who it was, when the application said so.
+    /// The identity that the session was admitted with, if any.
     pub identity: Option<String>,
-    /// The data that the application gave it.
+    /// The data that the application attached to the session.
     pub data: Option<Value>,
 }
 
-/// A client that wants to connect to a namespace.
+/// A client's request to connect to a namespace.
 #[derive(Debug)]
 pub struct ConnectRequest<'a> {
-    /// Namespace, with its leading slash.
+    /// The namespace, with its leading slash.
     pub namespace: &'a str,
-    /// The client's `auth`, `pid` and `offset` taken out.
+    /// The client's `auth` object, without `pid` and `offset`. The client controls its content.
     pub auth: &'a Value,
     /// The Engine.IO handshake.
     pub handshake: &'a Arc<Handshake>,
 }
 
-/// Who a client is, as the application says.
+/// The identity and settings that the application assigns to an admitted client.
 #[derive(Debug, Clone, Default)]
 pub struct Admission {
-    /// Its identity, when it has one.
+    /// The client's identity, such as a user ID. A session can be recovered only with the same
+    /// identity.
     pub identity: Option<String>,
-    /// JSON that member lists show.
+    /// JSON data that member lists show.
     pub data: Option<Value>,
-    /// Whether the client may resume.
+    /// Whether the client may recover its session after a disconnect.
     pub recovery: Recovery,
 }
 
-/// Whether a client gets a `pid` and offsets to resume with.
+/// Which clients get a `pid` and offsets, with which they can recover their session.
+///
+/// The offset is sent as an extra last argument of each logged event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Recovery {
-    /// If it can use them, as far as its handshake tells, unless it says otherwise: JavaScript's
-    /// clients can, and ours. `docs/clients.md` has the others.
+    /// Clients that ask for recovery, and clients whose handshake shows that they support it,
+    /// unless they decline. The JavaScript and Roomcast clients support it. `docs/clients.md`
+    /// covers the others.
     #[default]
     Offered,
-    /// If it asks for it: handlers that count their arguments see the ones that were sent. A stock
-    /// client asks with `auth: {recovery: true}` or with `recovery=1` in its query.
+    /// Only clients that ask, with `auth: {recovery: true}` or with `recovery=1` in the query.
+    /// Other clients receive exactly the arguments that were sent.
     OptIn,
-    /// Never: its handlers see exactly the arguments that were sent.
+    /// No client. All clients receive exactly the arguments that were sent.
     Off,
-    /// Whatever client it is, unless it declines.
+    /// Every client that does not decline, whatever its library.
     Always,
 }
 
 /// Why a client was not admitted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Unadmitted {
-    /// For good: its client is told by a CONNECT_ERROR.
+    /// A permanent rejection. The client gets a CONNECT_ERROR and does not retry automatically.
     #[error(transparent)]
     Rejected(#[from] Rejection),
-    /// For now: its transport is closed, so that its client comes again.
-    #[error("nobody can decide now")]
+    /// A temporary failure. The transport is closed, and the client reconnects automatically.
+    #[error("the connect cannot be decided now")]
     Later,
 }
 
-/// A refused connect.
+/// The rejection of a connect. The client receives it as a `connect_error` event.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Rejection {
-    /// For the client's `connect_error`.
+    /// The error's `message`.
     pub message: String,
-    /// Its `data`, if any.
+    /// The error's `data`, if any.
     pub data: Option<Value>,
 }
 
 impl Rejection {
-    /// A refusal with words alone.
+    /// Creates a rejection with a message and no data.
     pub fn new(message: impl Into<String>) -> Self {
         Self {
             message: message.into(),
@@ -171,20 +178,21 @@ impl Rejection {
         }
     }
 
-    /// The same with `data` for the client's program.
+    /// Adds machine-readable `data` for the client.
     #[must_use]
     pub fn with_data(mut self, data: Value) -> Self {
         self.data = Some(data);
         self
     }
 
-    /// What a client gets whose admission failed: nothing about the inside.
+    /// The rejection for an internal failure. It reveals no details.
     pub(crate) fn internal() -> Self {
         Self::new("internal error")
     }
 }
 
-/// What layers that box their errors let through: ours as it was, anything else for the log only.
+/// Unwraps a boxed [`Rejection`] from a `tower` layer. Any other error is logged, and the client
+/// gets "internal error".
 impl From<tower::BoxError> for Rejection {
     fn from(error: tower::BoxError) -> Self {
         match error.downcast::<Self>() {
@@ -197,28 +205,28 @@ impl From<tower::BoxError> for Rejection {
     }
 }
 
-/// An event a client sent.
+/// An event from a client.
 #[derive(Debug, Clone)]
 pub struct Event {
-    /// Its name.
+    /// The event's name.
     pub name: String,
-    /// The arguments after the name, each as the client's own JSON text.
+    /// The arguments after the name, each as the JSON text that the client sent.
     pub args: Vec<Bytes>,
     /// Binary attachments, in the order of their placeholders.
     pub attachments: Vec<Bytes>,
 }
 
 impl Event {
-    /// Reads its arguments as a handler takes them: a tuple is several, anything else the first
-    /// one.
+    /// Deserializes the arguments. A tuple reads several arguments, and any other type reads the
+    /// first.
     ///
     /// # Errors
-    /// What is wrong with them, for the client.
+    /// If the arguments do not match `T`. The message is suitable for the client.
     pub fn read<T: DeserializeOwned>(&self) -> Result<T, ArgumentError> {
         arguments::read(&self.args, &self.attachments)
     }
 
-    /// A JSON array, another name first.
+    /// Encodes the event as a JSON array with a different name.
     pub(super) fn renamed(&self, name: &str) -> Bytes {
         let name = Bytes::from(Value::from(name).to_string());
         let args = self.args.iter().cloned();
@@ -226,5 +234,5 @@ impl Event {
     }
 }
 
-/// The handlers of a namespace, shared by its sockets.
+/// A namespace's handler, shared by its sockets.
 pub type SharedHandler = Arc<dyn Handler>;

@@ -1,4 +1,4 @@
-//! The whole cluster, as the server sees it: tied to a namespace, to no socket.
+//! The server-side handle of a namespace.
 
 use std::sync::Arc;
 
@@ -11,7 +11,10 @@ use super::operation::Operation;
 use super::target::{Origin, Rooms, Target};
 use crate::adapter::{Adapter, Group};
 
-/// A namespace of the whole cluster; cheap to clone. [`crate::Server::io`] gives that of `/`.
+/// A handle to one namespace across the whole cluster, like `io.of(name)` in Socket.IO.
+///
+/// Use it to emit events and to manage sockets on any node. [`crate::Server::io`] returns the
+/// handle for `/`. It is cheap to clone.
 ///
 /// ```no_run
 /// # async fn example(io: roomcast::Io) -> Result<(), roomcast::OperationError> {
@@ -32,43 +35,43 @@ impl Io {
         Self { adapter, namespace }
     }
 
-    /// The same cluster, another namespace; `namespace` begins with a slash.
+    /// Returns the handle for another namespace. `namespace` must start with a slash.
     #[must_use]
     pub fn of(&self, namespace: &str) -> Self {
         Self::new(Arc::clone(&self.adapter), namespace.into())
     }
 
-    /// Its namespace, with the leading slash.
+    /// Returns the namespace's name, with its leading slash.
     #[must_use]
     pub fn namespace(&self) -> &str {
         &self.namespace
     }
 
-    /// What the application was started with: see [`crate::ServerBuilder::state`].
+    /// Returns the application state of type `T`. See [`crate::ServerBuilder::state`].
     ///
     /// # Panics
-    /// When nothing of this type was given to it.
+    /// If no state of this type was registered.
     #[must_use]
     pub fn state<T: Clone + Send + Sync + 'static>(&self) -> T {
         extensions::state(&self.adapter)
     }
 
-    /// Events to rooms; the name of a socket's own room is its id.
+    /// Selects the sockets in these rooms. Pass a socket's ID to select that socket.
     pub fn to(&self, rooms: impl Rooms) -> Broadcast {
         self.everyone().to(rooms)
     }
 
-    /// Events to every socket of the namespace that is in none of these rooms.
+    /// Selects every socket of the namespace that is in none of these rooms.
     pub fn except(&self, rooms: impl Rooms) -> Broadcast {
         self.everyone().except(rooms)
     }
 
-    /// Events to every socket of the namespace.
+    /// Selects every socket of the namespace.
     pub fn everyone(&self) -> Broadcast {
         self.publish(Target::default())
     }
 
-    /// Events to any target.
+    /// Selects the sockets that match a [`Target`].
     pub fn publish(&self, target: Target) -> Broadcast {
         let origin = Origin {
             adapter: Arc::clone(&self.adapter),
@@ -79,22 +82,22 @@ impl Io {
         Broadcast::new(origin, target)
     }
 
-    /// As [`Broadcast::volatile`], to every socket of the namespace.
+    /// Selects every socket of the namespace for a volatile event. See [`Broadcast::volatile`].
     pub fn volatile(&self) -> Unlogged {
         self.everyone().volatile()
     }
 
-    /// As [`Broadcast::local`], to every socket of the namespace on this node.
+    /// Selects the namespace's sockets on this node for a volatile event. See [`Broadcast::local`].
     pub fn local(&self) -> Unlogged {
         self.everyone().local()
     }
 
-    /// Emits an event to every socket of the namespace: see [`Broadcast::emit`].
+    /// Emits an event to every socket of the namespace. See [`Broadcast::emit`].
     pub fn emit<A: Serialize>(&self, name: &str, args: A) -> Operation {
         self.everyone().emit(name, args)
     }
 
-    /// Passes an event on to every socket of the namespace: see [`Broadcast::emit_event`].
+    /// Forwards a received event to every socket of the namespace. See [`Broadcast::emit_event`].
     pub fn emit_event(&self, name: &str, event: Event) -> Operation {
         self.everyone().emit_event(name, event)
     }

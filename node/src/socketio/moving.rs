@@ -1,5 +1,7 @@
-//! A client whose session moves between nodes: what the old node gives up, and how the new one goes
-//! on. Each socket is a resume whose offset the server itself knows; its client notices nothing.
+//! Moves a connection's sockets from one node to another.
+//!
+//! The old node freezes the sockets and serializes their state. The new node resumes each socket
+//! from the offset that the old node reported. The client notices nothing.
 
 use std::iter::repeat;
 use std::net::SocketAddr;
@@ -34,7 +36,7 @@ use roomcast_engine::moving::{Adopted, Departed, Left};
 use roomcast_engine::{ClientKind, CloseReason, Handshake, SessionHandle};
 
 impl Client {
-    /// Waits until nothing is under way for any socket, then stops them all.
+    /// Waits until no socket has work in progress, then freezes all sockets and serializes them.
     pub(super) async fn leave(&mut self) -> Option<Departed> {
         while !self.has_nothing_under_way() {
             tokio::time::sleep(limits::MOVE_SETTLE_STEP).await;
@@ -47,7 +49,7 @@ impl Client {
             let socket = slot.socket()?;
             let Some(frozen) = socket.local.freeze(socket.group.fanned_out()) else {
                 if !left.sockets.is_empty() {
-                    // Something began between two sockets: the stopped ones have no way back.
+                    // Work started after some sockets were frozen, and freezing cannot be undone.
                     self.session.close(CloseReason::Fenced);
                 }
                 return None;
@@ -69,12 +71,13 @@ impl Client {
         })
     }
 
-    /// Whether nothing is under way for any socket that only this node can finish.
+    /// Whether no socket has work in progress that only this node can finish.
     pub(super) fn has_nothing_under_way(&self) -> bool {
         self.slots.all().iter().all(|slot| slot.is_quiet())
     }
 
-    /// The packet whose attachments are due, if any; the outer `None` when it cannot be told.
+    /// Returns the packet that still waits for attachments, if any. The outer `None` means that it
+    /// cannot be serialized.
     fn partial(&self) -> Option<Option<MovedPacket>> {
         if !self.decoder.is_pending() {
             return Some(None);
@@ -84,7 +87,7 @@ impl Client {
         Some(Some(MovedPacket { text, attachments }))
     }
 
-    /// Puts the packet whose attachments are due together again.
+    /// Restores the packet that still waits for attachments.
     fn assemble(&mut self, partial: MovedPacket) -> Option<()> {
         self.decoder.text(partial.text).ok()?;
         for attachment in partial.attachments {
@@ -94,7 +97,8 @@ impl Client {
     }
 }
 
-/// Sockets that were stopped here, until they are in place elsewhere.
+/// Sockets that are frozen here. Dropping this disconnects them, unless the new node has confirmed
+/// the move.
 #[derive(Debug, Default)]
 struct LeftSockets {
     sockets: Vec<Socket>,
@@ -109,14 +113,14 @@ impl Left for LeftSockets {
 impl Drop for LeftSockets {
     fn drop(&mut self) {
         for socket in &self.sockets {
-            // Refused by apply if it is in place elsewhere nevertheless.
+            // The state machine rejects this if the socket did attach on the new node.
             socket.group.disconnect(&socket.local, &Disconnection::Away);
         }
     }
 }
 
 impl Clients {
-    /// Goes on with a client that another node gave up.
+    /// Takes over a connection that another node has handed off.
     pub(super) fn adopt(self: &Arc<Self>, state: Bytes, session: SessionHandle) -> Option<Adopted> {
         let moved = MovedClient::decode(state).ok()?;
         session.set_client(ClientKind::numbered(moved.kind));
@@ -152,7 +156,7 @@ impl Clients {
 }
 
 impl Connecting {
-    /// Resumes a socket that moved here; says whether it is in place before its handler runs.
+    /// Resumes a socket that has moved here. Reports whether it attached before its handler runs.
     async fn arrive(self, mut socket: MovedSocket, place: oneshot::Sender<bool>) {
         let pass = socket.token.take().zip(self.guard.clone());
         let pass = pass.and_then(|(pass, guard)| token_from_wire(pass, guard));
@@ -167,12 +171,12 @@ impl Connecting {
         let placed = match attached {
             Attached::Socket { socket, recovered } => Some((socket, group, recovered)),
             other => {
-                tracing::debug!(?other, "a socket that moved cannot go on here");
+                tracing::debug!(?other, "cannot resume a socket that moved to this node");
                 None
             }
         };
         if place.send(placed.is_some()).is_err() {
-            tracing::trace!("the session ended before its sockets were in place");
+            tracing::trace!("the connection closed before its moved sockets were attached");
         }
         match placed {
             Some(placed) => self.in_place(placed, kept).await,
@@ -210,7 +214,7 @@ impl Connecting {
         let ids = moved.asked_ids.into_iter().map(Some).chain(repeat(None));
         let asked = moved.asked.into_iter().zip(ids);
         let asked = asked.map(|(request, id)| Asked {
-            // A node of the version before told its client the request itself.
+            // A node of the previous version used the request number as the acknowledgement ID.
             id: id.unwrap_or(request),
             request,
         });
@@ -299,8 +303,9 @@ fn handshake_from_wire(client: &MovedClient) -> Option<Handshake> {
 }
 
 impl Socket {
-    /// Whether its session goes on with a later connection, so that its end is not to be told. One
-    /// whose connection has moved to another node may still be lost on its way: the log says so.
+    /// Whether the session continues on a later connection, in which case this disconnect should
+    /// not be reported. A move to another node can still fail, so this waits for the outcome in the
+    /// log.
     pub(crate) async fn goes_on(&self, reason: &str) -> bool {
         let has_moved = reason == CloseReason::Moved.disconnect_reason();
         let deadline = Instant::now() + limits::OPERATION_DEADLINE;
@@ -310,7 +315,7 @@ impl Socket {
         self.is_superseded()
     }
 
-    /// Whether the log still takes it for connected here.
+    /// Whether the replicated state still has the socket connected here.
     fn is_undecided(&self) -> bool {
         let view = self.group.view();
         let session = view.session_by_id(&self.local.id);
@@ -319,7 +324,7 @@ impl Socket {
 }
 
 impl Slot {
-    /// Whether nothing is under way that only this node can finish.
+    /// Whether the slot has no work in progress that only this node can finish.
     fn is_quiet(&self) -> bool {
         self.is_over() || self.is_idle() && self.socket().is_some_and(|s| s.local.is_quiet())
     }

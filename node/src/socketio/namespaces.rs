@@ -1,4 +1,4 @@
-//! Which namespaces are open, and whose handlers serve them.
+//! The registry that maps namespace names to handlers.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,29 +8,30 @@ use super::guard::Guard;
 use super::handler::{Handler, SharedHandler};
 use roomcast_core::limits;
 
-/// Whether a namespace's name is one of those meant.
+/// A predicate on namespace names.
 type Pattern = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
-/// Opens namespaces while the node runs.
+/// Provides handlers for namespaces that are opened while the node runs.
 pub trait Opener: Send + Sync + 'static {
-    /// The handlers of a namespace that is served now, or will be again in a moment.
+    /// Returns the handler of a namespace that is being served, or will be again shortly.
     fn open(&self, name: &str) -> Option<SharedHandler>;
 
-    /// Those of a namespace that nobody else opens: somebody may still come and serve it.
+    /// Returns a fallback handler for a namespace that nothing else has opened, because a backend
+    /// may still come to serve it.
     fn open_at_last(&self, name: &str) -> Option<SharedHandler>;
 }
 
-/// Handlers by namespace. Nothing is open until it is allowed.
+/// The handlers of a node, by namespace. A namespace is closed unless it is opened explicitly.
 #[derive(Clone, Default)]
 pub struct Namespaces {
     exact: BTreeMap<String, SharedHandler>,
     opener: Option<Arc<dyn Opener>>,
-    /// In the order of their registration, in which they are tried.
+    /// Patterns in the order of registration, which is the order in which they are tried.
     matching: Vec<(Pattern, SharedHandler)>,
     every_other: Option<SharedHandler>,
-    /// What the handlers share.
+    /// The application state that all handlers share.
     state: http::Extensions,
-    /// Checks tokens, where that is configured.
+    /// Checks clients' tokens, if tokens are configured.
     guard: Option<Guard>,
 }
 
@@ -46,21 +47,23 @@ impl fmt::Debug for Namespaces {
 }
 
 impl Namespaces {
-    /// None is open.
+    /// Creates a registry with no open namespace.
     #[must_use]
     pub fn closed() -> Self {
         Self::default()
     }
 
-    /// Opens one namespace; `name` begins with a slash.
+    /// Opens one namespace. `name` must start with a slash.
     #[must_use]
     pub fn open(mut self, name: impl Into<String>, handler: impl Handler) -> Self {
         self.exact.insert(name.into(), Arc::new(handler));
         self
     }
 
-    /// Opens every namespace whose name, with its leading slash, `matches`: those not opened by
-    /// name are tried in the order of these calls. How many may exist is a setting of the cluster.
+    /// Opens every namespace for whose name, including the leading slash, `matches` returns true.
+    ///
+    /// Exact names take precedence, and patterns are tried in the order of these calls. A cluster
+    /// setting limits the number of namespaces.
     #[must_use]
     pub fn open_matching(
         mut self,
@@ -78,21 +81,21 @@ impl Namespaces {
         self
     }
 
-    /// What every handler gets by [`super::Socket::state`] and [`super::Io::state`].
+    /// Sets the state that [`super::Socket::state`] and [`super::Io::state`] return.
     #[must_use]
     pub fn with_state(mut self, state: http::Extensions) -> Self {
         self.state = state;
         self
     }
 
-    /// Asks for clients' tokens, whoever serves them.
+    /// Authenticates the clients of all namespaces, whichever handler serves them.
     #[must_use]
     pub(crate) fn behind(mut self, guard: Option<Guard>) -> Self {
         self.guard = guard;
         self
     }
 
-    /// Whether a namespace was opened by its name.
+    /// Whether a namespace was opened by its exact name.
     pub(crate) fn serves_by_name(&self, name: &str) -> bool {
         self.exact.contains_key(name)
     }
@@ -105,15 +108,15 @@ impl Namespaces {
         &self.state
     }
 
-    /// Asks `opener` for every namespace that is not opened by name, before the patterns, and once
-    /// more when nothing else has opened it.
+    /// Consults `opener` for namespaces that are not opened by name: once before the patterns, and
+    /// again if nothing else matches.
     #[must_use]
     pub fn open_from(mut self, opener: Arc<dyn Opener>) -> Self {
         self.opener = Some(opener);
         self
     }
 
-    /// The handlers of a namespace, if it is open.
+    /// Returns the handler of a namespace, if it is open.
     pub(crate) fn find(&self, name: &str) -> Option<SharedHandler> {
         if name.len() > limits::NAMESPACE_NAME_BYTES_MAX {
             return None;

@@ -1,5 +1,4 @@
-//! Operations on the log, as handlers issue them: await one for its offset, or let it answer a
-//! client.
+//! Operations that handlers submit to the replicated log, and their errors.
 
 use std::future::IntoFuture;
 use std::sync::Arc;
@@ -17,46 +16,50 @@ use super::traced::Traced;
 use crate::adapter::{Completion, Failure, Group, LocalSocket, Outcome};
 use roomcast_core::ids::Position;
 
-/// An operation that was not carried out, or whose result is unknown.
+/// The error for an operation that failed or whose outcome is unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum OperationError {
-    /// The socket was taken over or has ended.
+    /// The socket has ended, or another connection has taken over its session.
     #[error("the socket is gone")]
     Gone,
-    /// The idempotency key was used with another body.
+    /// The idempotency key was already used for a different event.
     #[error("the key was used with another body")]
     KeyReused,
-    /// Larger than the largest event.
+    /// The event exceeds the maximum event size.
     #[error("the event is larger than the limit")]
     TooLarge,
-    /// An event without a name, or with one that only the protocol itself uses.
+    /// The event has no name, or a name that Socket.IO reserves.
     #[error("the event has no name, or a reserved one")]
     EventName,
-    /// The application's own arguments cannot be written as JSON.
-    #[error("the arguments are no JSON")]
+    /// The application's arguments cannot be serialized as JSON.
+    #[error("the arguments cannot be serialized as JSON")]
     Arguments,
-    /// A limit of the namespace, or a malformed request.
+    /// The request is malformed or exceeds a limit of the namespace.
     #[error("invalid request")]
     Invalid,
-    /// Surely not written.
+    /// The cluster is unavailable. The operation was not applied.
     #[error("the cluster is not available")]
     Unavailable,
-    /// Written, but the client has not answered in time.
-    #[error("the client has not answered in time")]
+    /// The event was logged, but the client did not acknowledge it in time.
+    #[error("the client did not acknowledge the event in time")]
     Unanswered,
-    /// Perhaps written: retry with the same key.
+    /// The operation may or may not have been applied. Retry with the same idempotency key.
     #[error("the outcome is unknown")]
     UnknownOutcome,
-    /// A queue of this node is full; surely not written.
+    /// A queue on this node is full. The operation was not applied.
     #[error("this node is overloaded")]
     Overloaded,
 }
 
-/// What an operation came to: its offset, and whether the key was seen before.
+/// The result of an operation: its offset, and whether its idempotency key was already used.
 pub(crate) type OperationResult = Result<(Offset, bool), OperationError>;
 
-/// One operation, not issued yet: await it, or hand it an [`Ack`].
-#[must_use = "an operation does nothing until it is awaited or answers an ack"]
+/// A write to the replicated log, such as an emit or a join, that has not been submitted yet.
+///
+/// Await it to submit it and get its offset, or call [`Operation::forget`] to submit it without
+/// waiting. A handler can also return it, which acknowledges the event with the offset. Dropping it
+/// does nothing.
+#[must_use = "an operation does nothing until it is awaited, returned or `forget` is called"]
 #[derive(Debug)]
 pub struct Operation {
     group: Arc<Group>,
@@ -64,12 +67,12 @@ pub struct Operation {
     kind: Result<Kind, OperationError>,
 }
 
-/// Where an answer stands among the socket's events.
+/// When an acknowledgement is sent, relative to the socket's events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Place {
-    /// At the operation's position.
+    /// At the operation's position in the log.
     InOrder,
-    /// As soon as it is committed.
+    /// As soon as the operation is committed.
     Immediate,
 }
 
@@ -90,7 +93,8 @@ impl Operation {
         }
     }
 
-    /// Issues it, and answers the client with what `answer` makes of its result (a JSON array).
+    /// Submits the operation, and acknowledges with the JSON array that `answer` makes of the
+    /// result.
     pub(crate) fn answer(
         self,
         ack: Option<Ack>,
@@ -119,12 +123,12 @@ impl Operation {
         });
     }
 
-    /// Issues it at once; what is waited for afterwards is its result.
+    /// Submits the operation immediately, and returns a future for its result.
     pub(crate) fn start(self) -> BoxFuture<'static, OperationResult> {
         let (sender, receiver) = oneshot::channel();
         self.issue(move |result| {
             if sender.send(result).is_err() {
-                tracing::trace!("nobody waits for the operation any more");
+                tracing::trace!("the operation's result is no longer awaited");
             }
         });
         async move {
@@ -134,14 +138,14 @@ impl Operation {
         .boxed()
     }
 
-    /// The same; a failure is the refusal that a client gets for it.
+    /// Like `start`, but converts a failure to the error that a client gets.
     pub(crate) fn start_or_refuse(self) -> BoxFuture<'static, Result<(Offset, bool), Refusal>> {
         let group = Arc::clone(&self.group);
         let result = self.start();
         async move { result.await.map_err(|error| refusal(&group, error)) }.boxed()
     }
 
-    /// Issues it without waiting.
+    /// Submits the operation without waiting for it. Errors are discarded.
     pub fn forget(self) {
         self.issue(|_| {});
     }
@@ -180,8 +184,8 @@ impl IntoFuture for Operation {
     }
 }
 
-/// What a client is told of an operation that was not carried out, with the true reason when it is
-/// a disk's.
+/// Converts an operation's error for a client. If a disk problem makes the group unavailable, the
+/// message says so.
 pub(super) fn refusal(group: &Group, error: OperationError) -> Refusal {
     let told = Refusal::from(error);
     match (error, group.trouble()) {

@@ -23,13 +23,13 @@ use roomcast_base::clock::unix_time;
 use roomcast_base::metrics;
 use roomcast_engine::{CloseReason, SessionHandle};
 
-/// The event that brings a fresh token.
+/// The event with which a client sends a fresh token.
 const TOKEN: &str = "token";
 
-/// How often it is looked whether a socket is still there, and its token still good.
+/// The interval for checking that a socket still exists and its token has not been revoked.
 const LOOK: Duration = Duration::from_secs(30);
 
-/// The token of a connection to a namespace.
+/// The current token of one socket.
 pub(crate) struct Pass {
     guard: Guard,
     checked: Mutex<Checked>,
@@ -48,7 +48,7 @@ impl fmt::Debug for Pass {
 }
 
 impl Pass {
-    /// Of a token that was checked so long ago.
+    /// Wraps a token that was verified `age` ago.
     pub(super) fn new(guard: Guard, token: Arc<Verified>, age: Duration) -> Self {
         let now = Instant::now();
         let at = now.checked_sub(age).unwrap_or(now);
@@ -62,8 +62,8 @@ impl Pass {
         Arc::clone(&self.checked.lock().token)
     }
 
-    /// What the log knows of the token, so that it can be revoked. One that does not say when it
-    /// was issued counts as older than any revocation.
+    /// Returns the fields by which the log can revoke the token. A token without `iat` counts as
+    /// older than any revocation.
     pub(super) fn of_log(&self) -> command::Token {
         of_log(&self.token())
     }
@@ -72,12 +72,12 @@ impl Pass {
         Arc::clone(&self.checked.lock().token.claims)
     }
 
-    /// How long ago the token was checked.
+    /// Returns how long ago the token was verified.
     pub(super) fn age(&self) -> Duration {
         self.checked.lock().at.elapsed()
     }
 
-    /// When the connection ends unless a fresh token comes.
+    /// Returns when the connection must close, unless the client sends a fresh token.
     fn ends_at(&self) -> Option<Instant> {
         let Checked { token, at } = self.checked.lock().clone();
         let least = at + self.guard.recheck()?;
@@ -86,11 +86,10 @@ impl Pass {
         Some(least.max(Instant::now() + left))
     }
 
-    /// Ends the transport when the token has ended or was revoked. `slot` is the place of its
-    /// socket.
+    /// Closes the transport when the token of the socket in `slot` expires or is revoked.
     pub(super) async fn expire(self: Arc<Self>, session: SessionHandle, slot: Weak<Slot>) {
-        // Each turn a fresh token may have moved the end. Its id is not in the log, which ends the
-        // session for the one that it began with.
+        // A fresh token may move the deadline at any time. Its revocation is checked here, because
+        // the log knows only the token that the session connected with.
         while let Some(end) = self.ends_at() {
             let now = Instant::now();
             if end <= now {
@@ -112,16 +111,20 @@ impl Pass {
         }
     }
 
-    /// Takes a fresh token of the same subject.
+    /// Replaces the token with a fresh one for the same subject.
     async fn renew(&self, token: &str, socket: &Socket) -> Result<(), Refusal> {
         let token = self.guard.check(token).await.map_err(refusal)?;
         let view = socket.group.view();
         if view.is_revoked(socket.identity(), &of_log(&token)) {
-            return Err(Refusal::new(Code::Other("token_revoked"), "it was revoked"));
+            return Err(Refusal::new(
+                Code::Other("token_revoked"),
+                "the token was revoked",
+            ));
         }
         let mut checked = self.checked.lock();
         if token.claims.subject() != checked.token.claims.subject() {
-            let message = "the token is about somebody else: disconnect, and connect with it";
+            let message = "the token has a different `sub`: disconnect, and connect again with the new \
+                 token";
             return Err(Refusal::forbidden(message));
         }
         *checked = Checked {
@@ -133,19 +136,20 @@ impl Pass {
 }
 
 impl Socket {
-    /// What the token of its client says, when the node checks tokens and it came with one. A fresh
-    /// token may change it.
+    /// Returns the claims of the client's token, if the node checks tokens and the client sent one.
+    /// They can change when the client sends a fresh token.
     #[must_use]
     pub fn claims(&self) -> Option<Arc<Claims>> {
         self.kept.pass.as_ref().map(|pass| pass.claims())
     }
 
-    /// Whether an event brings a fresh token: where tokens are checked, its name is taken.
+    /// Whether an event carries a fresh token. The name `token` is reserved on sockets that have
+    /// one.
     pub(super) fn is_renewed_by(&self, event: &Event) -> bool {
         event.name == TOKEN && self.kept.pass.is_some()
     }
 
-    /// Takes a fresh token, and tells the handler.
+    /// Handles the `token` event, and notifies the handler.
     pub(super) async fn renew(&self, handler: &SharedHandler, event: &Event, ack: Option<Ack>) {
         let Some(pass) = &self.kept.pass else {
             return;
@@ -176,6 +180,6 @@ fn of_log(token: &Verified) -> command::Token {
 fn refusal(unverified: Unverified) -> Refusal {
     match unverified {
         Unverified::Refused { code, message } => Refusal::new(Code::Other(code), message),
-        Unverified::Later => Refusal::new(Code::Unavailable, "nobody can check tokens now"),
+        Unverified::Later => Refusal::new(Code::Unavailable, "the token's provider is unreachable"),
     }
 }

@@ -1,5 +1,4 @@
-//! What may be read: sockets, rooms, members and history, from this node's replica at a stated
-//! position.
+//! Reads sockets, rooms, members and history from this node's replica.
 
 use std::sync::Arc;
 
@@ -17,45 +16,45 @@ use roomcast_core::ids::{Position, SocketId};
 use roomcast_core::limits;
 use roomcast_state::{Event, MembersPage, MembersQuery, Session};
 
-/// About what a socket takes in a list beside its identity, data and rooms.
+/// The approximate size of a socket in a list, without its identity, data and rooms.
 const SOCKET_BYTES: usize = 128;
 
 /// Where a page of history starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HistoryFrom {
-    /// The oldest event that is kept.
+    /// At the oldest retained event.
     Oldest,
-    /// The first event after an offset.
+    /// At the first event after this offset.
     After(Offset),
-    /// So many events before the end.
+    /// At the newest `n` events.
     Last(usize),
 }
 
 /// A page of a room's history, oldest event first.
 #[derive(Debug, Clone)]
 pub struct HistoryPage {
-    /// Events and their offsets.
+    /// The events, each with its offset.
     pub events: Vec<(String, Event)>,
-    /// False if and only if an event of this room after the start has been dropped.
+    /// False if and only if an event of this room after the start is no longer retained.
     pub complete: bool,
-    /// The limit cut the page.
+    /// Whether a limit cut the page short, so that more events follow.
     pub more: bool,
-    /// Where the next page or a live view starts.
+    /// The offset after which the next page or a live stream starts.
     pub offset: String,
 }
 
-/// A socket anywhere in the cluster, as the replicated state knows it.
+/// A snapshot of a socket on any node of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RemoteSocket {
-    /// Its id, the name of its own room: `io.to(&socket.id)` reaches it.
+    /// The socket's ID, which is also the name of its private room: `io.to(&socket.id)` reaches it.
     pub id: String,
-    /// Who it is, when the application said so.
+    /// The identity that the socket was admitted with, if any.
     pub identity: Option<String>,
-    /// The data that the application gave it.
+    /// The data that the application attached to the socket.
     pub data: Option<Value>,
-    /// Its rooms, its own included, in order.
+    /// The socket's rooms in sorted order, including its private room.
     pub rooms: Vec<String>,
-    /// False while its connection is gone and its resume window runs.
+    /// False while the client is disconnected but can still recover its session.
     pub connected: bool,
 }
 
@@ -72,9 +71,11 @@ impl RemoteSocket {
 }
 
 impl Broadcast {
-    /// The sockets that an event would reach or wait for now, by id, away ones too: a read of this
-    /// node's replica, without a question to any other node. It costs time and memory for each of
-    /// them; [`Io::members`] has pages.
+    /// Returns the selected sockets in order of ID, including disconnected ones that can still
+    /// recover.
+    ///
+    /// This reads the local replica and does not contact other nodes. Time and memory grow with the
+    /// number of sockets. [`Io::members`] returns pages instead.
     #[must_use]
     pub fn fetch_sockets(&self) -> Vec<RemoteSocket> {
         let (view, target) = (self.origin.group.view(), &self.target);
@@ -84,9 +85,11 @@ impl Broadcast {
 }
 
 impl Broadcast {
-    /// A page of [`Broadcast::fetch_sockets`]: `limit` of them at most after the id `after`, and at
-    /// most [`limits::PAGE_BYTES_MAX`] of them beyond the first. Also what to ask the next page
-    /// `after`, when there is one.
+    /// Returns one page of [`Broadcast::fetch_sockets`], and the `after` value for the next page if
+    /// there is one.
+    ///
+    /// The page has at most `limit` sockets after the ID `after`. It stays within
+    /// [`limits::PAGE_BYTES_MAX`], except that it always includes its first socket.
     #[must_use]
     pub fn fetch_page(
         &self,
@@ -96,7 +99,7 @@ impl Broadcast {
         self.search_page("", after, limit)
     }
 
-    /// The same, of those whose id or identity has `search` in it.
+    /// Like `fetch_page`, for the sockets whose ID or identity contains `search`.
     pub(crate) fn search_page(
         &self,
         search: &str,
@@ -121,7 +124,7 @@ impl Broadcast {
     }
 }
 
-/// About what a socket takes in a list.
+/// Returns the approximate size of a socket in a list.
 fn session_bytes(session: &Session) -> usize {
     let identity = session.identity.as_deref().map_or(0, str::len);
     let rooms: usize = session.rooms().map(|room| room.len() + 3).sum();
@@ -129,47 +132,50 @@ fn session_bytes(session: &Session) -> usize {
 }
 
 impl Io {
-    /// Whether this node may speak for the namespace: what it reads is not older than its lease,
-    /// and what it is given can be proposed.
+    /// Whether this node holds a lease for the namespace. Its reads are then no older than the
+    /// lease, and it can propose operations.
     pub(crate) fn is_available(&self) -> bool {
         self.group().holds_lease()
     }
 
-    /// What is wrong with the disks that the namespace needs, for people.
+    /// Describes any problem with the disks that the namespace depends on.
     pub(crate) fn trouble(&self) -> Option<String> {
         self.group().trouble()
     }
 
-    /// What is said of an operation that was not carried out.
+    /// Converts an operation's error for a client.
     pub(crate) fn refusal(&self, error: OperationError) -> Refusal {
         operation::refusal(self.group(), error)
     }
 
-    /// Largest event, payload and attachments together.
+    /// Returns the maximum size of an event with its attachments.
     pub(crate) fn event_bytes_max(&self) -> usize {
         self.group().event_bytes_max()
     }
 
-    /// Longest name of a room, in bytes.
+    /// Returns the maximum length of a room name, in bytes.
     pub(crate) fn room_name_bytes_max(&self) -> usize {
         self.group()
             .look(|state| state.settings().room_name_bytes_max as usize)
     }
 
-    /// As [`Broadcast::fetch_sockets`], for the whole namespace.
+    /// Returns all sockets of the namespace. See [`Broadcast::fetch_sockets`].
     #[must_use]
     pub fn fetch_sockets(&self) -> Vec<RemoteSocket> {
         self.everyone().fetch_sockets()
     }
 
-    /// Rooms that have members, with their counts, away ones too, in the order of their names; the
-    /// sockets' own are left out. At most `limit` of them after the name `after`.
+    /// Returns up to `limit` non-empty rooms after the name `after`, sorted by name, with their
+    /// member counts.
+    ///
+    /// The counts include disconnected sockets that can still recover. The private rooms of sockets
+    /// are omitted.
     #[must_use]
     pub fn rooms(&self, after: Option<&str>, limit: usize) -> Vec<(Arc<str>, usize)> {
         self.group().view().rooms(self.namespace(), after, limit)
     }
 
-    /// The same, of those whose name has `search` in it.
+    /// Like `rooms`, for the rooms whose name contains `search`.
     pub(crate) fn search_rooms(
         &self,
         search: &str,
@@ -180,8 +186,10 @@ impl Io {
         view.search_rooms(self.namespace(), search, after, limit)
     }
 
-    /// The members of a room, `limit` of them after `after`; with `away`, those in their resume
-    /// window as well. Also the offset at which this was read.
+    /// Returns up to `limit` members of a room after the ID `after`, and the offset at which they
+    /// were read.
+    ///
+    /// With `away`, the page includes disconnected sockets that can still recover.
     #[must_use]
     pub fn members(
         &self,
@@ -202,14 +210,14 @@ impl Io {
         (page, offset(group.epoch(), view.position()))
     }
 
-    /// A page of a room's history: at most `limit` events, and at most
-    /// [`limits::PAGE_BYTES_MAX`] of them beyond the first.
+    /// Returns a page of a room's history.
     ///
-    /// A start that this node has not applied yet is waited for: the page never ends before what
-    /// its reader has seen.
+    /// The page has at most `limit` events. It stays within [`limits::PAGE_BYTES_MAX`], except that
+    /// it always includes its first event. If this node has not applied the start offset yet, the
+    /// call waits for it, so the page never ends before what the caller has already seen.
     ///
     /// # Errors
-    /// `Unavailable` when this node lags behind the start for too long, or when neither it nor a
+    /// `Unavailable` if this node lags behind the start offset for too long, or if neither it nor a
     /// peer can read the events.
     pub async fn history(
         &self,
@@ -223,7 +231,7 @@ impl Io {
         let from = match from {
             HistoryFrom::Oldest => roomcast_state::HistoryFrom::Oldest,
             HistoryFrom::Last(count) => roomcast_state::HistoryFrom::Last(count),
-            // An offset of another log says nothing about this one.
+            // An offset of another log has no meaning in this one.
             HistoryFrom::After(after) if !group.view().has_offset(after.epoch, after.index) => {
                 let restored = group.view().restore_point();
                 is_discarded = restored.is_some();
@@ -264,7 +272,7 @@ impl Io {
                 events.push((offset(epoch, event.position).to_string(), event));
             }
         }
-        // Last, so that it speaks for what was read, too: the process may have stood still.
+        // Check the lease last, so that it covers the read even if the process was paused.
         if !group.holds_lease() {
             return Err(OperationError::Unavailable);
         }
@@ -278,14 +286,14 @@ impl Io {
 }
 
 impl Socket {
-    /// Whether a room is some socket's own.
+    /// Whether `room` is the private room of an existing socket.
     #[must_use]
     pub fn is_socket_room(&self, room: &str) -> bool {
         let id = SocketId::parse(room);
         id.is_some_and(|id| self.group.look(|state| state.session_by_id(&id).is_some()))
     }
 
-    /// As [`Io::members`], in its namespace.
+    /// Returns a page of a room's members in this socket's namespace. See [`Io::members`].
     #[must_use]
     pub fn members(
         &self,
@@ -297,10 +305,10 @@ impl Socket {
         self.io().members(room, after, limit, away)
     }
 
-    /// As [`Io::history`], in its namespace.
+    /// Returns a page of a room's history in this socket's namespace. See [`Io::history`].
     ///
     /// # Errors
-    /// The same.
+    /// As for [`Io::history`].
     pub async fn history(
         &self,
         room: &str,

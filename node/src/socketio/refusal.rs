@@ -1,4 +1,4 @@
-//! What a client is told about an event that was not carried out: a fixed code and words.
+//! The error that a client gets for a rejected event: a fixed code and a message.
 
 use std::borrow::Cow;
 
@@ -11,38 +11,38 @@ use crate::adapter::Answer;
 use roomcast_base::denials::{self, Asker, Refused};
 use roomcast_base::metrics;
 
-/// The code of a request without a token that is known.
+/// The code for a request without a known token.
 const UNAUTHENTICATED: &str = "unauthenticated";
 
-/// Why an event was refused, in one word for programs. (docs/design.md, "Refusals".)
+/// The machine-readable reason why an event was rejected (docs/design.md, "Refusals").
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Code {
-    /// The arguments are not what the event takes.
+    /// The event's arguments are invalid.
     Invalid,
-    /// There is no such event here.
+    /// The event has no handler.
     UnknownEvent,
-    /// This client may not do it.
+    /// The client lacks the permission.
     Forbidden,
-    /// Larger than the largest event.
+    /// The event exceeds the maximum event size.
     TooLarge,
-    /// A queue is full; surely not written.
+    /// A queue is full. The operation was not applied.
     Overloaded,
-    /// The cluster cannot do it now; surely not written.
+    /// The cluster is temporarily unavailable. The operation was not applied.
     Unavailable,
-    /// Perhaps written: retry with the same key.
+    /// The operation may or may not have been applied. Retry with the same idempotency key.
     UnknownOutcome,
-    /// The idempotency key was used with another body.
+    /// The idempotency key was already used for a different event.
     KeyReused,
-    /// Not done in time.
+    /// The operation timed out.
     Timeout,
     /// The handler failed.
     Internal,
-    /// A word of the application's own.
+    /// A code that the application defines.
     Other(&'static str),
 }
 
 impl Code {
-    /// The word on the wire and in metrics.
+    /// Returns the code as it appears on the wire and in metrics.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -61,16 +61,18 @@ impl Code {
     }
 }
 
-/// An event that is not carried out, and why. As the error of an event handler it becomes the
-/// client's answer, `{"ok":false,"error":{"code":"…","message":"…"}}`, if it asked for one.
+/// The error for a rejected event.
+///
+/// When an event handler returns it, a client that requested an acknowledgement gets
+/// `{"ok":false,"error":{"code":"…","message":"…"}}`.
 ///
 /// ```
 /// use roomcast::{Code, Refusal};
 ///
 /// fn check(bid: u32) -> Result<u32, Refusal> {
 ///     match bid {
-///         0 => Err(Refusal::invalid("a bid is at least 1")),
-///         1_000.. => Err(Refusal::new(Code::Other("over_limit"), "a bid is below 1,000")),
+///         0 => Err(Refusal::invalid("a bid must be at least 1")),
+///         1_000.. => Err(Refusal::new(Code::Other("over_limit"), "a bid must be below 1,000")),
 ///         _ => Ok(bid),
 ///     }
 /// }
@@ -79,14 +81,14 @@ impl Code {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}: {message}", code.word())]
 pub struct Refusal {
-    /// For programs.
+    /// The machine-readable reason.
     pub code: Code,
-    /// For people.
+    /// The human-readable explanation.
     pub message: Cow<'static, str>,
 }
 
 impl Refusal {
-    /// A refusal with a code and words.
+    /// Creates an error with a code and a message.
     pub fn new(code: Code, message: impl Into<Cow<'static, str>>) -> Self {
         Self {
             code,
@@ -94,38 +96,38 @@ impl Refusal {
         }
     }
 
-    /// The arguments are not what the event takes.
+    /// Creates an error with [`Code::Invalid`], for invalid arguments.
     pub fn invalid(message: impl Into<Cow<'static, str>>) -> Self {
         Self::new(Code::Invalid, message)
     }
 
-    /// This client may not do it.
+    /// Creates an error with [`Code::Forbidden`], for a missing permission.
     pub fn forbidden(message: impl Into<Cow<'static, str>>) -> Self {
         Self::new(Code::Forbidden, message)
     }
 
-    /// What a client gets whose handler panicked: nothing about the inside.
+    /// The error for a handler that failed internally. It reveals no details.
     pub(crate) fn internal() -> Self {
         Self::new(Code::Internal, "the handler failed")
     }
 
-    /// Counts a refusal, and notes to whom it was made; the log has it for those whose client did
-    /// not ask for an answer.
+    /// Counts the error and records it in the list of denials. It is also logged, for clients that
+    /// requested no acknowledgement.
     pub(crate) fn count(&self) {
         let code = self.code.word();
-        tracing::debug!(code, message = %self.message, "an event was refused");
+        tracing::debug!(code, message = %self.message, "an event was rejected");
         metrics::refusals(code).increment(1);
         let (kind, asker) = match asker::present() {
             Some(asker) => (Refused::Event, (&asker).into()),
             None => (Refused::Request, Asker::default()),
         };
-        // Who brings no token has no name, either.
+        // A caller without a token has no identity to record.
         if code != UNAUTHENTICATED {
             denials::note(kind, asker, code, &self.message);
         }
     }
 
-    /// Counts it, and makes the answer of it.
+    /// Counts the error and encodes it as an acknowledgement.
     pub(crate) fn to_answer(&self) -> Answer {
         self.count();
         Answer {
@@ -135,7 +137,7 @@ impl Refusal {
     }
 }
 
-/// The answer to an event that was refused; the code may be a program's own word.
+/// Encodes an error acknowledgement. The code may be one that a backend defines.
 pub(crate) fn refused(code: &str, message: &str) -> Bytes {
     let error = json!({ "code": code, "message": message });
     format!(r#"[{{"ok":false,"error":{error}}}]"#).into()
@@ -144,7 +146,8 @@ pub(crate) fn refused(code: &str, message: &str) -> Bytes {
 impl From<OperationError> for Refusal {
     fn from(error: OperationError) -> Self {
         let code = match error {
-            // Whoever took the socket over has its answers; this one's transport is closing.
+            // The connection that took the session over gets the acknowledgements. This transport
+            // is closing.
             OperationError::Gone | OperationError::Unavailable => Code::Unavailable,
             OperationError::KeyReused => Code::KeyReused,
             OperationError::TooLarge => Code::TooLarge,
@@ -158,8 +161,8 @@ impl From<OperationError> for Refusal {
     }
 }
 
-/// What layers that box their errors let through: ours as it was, a layer's time-out as `timeout`,
-/// anything else as `internal`, its words for the log only.
+/// Unwraps a boxed [`Refusal`] from a `tower` layer, and maps a layer's timeout to `timeout`. Any
+/// other error is logged, and the client gets `internal`.
 impl From<tower::BoxError> for Refusal {
     fn from(error: tower::BoxError) -> Self {
         match error.downcast::<Self>() {

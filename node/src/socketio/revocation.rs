@@ -1,5 +1,4 @@
-//! Tokens of clients that are to be good for nothing from now on, in the whole cluster
-//! (docs/design.md, "Revocation").
+//! Revokes clients' tokens across the cluster (docs/design.md, "Revocation").
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,31 +13,31 @@ use roomcast_base::clock::unix_time;
 use roomcast_core::limits;
 use roomcast_state::LEVEL_OF_RIGHTS;
 
-/// Whose tokens are revoked, and for how long that is remembered.
+/// Selects the tokens to revoke, and how long the revocation lasts.
 ///
 /// ```no_run
 /// # async fn example(io: roomcast::Io) -> Result<(), roomcast::OperationError> {
 /// use roomcast::Revocation;
 ///
-/// io.revoke(Revocation::of_identity("u42")).await?; // all that were issued until now
-/// io.revoke(Revocation::of_token("b3f1")).await?; // the one with this `jti`
+/// io.revoke(Revocation::of_identity("u42")).await?; // all tokens issued so far
+/// io.revoke(Revocation::of_token("b3f1")).await?; // the token with this `jti`
 /// # Ok(())
 /// # }
 /// ```
 #[derive(Debug, Clone)]
-#[must_use = "nothing is revoked before `Io::revoke`"]
+#[must_use = "a revocation does nothing until it is passed to `Io::revoke`"]
 pub struct Revocation {
     whose: Whose,
     kept: Duration,
 }
 
 impl Revocation {
-    /// All tokens of an identity that were issued in the present second or before.
+    /// Selects all tokens of an identity that were issued in the current second or earlier.
     pub fn of_identity(identity: impl Into<String>) -> Self {
         Self::new(Whose::Identity(identity.into()))
     }
 
-    /// One token, by its id (`jti`).
+    /// Selects one token by its `jti` claim.
     pub fn of_token(id: impl Into<String>) -> Self {
         Self::new(Whose::TokenId(id.into()))
     }
@@ -48,8 +47,10 @@ impl Revocation {
         Self { whose, kept }
     }
 
-    /// How long the cluster remembers it; 30 days unless this says otherwise. It must not be less
-    /// than the life of a token: one that outlives it is good again.
+    /// Sets how long the cluster remembers the revocation. The default is 30 days.
+    ///
+    /// It must be at least the lifetime of a token. A token that outlives its revocation is
+    /// accepted again.
     pub fn kept_for(mut self, time: Duration) -> Self {
         self.kept = time;
         self
@@ -57,16 +58,20 @@ impl Revocation {
 }
 
 impl Io {
-    /// Revokes tokens in all namespaces of the cluster. Sessions that came with them end, those
-    /// that are away too, and so do sessions of the identity that came without a token. Who is
-    /// connected has its connection closed, comes back by itself, and is refused until it brings a
-    /// newer token. Awaited, it is committed everywhere. It may be repeated, and has to be when it
-    /// fails.
+    /// Revokes tokens in all namespaces of the cluster.
+    ///
+    /// Sessions that connected with these tokens end, including disconnected ones. So do sessions
+    /// of the identity that connected without a token. A connected client loses its connection,
+    /// reconnects automatically, and is rejected until it sends a newer token.
+    ///
+    /// On success, the revocation is committed in every Raft group. The call is idempotent, and
+    /// must be retried if it fails.
     ///
     /// # Errors
-    /// `UnknownOutcome` also when a part of the cluster has done it and another has not.
-    /// `Overloaded` also when as many revocations are in force as can be remembered. `Invalid` when
-    /// the name is empty, or more than 100,000 sessions would end in a group.
+    /// The usual errors of an operation, and also:
+    /// - `UnknownOutcome` if only some groups have applied the revocation.
+    /// - `Overloaded` if the limit of active revocations has been reached.
+    /// - `Invalid` if the name is empty, or if more than 100,000 sessions would end in one group.
     pub async fn revoke(&self, revocation: Revocation) -> Result<(), OperationError> {
         let groups = self.adapter.groups();
         let knows = |level: u32| level >= LEVEL_OF_RIGHTS;
@@ -75,7 +80,8 @@ impl Io {
             .all(|group| knows(group.view().feature_level()))
         {
             tracing::warn!(
-                "nothing was revoked: not every node is known to have a version that can do it"
+                "nothing was revoked: not every node is known to run a version that supports \
+                 revocation"
             );
             return Err(OperationError::Unavailable);
         }
@@ -92,7 +98,8 @@ impl Io {
     }
 }
 
-/// What the groups' results are as one: "surely not written" only where none has written it.
+/// Combines the results of all groups. The error says "not applied" only if no group has applied
+/// the revocation.
 fn together(results: &[OperationResult]) -> Result<(), OperationError> {
     let failed = results.iter().find_map(|result| result.as_ref().err());
     match failed {

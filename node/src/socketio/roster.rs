@@ -1,5 +1,5 @@
-//! A room's members at one position, and events for sockets of this node that somebody holds: what
-//! a handler needs that tells clients what becomes of a room.
+//! Support for presence: snapshots of a room's members, and unlogged events for individual local
+//! sockets.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use roomcast_state::{
     Event, FollowItem, FollowPage, FollowQuery, GroupState, Member, MembersQuery, Session,
 };
 
-/// The members of a room, connected and away, as of one position.
+/// A room's members at one log position, including disconnected ones.
 #[derive(Debug)]
 pub(crate) struct Roster<'a> {
     view: GroupState,
@@ -27,7 +27,7 @@ pub(crate) struct Roster<'a> {
 }
 
 impl Io {
-    /// The members of a room as this node's replica has them now.
+    /// Returns the current members of a room from this node's replica.
     pub(crate) fn roster<'a>(&'a self, room: &'a str) -> Roster<'a> {
         let group = self.group();
         Roster {
@@ -38,16 +38,17 @@ impl Io {
         }
     }
 
-    /// Whether this node has applied an offset; waits for it a moment. Of another log it has none.
+    /// Waits briefly until this node has applied an offset, and returns whether it has. Returns
+    /// true for an offset of another log.
     pub(crate) async fn has_applied(&self, offset: Offset) -> bool {
         let group = self.group();
         offset.epoch != group.epoch() || group.history.reaches(offset.index).await
     }
 
-    /// An event to tell sockets one by one.
+    /// Encodes an event once, to send it to sockets individually.
     ///
     /// # Errors
-    /// `Arguments` when they are no JSON.
+    /// `Arguments` if the arguments cannot be serialized as JSON.
     pub(crate) fn telling(
         &self,
         name: &str,
@@ -71,13 +72,13 @@ impl Io {
 }
 
 impl Roster<'_> {
-    /// Where it was read.
+    /// Returns the offset of the snapshot.
     pub(crate) fn offset(&self) -> Offset {
         offset(self.epoch, self.view.position())
     }
 
-    /// Of whom something became in the room behind an offset, up to here; nothing when that is not
-    /// kept any more.
+    /// Returns the sockets whose membership changed between `after` and the snapshot, or `None` if
+    /// those records are no longer retained.
     pub(crate) fn touched(&self, after: Offset) -> Option<BTreeSet<SocketId>> {
         if after.epoch != self.epoch {
             return None;
@@ -87,7 +88,7 @@ impl Roster<'_> {
             rooms: &[self.room.to_owned()],
             events: false,
             lifecycle: true,
-            // One page: what is kept is bounded.
+            // One page is enough, because retention bounds the number of records.
             limit: usize::MAX - 1,
             bytes_max: 0,
         };
@@ -104,7 +105,7 @@ impl Roster<'_> {
         Some(touched.collect())
     }
 
-    /// All of them, by id.
+    /// Returns all members in order of ID.
     pub(crate) fn members(&self) -> Vec<Member> {
         let query = MembersQuery {
             namespace: self.namespace,
@@ -116,7 +117,7 @@ impl Roster<'_> {
         self.view.members(&query).members
     }
 
-    /// One of them.
+    /// Returns one member.
     pub(crate) fn member(&self, id: &SocketId) -> Option<Member> {
         let is_meant =
             |session: &&Session| *session.namespace == *self.namespace && session.is_in(self.room);
@@ -125,31 +126,31 @@ impl Roster<'_> {
     }
 }
 
-/// An event that is not logged, for sockets of this node: encoded once, and in each socket's stream
-/// where it is told, after the answers and events of before.
+/// An encoded, unlogged event for sockets on this node. Each socket gets it after the events and
+/// acknowledgements that were already sent to it.
 #[derive(Debug)]
 pub(crate) struct Telling(Stamped);
 
 impl Telling {
-    /// Tells a socket of the namespace. False if it did not get it, or not yet: its outbox is full,
-    /// it catches up, or it has gone.
+    /// Sends the event to a socket of the namespace. Returns false if it was not sent, because the
+    /// socket's send queue is full, or the socket is catching up or gone.
     pub(crate) fn tell(&mut self, socket: &Socket) -> bool {
         socket.local.deliver_transient(&mut self.0)
     }
 }
 
 impl Socket {
-    /// This connection of its session: a resume is another one.
+    /// Identifies this connection of the session. Each resume has a new value.
     pub(crate) fn life(&self) -> (SocketId, u64) {
         (self.local.id, self.local.generation)
     }
 
-    /// Whether every operation that was issued for it has its outcome.
+    /// Whether all operations issued for this socket have completed.
     pub(crate) fn is_settled(&self) -> bool {
         self.local.has_completed_operations()
     }
 
-    /// Whether nothing will be delivered to it any more.
+    /// Whether delivery to this socket has stopped permanently.
     pub(crate) fn is_gone(&self) -> bool {
         self.local.is_stopped()
     }

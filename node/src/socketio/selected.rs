@@ -1,5 +1,7 @@
-//! What the server does to many sockets at once, wherever they are: operations of the log, on every
-//! session that is in the target rooms at their position, away ones too.
+//! Operations on many sockets at once, on any node.
+//!
+//! Each applies to all sessions that are in the target rooms at its log position, including
+//! disconnected ones.
 
 use bytes::Bytes;
 use roomcast_proto::command::{
@@ -15,23 +17,30 @@ use super::target::{Origin, Rooms};
 use roomcast_core::ids::SocketId;
 
 impl Broadcast {
-    /// Makes the sockets join rooms: all of them, or none when one would be in too many rooms
-    /// (`Invalid`, as when more than 100,000 memberships would change). Awaited, it is committed
-    /// and applied on this node.
+    /// Makes the selected sockets join rooms. When the operation completes, it is committed and
+    /// applied on this node.
+    ///
+    /// It is atomic. It fails with `Invalid` if any socket would be in too many rooms, or if more
+    /// than 100,000 memberships would change.
     pub fn sockets_join(self, rooms: impl Rooms) -> Operation {
         let rooms = rooms.into_names();
         self.select(|sockets| Kind::SocketsJoin(SocketsJoin { sockets, rooms }))
     }
 
-    /// Makes the sockets leave rooms; `Invalid` when one of these rooms is a socket's own, or when
-    /// more than 100,000 memberships would change.
+    /// Makes the selected sockets leave rooms.
+    ///
+    /// It fails with `Invalid` if one of the rooms is a socket's private room, or if more than
+    /// 100,000 memberships would change.
     pub fn sockets_leave(self, rooms: impl Rooms) -> Operation {
         let rooms = rooms.into_names();
         self.select(|sockets| Kind::SocketsLeave(SocketsLeave { sockets, rooms }))
     }
 
-    /// Ends the sessions, 100,000 at most; with `close`, the connections that carry them, too.
-    /// Those that are away cannot resume. Disconnect handlers run where the sockets are, once each.
+    /// Ends the sessions of the selected sockets, at most 100,000. With `close`, also closes their
+    /// connections.
+    ///
+    /// Selected sessions that are already disconnected can no longer be recovered. Each disconnect
+    /// handler runs once, on the socket's node.
     pub fn disconnect_sockets(self, close: bool) -> Operation {
         self.select(|sockets| Kind::DisconnectSockets(DisconnectSockets { sockets, close }))
     }
@@ -48,35 +57,37 @@ impl Broadcast {
 }
 
 impl Io {
-    /// As [`Broadcast::sockets_join`], for the whole namespace.
+    /// Makes every socket of the namespace join rooms. See [`Broadcast::sockets_join`].
     pub fn sockets_join(&self, rooms: impl Rooms) -> Operation {
         self.everyone().sockets_join(rooms)
     }
 
-    /// As [`Broadcast::sockets_leave`], for the whole namespace.
+    /// Makes every socket of the namespace leave rooms. See [`Broadcast::sockets_leave`].
     pub fn sockets_leave(&self, rooms: impl Rooms) -> Operation {
         self.everyone().sockets_leave(rooms)
     }
 
-    /// As [`Broadcast::disconnect_sockets`], for the whole namespace.
+    /// Ends every session of the namespace. See [`Broadcast::disconnect_sockets`].
     pub fn disconnect_sockets(&self, close: bool) -> Operation {
         self.everyone().disconnect_sockets(close)
     }
 
-    /// Replaces the data of a socket, which lists show: at most 4,096 bytes of JSON. It fails with
-    /// `Gone` when there is no such socket, away ones included.
+    /// Replaces the data that member lists show for a socket. The limit is 4,096 bytes of JSON.
+    ///
+    /// It fails with `Gone` if the socket is neither connected nor recoverable.
     pub fn set_data(&self, socket: SocketId, data: impl Serialize) -> Operation {
         set_data(self.everyone().origin, socket, &data)
     }
 
-    /// As [`Io::set_data`], with JSON text, which is not looked at; empty is no data.
+    /// Like [`Io::set_data`], but takes JSON text, which is not validated. Empty text removes the
+    /// data.
     pub(crate) fn set_data_raw(&self, socket: SocketId, data: Bytes) -> Operation {
         set_data_raw(self.everyone().origin, socket, data)
     }
 }
 
 impl Socket {
-    /// Replaces its data, as [`Io::set_data`].
+    /// Replaces the data that member lists show for this socket. See [`Io::set_data`].
     pub fn set_data(&self, data: impl Serialize) -> Operation {
         set_data(self.own().origin, self.local.id, &data)
     }

@@ -1,4 +1,5 @@
-//! From the application on one node to the application on the others.
+//! Events between the application's instances on different nodes, and the delivery of session
+//! expiries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,11 +21,13 @@ use crate::adapter::{Application, ServerAnswers, ServerEvent};
 use roomcast_core::limits;
 
 impl Io {
-    /// Sends an event to the application on every other node, which [`super::Namespace::on_server`]
-    /// handles: not logged, in no promised order, and lost where a queue is full.
+    /// Sends an event to the application on every other node, where [`super::Namespace::on_server`]
+    /// handles it.
+    ///
+    /// The event is not logged and has no ordering guarantee. It is dropped if a queue is full.
     ///
     /// # Errors
-    /// `TooLarge`, `EventName`, `Arguments`.
+    /// `TooLarge`, `EventName` or `Arguments`.
     pub fn server_side_emit<A: Serialize>(
         &self,
         name: &str,
@@ -34,21 +37,21 @@ impl Io {
         self.server_side_emit_raw(event)
     }
 
-    /// The same, with a JSON array, name first.
+    /// Like [`Io::server_side_emit`], but takes a JSON array that starts with the event name.
     ///
     /// # Errors
-    /// `TooLarge`, `EventName`.
+    /// `TooLarge` or `EventName`.
     pub fn server_side_emit_raw(&self, event: Bytes) -> Result<(), OperationError> {
         let event = self.server_event(event)?;
         self.adapter.emit_to_servers(&event);
         Ok(())
     }
 
-    /// The same, and waits until every other node has answered, or for `timeout`. A node without
-    /// a handler answers as a client would be answered: `unknown_event`.
+    /// Like [`Io::server_side_emit`], but waits until every other node has acknowledged, or for
+    /// `timeout`. A node without a handler replies with the error `unknown_event`.
     ///
     /// # Errors
-    /// The same.
+    /// `TooLarge`, `EventName` or `Arguments`.
     pub async fn server_side_emit_with_ack<A: Serialize>(
         &self,
         name: &str,
@@ -59,10 +62,11 @@ impl Io {
         self.server_side_emit_with_ack_raw(event, timeout).await
     }
 
-    /// The same, with a JSON array, name first.
+    /// Like [`Io::server_side_emit_with_ack`], but takes a JSON array that starts with the event
+    /// name.
     ///
     /// # Errors
-    /// `TooLarge`, `EventName`.
+    /// `TooLarge` or `EventName`.
     pub async fn server_side_emit_with_ack_raw(
         &self,
         event: Bytes,
@@ -112,7 +116,7 @@ impl Application for Clients {
                 identity: session.identity.as_deref().map(str::to_owned),
                 data: plain::read(&session.data).ok(),
             };
-            // A panic is counted, and harms nobody.
+            // A panic has been counted and needs no further handling.
             let _: Option<()> = caught("expire", handler.on_expire(&io, expired)).await;
         };
         expiring.boxed()
@@ -120,10 +124,11 @@ impl Application for Clients {
 }
 
 impl Clients {
-    /// The namespace's handler runs, and what it returns is the answer.
+    /// Runs the namespace's handler for an event from another node, and returns the
+    /// acknowledgement.
     async fn handle(&self, event: ServerEvent) -> Bytes {
         let ServerEvent { namespace, event } = event;
-        let unknown = || Refusal::new(Code::UnknownEvent, "nobody handles this event here");
+        let unknown = || Refusal::new(Code::UnknownEvent, "this node has no handler for the event");
         let parts = args::event_name(&event).and_then(|name| Ok((name, args::split(&event)?)));
         let (Some(handler), Ok((name, mut args))) = (self.namespaces.find(&namespace), parts)
         else {
@@ -138,7 +143,7 @@ impl Clients {
         };
         match handler.on_server_event(&io, event).await {
             Ok(Some(answer)) if !answer.attachments.is_empty() => {
-                tracing::error!("an answer to another node cannot have attachments");
+                tracing::error!("an acknowledgement to another node cannot have attachments");
                 Refusal::internal().to_answer().data
             }
             Ok(Some(answer)) => answer.data,

@@ -1,6 +1,8 @@
-//! One socket's incoming events, in order: at once while its handler keeps up, else from a queue by
-//! a task of its own. What arrives before the socket is in place waits in the same queue, so an
-//! event sent in the same breath as CONNECT is never lost.
+//! Passes one socket's incoming events to its handler, in order.
+//!
+//! An event runs inline while the handler keeps up. Otherwise it is queued, and a separate task
+//! drains the queue. Events that arrive before the socket is attached wait in the same queue, so an
+//! event sent right after CONNECT is never lost.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -23,10 +25,10 @@ use roomcast_base::metrics;
 use roomcast_core::limits;
 use roomcast_engine::{CloseReason, Frames};
 
-/// Why a socket ends that the server disconnects.
+/// The disconnect reason when the server disconnects a socket.
 const KICKED: &str = "server namespace disconnect";
 
-/// Something that happened to a socket, for its handlers.
+/// An event or a disconnect that waits for the socket's handler.
 #[derive(Debug)]
 pub(crate) enum Incoming {
     Event { event: Event, ack: Option<u64> },
@@ -34,7 +36,7 @@ pub(crate) enum Incoming {
 }
 
 impl Incoming {
-    /// What it holds while it waits.
+    /// Returns the memory that it holds while it is queued.
     fn bytes(&self) -> usize {
         match self {
             Self::Event { event, .. } => {
@@ -46,13 +48,13 @@ impl Incoming {
     }
 }
 
-/// A socket's place on its connection, from its CONNECT packet on.
+/// The state and event queue of one socket on a connection. It exists from the CONNECT packet on.
 pub(crate) struct Slot {
     handler: SharedHandler,
     inner: Mutex<Inner>,
-    /// The queue has room again.
+    /// Notified when the queue has space again.
     room: Notify,
-    /// All places on the connection, this one too; weak, for they hold it.
+    /// All slots of the connection, including this one. Weak, because they own this slot.
     siblings: Weak<Slots>,
 }
 
@@ -65,19 +67,18 @@ impl fmt::Debug for Slot {
 #[derive(Debug)]
 struct Inner {
     queue: VecDeque<Incoming>,
-    /// Bytes of what is queued.
     queued_bytes: usize,
-    /// A task is at work, or the socket is not in place yet.
+    /// Whether a handler is running, or the socket is not attached yet.
     busy: bool,
     socket: Option<Socket>,
-    /// The connect was refused: what still comes for it is dropped.
+    /// Whether the connect was rejected. Further events are dropped.
     failed: bool,
-    /// The socket has ended, and how; it may end before it is in place.
+    /// How the socket ended, if it has. It can end before it is attached.
     ended: Option<Disconnection>,
 }
 
 impl Inner {
-    /// Whether an event of this size may wait; one always may.
+    /// Whether an event of this size may be queued. An empty queue accepts any event.
     fn has_room(&self, bytes: usize) -> bool {
         let fits = self.queued_bytes + bytes <= limits::SOCKET_EVENT_BYTES_QUEUED_MAX;
         self.queue.len() < limits::SOCKET_EVENTS_QUEUED_MAX && (fits || self.queue.is_empty())
@@ -91,7 +92,7 @@ impl Inner {
 }
 
 impl Slot {
-    /// A slot whose socket is on its way: the caller runs [`Slot::attached`] or drops it.
+    /// Creates a slot for a connecting socket. The caller must call [`Slot::attached`] or drop it.
     pub(crate) fn connecting(handler: SharedHandler, siblings: &Arc<Slots>) -> Arc<Self> {
         let inner = Inner {
             queue: VecDeque::new(),
@@ -109,7 +110,7 @@ impl Slot {
         })
     }
 
-    /// The connect was refused; the client may ask again on the same connection.
+    /// Marks the connect as rejected. The client may try again on the same connection.
     pub(crate) fn fail(&self) {
         let mut inner = self.inner.lock();
         inner.failed = true;
@@ -118,25 +119,26 @@ impl Slot {
         self.room.notify_one();
     }
 
-    /// Whether the client may connect to the namespace again: refused, or ended by the server.
+    /// Whether the connect was rejected or the socket has ended, so that the client may connect to
+    /// the namespace again.
     pub(crate) fn is_over(&self) -> bool {
         let inner = self.inner.lock();
         inner.failed || inner.ended.is_some()
     }
 
-    /// Whether its handlers have nothing to do.
+    /// Whether no handler is running and the queue is empty.
     pub(crate) fn is_idle(&self) -> bool {
         let inner = self.inner.lock();
         !inner.busy && inner.queue.is_empty()
     }
 
-    /// The socket, once it is in place.
+    /// Returns the socket, after it has been attached.
     pub(crate) fn socket(&self) -> Option<Socket> {
         self.inner.lock().socket.clone()
     }
 
-    /// The socket is in place: its connection handler runs, then what waited. If it has ended
-    /// meanwhile, the log is told now: nobody else would.
+    /// Stores the attached socket, and runs the connect handler and then the queued events. If the
+    /// socket has already ended, its disconnect is submitted here, because `end` could not do so.
     pub(crate) async fn attached(self: Arc<Self>, socket: Socket) {
         {
             let mut inner = self.inner.lock();
@@ -148,13 +150,14 @@ impl Slot {
         let holder: Arc<dyn Holder> = Arc::<Self>::clone(&self);
         socket.local.set_holder(Arc::downgrade(&holder));
         if panicked("connect", self.handler.on_connect(&socket)).await {
-            // Half of what it does may be missing: rooms, for example.
+            // The handler's setup, such as joining rooms, may be incomplete.
             self.disconnect();
         }
         self.drain(socket).await;
     }
 
-    /// Takes an event, in order. Waits while the queue is full: that stops reading from the client.
+    /// Handles or queues an event. Waits while the queue is full, which stops reading from the
+    /// client.
     pub(crate) async fn take(self: &Arc<Self>, incoming: Incoming) {
         let bytes = incoming.bytes();
         let socket = loop {
@@ -194,8 +197,9 @@ impl Slot {
         }
     }
 
-    /// Takes the end of the socket, once; never waits, for nothing comes after it. The log is told
-    /// at once, the socket's handler in order.
+    /// Ends the socket, at most once. The disconnect is submitted to the log immediately, and
+    /// reaches the handler after the queued events. This never waits for queue space, because
+    /// nothing follows it.
     pub(crate) fn end(self: &Arc<Self>, how: Disconnection, reason: &'static str) {
         let mut inner = self.inner.lock();
         if inner.failed || inner.ended.is_some() {
@@ -214,7 +218,8 @@ impl Slot {
         }
     }
 
-    /// Ends the socket for good and tells its client; nothing for one that is not in place.
+    /// Ends the session permanently and notifies the client. Does nothing if the socket is not
+    /// attached.
     pub(crate) fn disconnect(self: &Arc<Self>) {
         let reason = KICKED;
         if let Some(socket) = self.socket() {
@@ -224,7 +229,7 @@ impl Slot {
         }
     }
 
-    /// The same for every socket of the connection, as the reference's `disconnect(true)`.
+    /// Disconnects every socket of the connection, like `disconnect(true)` in Socket.IO.
     pub(crate) fn disconnect_all(&self) {
         let slots = self.siblings.upgrade();
         for slot in slots.iter().flat_map(|slots| slots.all()) {
@@ -244,12 +249,12 @@ impl Slot {
         }
     }
 
-    /// Nothing is left to do, unless something arrived meanwhile (true).
+    /// Marks the slot as idle, unless more events have arrived. Returns whether it is still busy.
     fn finish(&self) -> bool {
         let mut inner = self.inner.lock();
         inner.busy = !inner.queue.is_empty();
         if !inner.busy {
-            // Most sockets are idle: the room of a past burst is given back.
+            // Most sockets are idle, so free the capacity that a burst left behind.
             inner.queue = VecDeque::new();
         }
         inner.busy
@@ -267,8 +272,8 @@ impl Holder for Slot {
     }
 }
 
-/// Nothing more is delivered, and the log learns it. Not for a socket that was taken over or whose
-/// lease is lost: others have said what becomes of its session.
+/// Stops delivery and submits the disconnect. Does nothing for a socket that was taken over or lost
+/// its lease, because its session's fate has already been decided.
 fn stop(socket: &Socket, how: &Disconnection) {
     if !socket.local.is_stopped() {
         socket.local.stop();
@@ -282,7 +287,7 @@ async fn handle(handler: &SharedHandler, socket: &Socket, incoming: Incoming) {
             let ack = ack.map(|id| Ack::new(Arc::clone(&socket.local), id));
             let asker = Asker::new(&socket.local, &event.name);
             if socket.is_renewed_by(&event) {
-                // Boxed: it is rare and large, and every event would carry room for it.
+                // Boxed, so that this rare and large future does not enlarge that of every event.
                 let renewing = Box::pin(socket.renew(handler, &event, ack));
                 panicked("renewal", asker::handling(asker, renewing)).await;
             } else {
@@ -296,8 +301,8 @@ async fn handle(handler: &SharedHandler, socket: &Socket, incoming: Incoming) {
     }
 }
 
-/// Runs a handler, and says whether it panicked: that is its own socket's matter. An event's sender
-/// is answered when the acknowledgement is dropped, and the socket goes on.
+/// Runs a handler and returns whether it panicked. After a panic in an event handler, the dropped
+/// `Ack` replies with an error and the socket stays connected.
 async fn panicked(handler: &'static str, running: impl Future<Output = ()>) -> bool {
     caught(handler, running).await.is_none()
 }

@@ -8,8 +8,11 @@ use parking_lot::Mutex;
 use super::slot::Slot;
 use roomcast_core::limits;
 
-/// See the module's text. Ordered, so that a connection is taken down the same way every time. A
-/// list, for most connections have one socket, and a map has room for eleven at least.
+/// The slots of one connection, by namespace. The packet reader shares them with handlers, which
+/// may disconnect them all.
+///
+/// They are sorted, so that a connection is always torn down in the same order. A `Vec` is used
+/// because most connections have one socket, and a `BTreeMap` allocates room for at least eleven.
 #[derive(Debug, Default)]
 pub(crate) struct Slots(Mutex<Vec<Named>>);
 
@@ -48,8 +51,8 @@ impl Slots {
         slots.iter().map(|(_, slot)| Arc::clone(slot)).collect()
     }
 
-    /// Whether the connection may join no other namespace. Those that refused it, or that it has
-    /// left, make room.
+    /// Whether the connection has reached its limit of namespaces. Rejected and ended slots are
+    /// removed first.
     pub(crate) fn is_full(&self) -> bool {
         let mut slots = self.0.lock();
         if slots.len() >= limits::NAMESPACES_PER_SESSION_MAX {

@@ -1,4 +1,4 @@
-//! A socket as handlers see it.
+//! The handle through which handlers act on one connected socket.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -24,11 +24,14 @@ use roomcast_core::ids::Position;
 use roomcast_core::limits;
 use roomcast_engine::{CloseReason, Handshake};
 
-/// A live socket; cheap to clone. Operations on one that has gone fail with `Gone`.
+/// One client's connection to one namespace.
+///
+/// It is cheap to clone. After the socket has ended, its operations fail with
+/// [`OperationError::Gone`].
 ///
 /// ```no_run
 /// # async fn example(socket: roomcast::Socket) -> Result<(), roomcast::OperationError> {
-/// socket.join("lobby").await?; // committed, and applied here: the next emit cannot miss it
+/// socket.join("lobby").await?; // from here on, the socket gets every event of the room
 /// socket.emit("welcome", socket.id()).forget();
 /// socket.to("lobby").emit("joined", socket.id()).await?;
 /// let age: u8 = socket.emit_with_ack("how old are you?", ()).await?;
@@ -43,23 +46,23 @@ pub struct Socket {
     pub(crate) handshake: Arc<Handshake>,
     pub(crate) recovered: bool,
     pub(crate) kept: Arc<Kept>,
-    /// Its place on its connection; weak, for the slot holds the socket.
+    /// Weak, because the slot owns the socket.
     pub(crate) slot: Weak<Slot>,
 }
 
-/// See [`Socket::downgrade`].
+/// A reference to a socket that does not keep it alive.
 #[derive(Debug, Clone)]
 pub(crate) struct WeakSocket(Weak<Slot>);
 
 impl WeakSocket {
-    /// The socket, if it is still there.
+    /// Returns the socket, if it has not ended.
     pub(crate) fn upgrade(&self) -> Option<Socket> {
         let slot = self.0.upgrade()?;
         slot.socket().filter(|_| !slot.is_over())
     }
 }
 
-/// Whose decision a membership is.
+/// Whether the client's own rights or the server caused a join.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Joiner {
     Client,
@@ -67,47 +70,53 @@ enum Joiner {
 }
 
 impl Socket {
-    /// Its id: 22 characters, the name of its own room, unchanged by resumes.
+    /// Returns the socket's ID, which has 22 characters and stays the same after session recovery.
+    /// It is also the name of the socket's private room.
     #[must_use]
     pub fn id(&self) -> &str {
         &self.local.id_text
     }
 
-    /// Its namespace, with the leading slash.
+    /// Returns the socket's namespace, with its leading slash.
     #[must_use]
     pub fn namespace(&self) -> &str {
         &self.local.namespace
     }
 
-    /// Who it is, when the application said so.
+    /// Returns the identity that the socket was admitted with, if any.
     #[must_use]
     pub fn identity(&self) -> Option<&str> {
         self.local.identity.as_deref()
     }
 
-    /// Whether this connection continues an earlier session.
+    /// Whether this connection recovered a previous session.
     #[must_use]
     pub fn recovered(&self) -> bool {
         self.recovered
     }
 
-    /// The Engine.IO handshake of its connection: query, chosen headers, remote address.
+    /// Returns the connection's Engine.IO handshake: query, selected headers and remote address.
     #[must_use]
     pub fn handshake(&self) -> &Handshake {
         &self.handshake
     }
 
-    /// The `auth` of its CONNECT, `pid` and `offset` taken out: kept in memory for the life of its
-    /// connection, so that a token is at hand; never in the log or in lists. `null` when it has
-    /// more than [`limits::AUTH_BYTES_KEPT_MAX`] bytes; [`crate::Connect`] has it whole.
+    /// Returns the `auth` object of the client's CONNECT packet, without `pid` and `offset`.
+    ///
+    /// It is held in memory for the lifetime of the connection, so that handlers can use a token in
+    /// it. It is never written to the log or shown in member lists. If it exceeds
+    /// [`limits::AUTH_BYTES_KEPT_MAX`] bytes, this returns `null`. Connect middlewares always see
+    /// all of it in [`crate::Connect`].
     #[must_use]
     pub fn auth(&self) -> &Value {
         self.kept.auth()
     }
 
-    /// What the application keeps beside this connection, by type: for what is neither to be
-    /// replicated nor listed, as [`Socket::data`] is. Whoever resumes, at this node or another, has
-    /// a new connection and begins with nothing: the connection handler is the place to fill it.
+    /// Returns a type map for the application's per-connection state.
+    ///
+    /// Unlike [`Socket::data`], these values are neither replicated nor shown in member lists. A
+    /// recovered session has a new connection and starts with an empty map, even on the same node,
+    /// so fill the map in the connect handler.
     ///
     /// ```
     /// use std::sync::Arc;
@@ -132,17 +141,17 @@ impl Socket {
         &self.kept.extensions
     }
 
-    /// What the application was started with: see [`crate::ServerBuilder::state`].
+    /// Returns the application state of type `T`. See [`crate::ServerBuilder::state`].
     ///
     /// # Panics
-    /// When nothing of this type was given to it.
+    /// If no state of this type was registered.
     #[must_use]
     pub fn state<T: Clone + Send + Sync + 'static>(&self) -> T {
         extensions::state(&self.adapter)
     }
 
-    /// The data that the application gave it, which member lists show; `None` without one, or when
-    /// it is no `T`.
+    /// Returns the replicated data that member lists show for this socket. Returns `None` if there
+    /// is no data or it does not deserialize as `T`.
     #[must_use]
     pub fn data<T: DeserializeOwned>(&self) -> Option<T> {
         let view = self.group.view();
@@ -150,7 +159,8 @@ impl Socket {
         plain::read(&session.data).ok()
     }
 
-    /// The rooms it is in on this node's replica, its own included, in order.
+    /// Returns the socket's rooms in sorted order, including its private room. This reads the local
+    /// replica.
     #[must_use]
     pub fn rooms(&self) -> Vec<String> {
         let view = self.group.view();
@@ -159,8 +169,8 @@ impl Socket {
         rooms.map(ToString::to_string).collect()
     }
 
-    /// Those of them that its client is in by its own rights, and not because the server put it
-    /// there.
+    /// Returns the rooms that the client is in by its own rights, without those that the server
+    /// joined it to.
     pub(crate) fn rooms_by_right(&self) -> Vec<String> {
         let view = self.group.view();
         let session = view.session_by_id(&self.local.id);
@@ -168,37 +178,41 @@ impl Socket {
         rooms.map(ToString::to_string).collect()
     }
 
-    /// Rooms that its session was in before this resume, and may not be in any more.
+    /// Returns the rooms that this resume removed the session from.
     pub(crate) fn lost_rooms(&self) -> Vec<String> {
         self.kept.lost.iter().map(ToString::to_string).collect()
     }
 
-    /// Whether a room is some session's own, or was.
+    /// Whether a room is, or was, the private room of a session.
     pub(crate) fn is_private_room(&self, room: &str) -> bool {
         self.group
             .look(|state| state.is_private(self.namespace(), room))
     }
 
-    /// Finds it again for as long as its connection has it, and keeps nothing of it.
+    /// Returns a reference that does not keep the socket alive.
     pub(crate) fn downgrade(&self) -> WeakSocket {
         WeakSocket(Weak::clone(&self.slot))
     }
 
-    /// The whole cluster, as the socket's namespace sees it: unlike [`Socket::to`], its events
-    /// reach this socket too, and they are not the socket's own operations.
+    /// Returns the cluster-wide handle of the socket's namespace.
+    ///
+    /// Unlike [`Socket::to`], its broadcasts include this socket. Its operations do not belong to
+    /// this socket, so they work after the socket has ended.
     #[must_use]
     pub fn io(&self) -> Io {
         Io::new(Arc::clone(&self.adapter), Arc::clone(&self.local.namespace))
     }
 
-    /// Joins rooms: from the operation's position on, their events are owed to this socket.
-    /// Awaited, it is committed and applied on this node, so an event emitted then cannot miss it.
+    /// Joins rooms. The socket gets all their events from the operation's log position on.
+    ///
+    /// When the operation completes, it is committed and applied on this node, so an event emitted
+    /// afterwards reaches the socket.
     pub fn join(&self, rooms: impl Rooms) -> Operation {
         self.join_as(rooms.into_names(), Joiner::Server)
     }
 
-    /// The same for rooms that the client may be in by its own rights: a resume without them leaves
-    /// the rooms.
+    /// Joins rooms by the client's own rights. If the client later resumes without those rights, it
+    /// leaves the rooms.
     pub(crate) fn join_by_right(&self, rooms: impl Rooms) -> Operation {
         self.join_as(rooms.into_names(), Joiner::Client)
     }
@@ -221,7 +235,7 @@ impl Socket {
         self.operation(Kind::Leave(leave))
     }
 
-    /// The client has handled everything up to `offset`.
+    /// Records that the client has processed all events up to `offset`.
     pub fn acknowledge(&self, offset: Offset) -> Operation {
         let offset = roomcast_proto::command::Offset {
             epoch: offset.epoch,
@@ -235,57 +249,59 @@ impl Socket {
         }))
     }
 
-    /// Events to rooms, but not to this socket.
+    /// Selects the sockets in these rooms, except this socket.
     pub fn to(&self, rooms: impl Rooms) -> Broadcast {
         self.broadcast().to(rooms)
     }
 
-    /// Events to rooms, and to this socket if it is a member.
+    /// Selects the sockets in these rooms, including this socket if it is a member.
     pub fn within(&self, rooms: impl Rooms) -> Broadcast {
         self.publish(Target::default()).to(rooms)
     }
 
-    /// Events to every socket of the namespace that is in none of these rooms, nor this one.
+    /// Selects every socket of the namespace, except this socket and those in these rooms.
     pub fn except(&self, rooms: impl Rooms) -> Broadcast {
         self.broadcast().except(rooms)
     }
 
-    /// Events to every socket of the namespace but this one.
+    /// Selects every socket of the namespace except this one.
     pub fn broadcast(&self) -> Broadcast {
         self.publish(Target::default()).except(self.id())
     }
 
-    /// Events to any target; this socket gets them if it is meant.
+    /// Selects the sockets that match a [`Target`], including this socket if it matches.
     pub fn publish(&self, target: Target) -> Broadcast {
         Broadcast::new(self.origin(), target)
     }
 
-    /// Events to this socket alone.
+    /// Selects only this socket.
     pub fn own(&self) -> Broadcast {
         self.within(self.id())
     }
 
-    /// Events to this socket alone that are dropped unless they can be written now.
+    /// Selects only this socket for a volatile event. See [`Broadcast::volatile`].
     pub fn volatile(&self) -> Unlogged {
         self.own().volatile()
     }
 
-    /// Emits an event to this socket: see [`Broadcast::emit`].
+    /// Emits an event to this socket. See [`Broadcast::emit`].
     pub fn emit<A: Serialize>(&self, name: &str, args: A) -> Operation {
         self.own().emit(name, args)
     }
 
-    /// Passes an event on to this socket: see [`Broadcast::emit_event`].
+    /// Forwards a received event to this socket. See [`Broadcast::emit_event`].
     pub fn emit_event(&self, name: &str, event: Event) -> Operation {
         self.own().emit_event(name, event)
     }
 
-    /// Asks the client, with a time-out of [`limits::ANSWER_DEADLINE`]; the answer is read as the
-    /// arguments of an event are.
+    /// Emits an event to this socket and waits for the client's acknowledgement.
+    ///
+    /// The acknowledgement is deserialized by the same rules as [`Event::read`]. The timeout is
+    /// [`limits::ANSWER_DEADLINE`]. Use [`Socket::timeout`] to change it.
     ///
     /// # Errors
-    /// `Unanswered` when it is gone or silent for so long, `Invalid` when its answer is no `T`; the
-    /// rest as [`Broadcast::emit_with_ack`].
+    /// `Unanswered` if the client disconnects or does not acknowledge in time. `Invalid` if the
+    /// acknowledgement does not match `T`. Otherwise as for [`Broadcast::emit_with_ack`].
     pub async fn emit_with_ack<T: DeserializeOwned>(
         &self,
         name: &str,
@@ -296,7 +312,7 @@ impl Socket {
             .await
     }
 
-    /// Questions to the client that wait so long for an answer.
+    /// Sets the timeout for one `emit_with_ack`: `socket.timeout(duration).emit_with_ack(..)`.
     pub fn timeout(&self, timeout: Duration) -> Question<'_> {
         Question {
             socket: self,
@@ -313,13 +329,13 @@ impl Socket {
         }
     }
 
-    /// The last position up to which everything owed to this socket is on its way.
+    /// Returns the offset up to which all events for this socket have been queued for sending.
     #[must_use]
     pub fn delivered(&self) -> Offset {
         offset(self.group.epoch(), self.local.delivered())
     }
 
-    /// Waits, within a bound, until this node has delivered what is in the log up to an offset.
+    /// Waits, with a timeout, until this node has fanned out the log up to `offset`.
     pub(crate) async fn has_passed(&self, offset: Offset) {
         let position = Position::new(offset.index, offset.op);
         let is_of_log = offset.epoch == self.group.epoch();
@@ -329,13 +345,16 @@ impl Socket {
             }
         };
         if timeout(limits::READ_WAIT_DEADLINE, passed).await.is_err() {
-            tracing::debug!(%offset, "what an answer waits for has not come");
+            tracing::debug!(%offset,
+                "timed out waiting for the offset that an acknowledgement must follow");
         }
     }
 
-    /// Ends this socket's session for good; with `close`, those of all namespaces on its
-    /// connection, and then the connection. Disconnect handlers run after the events that came
-    /// before; the client may connect again.
+    /// Ends this socket's session permanently, so that it cannot be recovered. The client may
+    /// connect again.
+    ///
+    /// With `close`, also ends the sessions of the connection's other namespaces and closes the
+    /// connection. Disconnect handlers run after the events that were already received.
     pub fn disconnect(&self, close: bool) {
         if let Some(slot) = self.slot.upgrade() {
             if close {
@@ -349,18 +368,19 @@ impl Socket {
         }
     }
 
-    /// How many rooms its namespace has, as far as this node knows, sockets' own ones apart.
+    /// Returns the number of rooms in the namespace on this node's replica, without the private
+    /// rooms of sockets.
     pub(crate) fn room_count(&self) -> usize {
         self.group.look(|state| state.room_count(self.namespace()))
     }
 
-    /// Whether a room of its namespace has members, or events that are kept.
+    /// Whether a room of the namespace has members or retained events.
     pub(crate) fn is_room(&self, room: &str) -> bool {
         self.group
             .look(|state| state.is_room(self.namespace(), room))
     }
 
-    /// Whether its session has been taken over by a later connection, as far as this node knows.
+    /// Whether a later connection has taken over the session, according to this node's replica.
     pub(crate) fn is_superseded(&self) -> bool {
         self.group.look(|state| {
             let session = state.session_by_id(&self.local.id);
@@ -368,7 +388,8 @@ impl Socket {
         })
     }
 
-    /// Closes the connection for what passes by itself: its client comes again, and resumes.
+    /// Closes the connection for a temporary failure. The client reconnects and recovers its
+    /// session.
     pub(crate) fn close_for_now(&self) {
         self.local.session.close(CloseReason::Overloaded);
     }
@@ -378,8 +399,8 @@ impl Socket {
     }
 }
 
-/// A question to one client; see [`Socket::timeout`].
-#[must_use = "nothing is asked until `emit_with_ack`"]
+/// An emit with acknowledgement that has its own timeout. See [`Socket::timeout`].
+#[must_use = "nothing is sent until `emit_with_ack`"]
 #[derive(Debug)]
 pub struct Question<'a> {
     socket: &'a Socket,
@@ -387,10 +408,10 @@ pub struct Question<'a> {
 }
 
 impl Question<'_> {
-    /// As [`Socket::emit_with_ack`].
+    /// Emits an event and waits for the client's acknowledgement.
     ///
     /// # Errors
-    /// The same.
+    /// As for [`Socket::emit_with_ack`].
     pub async fn emit_with_ack<T: DeserializeOwned>(
         self,
         name: &str,
@@ -399,16 +420,16 @@ impl Question<'_> {
         let asked = self.ask().emit_with_ack(name, args).await?;
         let answer = self.take(asked)?;
         answer.read().map_err(|error| {
-            tracing::debug!(%error, "a client's answer is not what was asked for");
+            tracing::debug!(%error, "a client's acknowledgement does not match the expected type");
             OperationError::Invalid
         })
     }
 
-    /// As [`Question::emit_with_ack`], with an event as for [`Broadcast::emit_raw`] and the answer
-    /// as it came.
+    /// Like [`Question::emit_with_ack`], but takes an encoded event as [`Broadcast::emit_raw`]
+    /// does, and returns the raw acknowledgement.
     ///
     /// # Errors
-    /// The same.
+    /// As for [`Socket::emit_with_ack`].
     pub async fn emit_with_ack_raw(
         self,
         event: impl Into<Bytes>,

@@ -1,21 +1,21 @@
-//! To whom an event goes, and where it comes from.
+//! The recipients and the origin of an event.
 
 use std::sync::Arc;
 
 use crate::adapter::{Adapter, Group, LocalSocket};
 
-/// To whom an event goes.
+/// The recipients of an event.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Target {
-    /// Rooms; none means every socket of the namespace.
+    /// The target rooms. An empty list means every socket of the namespace.
     pub rooms: Vec<String>,
-    /// Sockets in any of these rooms are left out.
+    /// Sockets in any of these rooms are excluded.
     pub except: Vec<String>,
 }
 
-/// Names of rooms: one, or several in an array or a vector.
+/// One or more room names: a string, an integer, or an array, slice or vector of strings.
 pub trait Rooms {
-    /// The names.
+    /// Returns the room names.
     fn into_names(self) -> Vec<String>;
 }
 
@@ -55,7 +55,7 @@ impl<R: AsRef<str>> Rooms for &[R] {
     }
 }
 
-/// Numbers name rooms, as the ids of a database do: 42 is the room `42`.
+/// Lets numeric IDs name rooms: 42 is the room `42`.
 macro_rules! numbers {
     ($($number:ty)*) => {
         $(impl Rooms for $number {
@@ -68,12 +68,12 @@ macro_rules! numbers {
 
 numbers! { i32 u32 i64 u64 }
 
-/// Where an operation comes from: a socket of this node, or the server itself.
+/// The origin of an operation: a socket on this node, or the server itself.
 #[derive(Debug, Clone)]
 pub(crate) struct Origin {
     pub(crate) adapter: Arc<Adapter>,
     pub(crate) group: Arc<Group>,
     pub(crate) namespace: Arc<str>,
-    /// An operation of a socket is refused once it has been taken over or has ended.
+    /// If set, the operation is rejected after this socket has ended or been taken over.
     pub(crate) socket: Option<Arc<LocalSocket>>,
 }

@@ -1,4 +1,4 @@
-//! A publish on its way to a trace: whether it is traced is known only with its offset.
+//! Times a publish for tracing. Whether an event is traced is known only after it has an offset.
 
 use std::time::Instant;
 
@@ -8,17 +8,17 @@ use roomcast_proto::offset::Offset;
 use crate::adapter::LocalSocket;
 use roomcast_base::traces::{self, Attribute};
 
-/// When it began.
+/// The start time of a publish.
 pub(super) struct Traced(Instant);
 
 impl Traced {
-    /// `None` when nothing is traced, or this is no event.
+    /// Returns `None` if tracing is off or the operation is not a publish.
     pub(super) fn begin(kind: &Kind) -> Option<Self> {
         let is_event = matches!(kind, Kind::Publish(_));
         (traces::are_on() && is_event).then(|| Self(Instant::now()))
     }
 
-    /// Its sender was answered, perhaps only after it had tried again.
+    /// Records the publish after its sender has been acknowledged, possibly on a retry.
     pub(super) fn end(self, offset: Offset, is_repeated: bool, socket: Option<&LocalSocket>) {
         if let Some(trace) = traces::of_event(offset) {
             let sender = socket.map(|socket| socket.id.to_string());

@@ -5,7 +5,7 @@ use serde_json::json;
 use super::handler::Rejection;
 use roomcast_core::limits;
 
-/// One namespace more than a connection may have.
+/// The connection has reached its limit of namespaces.
 pub(super) fn connection_full() -> Rejection {
     let limit = limits::NAMESPACES_PER_SESSION_MAX;
     Rejection {
@@ -14,7 +14,8 @@ pub(super) fn connection_full() -> Rejection {
     }
 }
 
-/// Only the operator or the client's own choice of names can cure it.
+/// A cluster limit has been reached. The operator must raise it, or the client must use an existing
+/// name.
 pub(super) fn full(what: &str, limit_name: &str, limit: u32) -> Rejection {
     Rejection {
         message: format!("too many {what}: {limit_name} is {limit}"),
@@ -22,26 +23,26 @@ pub(super) fn full(what: &str, limit_name: &str, limit: u32) -> Rejection {
     }
 }
 
-/// Whoever it is has to end another session first.
+/// The identity must end another session first.
 pub(super) fn too_many_sessions(limit: u32) -> Rejection {
     Rejection {
-        message: format!("you are connected {limit} times already, which is the limit"),
+        message: format!("this identity already has {limit} sessions, which is the limit"),
         data: Some(json!({ "code": "too_many_sessions", "sessions_per_identity_max": limit })),
     }
 }
 
-/// The rules or the provider's claims have to change.
+/// The policy or the provider's claims must change.
 pub(super) fn too_many_rooms(limit: u32) -> Rejection {
     Rejection {
         message: format!(
-            "this token puts you into more rooms than a socket may be in, or into one with too \
-             long a name: rooms_per_socket_max is {limit}"
+            "this token joins more rooms than a socket may be in, or a room whose name is too \
+             long: rooms_per_socket_max is {limit}"
         ),
         data: Some(json!({ "code": "token_invalid", "rooms_per_socket_max": limit })),
     }
 }
 
-/// A fresh token cures it.
+/// The client needs a fresh token.
 pub(super) fn token_revoked() -> Rejection {
     Rejection {
         message: "the token was revoked: sign in again".to_owned(),
@@ -49,17 +50,17 @@ pub(super) fn token_revoked() -> Rejection {
     }
 }
 
-/// What a client lacks to be a durable subscriber.
+/// Returns the reason why a client cannot be a durable subscriber, if there is one.
 pub(super) fn lacks(recoverable: bool, is_guest: bool) -> Option<&'static str> {
     match (recoverable, is_guest) {
         (false, _) => Some("a durable subscriber needs recovery, which is off"),
-        // Another guest with the same name would take it over.
+        // Any other guest could take the subscriber over by using the same name.
         (true, true) => Some("a durable subscriber needs a token"),
         (true, false) => None,
     }
 }
 
-/// Only who wrote the client can cure it; what it is owed stays.
+/// The client's code must change. The subscriber's pending events are kept.
 pub(super) fn invalid_subscriber(message: String) -> Rejection {
     Rejection {
         message,

@@ -1,5 +1,6 @@
-//! Who goes first when many clients connect at once, as they do when a node has died: those that
-//! return. They are owed events, and their users have been there a moment ago.
+//! Lets resuming clients go before new ones when many connect at once, as after a node failure.
+//!
+//! Resuming clients have undelivered events, and their users were active a moment ago.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -10,21 +11,21 @@ use tokio::time::timeout;
 use roomcast_base::metrics;
 use roomcast_core::limits;
 
-/// The CONNECTs of a node that wait for the log.
+/// Counts the connects on this node that are waiting for the log.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
     all: AtomicUsize,
-    /// Those that resume a session.
+    /// The connects that resume a session.
     returning: AtomicUsize,
-    /// Told when few return.
+    /// Notified when the number of resumes has dropped to the threshold.
     calm: Notify,
 }
 
-/// One of them; it is over when this is dropped.
+/// Counts one connect until it is dropped.
 #[derive(Debug)]
 pub(super) struct Turn<'a>(&'a Turns);
 
-/// One that resumes a session, likewise.
+/// Counts one resume until it is dropped.
 #[derive(Debug)]
 pub(super) struct Returning<'a>(&'a Turns);
 
@@ -40,12 +41,12 @@ impl Turns {
         Returning(self)
     }
 
-    /// Whether one more had better go elsewhere, or come later.
+    /// Whether further clients should use another node or retry later.
     pub(super) fn is_full(&self) -> bool {
         self.all.load(Relaxed) >= limits::CONNECTING_MAX
     }
 
-    /// Lets those who return go first, within a bound.
+    /// Waits, with a timeout, until few resumes are in progress.
     pub(super) async fn after_the_returning(&self) {
         let calm = async {
             loop {
@@ -57,7 +58,7 @@ impl Turns {
                 told.await;
             }
         };
-        // Out of time: it goes on all the same.
+        // After the timeout, the connect proceeds anyway.
         timeout(limits::NEWCOMER_WAIT_MAX, calm).await.ok();
     }
 }

@@ -140,13 +140,13 @@ async fn what_is_no_subscriber_is_refused_in_words() {
         (
             "",
             r#"{"subscriber":""}"#,
-            "auth.subscriber has 1 to 256 bytes",
+            "auth.subscriber must have 1 to 256 bytes",
         ),
-        ("", &long, "auth.subscriber has 1 to 256 bytes"),
+        ("", &long, "auth.subscriber must have 1 to 256 bytes"),
         (
             "",
             r#"{"subscriber":"a","ack":"Manual"}"#,
-            r#"auth.ack is "manual" or "pong""#,
+            r#"auth.ack must be "manual" or "pong""#,
         ),
         (
             "",

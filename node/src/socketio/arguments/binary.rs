@@ -1,6 +1,7 @@
-//! Binary as a value that serde carries, wherever it stands among the arguments. In JSON there is a
-//! placeholder; the bytes go beside it. Serde has no place for them, so they lie ready for the
-//! thread that is reading or writing.
+//! Binary attachments as serde values, at any depth of the arguments.
+//!
+//! The JSON holds a placeholder, and the bytes travel separately. Serde has no side channel for
+//! them, so they are passed in thread-locals during serialization and deserialization.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -11,8 +12,8 @@ use serde::de::value::MapAccessDeserializer;
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde::ser::{Serialize, Serializer};
 
-/// Bytes among the arguments of an event or an answer, at any depth, both ways: a `Buffer` or an
-/// `ArrayBuffer` in JavaScript.
+/// Binary data in an event or acknowledgement: a `Buffer` or an `ArrayBuffer` in JavaScript. It can
+/// be sent and received at any depth of the arguments.
 ///
 /// ```
 /// use roomcast::{Binary, Namespace, Reply, Socket};
@@ -28,8 +29,8 @@ use serde::ser::{Serialize, Serializer};
 ///     .on("upload", |socket: Socket, upload: Upload| socket.broadcast().emit("file", upload));
 /// ```
 ///
-/// Outside of events it is what bytes are in a format: in JSON, and so in `json!`, a list of
-/// numbers.
+/// Outside of events it serializes as plain bytes. In JSON, and therefore in `json!`, that is a
+/// list of numbers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Binary(pub Bytes);
 
@@ -45,7 +46,7 @@ impl From<Vec<u8>> for Binary {
     }
 }
 
-/// What stands in JSON.
+/// The JSON object that stands for an attachment.
 #[derive(serde::Serialize, serde::Deserialize)]
 struct Placeholder {
     _placeholder: bool,
@@ -55,13 +56,13 @@ struct Placeholder {
 type Attachments = RefCell<Option<Vec<Bytes>>>;
 
 thread_local! {
-    /// Those written so far, while an event or answer is.
+    /// The attachments collected so far during serialization.
     static WRITTEN: Attachments = const { RefCell::new(None) };
-    /// Those of the event or answer that is read.
+    /// The attachments of the packet that is being deserialized.
     static READ: Attachments = const { RefCell::new(None) };
 }
 
-/// Writes arguments, and gives the attachments beside them.
+/// Runs `write`, and returns the attachments that it serialized.
 pub(super) fn written<T>(write: impl FnOnce() -> T) -> (T, Vec<Bytes>) {
     let scope = Scope::enter(&WRITTEN, Vec::new());
     let written = write();
@@ -69,16 +70,16 @@ pub(super) fn written<T>(write: impl FnOnce() -> T) -> (T, Vec<Bytes>) {
     (written, attachments)
 }
 
-/// Reads arguments that have these attachments.
+/// Runs `read` with these attachments available to placeholders.
 pub(super) fn reading<T>(attachments: &[Bytes], read: impl FnOnce() -> T) -> T {
     let _scope = Scope::enter(&READ, attachments.to_vec());
     read()
 }
 
-/// Attachments of this thread, until it is dropped.
+/// Sets the thread's attachments until it is dropped.
 struct Scope {
     key: &'static LocalKey<Attachments>,
-    /// What was there before: a value may read or write others on its way.
+    /// The previous attachments. Scopes nest when a value serializes or deserializes other values.
     outer: Option<Vec<Bytes>>,
 }
 

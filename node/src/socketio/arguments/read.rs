@@ -1,4 +1,4 @@
-//! Reads a client's arguments as a Rust type; what is wrong is said in words, with its place.
+//! Deserializes a client's arguments. Errors name the argument that is wrong.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -9,7 +9,7 @@ use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, Error, SeqAcces
 
 use super::binary;
 
-/// Arguments that are not what the handler takes.
+/// The error for arguments that do not match the type that a handler expects.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct ArgumentError(String);
@@ -20,8 +20,8 @@ impl Error for ArgumentError {
     }
 }
 
-/// Reads arguments, each the client's own JSON text, and what their placeholders stand for; see
-/// [`super`] for what is how many.
+/// Deserializes arguments, each given as the client's JSON text, and resolves their placeholders.
+/// [`super`] describes how types map to argument counts.
 pub(crate) fn read<T: DeserializeOwned>(
     args: &[Bytes],
     attachments: &[Bytes],
@@ -31,11 +31,12 @@ pub(crate) fn read<T: DeserializeOwned>(
     binary::reading(attachments, || T::deserialize(Arguments(&texts)))
 }
 
-/// All arguments of an event: a sequence to a tuple, the first of them to anything else.
+/// A deserializer over all arguments. A tuple reads them in sequence, and any other type reads the
+/// first.
 struct Arguments<'a>(&'a [Cow<'a, str>]);
 
 impl<'a> Arguments<'a> {
-    /// Reads argument `index`; one that is not there is `null`.
+    /// Reads argument `index`. A missing argument reads as `null`.
     fn one<T>(
         &self,
         index: usize,
@@ -51,7 +52,7 @@ impl<'a> Arguments<'a> {
                 return ArgumentError(format!("argument {number} is missing"));
             }
             let text = error.to_string();
-            // The place within one argument's text helps nobody.
+            // The line and column within a single argument are not useful.
             let words = text
                 .rsplit_once(" at line ")
                 .map_or(&*text, |(words, _)| words);
@@ -130,7 +131,7 @@ impl<'a> Deserializer<'a> for Arguments<'a> {
     }
 }
 
-/// As many arguments as a tuple has members.
+/// Yields one argument per element of a tuple.
 struct Sequence<'a> {
     arguments: Arguments<'a>,
     next: usize,

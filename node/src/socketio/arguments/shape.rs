@@ -1,4 +1,4 @@
-//! Whether a value stands for no argument, one or several, as it would serialize.
+//! Detects whether a value serializes as no argument, one argument or several.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use serde::ser::{Error, Impossible, Serialize, Serializer};
 
 use super::binary;
 
-/// See the module's text.
+/// How many arguments a value stands for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Shape {
     /// `()`.
@@ -19,7 +19,7 @@ pub(super) enum Shape {
 
 impl Shape {
     pub(super) fn of<T: Serialize + ?Sized>(value: &T) -> Self {
-        // In a scope of its own: what binary the probe meets is not written.
+        // Use a separate scope, so that attachments met by the probe are discarded.
         let (probed, _) = binary::written(|| value.serialize(Probe));
         match probed {
             Err(Found(Self::None)) if !is_unit::<T>() => Self::One,
@@ -29,15 +29,15 @@ impl Shape {
     }
 }
 
-/// Whether it is `()`, or a reference to it: serde takes `Value::Null` for the same.
+/// Whether `T` is `()` or a reference to it. Serde does not distinguish `()` from `Value::Null`.
 fn is_unit<T: ?Sized>() -> bool {
     std::any::type_name::<T>().trim_start_matches('&') == "()"
 }
 
-/// A serializer that looks at the first call only, and reports it as an error: nothing is written.
+/// A serializer that writes nothing and reports its first call as an error.
 struct Probe;
 
-/// What the first call was.
+/// The shape that the probe's first call revealed.
 #[derive(Debug)]
 struct Found(Shape);
 
@@ -54,7 +54,7 @@ impl fmt::Display for Found {
 impl std::error::Error for Found {}
 
 impl Error for Found {
-    /// A value that cannot be serialized at all: the real serializer will say so.
+    /// The value cannot be serialized. The real serializer will report that.
     fn custom<T: fmt::Display>(_: T) -> Self {
         Self(Shape::One)
     }

@@ -1,4 +1,4 @@
-//! Puts a namespace together: handlers by event, middlewares in the order in which they run.
+//! The builder that registers a namespace's handlers and middlewares.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,8 +16,10 @@ use crate::adapter::Answer;
 use crate::socketio::handler::{Admission, Rejection};
 use crate::socketio::refusal::{Code, Refusal};
 
-/// A namespace's handlers and middlewares. Those of one socket run one after the other, in the
-/// order of its events; those of different sockets beside each other.
+/// A builder for a namespace's event handlers and middlewares.
+///
+/// The handlers of one socket run one at a time, in the order of its events. Handlers of different
+/// sockets run concurrently. Serve the namespace with [`crate::ServerBuilder::namespace`].
 ///
 /// ```
 /// use roomcast::{Namespace, OperationError, Reply, Socket};
@@ -35,29 +37,29 @@ use crate::socketio::refusal::{Code, Refusal};
 ///         socket.within(&room).emit("message", (socket.identity(), text))
 ///     })
 ///     .on_disconnect(|socket: Socket, reason: String| async move {
-///         println!("{} has gone: {reason}", socket.id());
+///         println!("{} disconnected: {reason}", socket.id());
 ///     });
 /// ```
-#[must_use = "a namespace is served by a server"]
+#[must_use = "a namespace does nothing until a server serves it"]
 #[derive(Default)]
 pub struct Namespace {
     handlers: Handlers,
     connect_layers: Vec<Box<dyn FnOnce(ConnectService) -> ConnectService + Send>>,
     event_layers: Vec<Box<dyn FnOnce(EventService) -> EventService + Send>>,
-    /// What is wrong with it, first thing first.
+    /// Registration errors in order of occurrence. `build` returns the first.
     errors: Vec<NamespaceError>,
 }
 
-/// A namespace that cannot be served as it was written.
+/// An error in the definition of a [`Namespace`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NamespaceError {
-    /// Only the protocol itself uses this name; no client can send it.
+    /// The event name is reserved by Socket.IO, so no client can send it.
     #[error("`{0}` is a reserved event name")]
     ReservedEvent(String),
-    /// One of the two would never run.
+    /// Two handlers were registered for the same event.
     #[error("the event `{0}` has two handlers")]
     TwoHandlers(String),
-    /// One of the two would never run.
+    /// A method such as `on_connect`, which takes a single handler, was called twice.
     #[error("there are two handlers for {0}")]
     Twice(&'static str),
 }
@@ -74,13 +76,13 @@ impl fmt::Debug for Namespace {
 }
 
 impl Namespace {
-    /// A namespace that admits everybody and knows no event.
+    /// Creates a namespace that admits every client and handles no events.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Runs when a socket is in place, a resumed one too, before its first event. If it fails, the
-    /// socket is disconnected.
+    /// Sets the handler that runs when a socket connects or recovers its session, before its first
+    /// event. If the handler fails, the socket is disconnected.
     pub fn on_connect(self, handler: impl ConnectHandler) -> Self {
         let handler = Arc::new(handler);
         self.once("on_connect", |handlers| {
@@ -88,7 +90,7 @@ impl Namespace {
         })
     }
 
-    /// Runs for each event of this name. See [`EventHandler`] for what a handler may be.
+    /// Sets the handler for events with this name. [`EventHandler`] lists the accepted signatures.
     pub fn on<Form>(mut self, event: &str, handler: impl EventHandler<Form>) -> Self {
         if RESERVED_EVENT_NAMES.contains(&event) {
             self.errors
@@ -108,23 +110,24 @@ impl Namespace {
         self
     }
 
-    /// Runs for each event that no other handler takes. Without it such an event is refused as
-    /// `unknown_event`.
+    /// Sets the handler for events that have no handler of their own. Without it, such events are
+    /// rejected with `unknown_event`.
     pub fn on_any<Form>(self, handler: impl EventHandler<Form>) -> Self {
         let route = Arc::new(move |call| handler.call(call));
         self.once("on_any", |handlers| handlers.any.replace(route).is_some())
     }
 
-    /// Refusals with these codes are counted, but not answered: their clients wait for their
-    /// time-out. With Socket.IO nobody hears of an event that no handler takes;
-    /// `[Code::UnknownEvent]` is that.
+    /// Suppresses the acknowledgement for errors with these codes. The errors are still counted,
+    /// and the client waits until its timeout.
+    ///
+    /// Pass `[Code::UnknownEvent]` to ignore unhandled events silently, as Socket.IO does.
     pub fn unanswered(mut self, codes: impl IntoIterator<Item = Code>) -> Self {
         self.handlers.unanswered.extend(codes);
         self
     }
 
-    /// Runs for each event of this name that the application on another node sends with
-    /// [`crate::Io::server_side_emit`], beside everything else.
+    /// Sets the handler for events with this name that other nodes send with
+    /// [`crate::Io::server_side_emit`]. It runs concurrently with all other handlers.
     pub fn on_server<Form>(mut self, event: &str, handler: impl ServerHandler<Form>) -> Self {
         if RESERVED_EVENT_NAMES.contains(&event) {
             self.errors
@@ -140,8 +143,9 @@ impl Namespace {
         self
     }
 
-    /// Runs once for each socket in place whose transport has gone or that was disconnected, after
-    /// all its events. Its session may still resume, here or elsewhere.
+    /// Sets the handler that runs once when a connected socket loses its transport or is
+    /// disconnected, after all of its events. The session may still be recovered, on this node or
+    /// another.
     pub fn on_disconnect(self, handler: impl DisconnectHandler) -> Self {
         let handler = Arc::new(handler);
         self.once("on_disconnect", |handlers| {
@@ -149,9 +153,11 @@ impl Namespace {
         })
     }
 
-    /// Runs for each session that ended while it was away, because its resume window ran out: on
-    /// one node of the cluster, beside everything else, and at most once. Who must not miss one
-    /// follows the lifecycle: see [`crate::Io::follow`].
+    /// Sets the handler that runs when a disconnected session ends because its recovery window ran
+    /// out.
+    ///
+    /// It runs on one node of the cluster, at most once, and concurrently with all other handlers.
+    /// To see every expiry, use [`crate::Io::follow`].
     pub fn on_expire(self, handler: impl ExpireHandler) -> Self {
         let handler = Arc::new(handler);
         self.once("on_expire", |handlers| {
@@ -159,8 +165,11 @@ impl Namespace {
         })
     }
 
-    /// A middleware around connects and resumes; the first one added runs first. It may refuse with
-    /// an error that the client sees, and decide who the client is. See [`super::from_fn`].
+    /// Adds a middleware that runs on every connect, including session recovery. Middlewares run in
+    /// the order in which they were added.
+    ///
+    /// A middleware can reject the client with an error, or set its identity. See
+    /// [`super::from_fn`].
     pub fn connect_layer<L>(mut self, layer: L) -> Self
     where
         L: Layer<ConnectService> + Send + 'static,
@@ -173,9 +182,11 @@ impl Namespace {
         self
     }
 
-    /// A middleware around the events of every socket; the first one added runs first. It may
-    /// refuse, answer, delay, or pass on. See [`super::from_fn`]; a layer of `tower` such as
-    /// `TimeoutLayer` will do as well.
+    /// Adds a middleware that runs on every event. Middlewares run in the order in which they were
+    /// added.
+    ///
+    /// A middleware can reject, acknowledge, delay or pass on the event. Use [`super::from_fn`], or
+    /// a `tower` layer such as `TimeoutLayer`.
     pub fn event_layer<L>(mut self, layer: L) -> Self
     where
         L: Layer<EventService> + Send + 'static,
@@ -188,11 +199,11 @@ impl Namespace {
         self
     }
 
-    /// The handler that a [`super::Namespaces`] opens; [`crate::ServerBuilder::namespace`] asks for
-    /// it itself.
+    /// Builds the handler to pass to [`crate::socketio::Namespaces`].
+    /// [`crate::ServerBuilder::namespace`] calls this for you.
     ///
     /// # Errors
-    /// The first thing that is wrong.
+    /// The first error that occurred during registration.
     pub fn build(self) -> Result<Routes, NamespaceError> {
         match self.errors.into_iter().next() {
             Some(error) => Err(error),
@@ -204,7 +215,7 @@ impl Namespace {
         }
     }
 
-    /// Sets a handler of which there is one; `set` says whether there was one before.
+    /// Sets a handler that may be set only once. `set` returns whether it replaced one.
     fn once(mut self, name: &'static str, set: impl FnOnce(&mut Handlers) -> bool) -> Self {
         if set(&mut self.handlers) {
             self.errors.push(NamespaceError::Twice(name));

@@ -1,4 +1,4 @@
-//! What travels through the middlewares of a namespace: connects and events.
+//! The requests that pass through a namespace's middlewares: connects and events.
 
 use std::sync::Arc;
 
@@ -12,17 +12,17 @@ use crate::socketio::refusal::Refusal;
 use crate::socketio::socket::Socket;
 use roomcast_engine::Handshake;
 
-/// A client that wants to connect, or to resume, on its way through the connect middlewares. What
-/// they put into `admission` is who it is.
+/// A connect or session recovery, as the connect middlewares see it. They identify the client by
+/// filling in `admission`.
 #[derive(Debug, Clone)]
 pub struct Connect {
-    /// Namespace, with its leading slash.
+    /// The namespace, with its leading slash.
     pub namespace: String,
-    /// The client's `auth`, `pid` and `offset` taken out.
+    /// The client's `auth` object, without `pid` and `offset`. The client controls its content.
     pub auth: Value,
-    /// The Engine.IO handshake: query, chosen headers, remote address.
+    /// The Engine.IO handshake: query, selected headers and remote address.
     pub handshake: Arc<Handshake>,
-    /// Identity, data and recovery, as far as they have been decided.
+    /// The identity, data and recovery mode that earlier middlewares have set.
     pub admission: Admission,
 }
 
@@ -37,18 +37,18 @@ impl Connect {
     }
 }
 
-/// What became of an event: the answer for its client, if it asked for one and nobody has answered,
-/// or why it was refused.
+/// The result of handling an event: an optional acknowledgement, or an error. It is sent only if
+/// the client requested an acknowledgement and no handler has taken the [`Ack`].
 pub type Outcome = Result<Option<Answer>, Refusal>;
 
-/// An event on its way through the event middlewares to its handler.
+/// An event, as the event middlewares see it.
 #[derive(Debug, Clone)]
 pub struct Call {
-    /// The socket that sent it.
+    /// The socket that sent the event.
     pub socket: Socket,
     /// The event.
     pub event: Event,
-    /// The client's acknowledgement, until somebody takes it.
+    /// The acknowledgement, until it is taken.
     ack: Arc<Mutex<Option<Ack>>>,
 }
 
@@ -61,8 +61,8 @@ impl Call {
         }
     }
 
-    /// Takes the acknowledgement, if the client asked for one: whoever has it answers, and the
-    /// outcome of the event does not.
+    /// Takes the acknowledgement, if the client requested one. The caller is then responsible for
+    /// sending it, and the event's [`Outcome`] is not sent.
     #[must_use]
     pub fn take_ack(&self) -> Option<Ack> {
         self.ack.lock().take()

@@ -1,5 +1,4 @@
-//! What a handler may be: a function or closure over a socket, an event's arguments, its
-//! acknowledgement.
+//! The traits that let functions and closures serve as handlers.
 
 use std::future::{Future, IntoFuture};
 
@@ -19,24 +18,25 @@ use crate::socketio::io::Io;
 use crate::socketio::refusal::Refusal;
 use crate::socketio::socket::Socket;
 
-/// A function of a socket and what its client sent, async or with an
-/// [`Operation`](crate::Operation) as its result. `A` is anything that is [`FromEvent`], `R`
-/// anything that is [`IntoOutcome`]:
+/// A function that handles an event. It is async or returns an [`Operation`](crate::Operation).
+///
+/// These signatures are accepted, where `A` implements [`FromEvent`] and `R` implements
+/// [`IntoOutcome`]:
 ///
 /// - `async fn(Socket) -> R`
 /// - `async fn(Socket, A) -> R`
-/// - `async fn(Socket, A, Option<Ack>)`: it answers itself, whenever it wants.
+/// - `async fn(Socket, A, Option<Ack>)`, which sends the acknowledgement itself, at any time
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` does not handle events",
-    label = "not `async fn(Socket, A) -> R`, nor one of its shorter or longer forms",
+    message = "`{Self}` is not a valid event handler",
+    label = "expected `async fn(Socket, A) -> R`, or one of its shorter or longer forms",
     note = "annotate its arguments: `|socket: Socket, (a, b): (String, u8)| async move {{}}`",
-    note = "arguments own what they hold, a `String` and no `&str`, or are an `Event`",
-    note = "it is async, or returns an `Operation`",
-    note = "the result is `()`, a `Reply<T>`, or a `Result` of one whose error becomes a `Refusal`",
-    note = "with an `Option<Ack>` as the third argument the result is `()`"
+    note = "arguments must be owned (`String`, not `&str`), or be an `Event`",
+    note = "the handler must be async or return an `Operation`",
+    note = "return `()`, a `Reply<T>`, or a `Result` of one whose error converts to `Refusal`",
+    note = "a handler with `Option<Ack>` as its third argument must return `()`"
 )]
 pub trait EventHandler<Form>: Send + Sync + 'static {
-    /// Runs it; what it borrows of the call it takes before the future.
+    /// Calls the handler.
     fn call(&self, call: Call) -> BoxFuture<'static, Outcome>;
 }
 
@@ -75,7 +75,7 @@ where
     R: Future<Output = ()> + Send + 'static,
 {
     fn call(&self, call: Call) -> BoxFuture<'static, Outcome> {
-        // Taken only by a handler that runs: the refusal answers otherwise.
+        // Take the `Ack` only if the handler runs. Otherwise it must carry the error.
         match A::from_event(call.event.clone()) {
             Ok(args) => {
                 let ack = call.take_ack();
@@ -86,7 +86,7 @@ where
     }
 }
 
-/// Runs what a handler returned: a future, or an operation.
+/// Converts the future or operation that a handler returned to an outcome.
 fn outcome<R>(running: R) -> BoxFuture<'static, Outcome>
 where
     R: IntoFuture,
@@ -102,14 +102,14 @@ fn refused(error: &ArgumentError) -> BoxFuture<'static, Outcome> {
     std::future::ready(Err(refusal)).boxed()
 }
 
-/// A function of the cluster and what the application on another node sent, as for events:
-/// `async fn(Io, A) -> R`.
+/// A function that handles an event from another node: `async fn(Io, A) -> R`, with `A` and `R` as
+/// for [`EventHandler`].
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` does not handle events of other nodes",
-    note = "it is `|io: Io, (a, b): (String, u8)| async move {{}}`"
+    message = "`{Self}` is not a valid handler for server-side events",
+    note = "expected `|io: Io, (a, b): (String, u8)| async move {{}}`"
 )]
 pub trait ServerHandler<Form>: Send + Sync + 'static {
-    /// Runs it.
+    /// Calls the handler.
     fn call(&self, io: Io, event: Event) -> BoxFuture<'static, Outcome>;
 }
 
@@ -129,14 +129,16 @@ where
     }
 }
 
-/// What a handler takes of an event: anything that serde reads, or the whole [`Event`] as it came.
-/// A tuple is several arguments, `()` is none, anything else is the first one. Trailing arguments
-/// that are an `Option` may be missing; more than the handler takes are ignored.
+/// A type that a handler can take as an event's arguments: any deserializable type, or the raw
+/// [`Event`].
+///
+/// A tuple reads several arguments, `()` reads none, and any other type reads the first. Trailing
+/// `Option` arguments may be missing. Extra arguments are ignored.
 pub trait FromEvent: Sized + Send + 'static {
-    /// Reads it.
+    /// Converts the event.
     ///
     /// # Errors
-    /// What is wrong, for the client.
+    /// If the arguments do not match. The message is sent to the client.
     fn from_event(event: Event) -> Result<Self, ArgumentError>;
 }
 
@@ -152,21 +154,23 @@ impl FromEvent for Event {
     }
 }
 
-/// What a handler returns: the arguments of the answer, if the client asked for one. `()` is an
-/// answer without arguments when the handler is done.
+/// A type that a handler can return. It becomes the acknowledgement, if the client requested one.
+///
+/// Returning `()` sends an acknowledgement without arguments when the handler finishes.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` is no outcome of a handler",
+    message = "`{Self}` is not a valid return type for a handler",
     note = "return `()`, `Reply(value)`, or a `Result` of one of them whose error is a `Refusal`"
 )]
 pub trait IntoOutcome {
-    /// Makes the outcome of it.
+    /// Converts the return value.
     ///
     /// # Errors
-    /// Why the event was refused.
+    /// The error to send to the client.
     fn into_outcome(self) -> Outcome;
 }
 
-/// An answer: a tuple is several arguments of the client's callback, anything else is one.
+/// A handler's return value that is sent as the acknowledgement. A tuple becomes several arguments
+/// of the client's callback, and any other value becomes one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Reply<T>(pub T);
 
@@ -181,14 +185,14 @@ impl<T: Serialize> IntoOutcome for Reply<T> {
         match arguments::answer(&self.0) {
             Ok(answer) => Ok(Some(answer)),
             Err(error) => {
-                tracing::error!(%error, "a reply that is no JSON");
+                tracing::error!(%error, "cannot serialize a handler's reply as JSON");
                 Err(Refusal::internal())
             }
         }
     }
 }
 
-/// The event's arguments as they came, with their attachments.
+/// Acknowledges with the event's own arguments and attachments.
 impl IntoOutcome for Event {
     fn into_outcome(self) -> Outcome {
         Ok(Some(Answer {
@@ -198,7 +202,7 @@ impl IntoOutcome for Event {
     }
 }
 
-/// The text of the offset.
+/// Acknowledges with the offset as a string.
 impl IntoOutcome for Offset {
     fn into_outcome(self) -> Outcome {
         Reply(self.to_string()).into_outcome()
@@ -211,14 +215,14 @@ impl<T: IntoOutcome, E: Into<Refusal>> IntoOutcome for Result<T, E> {
     }
 }
 
-/// A function of a socket, as for events, that is in place: new, or [`Socket::recovered`]. One that
-/// fails disconnects the socket.
+/// A function that runs when a socket connects or [recovers](Socket::recovered): `async fn(Socket)
+/// -> R`, with `R` as for [`EventHandler`]. An error disconnects the socket.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` does not handle connects",
-    note = "it is `|socket: Socket| async move {{}}`, with `()` or a `Result<(), E>`"
+    message = "`{Self}` is not a valid connect handler",
+    note = "expected `|socket: Socket| async move {{}}` that returns `()` or `Result<(), E>`"
 )]
 pub trait ConnectHandler: Send + Sync + 'static {
-    /// Runs it.
+    /// Calls the handler.
     fn call(&self, socket: Socket) -> BoxFuture<'static, Outcome>;
 }
 
@@ -234,13 +238,14 @@ where
     }
 }
 
-/// An async function of a socket that has gone and why, in Socket.IO's words.
+/// A function that runs when a socket disconnects: `async fn(Socket, String)`. The string is one of
+/// Socket.IO's disconnect reasons.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` does not handle disconnects",
-    note = "a disconnect handler is `|socket: Socket, reason: String| async move {{}}`"
+    message = "`{Self}` is not a valid disconnect handler",
+    note = "expected `|socket: Socket, reason: String| async move {{}}`"
 )]
 pub trait DisconnectHandler: Send + Sync + 'static {
-    /// Runs it.
+    /// Calls the handler.
     fn call(&self, socket: Socket, reason: String) -> BoxFuture<'static, ()>;
 }
 
@@ -254,13 +259,13 @@ where
     }
 }
 
-/// An async function of the cluster and a session that ended while it was away.
+/// A function that runs when a disconnected session expires: `async fn(Io, ExpiredSession)`.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` does not handle expiries",
-    note = "it is `|io: Io, session: ExpiredSession| async move {{}}`"
+    message = "`{Self}` is not a valid expiry handler",
+    note = "expected `|io: Io, session: ExpiredSession| async move {{}}`"
 )]
 pub trait ExpireHandler: Send + Sync + 'static {
-    /// Runs it.
+    /// Calls the handler.
     fn call(&self, io: Io, session: ExpiredSession) -> BoxFuture<'static, ()>;
 }
 

@@ -1,5 +1,4 @@
-//! Middlewares: `tower` layers around a namespace's connects and events, and async functions that
-//! become such layers.
+//! Middlewares for connects and events: `tower` layers, and an adapter for async functions.
 
 use std::fmt;
 use std::future::Future;
@@ -13,24 +12,25 @@ use crate::adapter::Answer;
 use crate::socketio::handler::{Admission, Rejection};
 use crate::socketio::refusal::Refusal;
 
-/// Decides about connects.
+/// The middleware stack for connects.
 pub(super) type ConnectService = BoxCloneSyncService<Connect, Admission, Rejection>;
-/// Carries events to their handlers.
+/// The middleware stack for events, which ends in their handlers.
 pub(super) type EventService = BoxCloneSyncService<Call, Option<Answer>, Refusal>;
 
-/// What a connect middleware goes on with.
+/// The [`Next`] of a connect middleware.
 pub type ConnectNext = Next<Connect, Admission, Rejection>;
-/// What an event middleware goes on with.
+/// The [`Next`] of an event middleware.
 pub type EventNext = Next<Call, Option<Answer>, Refusal>;
 
-/// The rest of the way behind a middleware; see [`from_fn`].
+/// The remaining middlewares and the handler. See [`from_fn`].
 pub struct Next<Request, Response, Error>(BoxCloneSyncService<Request, Response, Error>);
 
 impl<Request, Response, Error> Next<Request, Response, Error> {
-    /// Goes on. A middleware that does not refuses, answers, or drops what came.
+    /// Passes the request on. A middleware that does not call this must reject, acknowledge or drop
+    /// the request itself.
     ///
     /// # Errors
-    /// What the rest of the way refused.
+    /// The error of a later middleware or of the handler.
     pub async fn run(self, request: Request) -> Result<Response, Error> {
         self.0.oneshot(request).await
     }
@@ -42,7 +42,7 @@ impl<Request, Response, Error> fmt::Debug for Next<Request, Response, Error> {
     }
 }
 
-/// Makes a middleware of an async function, as the `use` of Socket.IO takes one.
+/// Creates a middleware from an async function, like `use` in Socket.IO.
 ///
 /// ```
 /// use roomcast::{Call, Connect, ConnectNext, EventNext, Namespace, Refusal, Rejection, from_fn};
@@ -55,7 +55,7 @@ impl<Request, Response, Error> fmt::Debug for Next<Request, Response, Error> {
 ///     }))
 ///     .event_layer(from_fn(|call: Call, next: EventNext| async move {
 ///         if call.socket.identity() == Some("guest") && call.event.name == "publish" {
-///             return Err(Refusal::forbidden("guests only listen"));
+///             return Err(Refusal::forbidden("guests may not publish"));
 ///         }
 ///         next.run(call).await
 ///     }));
@@ -64,7 +64,7 @@ pub fn from_fn<F>(middleware: F) -> FromFnLayer<F> {
     FromFnLayer(middleware)
 }
 
-/// The layer of a function; see [`from_fn`].
+/// The `tower` layer that [`from_fn`] returns.
 #[derive(Clone)]
 pub struct FromFnLayer<F>(F);
 
@@ -85,7 +85,7 @@ impl<F: Clone, S> Layer<S> for FromFnLayer<F> {
     }
 }
 
-/// A function with what is behind it.
+/// The `tower` service that a [`FromFnLayer`] creates.
 #[derive(Clone)]
 pub struct FromFn<F, S> {
     middleware: F,
@@ -110,7 +110,7 @@ where
     type Future = R;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        // What is behind is asked by `Next::run`, if the function goes on at all.
+        // `Next::run` polls the inner service, if the function calls it.
         Poll::Ready(Ok(()))
     }
 
@@ -120,7 +120,7 @@ where
     }
 }
 
-/// Puts a layer around a service; its errors become the service's own.
+/// Wraps a service in a layer, and converts the layer's errors to the service's error type.
 pub(super) fn wrap<L, Request, Response, Error>(
     layer: &L,
     inner: BoxCloneSyncService<Request, Response, Error>,

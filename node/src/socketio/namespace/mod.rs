@@ -1,5 +1,10 @@
-//! A namespace as an application writes it: handlers by event, middlewares around them. In reading
-//! order: the builder, what a handler may be, what middlewares see and are, how an event runs.
+//! Builds a namespace's handler from typed functions and middlewares.
+//!
+//! - `builder`: [`Namespace`], which registers handlers and middlewares.
+//! - `handlers`: the function signatures that can serve as handlers.
+//! - `call`: the connects and events that middlewares see.
+//! - `middleware`: `tower` layers and [`from_fn`].
+//! - `routes`: dispatches connects and events at run time.
 
 mod builder;
 

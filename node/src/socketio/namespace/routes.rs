@@ -1,4 +1,4 @@
-//! A namespace at work: each connect and event through the middlewares to its handler.
+//! Dispatches each connect and event through the middlewares to its handler.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,28 +21,28 @@ use crate::socketio::io::Io;
 use crate::socketio::refusal::{Code, Refusal};
 use crate::socketio::socket::Socket;
 
-/// An event's handler, whatever its form.
+/// A type-erased event handler.
 pub(super) type Route = Arc<dyn Fn(Call) -> BoxFuture<'static, Outcome> + Send + Sync>;
 
-/// The handler of an event of another node.
+/// A type-erased handler for events from other nodes.
 pub(super) type ServerRoute = Arc<dyn Fn(Io, Event) -> BoxFuture<'static, Outcome> + Send + Sync>;
 
-/// A layer that waits for what it goes around.
+/// A layer that has not been applied to its inner service yet.
 type Wrap<S> = Box<dyn FnOnce(S) -> S + Send>;
 
 /// The handlers of a namespace.
 #[derive(Default, Clone)]
 pub(super) struct Handlers {
     pub(super) connect: Option<Arc<dyn ConnectHandler>>,
-    /// By the event's name.
+    /// Handlers by event name.
     pub(super) events: BTreeMap<String, Route>,
-    /// For every other event.
+    /// The handler for all other events.
     pub(super) any: Option<Route>,
     pub(super) disconnect: Option<Arc<dyn DisconnectHandler>>,
     pub(super) expire: Option<Arc<dyn ExpireHandler>>,
-    /// Of other nodes, by name.
+    /// Handlers for events from other nodes, by name.
     pub(super) server_events: BTreeMap<String, ServerRoute>,
-    /// Refusals that no client is told.
+    /// Error codes that are not sent to clients.
     pub(super) unanswered: Vec<Code>,
 }
 
@@ -58,11 +58,11 @@ impl fmt::Debug for Handlers {
     }
 }
 
-/// A namespace that is complete: a [`Handler`].
+/// The [`Handler`] that [`Namespace::build`](super::Namespace::build) returns.
 pub struct Routes {
-    /// Connect middlewares; the innermost step admits whom they let through.
+    /// The connect middlewares. The innermost service admits every client that reaches it.
     connects: ConnectService,
-    /// Event middlewares; the innermost step is the event's handler.
+    /// The event middlewares. The innermost service calls the event's handler.
     events: EventService,
     connect: Option<Arc<dyn ConnectHandler>>,
     disconnect: Option<Arc<dyn DisconnectHandler>>,
@@ -85,7 +85,7 @@ impl Routes {
     ) -> Self {
         let admit = service_fn(|connect: Connect| ready(Ok(connect.admission)));
         let mut connects = BoxCloneSyncService::new(admit);
-        // The last one goes around the handlers first, so that the first one is outermost.
+        // Apply the layers in reverse, so that the first one added is outermost.
         for wrap in connect_layers.into_iter().rev() {
             connects = wrap(connects);
         }
@@ -171,8 +171,5 @@ impl Handler for Routes {
 }
 
 fn unknown(name: &str) -> Refusal {
-    Refusal::new(
-        Code::UnknownEvent,
-        format!("there is no event {name:?} here"),
-    )
+    Refusal::new(Code::UnknownEvent, format!("unknown event {name:?}"))
 }

@@ -114,11 +114,7 @@ async fn what_a_handler_cannot_take_is_invalid_and_what_nobody_takes_is_unknown(
             "invalid",
             "argument 1: invalid value: integer `-1`, expected u8",
         ),
-        (
-            r#"["sing"]"#,
-            "unknown_event",
-            "there is no event \"sing\" here",
-        ),
+        (r#"["sing"]"#, "unknown_event", "unknown event \"sing\""),
     ] {
         assert_eq!(wire.ask(event).await, refused(code, message));
     }
