@@ -1,4 +1,4 @@
-//! Requests and refusals in literal text, against a real one-node cluster.
+//! Tests requests and errors as literal packets, against a real one-node cluster.
 
 mod permits;
 
@@ -16,7 +16,7 @@ async fn node() -> Node {
     Node::start(Namespaces::closed().open("/", Pubsub::default())).await
 }
 
-/// What is refused, with which code, and a word of the message.
+/// Invalid requests, each with its error code and a fragment of its message.
 const REFUSALS: &[(&str, &str, &str)] = &[
     (r#"["join"]"#, "invalid", "the room is missing"),
     (r#"["join",null]"#, "invalid", "the room is missing"),
@@ -395,7 +395,7 @@ async fn history_tells_of_whatever_a_program_has_emitted() {
 async fn numbers_name_rooms_and_events_as_their_digits_do() {
     let node = node().await;
     let mut wire = node.joined().await;
-    // Without an acknowledgement, as most people write it.
+    // Without an acknowledgement, as most applications write it.
     wire.send(r#"42["join",42]"#).await;
     assert_eq!(wire.ask(r#"["join","later"]"#).await["ok"], true);
     let members = wire.ask(r#"["members",42]"#).await;
@@ -429,7 +429,7 @@ async fn half_an_emoji_is_read_alike_everywhere() {
     let name = "Ada \u{fffd}";
     assert_eq!(members["members"][0]["identity"], name);
     assert_eq!(members["members"][0]["data"], json!({ "nick": name }));
-    // What is carried is carried as it came.
+    // The payload is forwarded unchanged.
     wire.send(&format!(r#"42["publish",{cut},{cut},{cut}]"#))
         .await;
     let event = wire.next().await;
@@ -443,7 +443,7 @@ async fn half_an_emoji_is_read_alike_everywhere() {
     node.end().await;
 }
 
-/// Its reader has seen that position at another node, which is ahead of this one.
+/// The reader has seen that position on another node, which is ahead of this one.
 #[tokio::test]
 async fn history_waits_for_what_its_reader_has_seen_and_refuses_what_does_not_come() {
     let node = node().await;

@@ -117,7 +117,7 @@ mod tests {
         assert_eq!(answer.attachments, [&b"a"[..], &[0, 255], b"a"]);
         assert_eq!(answer.read::<Args>(), Ok(sent.clone()));
 
-        // Where there is no place beside it, it is what bytes are in JSON.
+        // Without attachments, binary is serialized as JSON serializes bytes.
         let alone = event_alone("e", &sent.1).unwrap();
         assert_eq!(alone, r#"["e",{"b":[[0,255],[97]]}]"#);
         let read =

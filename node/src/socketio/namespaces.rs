@@ -144,7 +144,7 @@ mod tests {
     use super::*;
     use crate::socketio::{Ack, Admission, ConnectRequest, Event, Rejection, Socket};
 
-    /// Says its name when asked to admit somebody.
+    /// Admits every client with the handler's own name as the identity.
     struct Named(&'static str);
 
     #[async_trait]

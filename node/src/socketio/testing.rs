@@ -1,5 +1,5 @@
-//! What the tests of this floor and the next share: a real one-node cluster on loopback, and
-//! clients that speak the wire literally over an in-memory connection.
+//! Test helpers for `socketio` and the handlers built on it: a real one-node cluster on loopback,
+//! and clients that send literal packets over an in-memory connection.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,11 +21,11 @@ use roomcast_engine::WebSocketConnection;
 use roomcast_engine::{Acceptor, Engine, EngineConfig, Handshake};
 use roomcast_raft::Timings;
 
-/// Longest wait for anything; far more than any of it takes.
+/// The timeout for every wait. It is far longer than any wait should take.
 const LIMIT: Duration = Duration::from_secs(20);
-/// The client's side of the connection in bytes: small, so that backpressure shows.
+/// The buffer of a client's connection. It is small, so that backpressure shows.
 const PIPE_BYTES: usize = 4096;
-/// The largest event of these nodes.
+/// The maximum event size of the test nodes.
 pub(crate) const EVENT_BYTES_MAX: usize = 100_000;
 
 /// A cluster of one node.
@@ -36,17 +36,17 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// A node that serves `namespaces`, with its lease.
+    /// Starts a node that serves `namespaces`, and waits for its lease.
     pub(crate) async fn start(namespaces: Namespaces) -> Self {
         Self::start_speaking(Parser::Json, namespaces).await
     }
 
-    /// The same with any parser.
+    /// Like `start`, with the given parser.
     pub(crate) async fn start_speaking(parser: Parser, namespaces: Namespaces) -> Self {
         Self::start_as(parser, namespaces, EngineConfig::standard()).await
     }
 
-    /// The same with other settings of its sessions.
+    /// Like `start`, with the given Engine.IO settings.
     pub(crate) async fn start_with(namespaces: Namespaces, config: EngineConfig) -> Self {
         Self::start_as(Parser::Json, namespaces, config).await
     }
@@ -80,7 +80,7 @@ impl Node {
         node
     }
 
-    /// Waits until something is so.
+    /// Waits until the condition holds.
     pub(crate) async fn until(&self, what: &str, is: impl Fn(&Self) -> bool) {
         let wait = async {
             while !is(self) {
@@ -90,27 +90,27 @@ impl Node {
         assert!(timeout(LIMIT, wait).await.is_ok(), "no {what}");
     }
 
-    /// Sessions that the log calls connected.
+    /// Returns the number of connected sessions in the replicated state.
     pub(crate) fn connected(&self) -> u64 {
         self.adapter.groups()[0].view().counts().connected as u64
     }
 
-    /// What gives sessions their handlers.
+    /// Returns the acceptor of Engine.IO connections.
     pub(crate) fn acceptor(&self) -> &dyn Acceptor {
         self.engine.acceptor()
     }
 
-    /// The sessions of its clients.
+    /// Returns the Engine.IO server.
     pub(crate) fn engine(&self) -> &Engine {
         &self.engine
     }
 
-    /// A new connection; its OPEN packet was read.
+    /// Opens a connection and reads its OPEN packet.
     pub(crate) async fn client(&self) -> Wire {
         self.client_with(handshake()).await
     }
 
-    /// The same of another kind of client than our own.
+    /// Like `client`, with the handshake of another client library.
     pub(crate) async fn client_with(&self, handshake: Handshake) -> Wire {
         let (client, server) = tokio::io::duplex(PIPE_BYTES);
         let (read, write) = tokio::io::split(server);
@@ -127,7 +127,7 @@ impl Node {
         wire
     }
 
-    /// A new connection whose main namespace is joined; its CONNECT was read.
+    /// Opens a connection, connects to `/` and reads the CONNECT response.
     pub(crate) async fn joined(&self) -> Wire {
         let mut wire = self.client().await;
         wire.send("40").await;
@@ -136,13 +136,13 @@ impl Node {
         wire
     }
 
-    /// Ends consensus, so that nothing writes into the directory that goes.
+    /// Stops Raft, so that nothing writes to the data directory while it is removed.
     pub(crate) async fn end(self) {
         self.adapter.consensus().shutdown().await;
     }
 }
 
-/// Of a client that asks for the codes of closes.
+/// Returns the handshake of a client that requests close codes.
 pub(crate) fn handshake() -> Handshake {
     let remote = ([127, 0, 0, 1], 1).into();
     let query = vec![("roomcast".to_owned(), "1".to_owned())];
@@ -153,12 +153,12 @@ pub(crate) fn handshake() -> Handshake {
 pub(crate) struct Wire(WebSocketStream<DuplexStream>);
 
 impl Wire {
-    /// Sends a text message, its Engine.IO type included.
+    /// Sends a text message, including its Engine.IO packet type.
     pub(crate) async fn send(&mut self, text: &str) {
         self.0.send(Message::text(text)).await.unwrap();
     }
 
-    /// The same for a connection that may be closed.
+    /// Like `send`, for a connection that may be closed.
     pub(crate) async fn try_send(
         &mut self,
         text: &str,
@@ -166,7 +166,7 @@ impl Wire {
         self.0.send(Message::text(text)).await
     }
 
-    /// Whether the server takes this text. It has all the time for one that it should take.
+    /// Whether the server reads this text. If it `should`, the full timeout applies.
     pub(crate) async fn is_taken(&mut self, text: &str, should: bool) -> bool {
         let short = Duration::from_millis(500);
         let patience = if should { LIMIT } else { short };
@@ -178,7 +178,7 @@ impl Wire {
         self.send_bytes(Bytes::from_static(bytes)).await;
     }
 
-    /// The same with bytes that were made.
+    /// Like `send_binary`, for bytes that are not static.
     pub(crate) async fn send_bytes(&mut self, bytes: Bytes) {
         self.0.send(Message::binary(bytes)).await.unwrap();
     }
@@ -188,7 +188,7 @@ impl Wire {
         next.expect("the connection ended").unwrap()
     }
 
-    /// The next text message.
+    /// Returns the next text message.
     pub(crate) async fn next(&mut self) -> String {
         match self.message().await {
             Message::Text(text) => text.to_string(),
@@ -196,7 +196,7 @@ impl Wire {
         }
     }
 
-    /// The next text message that is no PING; those are answered.
+    /// Returns the next text message that is not a PING, and responds to PINGs.
     pub(crate) async fn next_but_pings(&mut self) -> String {
         loop {
             let text = self.next().await;
@@ -207,7 +207,7 @@ impl Wire {
         }
     }
 
-    /// The next message, which is binary.
+    /// Returns the next message, which must be binary.
     pub(crate) async fn next_binary(&mut self) -> Bytes {
         match self.message().await {
             Message::Binary(bytes) => bytes,
@@ -215,7 +215,7 @@ impl Wire {
         }
     }
 
-    /// Sends an event and gives its answer: what stands in the acknowledgement's array.
+    /// Sends an event and returns the argument of its acknowledgement.
     pub(crate) async fn ask(&mut self, event: &str) -> serde_json::Value {
         self.send(&format!("421{event}")).await;
         let answer = self.next().await;
@@ -226,7 +226,7 @@ impl Wire {
         array.remove(0)
     }
 
-    /// The code and word with which the server closes.
+    /// Returns the code and reason with which the server closes the connection.
     pub(crate) async fn closed(&mut self) -> (u16, String) {
         loop {
             if let Message::Close(Some(close)) = self.message().await {

@@ -1,4 +1,4 @@
-//! Packet rules and dispatch, in literal text, against a real one-node cluster.
+//! Tests packet rules and dispatch as literal packets, against a real one-node cluster.
 
 mod hostile;
 mod moving;
@@ -18,7 +18,7 @@ use roomcast_core::limits;
 
 mod msgpack;
 
-/// What a script's handlers saw, and the gate at which slow ones wait.
+/// A handler that records what it sees. Its slow events wait at a gate.
 #[derive(Clone)]
 struct Script {
     seen: Arc<Mutex<Vec<String>>>,
@@ -50,7 +50,7 @@ impl Script {
         self.gate.acquire().await.unwrap().forget();
     }
 
-    /// Waits until the handlers have seen so much.
+    /// Waits until the handler has recorded `count` entries.
     async fn until_seen(&self, node: &Node, count: usize) -> Vec<String> {
         node.until(&format!("{count} notes"), |_| {
             self.seen.lock().len() >= count
@@ -163,10 +163,10 @@ async fn a_full_queue_stops_reading_and_loses_nothing() {
         sent += 1;
         assert!(sent < count, "all were read");
     }
-    // The rest stands in buffers on the way, which hold some ten of them.
+    // The rest is in intermediate buffers, which hold about ten events.
     assert!((queued..queued + 30).contains(&sent), "{sent}");
     script.gate.add_permits(1);
-    // The one under way when the time was up was begun; the stream goes on behind it.
+    // The send that timed out had already started, and the stream continues after it.
     let seen = script.until_seen(&node, 3 + sent).await;
     for (n, seen) in seen[3..3 + sent].iter().enumerate() {
         assert!(
@@ -178,7 +178,7 @@ async fn a_full_queue_stops_reading_and_loses_nothing() {
     node.end().await;
 }
 
-/// Sends each text and expects the connection to be closed as broken, whatever was before it.
+/// Sends the texts, and expects a close for a protocol violation, ignoring earlier messages.
 async fn expect_violation(node: &Node, texts: &[&str]) {
     let mut wire = node.client().await;
     for text in texts {
@@ -379,7 +379,7 @@ async fn a_lost_transport_puts_the_session_away() {
 async fn a_client_that_leaves_while_it_connects_leaves_no_ghost() {
     let script = Script::new();
     let node = script.node().await;
-    // In every stage of its connect: the gaps between them are what this is about.
+    // Vary the pause, to hit the gaps between all stages of the connect.
     for pause in 0..60_u64 {
         let mut wire = node.client().await;
         wire.send("40").await;
@@ -431,13 +431,13 @@ async fn answers_go_to_the_broadcast_that_asked() {
             .and_then(|t| t.strip_suffix(r#"["q"]"#));
         let number: u64 = number.unwrap_or_else(|| panic!("{asked}")).parse().unwrap();
         if outsider.is_none() {
-            // It connected after the event: it was not asked.
+            // This client connects after the event, so no acknowledgement is expected from it.
             let mut wire = node.joined().await;
             wire.send(&format!("43{number}[9]")).await;
             wire.ask(r#"["its answer was read"]"#).await;
             outsider = Some(wire);
         }
-        // An unknown number is nobody's: neither an error nor an answer.
+        // An unknown acknowledgement ID is ignored without an error.
         wire.send(&format!("43{}[0]", number + 1)).await;
         wire.send("439007199254740991[0]").await;
         wire.send(&format!("43{number}[{answer}]")).await;

@@ -13,11 +13,11 @@ use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::pki_types::pem::PemObject;
 use serde_json::{Value, json};
 
-/// When tests take place, in Unix seconds.
+/// The current time in tests, in Unix seconds.
 pub(crate) const NOW_S: u64 = 1_797_530_400;
 pub(crate) const SECRET: &str = "a secret of tests, known to everybody";
 
-/// A file of `testdata/jwt/`.
+/// Returns the path of a file in `testdata/jwt/`.
 pub(crate) fn path(name: &str) -> PathBuf {
     [env!("CARGO_MANIFEST_DIR"), "testdata/jwt", name]
         .iter()
@@ -28,8 +28,8 @@ pub(crate) fn file(name: &str) -> String {
     std::fs::read_to_string(path(name)).unwrap()
 }
 
-/// What a token of `u42` says that is good for an hour, with these claims beside or instead; `null`
-/// takes one away.
+/// Returns the claims of a token for `u42` that is valid for an hour. `more` adds or replaces
+/// claims, and `null` removes one.
 pub(crate) fn claims(more: Value) -> Value {
     claims_at(NOW_S, more)
 }
@@ -46,14 +46,15 @@ pub(crate) fn claims_at(now_s: u64, more: Value) -> Value {
     claims
 }
 
-/// A token with this header; its `alg` and `key`, a file's name, say how it is signed.
+/// Creates a token with this header. The header's `alg` and the key file named `key` determine the
+/// signature.
 pub(crate) fn token(header: &Value, claims: &Value, key: &str) -> String {
     let message = format!("{}.{}", part(header), part(claims));
     let signature = signature(header["alg"].as_str().unwrap(), key, message.as_bytes());
     format!("{message}.{}", url_safe(&signature))
 }
 
-/// The same, by a secret.
+/// Creates a token that is signed with the test secret.
 pub(crate) fn token_by_secret(claims: &Value) -> String {
     super::sign(claims.as_object().unwrap(), SECRET)
 }
@@ -85,7 +86,7 @@ fn signature(algorithm: &str, key: &str, message: &[u8]) -> Vec<u8> {
             let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(&der()).unwrap();
             pair.sign(message).as_ref().to_vec()
         }
-        // The key itself is the secret, as in an attack.
+        // Use `key` itself as the secret, as an algorithm confusion attack would.
         "HS512" => hmac::sign(&hmac::Key::new(hmac::HMAC_SHA512, key.as_bytes()), message)
             .as_ref()
             .to_vec(),

@@ -1,4 +1,4 @@
-//! Which tokens are genuine, and what is said of the others.
+//! Tests which tokens are accepted, and the errors for the others.
 
 use serde_json::{Value, json};
 
@@ -69,7 +69,7 @@ fn every_kind_of_key_verifies_what_it_signed_and_nothing_else() {
     }
 }
 
-/// The classic: everybody knows the public key, so everybody could sign with it as a secret.
+/// Algorithm confusion: anyone knows the public key, so it must not work as an HMAC secret.
 #[test]
 fn the_key_decides_the_algorithm_and_never_the_header() {
     let pem = file("rsa.public.pem");
@@ -101,7 +101,7 @@ fn the_key_decides_the_algorithm_and_never_the_header() {
         check(&format!("{unsigned}."), &secrets(), &[]).unwrap_err(),
         "UnknownKey"
     );
-    // Nobody here understands what this header demands.
+    // The header marks an extension as critical that this server does not support.
     let critical = json!({ "alg": "HS256", "crit": ["exp"], "exp": 1 });
     assert!(
         check(
@@ -199,7 +199,7 @@ fn clocks_may_differ_and_one_audience_is_enough() {
 
 #[test]
 fn what_is_no_jwt_is_called_so() {
-    // The second is what Auth0 gives without an audience: encrypted, in five parts.
+    // The second is what Auth0 issues without an audience: an encrypted token in five parts.
     for text in [
         "",
         "v2.local.abc",

@@ -25,7 +25,7 @@ fn claims(value: Value) -> Claims {
     }
 }
 
-/// What somebody may do, a line each.
+/// Returns a client's rights, one line per room.
 fn lines(namespace: &str, who: Option<Value>) -> Option<Vec<String>> {
     let permissions = Permissions::parse(FILE).unwrap();
     let claims = who.map(claims);
@@ -50,7 +50,7 @@ fn claims_become_rooms_and_what_is_missing_gives_none() {
         "{socket}: publish",
     ];
     assert_eq!(lines("/", Some(ada)).unwrap(), expected);
-    // Neither an empty claim nor an object is a room that strangers share.
+    // An empty claim or an object must not expand to a room that unrelated users share.
     let nobody = json!({ "sub": "", "teams": { "a": 1 } });
     let expected = [
         "lobby: join publish history",

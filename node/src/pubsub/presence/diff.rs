@@ -136,7 +136,7 @@ mod tests {
         for (before, now, expected) in [
             (None, None, json!({})),
             (Some(&here), Some(&here), json!({})),
-            // It was away and is back, or has left and joined: nothing.
+            // A member that disconnected and recovered, or left and joined again, is not reported.
             (Some(&here), Some(&later), json!({})),
             (None, Some(&here), json!({ "join": [member_json(&here)] })),
             (Some(&here), None, json!({ "leave": [id] })),

@@ -1,5 +1,4 @@
-//! Chains of diffs in literal text, against a real one-node cluster: whoever applies them has the
-//! membership.
+//! Tests against a real one-node cluster that applying a chain of diffs yields the membership.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +16,7 @@ async fn node() -> Node {
     Node::start(Namespaces::closed().open("/", Pubsub::default())).await
 }
 
-/// A client, by its name; in `room` if it is given one.
+/// Connects a named client, and joins `room` if one is given.
 async fn client(node: &Node, name: &str, room: Option<&str>) -> Wire {
     let mut wire = node.client().await;
     wire.send(&format!(r#"40{{"identity":"{name}"}}"#)).await;
@@ -29,7 +28,7 @@ async fn client(node: &Node, name: &str, room: Option<&str>) -> Wire {
     wire
 }
 
-/// What a client keeps of the room `r`, by the rules of the module's text.
+/// A client's view of the room `r`, maintained as `docs/presence.md` describes.
 #[derive(Debug, Default)]
 struct Kept {
     offset: Value,
@@ -48,7 +47,7 @@ fn text(value: &Value) -> String {
 }
 
 impl Kept {
-    /// Asks, and takes all pages.
+    /// Subscribes, and reads all pages.
     async fn ask(wire: &mut Wire) -> Self {
         let mut kept = Self::default();
         let mut options = json!({});
@@ -67,7 +66,7 @@ impl Kept {
         }
     }
 
-    /// Applies a diff, or an answer that has one.
+    /// Applies a diff, or a response that contains one.
     fn apply(&mut self, told: &Value) {
         assert_eq!(told["from"], self.offset, "{told}");
         assert_eq!(told["room"], "r");
@@ -87,7 +86,7 @@ impl Kept {
         assert_eq!(told["count"], self.members.len(), "{told}");
     }
 
-    /// Applies one diff after another until it is so.
+    /// Applies diffs until the condition holds.
     async fn until(&mut self, wire: &mut Wire, is: impl Fn(&Self) -> bool) {
         while !is(self) {
             let told = event(wire).await;
@@ -95,7 +94,7 @@ impl Kept {
         }
     }
 
-    /// Who is there, by name and state.
+    /// Returns the members' names and states.
     fn people(&self) -> Vec<(String, String)> {
         let members = self.members.values();
         let people = members.map(|member| (text(&member["identity"]), text(&member["state"])));
@@ -105,7 +104,7 @@ impl Kept {
     }
 }
 
-/// The argument of the next event `presence`.
+/// Returns the argument of the next `presence` event.
 async fn event(wire: &mut Wire) -> Value {
     let told = wire.next().await;
     let told = told.strip_prefix("42").unwrap_or_else(|| panic!("{told}"));
@@ -131,7 +130,7 @@ async fn who_applies_the_chain_has_the_membership() {
     let ben = client(&node, "ben", Some("r")).await;
     kept.until(&mut watcher, |kept| kept.members.len() == 2)
         .await;
-    // One who comes later begins where the others are.
+    // A later subscriber starts at the same offset as the others.
     let mut late = client(&node, "late", None).await;
     let mut second = Kept::ask(&mut late).await;
     assert_eq!(second.offset, kept.offset);
@@ -150,7 +149,7 @@ async fn who_applies_the_chain_has_the_membership() {
     );
     assert_eq!(kept.people(), people(&[("ben", "away")]));
 
-    // What it has missed in between, and then the same chain.
+    // It gets the changes that it missed, and then the same chain.
     let since = json!({ "after": start });
     let answer = late.ask(&format!(r#"["presence","r",{since}]"#)).await;
     let mut resumed = Kept {
@@ -181,7 +180,7 @@ async fn an_answer_has_what_its_client_has_seen_and_an_end_is_one() {
             assert_eq!(answer["ok"], true, "nothing is told any more: {answer}");
         }
     }
-    // Of another log.
+    // An offset of another log.
     let after = json!({ "after": "zzzz.1.1" });
     let answer = wire.ask(&format!(r#"["presence","r",{after}]"#)).await;
     assert_eq!(
@@ -191,7 +190,7 @@ async fn an_answer_has_what_its_client_has_seen_and_an_end_is_one() {
     node.end().await;
 }
 
-/// Even when the change came before the next diff.
+/// This holds even if the change happened before the next diff.
 #[tokio::test]
 async fn nothing_is_told_after_an_end() {
     let handler = Pubsub::default();
@@ -266,7 +265,7 @@ async fn rooms_are_bounded_and_given_back_when_their_sockets_go() {
     node.end().await;
 }
 
-/// The built-in handler, but for presence, which members alone are told.
+/// The built-in handler, except that only members may subscribe to presence.
 struct Strict(Pubsub);
 
 #[async_trait]
@@ -304,7 +303,7 @@ async fn who_is_told_as_a_member_is_told_that_it_left_and_nothing_more() {
     node.until("a free place", |_| handler.presence.is_empty())
         .await;
     ben.ask(r#"["leave","r"]"#).await;
-    // Its answer is the next thing it hears.
+    // The acknowledgement is its next message, so no diff came in between.
     let refused = ann.ask(r#"["presence","r",{}]"#).await;
     assert_eq!(refused["error"]["code"], "forbidden", "{refused}");
     node.end().await;

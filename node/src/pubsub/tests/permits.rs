@@ -1,5 +1,4 @@
-//! A permission file at work: every word for a room against every request, by clients with tokens,
-//! and what happens to members whose rights change.
+//! Tests the policy file: every right against every request, and members whose rights change.
 
 use std::path::PathBuf;
 
@@ -29,7 +28,7 @@ const FILE: &str = r#"
 ["/".guests]
 "join"        = "join"
 "#;
-/// Which request each word allows, in the order of [`REQUESTS`].
+/// The requests that each right allows, in the order of [`REQUESTS`].
 const TABLE: [(&str, [bool; 6]); 7] = [
     ("join", [true, true, false, false, false, false]),
     ("publish", [false, true, true, false, false, false]),
@@ -92,7 +91,7 @@ impl Guarded {
         self.connect_to("", auth).await
     }
 
-    /// The client, and what its CONNECT was answered.
+    /// Returns the client and the response to its CONNECT.
     async fn connect_to(&self, namespace: &str, auth: &Value) -> (Wire, Value) {
         let mut wire = self.node.client().await;
         wire.send(&format!("40{namespace}{auth}")).await;
@@ -113,7 +112,7 @@ fn now_s() -> u64 {
     now.unwrap().as_secs()
 }
 
-/// A token that ends so many seconds from now.
+/// Returns a token that expires `ends_in_s` seconds from now.
 fn token(sub: &str, ends_in_s: i64, more: Value) -> String {
     let mut claims = more.as_object().unwrap().clone();
     claims.insert("sub".to_owned(), sub.into());
@@ -211,7 +210,7 @@ async fn a_fresh_token_renews_and_takes_the_rooms_that_it_does_not_have() {
 #[tokio::test]
 async fn a_connection_ends_with_its_token_unless_a_fresh_one_comes() {
     let guarded = Guarded::start().await;
-    // The leeway is over in three to four seconds.
+    // The leeway ends in three to four seconds.
     let ending = || json!({ "token": token("ada", -26, json!({})) });
     let (mut wire, _) = guarded.connect(&ending()).await;
     let fresh = token("ada", 3600, json!({}));
@@ -219,7 +218,7 @@ async fn a_connection_ends_with_its_token_unless_a_fresh_one_comes() {
         wire.ask(&format!(r#"["token","{fresh}"]"#)).await["ok"],
         true
     );
-    // Its token ends no sooner than the one that was replaced.
+    // This client's token expires no sooner than the one that was replaced.
     let (mut stale, _) = guarded.connect(&ending()).await;
     assert_eq!(stale.closed().await, (4006, "token expired".to_owned()));
     tokio::time::sleep(std::time::Duration::from_secs(1)).await;

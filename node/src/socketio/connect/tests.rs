@@ -1,4 +1,4 @@
-//! What the log says of a client's token and rights, as its node takes it.
+//! Tests how a connect handles the state machine's results for a client's token and rights.
 
 use async_trait::async_trait;
 use roomcast_proto::command::{Allowed, Join, Token};
@@ -28,7 +28,7 @@ impl Handler for Quiet {
     async fn on_disconnect(&self, _: &Socket, _: &str) {}
 }
 
-/// Ann, with a token that was issued then.
+/// Returns the client Ann, with a token that was issued at `issued_s`.
 fn ann(issued_s: u64, id: &str) -> Applicant {
     let id = id.to_owned();
     Applicant {

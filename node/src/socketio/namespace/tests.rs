@@ -1,4 +1,4 @@
-//! Namespaces of closures and layers, in literal text, against a real one-node cluster.
+//! Tests handlers and middlewares as literal packets, against a real one-node cluster.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::socketio::{
     Ack, Binary, Code, Event, Namespaces, OperationError, Recovery, Refusal, Rejection, Socket,
 };
 
-/// A node whose main namespace is this one. Recovery is off: the literal text is what was sent.
+/// Serves a namespace as `/`. Recovery is off, so packets carry no offsets.
 async fn serve(namespace: Namespace) -> Node {
     let plain = from_fn(|mut connect: Connect, next: ConnectNext| {
         connect.admission.recovery = Recovery::Off;
@@ -313,7 +313,7 @@ async fn event_middlewares_see_each_event_first_and_may_refuse_or_answer_it() {
     node.end().await;
 }
 
-/// The answer of an event that the script below panics at.
+/// Sends an event whose handler panics, and checks the acknowledgement.
 async fn panic_at(wire: &mut Wire, event: &str) {
     let failed = refused("internal", "the handler failed");
     assert_eq!(wire.ask(event).await, failed, "{event}");
@@ -357,7 +357,7 @@ async fn a_panic_is_the_matter_of_its_own_socket() {
         assert_eq!(wire.ask(r#"["fine",1]"#).await, 1, "after {event}");
         assert_eq!(other.ask(r#"["fine",2]"#).await, 2, "beside {event}");
     }
-    // Without an acknowledgement, and many in one breath: none is lost behind a panic.
+    // A burst of events without acknowledgements: none is lost after a panic.
     for _ in 0..10 {
         wire.send(r#"42["later"]"#).await;
     }

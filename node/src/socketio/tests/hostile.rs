@@ -1,5 +1,5 @@
-//! Packets that no honest client sends, in literal text: each ends in a documented close or answer,
-//! and leaves nothing behind.
+//! Tests malformed and abusive packets. Each must lead to a documented close or error, and leak
+//! nothing.
 
 use super::*;
 use crate::testing::steady_clock;
@@ -11,7 +11,7 @@ async fn open_node(script: &Script) -> Node {
     Node::start(Namespaces::closed().open_every_other(script.clone())).await
 }
 
-/// Nothing is left of the clients: no session, nobody connected in the log.
+/// Asserts that no connection and no connected session is left.
 async fn expect_empty(node: Node) {
     node.until("empty node", |node| {
         node.engine().registry().count() == 0 && node.connected() == 0
@@ -21,7 +21,7 @@ async fn expect_empty(node: Node) {
     node.end().await;
 }
 
-/// What the metric of protocol errors stands at, for one kind.
+/// Returns the protocol error counter for one kind.
 fn errors(kind: &str) -> u64 {
     let text = metrics::install().unwrap().render();
     let name = format!("roomcast_protocol_errors_total{{kind=\"{kind}\"}} ");
@@ -51,8 +51,8 @@ async fn endless_json_closes_the_connection() {
     expect_empty(node).await;
 }
 
-/// A tree of answers to answers is honest: its sender is told, and the others on its connection go
-/// on.
+/// Deep nesting, such as a tree of replies, can be legitimate. The sender gets an error, and the
+/// connection stays open.
 #[tokio::test]
 async fn json_beyond_the_limits_is_refused_to_its_sender() {
     let node = Script::new().node().await;
@@ -75,7 +75,7 @@ async fn json_beyond_the_limits_is_refused_to_its_sender() {
             "{refusal}"
         );
     }
-    // Its attachment belongs to it, and nobody waits for an answer.
+    // The attachment is consumed with its packet, and no acknowledgement is requested.
     wire.send(&format!(r#"451-["e",{list}]"#)).await;
     wire.send_binary(&[1]).await;
     wire.send(&format!("433{list}")).await;
@@ -85,7 +85,7 @@ async fn json_beyond_the_limits_is_refused_to_its_sender() {
     expect_empty(node).await;
 }
 
-/// What the reference takes or passes over, on a connection that others share.
+/// Packets that the Node.js server accepts or ignores must not close a shared connection.
 #[tokio::test]
 async fn packets_that_mean_nothing_are_passed_over() {
     let node = Script::new().node().await;
@@ -118,7 +118,7 @@ async fn packets_that_mean_nothing_are_passed_over() {
     expect_empty(node).await;
 }
 
-/// React's strict mode leaves and comes back before the first answer is there.
+/// React's strict mode disconnects and reconnects before the first response arrives.
 #[tokio::test]
 async fn a_namespace_that_is_asked_for_twice_is_one() {
     let script = Script::new();
@@ -134,7 +134,7 @@ async fn a_namespace_that_is_asked_for_twice_is_one() {
     script.gate.add_permits(1);
     let connect = wire.next().await;
     assert!(connect.starts_with(r#"40{"sid":"#), "{connect}");
-    // Once it is in place, who asks is told where it is.
+    // After the socket is attached, a repeated CONNECT gets the same response.
     wire.send(r#"421["e"]"#).await;
     assert_eq!(wire.next().await, r#"431["done"]"#);
     wire.send("40").await;
@@ -147,7 +147,7 @@ async fn a_namespace_that_is_asked_for_twice_is_one() {
 #[tokio::test]
 async fn numbers_as_namespaces_and_ids_are_read_as_what_they_are() {
     let node = Script::new().node().await;
-    // An ack id belongs to an event.
+    // Only an event may have an acknowledgement ID.
     for text in ["41123", "401,", "40-1", "4012/a,", "4099999999999999999999"] {
         expect_violation(&node, &[text]).await;
     }
@@ -169,7 +169,7 @@ async fn numbers_as_namespaces_and_ids_are_read_as_what_they_are() {
         wire.send(&format!(r#"42{id}["e"]"#)).await;
         assert_eq!(wire.next().await, format!(r#"43{id}["done"]"#));
     }
-    // Answers that nobody waits for are nothing.
+    // Unexpected acknowledgements are ignored.
     wire.send("4318446744073709551615[]").await;
     wire.send("430[1,2,3]").await;
     wire.send("40/123,").await;
@@ -211,8 +211,8 @@ async fn a_connection_has_so_many_namespaces_and_one_more_is_refused() {
     expect_empty(node).await;
 }
 
-/// Each leaves before it has come: without a limit, every one of them would be a task and an
-/// operation of the log at once.
+/// Each socket leaves before it has connected. Without a limit, each would hold a task and a log
+/// operation at the same time.
 #[tokio::test]
 async fn a_flood_of_connects_that_leave_at_once_is_held_back() {
     let script = Script::new();
@@ -254,7 +254,8 @@ async fn unknown_namespaces_are_each_refused_and_remembered_by_nobody() {
     expect_empty(node).await;
 }
 
-/// A client that asks and never reads fills its own outbox, and ends as any slow consumer.
+/// A client that sends requests and never reads fills its own outbox, and is closed as a slow
+/// consumer.
 #[tokio::test]
 async fn refusals_that_nobody_reads_end_at_the_outbox() {
     let node = Script::new().node().await;
@@ -288,7 +289,7 @@ async fn attachments_that_never_come_are_waited_for_until_the_ping_timeout() {
     let begin = async || {
         let mut wire = node.client().await;
         wire.send("40").await;
-        // The disk may take longer than a ping.
+        // The disk may take longer than the ping interval.
         let connect = wire.next_but_pings().await;
         assert!(connect.starts_with(r#"40{"sid":"#), "{connect}");
         wire.send(announced).await;
@@ -297,7 +298,7 @@ async fn attachments_that_never_come_are_waited_for_until_the_ping_timeout() {
     };
     let mut silent = begin().await;
     let mut patient = begin().await;
-    // Pongs are no text amid attachments: the packet waits as long as its client lives.
+    // PONGs may come between attachments, so the packet stays pending while the client is alive.
     for _ in 0..3 {
         assert_eq!(patient.next().await, "2");
         patient.send("3").await;
@@ -341,7 +342,7 @@ async fn attachments_out_of_turn_close_the_connection() {
     node.end().await;
 }
 
-/// Large events for a handler that does not come to them: reading stops at the limit in bytes.
+/// With large events and a blocked handler, reading stops at the byte limit.
 #[tokio::test]
 async fn a_slow_handler_holds_few_bytes_of_events() {
     let script = Script::new();

@@ -1,4 +1,4 @@
-//! A client that is given up by one session and goes on with another; here both are on one node.
+//! Tests the hand-off of a client from one Engine.IO session to another, on a single node.
 
 use bytes::Bytes;
 
@@ -8,7 +8,7 @@ use crate::adapter::testing::{session, texts};
 use roomcast_engine::moving::Departed;
 use roomcast_engine::{Message, SessionHandle};
 
-/// Frames of an outbox that nobody writes.
+/// The capacity of an outbox that is never drained.
 const FRAMES: usize = 1000;
 
 type Client = Box<dyn roomcast_engine::Handler>;
@@ -18,7 +18,7 @@ async fn say(client: &mut Client, text: &'static str) {
     client.on_message(text).await.unwrap();
 }
 
-/// The next texts of a session, at least one.
+/// Returns the next text messages of a session, at least one.
 async fn hear(node: &Node, session: &SessionHandle) -> Vec<String> {
     node.until("a frame", |_| session.outbox_depth().0 > 0)
         .await;
@@ -31,7 +31,7 @@ async fn hear(node: &Node, session: &SessionHandle) -> Vec<String> {
     texts
 }
 
-/// A client in the main namespace, and its session.
+/// Returns a client that is connected to `/`, and its session.
 async fn joined(node: &Node) -> (Client, SessionHandle) {
     let session = session(FRAMES);
     let mut client = node.acceptor().open(handshake(), session.clone());
@@ -53,7 +53,7 @@ async fn a_client_goes_on_where_it_was_taken_to() {
     let node = script.node().await;
     let (mut client, old) = joined(&node).await;
     let id = script.socket.lock().clone().unwrap().id().to_owned();
-    // Half of a packet; and a question that it has not answered.
+    // The client has sent half a packet, and still owes an acknowledgement.
     say(&mut client, r#"51-7["bin",{"_placeholder":true,"num":0}]"#).await;
     let socket = script.socket.lock().clone().unwrap();
     let asking = tokio::spawn(async move {

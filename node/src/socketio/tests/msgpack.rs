@@ -1,4 +1,4 @@
-//! A node that speaks msgpack, in literal bytes. Those of the client are what
+//! Tests the msgpack parser with literal bytes. The client's bytes are those that
 //! `socket.io-msgpack-parser` writes.
 
 use std::time::Duration;
@@ -13,7 +13,7 @@ use roomcast_core::limits;
 
 const CONNECT: &[u8] = b"\x83\xa4type\x00\xa4data\xd4\x00\x00\xa3nsp\xa1/";
 
-/// Answers and emits what it gets.
+/// Acknowledges and emits the arguments that it receives.
 struct Echo;
 
 impl Echo {
@@ -121,7 +121,7 @@ async fn values_that_json_has_not_arrive_as_they_were_sent() {
         let expected = [&offset[..], value].concat();
         assert_eq!(event[..expected.len()], expected[..], "{value:?}");
     }
-    // Python writes the data of its goodbye, too: `None`.
+    // The Python client includes `data: None` in its DISCONNECT.
     wire.send_binary(b"\x83\xa4type\x01\xa4data\xc0\xa3nsp\xa1/")
         .await;
     node.until("an end", |node| node.connected() == 0).await;

@@ -1,4 +1,4 @@
-//! Providers on this machine that do as they should, and others.
+//! Tests key fetching against correct and faulty providers on loopback.
 
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -7,7 +7,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::*;
 use crate::auth::jwt::testing::file;
 
-/// What a provider answers to a path.
+/// A provider's response for a path.
 type Site = fn(path: &str, base: &str) -> (&'static str, String);
 
 async fn provider(site: Site) -> String {
@@ -39,7 +39,7 @@ async fn answer(mut stream: TcpStream, site: Site, base: String) {
     if body != "endless" {
         return stream.write_all(body.as_bytes()).await.unwrap();
     }
-    // Until the reader has had enough.
+    // Write until the client closes the connection.
     while stream.write_all(&[b' '; 4096]).await.is_ok() {}
 }
 
@@ -130,7 +130,7 @@ async fn a_provider_that_does_wrong_gives_no_keys() {
     }
 }
 
-/// Only judged, never asked.
+/// These URLs are only checked, never fetched.
 #[test]
 fn keys_come_by_tls_or_from_this_machine_to_itself() {
     const ELSEWHERE: &str = "https://a.example";

@@ -1,4 +1,4 @@
-//! When a provider is asked, and how long its keys serve.
+//! Tests when a provider's keys are fetched, and how long they are trusted.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -11,7 +11,7 @@ use crate::auth::jwt::testing::{claims, file, token};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// A provider whose answers a test decides: the file of a public key, or none.
+/// A provider whose response the test controls: a public key file, or a failure.
 struct Scene {
     provider: Arc<Provider>,
     key: Arc<Mutex<Option<&'static str>>>,
@@ -20,7 +20,7 @@ struct Scene {
 }
 
 impl Scene {
-    /// Each answer takes a second.
+    /// Each response takes one second.
     fn new(key: Option<&'static str>) -> Self {
         let (key, asked) = (Arc::new(Mutex::new(key)), Arc::new(AtomicUsize::new(0)));
         let (own, count) = (Arc::clone(&key), Arc::clone(&asked));
@@ -86,7 +86,7 @@ async fn a_new_key_is_fetched_for_the_first_token_that_needs_it() {
     assert_eq!(scene.prove("rsa").await, Err(forged()), "its key is gone");
 }
 
-/// Anybody can write such a token, as often as he likes.
+/// Anyone can send such tokens at any rate.
 #[tokio::test(start_paused = true)]
 async fn tokens_of_unknown_keys_make_a_fetch_every_ten_seconds_at_most() {
     let scene = Scene::new(Some("rsa"));

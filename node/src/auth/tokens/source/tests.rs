@@ -1,4 +1,4 @@
-//! Where a token may be, and which pages may use a cookie.
+//! Tests where a token may be sent, and which origins may use a cookie.
 
 use http::HeaderMap;
 use http::HeaderValue;
@@ -29,7 +29,7 @@ fn cookie(origins: Option<&[&str]>) -> TokenCookie {
     }
 }
 
-/// The token, or the code of the refusal with its words.
+/// Returns the token, or the error's code and message.
 fn find_in(auth: &Value, query: &[(&str, &str)], headers: &[(&'static str, &str)]) -> String {
     let cookie = cookie(Some(&["https://app.example"]));
     match find(auth, &handshake(query, headers), Some(&cookie)) {
@@ -55,7 +55,7 @@ fn auth_comes_before_the_header_and_the_header_before_the_cookie() {
         assert_eq!(find_in(&auth, &[], &headers[1..]), "cookie");
         assert_eq!(find_in(&auth, &[], &[]), "");
     }
-    // Of a proxy that asks for a password.
+    // The credentials of a proxy that requires a password.
     assert_eq!(
         find_in(&json!({}), &[], &[("authorization", "Basic YTpi")]),
         ""
@@ -142,7 +142,7 @@ fn a_cookie_is_good_for_pages_of_this_origin_and_for_listed_ones() {
             is_good || found.starts_with("origin_forbidden: "),
             "{found}"
         );
-        // Whoever brings a token of its own does not need the cookie.
+        // A client that sends its own token does not need the cookie.
         assert_eq!(find_in(&json!({ "token": "own" }), &[], &headers), "own");
     }
 }

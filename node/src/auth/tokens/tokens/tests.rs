@@ -1,4 +1,4 @@
-//! Which keys verify whose tokens, and that real providers' tokens pass.
+//! Tests which keys verify which tokens, and that real providers' tokens are accepted.
 
 use serde_json::json;
 
@@ -19,7 +19,7 @@ fn config() -> JwtConfig {
     }
 }
 
-/// With a provider that answers at once with these keys.
+/// Creates a verifier whose provider responds immediately with these keys.
 fn with_provider(config: &JwtConfig, issuer: &str, keys: impl Into<String>) -> Arc<Tokens> {
     let mut tokens = Tokens::open(config).unwrap();
     let keys = keys.into();
