@@ -1,5 +1,7 @@
-//! Members that come and go, as operators and newcomers want it. Any node takes the wish to the
-//! leader of the first group, which gives new members their ids and carries it out.
+//! Adds and removes nodes on request of an operator or a joining node.
+//!
+//! Any node accepts a request and forwards it to the leader of group 0. That leader assigns the ids
+//! of new nodes and changes the membership.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -21,22 +23,22 @@ use roomcast_raft::ChangeError;
 use roomcast_raft::peers::{Class, PeerAddress, innermost};
 use roomcast_state::{GivenNode, LEVEL_OF_GATEWAYS};
 
-/// How long a wish may wait for a leader, and for a majority.
+/// How long a request may wait for a leader, and for a majority.
 const DEADLINE: Duration = Duration::from_secs(12);
-/// How long a leader may take for it: a removal waits for every group.
+/// How long the leader may take to respond. A removal waits for every group.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(40);
 /// How long a new member may be unknown here. A gateway gets the members once a second.
 const VIEW_LAG: Duration = Duration::from_secs(2);
-/// Pause before it is brought to the next leader.
+/// The pause before a retry.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Why the members are as they were.
+/// Why a membership change failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum MembersError {
-    /// It cannot be.
+    /// The change was rejected.
     #[error("{0}")]
     Refused(String),
-    /// It may be later; perhaps it has been written.
+    /// The failure is temporary, and the outcome is unknown.
     #[error("{0}")]
     Unavailable(String),
 }
@@ -60,7 +62,7 @@ impl From<MembersError> for Status {
 }
 
 impl Adapter {
-    /// Takes a node into the cluster, under this id or the next one; answers with the id.
+    /// Adds a node under the given id, or under the next free one, and returns the id.
     pub(crate) async fn add_member(
         &self,
         node_id: Option<NodeId>,
@@ -71,7 +73,7 @@ impl Adapter {
         self.change_members(Change::Add(new)).await
     }
 
-    /// Lets a node go; its id is never used again.
+    /// Removes a node. Its id is never reused.
     pub(crate) async fn remove_member(&self, node: NodeId) -> Result<(), MembersError> {
         let deadline = Instant::now() + VIEW_LAG;
         loop {
@@ -127,16 +129,16 @@ impl Adapter {
                 Err(MembersError::Refused(status.message().to_owned()))
             }
             Ok(Err(status)) => Err(unavailable(innermost(&status))),
-            Err(_) => Err(unavailable("no answer in time".to_owned())),
+            Err(_) => Err(unavailable("the request timed out".to_owned())),
         }
     }
 
-    /// At the leader.
+    /// Makes a change on the leader of group 0.
     async fn carry_out(&self, change: &Change) -> Result<NodeId, MembersError> {
         match change {
             Change::Add(new) => self.take_in(new).await,
             Change::Remove(node) => {
-                // Else the highest id would be given to the next one.
+                // Record the highest id first, or it could be assigned again after the removal.
                 let members = self.consensus().members().into_iter();
                 let highest = members.map(|member| member.id).max().unwrap_or_default();
                 if self.groups()[0].view().given_node().node < highest {
@@ -153,7 +155,9 @@ impl Adapter {
         let host = address.rsplit_once(':').map_or("", |(host, _)| host);
         let host = host.trim_matches(['[', ']']);
         if host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()) {
-            let reason = format!("{address} is where a node listens, not where others reach it");
+            let reason = format!(
+                "{address} is a wildcard address; expected: an address that other nodes can reach"
+            );
             return Err(MembersError::Refused(reason));
         }
         // Such a group could not add the node, and each attempt would use up an id.
@@ -169,7 +173,7 @@ impl Adapter {
                 return Ok(node_id);
             }
             let id = there.id;
-            let reason = format!("node {id} answers at {address}");
+            let reason = format!("node {id} is already running at {address}");
             return Err(MembersError::Refused(reason));
         }
         let given = self.groups()[0].view().given_node().node;
@@ -179,7 +183,8 @@ impl Adapter {
             0 => highest + 1,
             wanted if wanted <= highest => {
                 return Err(MembersError::Refused(format!(
-                    "ids up to {highest} were given, and none is used twice: take {} or none",
+                    "ids up to {highest} have been assigned and are never reused: use id {}, or \
+                     omit the id",
                     highest + 1
                 )));
             }
@@ -190,15 +195,15 @@ impl Adapter {
         Ok(id)
     }
 
-    /// Writes that an id was given.
+    /// Records in the log that an id was assigned.
     async fn give(&self, node_id: NodeId) -> Result<(), MembersError> {
         let group = &self.groups()[0];
         if node_id > NODE_ID_MAX {
-            let reason = format!("the highest id is {NODE_ID_MAX}");
+            let reason = format!("the node id is too large; expected: at most {NODE_ID_MAX}");
             return Err(MembersError::Refused(reason));
         }
         if group.view().feature_level() < LEVEL_OF_GATEWAYS {
-            let reason = "this works once every node has this version";
+            let reason = "membership changes require that all nodes are upgraded to this version";
             return Err(MembersError::Refused(reason.to_owned()));
         }
         let token = self.entropy().bits64();
@@ -215,12 +220,12 @@ impl Adapter {
         match waited {
             Ok(Ok(_)) if group.view().given_node() == ours => Ok(()),
             _ => Err(MembersError::Unavailable(
-                "no majority has confirmed the id".to_owned(),
+                "no majority has confirmed the new node id in time".to_owned(),
             )),
         }
     }
 
-    /// A node without an id wants to be a member.
+    /// Handles the request of a node without an id to join the cluster.
     pub(super) async fn admit(&self, request: AdmitRequest) -> Result<AdmitResponse, Status> {
         let node_id = self.add_member(None, request.address).await?;
         Ok(AdmitResponse {
@@ -230,13 +235,15 @@ impl Adapter {
         })
     }
 
-    /// Another node brings a wish to the leader.
+    /// Handles a change that another node has forwarded to this leader.
     pub(super) async fn members_wished(
         &self,
         request: ChangeMembersRequest,
     ) -> Result<ChangeMembersResponse, Status> {
         let change = request.change;
-        let change = change.ok_or_else(|| Status::invalid_argument("no change that is known"))?;
+        let change = change.ok_or_else(|| {
+            Status::invalid_argument("the request has no known membership change")
+        })?;
         let node_id = self.carry_out(&change).await?;
         Ok(ChangeMembersResponse { node_id })
     }
