@@ -93,7 +93,10 @@ fn a_restore_and_a_recovery_say_what_they_lack() {
     let text = said(&roomcast(&restore, &[]));
     assert!(text.contains("monday.backup: No such file"), "{text}");
     let text = said(&roomcast(&["recover", "--data-dir", place], &[]));
-    assert!(text.contains("is no data directory of a node"), "{text}");
+    assert!(
+        text.contains("is not the data directory of a cluster member"),
+        "{text}"
+    );
     assert!(!dir.path().join("data").exists(), "nothing was opened");
 }
 

@@ -1,7 +1,9 @@
-//! Whether this node's state of a group is the other nodes'. Two signs say that it is not: a leader
-//! replaces entries that are applied here, because too many disks have forgotten them; or states
-//! have different hashes at the same index. Every node hashes its state at the same rare indexes,
-//! off the runtime, and the hashes are compared when nodes ask each other who they are.
+//! Detects that this node's state of a group has diverged from the other nodes'.
+//!
+//! There are two signs. A leader may replace entries that this node has applied, because too many
+//! disks have lost them. Or the states may have different hashes at the same index. Every node
+//! hashes its state at the same rare indexes, on a blocking thread, and the hashes travel in
+//! `Identify` responses.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,34 +15,35 @@ use roomcast_proto::peer as pb;
 use super::api::FrozenState;
 use roomcast_core::ids::GroupId;
 
-/// Entries between two hashes: minutes under the heaviest load, because a state may be large.
+/// The number of entries between two hashes. A state may be large, so this amounts to minutes even
+/// under the heaviest load.
 const EVERY: u64 = 1 << 18;
-/// A new log's first hash is behind this entry. Up to [`EVERY`] each further one is twice as far:
-/// all of them together cost no more than the last, and a wrong state is known early.
+/// The index of the first hash. The index then doubles until it reaches [`EVERY`]. This detects
+/// divergence early, and all earlier hashes together cost no more than the last one.
 const FIRST: u64 = 16;
-/// Hashes that are kept: nodes are not equally far.
+/// How many hashes are retained, because nodes apply at different speeds.
 const KEPT: usize = 4;
-/// States of different versions may be written differently.
+/// Different versions may encode the same state differently.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// One group's.
+/// The state hashes of one group, and whether this node has diverged.
 #[derive(Debug, Default)]
 pub(crate) struct Agreement {
     /// Last applied index; 0 before the first.
     pub(crate) applied: Arc<AtomicU64>,
-    /// This node's state is known to be another one.
+    /// Set when this node's state is known to have diverged.
     differs: AtomicBool,
-    /// The newest last.
+    /// Oldest first.
     hashes: Mutex<VecDeque<pb::StateHash>>,
 }
 
 impl Agreement {
-    /// Whether states are compared behind this entry.
+    /// Whether the state is hashed after this entry.
     pub(crate) fn is_due(index: u64) -> bool {
         index >= FIRST && (index.is_power_of_two() || index.is_multiple_of(EVERY))
     }
 
-    /// Hashes the state behind an entry.
+    /// Hashes the state after an entry, in the background.
     pub(crate) fn take(self: &Arc<Self>, index: u64, state: Box<dyn FrozenState>) {
         let agreement = Arc::clone(self);
         tokio::task::spawn_blocking(move || {
@@ -57,13 +60,13 @@ impl Agreement {
         });
     }
 
-    /// What other nodes are told.
+    /// The recent hashes, to be sent to peers.
     pub(crate) fn hashes(&self) -> Vec<pb::StateHash> {
         self.hashes.lock().iter().cloned().collect()
     }
 
-    /// Compares with what the others of so many voters have said. A node is taken for the wrong one
-    /// when a majority has the other state.
+    /// Compares this node's hashes with those of its peers. This node counts as diverged if a
+    /// majority of the voters agrees on another hash.
     pub(crate) fn compare(&self, group: GroupId, voters: usize, others: &[&[pb::StateHash]]) {
         let majority = voters / 2 + 1;
         for own in self.hashes() {
@@ -81,7 +84,7 @@ impl Agreement {
             match most {
                 None => {}
                 Some(count) if count >= majority => self.differ(group, own.index),
-                // The other one is wrong, and says so itself.
+                // The peer has diverged, and reports that itself.
                 Some(_) if alike >= majority => report(group, own.index),
                 Some(_) => {
                     report(group, own.index);
@@ -91,14 +94,14 @@ impl Agreement {
         }
     }
 
-    /// This node's state is not the others'.
+    /// Records that this node's state has diverged.
     pub(crate) fn differ(&self, group: GroupId, index: u64) {
         report(group, index);
         roomcast_base::metrics::replicas_differ().set(1.0);
         self.differs.store(true, Ordering::Release);
     }
 
-    /// Whether it is known not to be.
+    /// Whether this node's state is known to have diverged.
     pub(crate) fn differs(&self) -> bool {
         self.differs.load(Ordering::Acquire)
     }
@@ -108,12 +111,12 @@ fn report(group: GroupId, index: u64) {
     tracing::error!(
         group,
         index,
-        "the nodes' states differ: this one has applied something else than others. Keep the \
-         disks: acknowledged events may be on one of them only"
+        "the nodes' states differ: this node has applied different entries than others. Keep all \
+         disks, because acknowledged events may be on only one of them"
     );
 }
 
-/// How many others have the same state at an entry.
+/// Counts the peers that have the same hash at the same index.
 fn agreeing(own: &pb::StateHash, others: &[&[pb::StateHash]]) -> usize {
     let agree = |hashes: &&&[pb::StateHash]| hashes.contains(own);
     others.iter().filter(agree).count()

@@ -1,8 +1,8 @@
-//! Which appends of a stream are answered, and by when.
+//! Decides which appends on a stream are acknowledged, and when an acknowledgement is overdue.
 //!
-//! Every second append of a quiet group only tells of a commit, and its answer would repeat the one
-//! before. A follower leaves those out if its leader allows it. One of an earlier version sends
-//! them all the same, so a leader does not count answers: it looks how far they reach.
+//! In a quiet group, every second append only announces a commit, and its response would repeat the
+//! previous one. A follower omits such responses if its leader allows that. Earlier versions send
+//! them all, so a leader tracks the acknowledged log id and does not count responses.
 
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use parking_lot::Mutex;
@@ -14,12 +14,12 @@ use super::types::{LogId, TypeConfig};
 /// Where a log ends; `None` for an empty one.
 type End = Option<LogId>;
 
-/// What a follower has told its leader on one stream.
+/// The last log end that a follower has acknowledged on one stream.
 #[derive(Debug, Default)]
 pub(super) struct Told(Option<End>);
 
 impl Told {
-    /// Whether the next answer says anything that the last one did not.
+    /// Whether a response differs from the previous one.
     pub(super) fn is_news(&mut self, answer: &StreamAppendResult<TypeConfig>) -> bool {
         match answer {
             Ok(end) => self.0.replace(*end) != Some(*end),
@@ -28,8 +28,8 @@ impl Told {
     }
 }
 
-/// What a leader waits for on one stream. Its deadline runs from the last sign of life, and only
-/// while something is unanswered: an idle stream stays open.
+/// Tracks a leader's unacknowledged appends on one stream. The timeout runs from the last response,
+/// and only while an append is unacknowledged, so an idle stream stays open.
 #[derive(Debug)]
 pub(super) struct Awaited(Mutex<Ends>);
 
@@ -37,7 +37,7 @@ pub(super) struct Awaited(Mutex<Ends>);
 struct Ends {
     sent: Option<End>,
     answered: Option<End>,
-    /// The last answer, or the first append after all were answered.
+    /// The time of the last response, or of the first append after all were acknowledged.
     since: Instant,
 }
 
@@ -70,7 +70,7 @@ impl Awaited {
         ends.sent > ends.answered && ends.since.elapsed() > APPEND_TIMEOUT
     }
 
-    /// Waits for the follower; `None` when it is late.
+    /// Waits for the follower. Returns `None` on a timeout.
     pub(super) async fn wait<T>(&self, answer: impl Future<Output = T>) -> Option<T> {
         let mut answer = std::pin::pin!(answer);
         loop {

@@ -1,5 +1,4 @@
-//! What consensus offers to the floors above, and what it asks of them: configuration, traits,
-//! status and errors. No logic.
+//! The interface to the layers above: configuration, traits, status and errors.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,18 +11,19 @@ use crate::peers::PeerAddress;
 use roomcast_core::ids::{Entropy, GroupId, NodeId};
 use roomcast_core::limits::REGIONAL_ROUND_TRIP;
 
-/// What consensus drives: one per group. Implemented above this floor.
+/// The replicated state machine of one group. A higher layer implements it.
 #[async_trait]
 pub trait StateMachine: Send + Sync + 'static {
-    /// Applies committed commands, in log order, exactly once each in the life of this object.
-    /// Blank and membership entries are not passed. May wait (a full effects queue), never fails.
+    /// Applies committed commands in log order, each exactly once in the lifetime of this object.
+    /// Blank and membership entries are not passed. The call may wait for a full effects queue, but
+    /// never fails.
     async fn apply(&self, entries: Vec<Committed>);
-    /// Freezes the present state; cheap, never stops apply.
+    /// Returns an immutable view of the current state. This is cheap and never blocks apply.
     fn freeze(&self) -> Box<dyn FrozenState>;
-    /// Replaces the state by a snapshot's. Nothing is reported for what it contains.
+    /// Replaces the state with a snapshot. No effects are reported for its contents.
     async fn restore(&self, snapshot: Bytes) -> Result<(), RestoreError>;
-    /// A command that was applied, without what a gateway does not need of it to come to the same
-    /// state; `None`: all of it.
+    /// Strips from an applied command the parts that a gateway does not need to reach the same
+    /// state. Returns `None` if the gateway needs the whole command.
     fn for_gateway(&self, gateway: NodeId, command: &Bytes) -> Option<Bytes> {
         let _ = (gateway, command);
         None
@@ -33,59 +33,60 @@ pub trait StateMachine: Send + Sync + 'static {
 /// One committed command.
 #[derive(Debug, Clone)]
 pub struct Committed {
-    /// Its index in the group's log.
+    /// The index in the group's log.
     pub index: u64,
-    /// Encoded `roomcast.command.v1.Command`.
+    /// The encoded `roomcast.command.v1.Command`.
     pub command: Bytes,
 }
 
-/// A state that no longer changes, to be encoded off the apply path.
+/// An immutable view of a state, which is encoded off the apply path.
 pub trait FrozenState: Send {
-    /// Deterministic: equal states give equal bytes.
+    /// Encodes the state. Equal states must give equal bytes.
     fn encode(&self) -> Bytes;
 
-    /// XXH3-64 of those bytes. A large state need not hold them all for it.
+    /// Returns the XXH3-64 of the encoding. A large state can override this to hash incrementally.
     fn seeded_hash(&self, seed: u64) -> u64 {
         xxhash_rust::xxh3::xxh3_64_with_seed(&self.encode(), seed)
     }
 }
 
-/// A snapshot that does not decode.
+/// A snapshot could not be decoded.
 #[derive(Debug, thiserror::Error)]
-#[error("snapshot does not decode: {0}")]
+#[error("cannot decode the snapshot: {0}")]
 pub struct RestoreError(pub String);
 
-/// Where a group stands, as this node knows.
+/// The status of a group, as seen by this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct GroupStatus {
-    /// The leader, when one is known. A follower that is cut off goes on to name the last one.
+    /// The leader, if one is known. A partitioned follower keeps reporting the last one.
     pub leader: Option<NodeId>,
-    /// Term.
+    /// The current term.
     pub term: u64,
-    /// True when this node leads, has applied everything of earlier terms, and a quorum answers it.
+    /// Whether this node is the leader, has applied all entries of earlier terms, and is in contact
+    /// with a quorum.
     pub leading: bool,
-    /// Last applied index here.
+    /// The last index that this node has applied.
     pub applied: u64,
-    /// First index still in this node's log.
+    /// The first index that is still in this node's log.
     pub first: u64,
 }
 
-/// Raft's clocks. All nodes of a cluster should have the same, but safety does not depend on it.
+/// Raft's timeouts. All nodes should use the same values, but safety does not depend on that.
 #[derive(Debug, Clone, Copy)]
 pub struct Timings {
-    /// A leader is heard at least this often.
+    /// The heartbeat interval.
     pub heartbeat: Duration,
-    /// Shortest wait of a follower before it stands for election, beyond the leader's lease. Also
-    /// how long a candidate waits for a vote, so it must exceed the round trip.
+    /// The minimum election timeout, counted from the end of the leader's lease. It is also the
+    /// timeout of a vote request, so it must exceed the round trip.
     pub election_min: Duration,
-    /// Longest such wait; also the leader's lease.
+    /// The maximum election timeout, which is also the leader's lease.
     pub election_max: Duration,
-    /// A snapshot must be made within this, and, once it is received, installed.
+    /// The time limit for creating a snapshot, and for installing a received one.
     pub install_snapshot: Duration,
 }
 
 impl Timings {
-    /// For nodes in one region: a failover takes about 1 to 1.2 s.
+    /// Returns the timings for nodes in one region. A failover takes about 1 to 1.2 s.
     #[must_use]
     pub const fn regional() -> Self {
         Self {
@@ -113,59 +114,58 @@ impl Timings {
     }
 }
 
-/// Called once with a message when this node must not go on: a failed fsync, a panic of consensus.
+/// Called once, with the reason, when the node must stop: after a failed fsync or a panic in Raft.
 pub type FatalHook = Arc<dyn Fn(&str) + Send + Sync>;
 
-/// The hook for a server process: says why and exits with 70 (`EX_SOFTWARE`), so that a supervisor
-/// restarts it from the disk. Nothing in memory can be trusted then.
+/// Returns the hook for a server process, which logs the reason and exits with 70 (`EX_SOFTWARE`).
+/// Nothing in memory can be trusted at that point, so a supervisor must restart the node from disk.
 #[must_use]
 pub fn exit_process() -> FatalHook {
     Arc::new(|message: &str| {
-        tracing::error!(reason = message, "consensus failed, the process ends");
+        tracing::error!(reason = message, "consensus failed; exiting");
         std::process::exit(70);
     })
 }
 
-/// How a node's consensus is set up.
+/// The Raft configuration of a node.
 #[derive(Clone)]
 pub struct Config {
-    /// This node's id; must be the one in the data directory, if that holds one.
+    /// This node's id. It must match the id in the data directory, if there is one.
     pub node_id: NodeId,
-    /// Everything of this node that survives it.
+    /// The directory for all persistent data of this node.
     pub data_dir: PathBuf,
-    /// Founding members, and later addresses to try. The address of each member is what the others
-    /// dial, this node's own included.
+    /// The members that bootstrap the cluster; later, addresses to try. Each address, including
+    /// this node's, is the one that the other nodes dial.
     pub initial_cluster: Vec<PeerAddress>,
-    /// Whether this node only follows the groups, without a vote and without files. Then the data
-    /// directory, the initial cluster and the number of groups are not looked at.
+    /// Whether this node only follows the groups, without a vote or files. A gateway ignores the
+    /// data directory, the initial cluster and the number of groups.
     pub is_gateway: bool,
-    /// Addresses at which nodes of the cluster may be found. With them, a member has no id before
-    /// it is in a cluster: `node_id` and `initial_cluster` are not looked at.
+    /// Addresses at which to look for the cluster. With seeds, the cluster assigns the node's id,
+    /// and a member ignores `node_id` and `initial_cluster`.
     pub seeds: Vec<String>,
-    /// So many of the first `seeds` found a cluster, if there is none.
+    /// How many of the first `seeds` bootstrap a cluster if none exists.
     pub bootstrap_expect: usize,
-    /// Number of Raft groups; read at founding only.
+    /// The number of Raft groups. It is read only at bootstrap.
     pub groups: u32,
-    /// Raft's clocks.
+    /// Raft's timeouts.
     pub timings: Timings,
-    /// Bytes of the data directory's disk that are left free: below, nothing new is written.
+    /// Bytes to keep free on the data directory's disk. Below this, new events are rejected.
     pub disk_reserve_bytes: u64,
-    /// Entries kept in memory, over all groups, bytes.
+    /// The size of the in-memory entry cache, in bytes, for all groups together.
     pub log_cache_bytes_max: usize,
-    /// Size of one file of the log, bytes.
+    /// The size of one log segment file, in bytes.
     pub log_segment_bytes: u32,
-    /// Bytes of snapshots and of history that this node sends per second, over all groups and
-    /// peers.
+    /// The rate limit for sending snapshots and history, for all groups and peers together.
     pub transfer_bytes_per_second: u64,
-    /// Makes the cluster's id.
+    /// The source of random ids, such as the cluster id.
     pub entropy: Entropy,
-    /// What to do when this node must not go on.
+    /// Called when the node must stop.
     pub on_fatal: FatalHook,
 }
 
 impl Config {
-    /// One group in small files, on a disk that may be filled, for tests and first steps. When the
-    /// node must not go on, that is only logged. Whoever wants something else sets it.
+    /// Returns a configuration for tests and experiments: one group, small files and no disk
+    /// reserve. Fatal errors are only logged.
     #[must_use]
     pub fn small(
         node_id: NodeId,
@@ -210,48 +210,48 @@ impl std::fmt::Debug for Config {
     }
 }
 
-/// What can be done about a disk that is lost or damaged.
+/// Advice for an operator whose disk is lost or damaged.
 pub(crate) use crate::wal::RESTORE_OR_WAIT;
 
 /// Why consensus did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A setting that cannot work.
-    #[error("wrong configuration: {0}")]
+    /// A setting is invalid.
+    #[error("invalid configuration: {0}")]
     Config(String),
     /// The data directory could not be read or written.
     #[error("data directory {dir}: {source}")]
     DataDir {
         /// The directory.
         dir: PathBuf,
-        /// What went wrong.
+        /// The I/O error.
         source: std::io::Error,
     },
     /// The peer port cannot be served.
     #[error("peer port: {0}")]
     Port(#[source] std::io::Error),
-    /// Another process has it.
+    /// Another process has locked the data directory.
     #[error("data directory {0} is in use by another process")]
     Locked(PathBuf),
-    /// The identity file is not one.
+    /// A metadata file is invalid.
     #[error("{path} is damaged: {reason}")]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// What was wrong.
+        /// The problem.
         reason: String,
     },
-    /// The directory is another node's.
+    /// The directory belongs to another node.
     #[error("data directory {dir} belongs to node {stored}, not to node {configured}")]
     OtherNode {
         /// The directory.
         dir: PathBuf,
-        /// Whose it is.
+        /// The id in the directory.
         stored: NodeId,
-        /// Who we were told to be.
+        /// The id in the configuration.
         configured: NodeId,
     },
-    /// The directory is another cluster's.
+    /// The directory belongs to another cluster.
     #[error(
         "data directory {dir} belongs to cluster {ours}, but node {node} at {address} belongs to \
          cluster {theirs}"
@@ -265,31 +265,31 @@ pub enum StartError {
         theirs: String,
         /// The peer.
         node: NodeId,
-        /// Its address.
+        /// The peer's address.
         address: String,
     },
-    /// A disk was lost: the id must not be used again, two quorums could form.
+    /// The node's disk was lost. Reusing its id could create two quorums.
     #[error(
-        "cluster {cluster} knows node {node} (says {peer}), but data directory {dir} is empty. A \
-         node that has forgotten its votes must not vote, so it does not start. The cluster goes \
-         on with its other nodes. {RESTORE_OR_WAIT}"
+        "cluster {cluster} knows node {node} (reported by {peer}), but data directory {dir} is \
+         empty. A node that has lost its votes must not vote again, so it does not start. The \
+         cluster continues with its other nodes. {RESTORE_OR_WAIT}"
     )]
     KnownIdEmptyDir {
         /// The id.
         node: NodeId,
         /// The cluster.
         cluster: String,
-        /// Who says so.
+        /// The peer that knows the id.
         peer: String,
         /// The directory.
         dir: PathBuf,
-        /// Our own peer address.
+        /// This node's peer address.
         address: String,
     },
-    /// The cluster has let this node go, and knows it no more.
+    /// The cluster has removed this node.
     #[error(
-        "cluster {cluster} has removed node {node}, whose data is in {dir}. Its id is never used \
-         again: for a new node, give it another --node-id and another --data-dir, and add it by \
+        "cluster {cluster} has removed node {node}, whose data is in {dir}. Ids are never reused: \
+         to start a new node, choose another --node-id and another --data-dir, and add it with \
          roomcast add-node"
     )]
     Removed {
@@ -300,37 +300,37 @@ pub enum StartError {
         /// The cluster.
         cluster: String,
     },
-    /// The identity is there, a group's log is not.
-    #[error("{0} is missing: part of this node's data is gone. {RESTORE_OR_WAIT}")]
+    /// The identity file exists, but the log is missing.
+    #[error("{0} is missing: part of this node's data is lost. {RESTORE_OR_WAIT}")]
     LogMissing(PathBuf),
-    /// The log is damaged, incomplete, or another node's.
+    /// The log is damaged, incomplete, or belongs to another node.
     #[error("log in {dir}: {reason}")]
     Log {
-        /// Its directory.
+        /// The log's directory.
         dir: PathBuf,
-        /// What was found, where, and what to do.
+        /// The problem, its location, and the remedy.
         reason: String,
     },
-    /// openraft refused to start.
-    #[error("group {group} does not start: {reason}")]
+    /// openraft failed to start a group.
+    #[error("cannot start group {group}: {reason}")]
     Group {
         /// The group.
         group: GroupId,
-        /// Why.
+        /// The error.
         reason: String,
     },
 }
 
-/// Why a proposal did not enter the log here (it was surely not appended).
+/// Why a proposal was rejected. In every case the entry was not appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// Another node leads, or none is known.
+    /// Another node is the leader, or no leader is known.
     #[error("this node does not lead the group")]
     NotLeader(Option<NodeId>),
-    /// Longer than [`super::ENTRY_BYTES_MAX`].
-    #[error("the command is larger than an entry may be")]
+    /// The command is longer than [`super::ENTRY_BYTES_MAX`].
+    #[error("the command exceeds the maximum size of a log entry")]
     TooLarge,
-    /// Shutting down, or the group has failed.
+    /// The node is shutting down, or the group has failed.
     #[error("the group is stopped")]
     Stopped,
 }
@@ -338,33 +338,33 @@ pub enum ProposeError {
 /// Why entries could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// This node's log begins later.
+    /// An entry is not in this node's log.
     #[error("the log begins at {first}")]
     Hole {
-        /// First index that is there.
+        /// The first index in the log.
         first: u64,
     },
-    /// Not applied here yet, or not a command.
+    /// The entry is not a command, or this node has not applied it yet.
     #[error("entry {index} is not an applied command")]
     NotACommand {
-        /// Which one.
+        /// The entry's index.
         index: u64,
     },
-    /// The disk.
-    #[error("log: {0}")]
+    /// Reading from disk failed.
+    #[error("cannot read the Raft log: {0}")]
     Io(#[from] std::io::Error),
 }
 
-/// Why there is no newer snapshot.
+/// Why no new snapshot was created.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
-    /// It takes longer than a snapshot may.
+    /// Creating the snapshot timed out.
     #[error("the snapshot was not ready in time")]
     Slow,
-    /// The disk has no room for it, or the process no open file.
+    /// The disk is full, or the process has no free file descriptor.
     #[error("the disk has no room for a snapshot")]
     NoRoom,
-    /// Shutting down, or the group has failed.
+    /// The node is shutting down, or the group has failed.
     #[error("the group is stopped")]
     Stopped,
 }
@@ -372,20 +372,20 @@ pub enum SnapshotError {
 /// Why the membership did not change.
 #[derive(Debug, thiserror::Error)]
 pub enum ChangeError {
-    /// Another node leads a group, or none does; ask it.
+    /// This node is not the group's leader. Retry at the leader.
     #[error("this node does not lead group {group}")]
     NotLeader {
-        /// Which one.
+        /// The group.
         group: GroupId,
-        /// Who does.
+        /// The leader, if one is known.
         leader: Option<NodeId>,
     },
-    /// Not allowed, or not finished.
+    /// The change is not allowed, or did not finish in time.
     #[error("group {group}: {reason}")]
     Refused {
-        /// Which one.
+        /// The group.
         group: GroupId,
-        /// Why.
+        /// The reason.
         reason: String,
     },
 }

@@ -1,5 +1,7 @@
-//! The handle of a node's consensus: starts it in order (lock, peer port, founding, groups), passes
-//! calls to the groups, stops it. Clones share it.
+//! [`Consensus`], the handle through which the layers above use a node's Raft groups.
+//!
+//! A member starts in this order: it locks the data directory, serves the peer port, finds its
+//! cluster, and starts the groups.
 
 use std::fs::File;
 use std::io;
@@ -34,29 +36,26 @@ use crate::wal::{Needs, Reclaimed, Space, Wal};
 use roomcast_base::opaque::Opaque;
 use roomcast_core::ids::{GroupId, NodeId};
 
-/// A node's consensus.
+/// A handle to a node's Raft groups. Clones share the groups.
 #[derive(Clone)]
 pub struct Consensus {
-    /// What clones share.
     pub(super) part: Opaque<Part>,
 }
 
-/// What a node has of the groups.
+/// How a node takes part in the groups.
 pub(super) enum Part {
-    /// Their logs, and a vote.
+    /// A voter or learner, which stores the logs.
     Member(Arc<Inner>),
-    /// Their states alone.
+    /// A gateway, which has only the states.
     Gateway(Arc<Gateway>),
 }
 
 pub(super) struct Inner {
-    /// This node.
     pub(super) local: Arc<Local>,
-    /// The groups, by number.
+    /// The groups, indexed by id.
     pub(super) groups: Vec<Arc<Group>>,
-    /// Their log.
+    /// The log that all groups share.
     pub(super) wal: Wal,
-    /// The peer port.
     port: Serving,
     /// Keeps other processes out of the data directory.
     lock: Mutex<Option<File>>,
@@ -65,7 +64,7 @@ pub(super) struct Inner {
 impl Inner {
     pub(super) fn group(&self, group: GroupId) -> &Arc<Group> {
         let group = self.groups.get(group as usize);
-        group.expect("callers take group numbers below group_count()")
+        group.expect("the group id is below group_count()")
     }
 }
 
@@ -79,9 +78,9 @@ impl std::fmt::Debug for Consensus {
 }
 
 impl Consensus {
-    /// Starts a node's consensus on its peer port. Waits for the other founding members as long as
-    /// it takes; dropping the future gives up. `machine` makes the state of each group; how many
-    /// there are is the cluster's to say, not the configuration's.
+    /// Starts the Raft groups and serves the peer port. Waits indefinitely for the other founding
+    /// members; drop the future to cancel. `machine` creates the state machine of each group. The
+    /// number of groups comes from the cluster, not from the configuration.
     ///
     /// # Errors
     /// See [`StartError`].
@@ -94,7 +93,7 @@ impl Consensus {
         Self::start_seen(config, Outside::default(), listener, machine, handler).await
     }
 
-    /// The same for a node that others may find elsewhere, and whose start somebody watches.
+    /// Like [`Self::start`], with advertised addresses, peer TLS and progress reports.
     ///
     /// # Errors
     /// See [`StartError`].
@@ -117,7 +116,7 @@ impl Consensus {
         };
         let listener = listener.into_std().map_err(StartError::Port)?;
         loop {
-            // A start that ends takes its listener along.
+            // A failed start closes its listener, so each attempt gets a clone.
             let again = listener.try_clone().and_then(TcpListener::from_std);
             let again = again.map_err(StartError::Port)?;
             let (config, outside) = (config.clone(), outside.clone());
@@ -128,8 +127,8 @@ impl Consensus {
                     tracing::warn!(
                         node,
                         kept = %kept.display(),
-                        "this node was removed from its cluster: it becomes a new one, and its old \
-                         data is kept aside"
+                        "this node was removed from its cluster: it moves its old data aside and \
+                         joins as a new node"
                     );
                 }
                 outcome => return outcome,
@@ -213,7 +212,7 @@ impl Consensus {
         })
     }
 
-    /// What a member has; a gateway has none of it.
+    /// Returns the state of a member, or `None` on a gateway.
     pub(super) fn inner(&self) -> Option<&Arc<Inner>> {
         match &*self.part {
             Part::Member(inner) => Some(inner),
@@ -221,18 +220,18 @@ impl Consensus {
         }
     }
 
-    /// A group with its log, if this node has one.
+    /// Returns a group, or `None` on a gateway.
     pub(super) fn group(&self, group: GroupId) -> Option<&Arc<Group>> {
         Some(self.inner()?.group(group))
     }
 
-    /// Whether this node follows the groups without a log of them: it has no vote, and no disk.
+    /// Whether this node is a gateway, which follows the groups without a vote or a disk.
     #[must_use]
     pub fn is_gateway(&self) -> bool {
         matches!(*self.part, Part::Gateway(_))
     }
 
-    /// Whether this node was there when the cluster was founded.
+    /// Whether this node took part in the cluster's bootstrap.
     pub fn is_founder(&self) -> bool {
         self.inner()
             .is_some_and(|inner| inner.local.is_founder(self.node_id()))
@@ -250,17 +249,17 @@ impl Consensus {
         self.peers().cluster_id()
     }
 
-    /// Number of groups; they are numbered from 0. The methods below panic for other numbers.
+    /// The number of groups. Ids start at 0, and methods that take an id panic for an unknown one.
     #[must_use]
     pub fn group_count(&self) -> u32 {
         let count = match &*self.part {
             Part::Member(inner) => inner.groups.len(),
             Part::Gateway(gateway) => gateway.groups.len(),
         };
-        u32::try_from(count).expect("it was a u32")
+        u32::try_from(count).expect("the number of groups fits in a u32")
     }
 
-    /// Where a group stands now.
+    /// The current status of a group.
     #[must_use]
     pub fn status(&self, group: GroupId) -> GroupStatus {
         match &*self.part {
@@ -269,7 +268,7 @@ impl Consensus {
         }
     }
 
-    /// Follows a group's status; `applied` and `first` may lag behind [`Self::status`].
+    /// Subscribes to a group's status. `applied` and `first` may lag behind [`Self::status`].
     #[must_use]
     pub fn watch(&self, group: GroupId) -> watch::Receiver<GroupStatus> {
         match &*self.part {
@@ -278,7 +277,7 @@ impl Consensus {
         }
     }
 
-    /// Waits until entries up to here are applied; false when the group is stopped.
+    /// Waits until the entry at `index` is applied. Returns false if the group stops first.
     pub async fn reaches(&self, group: GroupId, index: u64) -> bool {
         match &*self.part {
             Part::Member(inner) => {
@@ -293,12 +292,14 @@ impl Consensus {
         }
     }
 
-    /// Appends a command to the log of a group that this node leads. Returns when the entry has its
-    /// place, in the order of the calls for a caller that awaits each; commit is seen by
-    /// [`StateMachine::apply`], and a change of leader can still replace the entry.
+    /// Appends a command to the log of a group that this node leads.
+    ///
+    /// Returns after the entry has been assigned an index, so sequential calls keep their order.
+    /// The entry is not committed yet, and a new leader can still replace it.
+    /// [`StateMachine::apply`] reports the commit.
     ///
     /// # Errors
-    /// Surely not appended: see [`ProposeError`].
+    /// The entry was not appended; see [`ProposeError`].
     pub async fn propose(&self, group: GroupId, command: Bytes) -> Result<(), ProposeError> {
         match self.group(group) {
             Some(group) => group.propose(command).await,
@@ -306,11 +307,11 @@ impl Consensus {
         }
     }
 
-    /// Applied commands from the local log, in the order asked for; the cache first, then the disk.
-    /// The caller bounds what it asks for.
+    /// Reads applied commands from the cache or the local log, in the requested order. The caller
+    /// must bound the size of the request.
     ///
     /// # Errors
-    /// [`ReadError::Hole`] when one of them is not here any more: ask [`Self::read_anywhere`].
+    /// [`ReadError::Hole`] if an entry is no longer on this node; use [`Self::read_anywhere`].
     pub async fn read(
         &self,
         group: GroupId,
@@ -322,7 +323,7 @@ impl Consensus {
         }
     }
 
-    /// Makes a snapshot of at least what is applied now, and returns its last index.
+    /// Creates a snapshot that covers at least the applied entries, and returns its last index.
     ///
     /// # Errors
     /// See [`SnapshotError`].
@@ -331,8 +332,8 @@ impl Consensus {
         group.snapshot().await
     }
 
-    /// Lets the log go up to and including an index, never beyond the last snapshot, nor beyond one
-    /// that is being sent. Not at once: a leader waits for replication that is reading there.
+    /// Purges the log up to and including an index. The purge never passes the last snapshot or one
+    /// that is being sent. A leader delays it while replication still reads those entries.
     ///
     /// # Errors
     /// The group is stopped.
@@ -341,11 +342,10 @@ impl Consensus {
         group.purge(upto_index).await
     }
 
-    /// Removes files of the log of which nothing is needed any more: neither by Raft nor by
-    /// `needs`.
+    /// Deletes the log files that neither Raft nor `needs` requires any more.
     ///
     /// # Errors
-    /// The disk.
+    /// A disk operation failed.
     pub async fn reclaim(
         &self,
         needs: impl Needs + Send + Sync + 'static,
@@ -363,7 +363,7 @@ impl Consensus {
         self.peers().bulk.taken()
     }
 
-    /// Bytes of the log's files, and bytes that it keeps in memory.
+    /// Returns the size of the log on disk and in memory, in bytes.
     #[must_use]
     pub fn log_size(&self) -> (u64, usize) {
         match &*self.part {
@@ -372,8 +372,8 @@ impl Consensus {
         }
     }
 
-    /// Whether this node's disk has room for new events. What keeps the cluster going, and lets
-    /// retention make room, is written all the same.
+    /// Whether this node's disk has room for new events. Entries that keep the cluster running or
+    /// let retention free space are written in any case.
     #[must_use]
     pub fn has_space(&self) -> bool {
         let space = self.inner().map(|inner| inner.wal.space());
@@ -395,7 +395,7 @@ impl Consensus {
         members.into_iter().map(member).collect()
     }
 
-    /// The other nodes, members and gateways.
+    /// The ids of all other nodes, both members and gateways.
     pub fn others(&self) -> Vec<NodeId> {
         let members: Vec<NodeId> = match &*self.part {
             Part::Member(inner) => inner.group(0).member_ids(),
@@ -406,23 +406,23 @@ impl Consensus {
         nodes.filter(|id| *id != self.node_id()).collect()
     }
 
-    /// All members, by id, and whether they answer.
+    /// All members, by id, and whether they respond.
     #[must_use]
     pub fn contacts(&self) -> Vec<PeerContact> {
         let (members, peers) = (self.members().into_iter(), self.peers());
         members.map(|member| peers.contact(member.id)).collect()
     }
 
-    /// The leader of a group, when one is known and heard: [`GroupStatus::leader`] goes on to name
-    /// one that is gone.
+    /// The leader of a group, if it is known and reachable. In contrast, [`GroupStatus::leader`]
+    /// keeps reporting a leader that is down.
     #[must_use]
     pub fn leader(&self, group: GroupId) -> Option<NodeId> {
         let leader = self.status(group).leader;
-        // A gateway is told only of a leader that is heard.
+        // A replica reports only reachable leaders to a gateway.
         leader.filter(|leader| self.is_gateway() || self.peers().may_lead(*leader))
     }
 
-    /// The other nodes, for the calls of the floors above.
+    /// The connections to the other nodes.
     pub fn peers(&self) -> &Peers {
         match &*self.part {
             Part::Member(inner) => &inner.local.peers,
@@ -430,8 +430,8 @@ impl Consensus {
         }
     }
 
-    /// Stops all groups without handing leadership over, cuts the peer port's connections, and
-    /// releases the data directory. What was appended is on disk.
+    /// Stops all groups without transferring leadership, closes the peer connections, and unlocks
+    /// the data directory. All appended entries are on disk afterwards.
     pub async fn shutdown(&self) {
         let inner = match &*self.part {
             Part::Member(inner) => inner,
@@ -446,7 +446,7 @@ impl Consensus {
     }
 }
 
-/// All or none.
+/// Starts all groups. If one fails, the others are stopped again.
 async fn start_groups(
     config: &Config,
     identity: &Identity,

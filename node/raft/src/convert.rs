@@ -1,4 +1,4 @@
-//! openraft's types to protobuf and back. A message that lacks a required part is the peer's fault.
+//! Conversions between openraft's types and protobuf. A missing field is an `InvalidArgument`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ fn missing(what: &str) -> Status {
     Status::invalid_argument(format!("{what} is missing"))
 }
 
-/// The node id of a committed leader is not part of a log id: one leader per term.
+/// Converts a log id. It needs no node id, because a term has only one leader.
 pub(crate) fn log_id_to_wire(id: &LogId) -> pb::LogId {
     pb::LogId {
         term: id.leader_id.term,
@@ -98,7 +98,7 @@ pub(crate) fn membership_from_wire(membership: pb::Membership) -> Result<Members
     Membership::new(configs, nodes).map_err(|e| Status::invalid_argument(e.to_string()))
 }
 
-/// Copies no payload.
+/// Converts an entry without copying its payload.
 pub(crate) fn entry_to_wire(entry: &LogEntry) -> pb::Entry {
     let payload = match &entry.content {
         Content::Blank => None,

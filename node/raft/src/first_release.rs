@@ -1,4 +1,4 @@
-//! What programs of the first release call; this crate uses `peers`.
+//! Methods that only applications built on the first release call.
 
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;

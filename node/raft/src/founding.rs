@@ -14,14 +14,14 @@ use super::seeds::Seeds;
 use super::survey::{configured, survey, unidentified};
 use crate::peers::{PeerAddress, QUESTION_TIMEOUT, Waits};
 
-/// Between two rounds of questions.
+/// The pause between two rounds of requests.
 pub(crate) const ROUND: Duration = Duration::from_millis(200);
-/// What we wait for is logged when it changes, and again after this many rounds.
+/// The reason for waiting is logged when it changes, and again after this many rounds.
 const REPEAT_ROUNDS: u32 = 50;
-/// At a start with data, peers that do not answer within this are not waited for.
+/// How long a node that restarts with data waits for a peer's response.
 const RESTART_QUESTION: Duration = Duration::from_millis(500);
 
-/// `1=host:port,2=host:port`, by id: equal lists have equal text.
+/// Formats members as `1=host:port,2=host:port`, sorted by id, so that equal lists compare equal.
 pub fn canonical(members: &[PeerAddress]) -> String {
     let mut members: Vec<&PeerAddress> = members.iter().collect();
     members.sort_by_key(|member| member.id);
@@ -32,9 +32,11 @@ pub fn canonical(members: &[PeerAddress]) -> String {
     members.join(",")
 }
 
-/// Brings a node with data, or without, into its cluster; waits for the others as long as it takes.
-/// A node with data asks its peers once, which tells it whether its disk is an old one. It returns
-/// their answers for `members::check_removed`. No node of another cluster prevents its start.
+/// Returns this node's identity in its cluster. A node without one waits indefinitely to join or
+/// bootstrap a cluster.
+///
+/// A node with data asks its peers once, to find out whether its disk is old. Their responses are
+/// returned for `members::check_removed`. A node of another cluster never prevents its start.
 pub(super) async fn enter(
     config: &Config,
     local: &Local,
@@ -103,7 +105,7 @@ async fn find_cluster(
             }
             Step::Bootstrap { tokens } => {
                 let cluster = cluster_id(config);
-                tracing::info!(cluster, "founding a cluster");
+                tracing::info!(cluster, "bootstrapping a cluster");
                 let origin = Origin {
                     created_ms: roomcast_base::clock::unix_ms(),
                     founder_tokens: tokens,
@@ -150,14 +152,14 @@ fn known_id(config: &Config, member: &pb::IdentifyResponse) -> StartError {
     }
 }
 
-/// Says what a node waits for, not too often.
+/// Logs what a node is waiting for, at a limited rate.
 #[derive(Debug, Default)]
 pub(crate) struct Waiting {
-    /// For whoever asks.
+    /// Publishes the reason to status requests.
     waits: Waits,
-    /// What was said last.
+    /// The reason that was logged last.
     what: String,
-    /// Rounds since.
+    /// Rounds since then.
     rounds: u32,
 }
 

@@ -1,6 +1,8 @@
-//! Keeps a node that may lack acknowledged entries from voting and leading until it has caught up
-//! (docs/design.md, "Old disks"): its log has lost its end, or its disk is an old one or a copy.
-//! What it needs is worked out in [`super::healing`].
+//! The vote barrier, which keeps a node from voting and leading while it may lack acknowledged
+//! entries (docs/design.md, "Old disks").
+//!
+//! The barrier closes when the log has lost its tail, or when the disk is old or a copy.
+//! [`super::healing`] opens it again after the node has caught up.
 
 use std::sync::OnceLock;
 
@@ -11,11 +13,11 @@ use tokio::sync::watch;
 use super::types::LogId;
 use roomcast_core::ids::GroupId;
 
-/// One for all groups of a node, which share a disk.
+/// Decides whether this node may vote and lead. All groups share one, as they share the disk.
 #[derive(Debug)]
 pub(crate) struct Gate {
     state: watch::Sender<State>,
-    /// For people: what this node waits for.
+    /// A description of what this node is waiting for.
     waiting: Mutex<String>,
     /// The cluster in whose favour this one has stopped serving, see [`super::meeting`].
     pub(crate) superseded_by: OnceLock<pb::OtherCluster>,
@@ -26,10 +28,10 @@ enum State {
     Open,
     /// A sole voter asks at its start whether the cluster has grown. Nothing is in doubt yet.
     Checking,
-    /// What the others have is not known: entries are not taken either. Such a node may have voted
-    /// against the leader that sends them.
+    /// The peers' logs are not known yet. The node accepts no entries either, because it may have
+    /// voted against the leader that sends them.
     Shut,
-    /// By group, where a log ends that has everything that was ever acknowledged.
+    /// The node is catching up. For each group, a log that ends here has every acknowledged entry.
     Needs(Vec<Option<LogId>>),
 }
 
@@ -44,20 +46,20 @@ impl Default for Gate {
 }
 
 impl Gate {
-    /// From now on this node does not vote.
+    /// Stops this node from voting and from accepting entries.
     pub(crate) fn shut(&self) {
         self.state.send_replace(State::Shut);
-        "the other nodes to say what they have".clone_into(&mut self.waiting.lock());
+        "the other nodes to report their logs".clone_into(&mut self.waiting.lock());
     }
 
-    /// Holds an open gate closed until [`Self::checked`].
+    /// Holds an open barrier closed until [`Self::checked`].
     pub(crate) fn check(&self) {
         if self.change(&State::Open, State::Checking) {
             self.says("calls from other members");
         }
     }
 
-    /// Ends the check; false when the gate has been shut meanwhile.
+    /// Ends the check. Returns false if the disk has come into doubt in the meantime.
     pub(crate) fn checked(&self) -> bool {
         self.change(&State::Checking, State::Open)
     }
@@ -77,12 +79,12 @@ impl Gate {
         matches!(*self.state.borrow(), State::Shut | State::Needs(_))
     }
 
-    /// The others have said what they have.
+    /// Records the log ends that this node must reach.
     pub(crate) fn needs(&self, ends: Vec<Option<LogId>>) {
         self.state.send_replace(State::Needs(ends));
     }
 
-    /// Opens it; false when it has been shut again meanwhile.
+    /// Opens the barrier. Returns false if it has been closed again in the meantime.
     pub(crate) fn open(&self) -> bool {
         self.state.send_if_modified(|state| {
             let is_known = matches!(state, State::Needs(_));
@@ -98,7 +100,7 @@ impl Gate {
         *self.state.borrow() != State::Open
     }
 
-    /// Waits until it is closed.
+    /// Waits until the barrier is closed.
     pub(crate) async fn closed(&self) {
         let mut state = self.state.subscribe();
         // The sender lives as long as `self`.
@@ -111,8 +113,8 @@ impl Gate {
         is_known && self.superseded_by.get().is_none()
     }
 
-    /// Whether it may vote for a candidate whose log ends with `last`: one that has everything can
-    /// be elected by nodes that have not.
+    /// Whether this node may vote for a candidate whose log ends with `last`. Nodes that are still
+    /// catching up may elect a candidate that has every acknowledged entry.
     pub(crate) fn votes_for(&self, group: GroupId, last: Option<&LogId>) -> bool {
         match &*self.state.borrow() {
             _ if self.superseded_by.get().is_some() => false,
@@ -124,12 +126,12 @@ impl Gate {
         }
     }
 
-    /// Says what this node waits for while it is closed.
+    /// Records what this node is waiting for while the barrier is closed.
     pub(crate) fn says(&self, what: &str) {
         what.clone_into(&mut self.waiting.lock());
     }
 
-    /// What it waits for; `None` when it is open.
+    /// Returns what this node is waiting for, or `None` if the barrier is open.
     pub(crate) fn waiting(&self) -> Option<String> {
         self.is_closed().then(|| self.waiting.lock().clone())
     }

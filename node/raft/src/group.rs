@@ -1,4 +1,4 @@
-//! One Raft group of this node: openraft's handle, the log, and the status that others watch.
+//! One Raft group on this node: openraft's handle, the log and the status.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -38,48 +38,43 @@ use crate::peers::Peers;
 use crate::wal::{Space, Wal};
 use roomcast_core::ids::{GroupId, NodeId};
 
-/// How often a snapshot is asked for again while an older one is being built.
+/// How often a snapshot request is repeated while an older snapshot is being built.
 const SNAPSHOT_RETRY: Duration = Duration::from_millis(500);
 
-/// One group.
+/// One Raft group on a member.
 pub(crate) struct Group {
-    /// Its number.
     pub(crate) id: GroupId,
-    /// openraft's handle.
     pub(crate) raft: Raft<TypeConfig, Machine>,
-    /// Its state.
     pub(super) state: Arc<dyn StateMachine>,
-    /// Its log.
     pub(super) log: LogStore,
-    /// Whether its state is the other nodes'.
+    /// Detects that this node's state has diverged from the other nodes'.
     pub(crate) agreement: Arc<Agreement>,
-    /// The log of all groups, for the space that it has.
+    /// The log of all groups, used to check the free disk space.
     pub(crate) wal: Wal,
-    /// Its leader, while this node follows one.
+    /// When this node last heard from the group's leader.
     pub(crate) heard: Arc<Heard>,
-    /// Whether this node may lead.
+    /// Decides whether this node may lead.
     gate: Arc<Gate>,
     /// Held during a membership change of this group.
     pub(super) changing: tokio::sync::Mutex<()>,
-    /// Snapshots are installed one after the other.
+    /// Serializes snapshot installs.
     installs: Arc<tokio::sync::Mutex<()>>,
-    /// Last applied index; ahead of `status`.
+    /// The last applied index. It can be ahead of `status`.
     applied: Arc<AtomicU64>,
     /// Derived from openraft's metrics.
     status: watch::Receiver<GroupStatus>,
-    /// True from the moment it is stopped on purpose.
+    /// Set when a deliberate shutdown begins.
     stopping: Arc<AtomicBool>,
-    /// Longest time a snapshot may take.
     snapshot_timeout: Duration,
-    /// A node that has not answered its leader for this long cannot lead.
+    /// A node that has not responded to the leader for this long cannot take over leadership.
     pub(super) lease: Duration,
-    /// Those that were made here, or received.
+    /// The snapshots that this node has created or received.
     pub(super) snapshots: Arc<SnapshotStore>,
-    /// Tells the last applied index, for those who follow the group from here.
+    /// The last applied index, for tasks that wait for it to advance.
     pub(super) told: watch::Receiver<u64>,
-    /// A snapshot that this node receives.
+    /// The snapshot that this node is receiving.
     pub(crate) arriving: Arriving,
-    /// Snapshots that this node sends.
+    /// The snapshots that this node is sending.
     sendings: Arc<Sendings>,
 }
 
@@ -126,12 +121,12 @@ impl Group {
             lives: lives.clone(),
         };
         let mut raft_config = raft_config(&config.timings)?;
-        // `healing::allow_elections` turns them on.
+        // `healing::allow_elections` enables elections later.
         Arc::make_mut(&mut raft_config).enable_elect = false;
         let end = log.end().1.map_or(0, |last| last.index);
         let replayed = || {
             let applied = agreement.applied.load(Ordering::Relaxed);
-            format!("group {id} to be as it was: entry {applied} of {end}")
+            format!("group {id} to replay its log: entry {applied} of {end}")
         };
         let raft = Raft::new(config.node_id, raft_config, network, log.clone(), machine);
         let raft = progress::told(&peers.waits, replayed, raft).await;
@@ -174,7 +169,7 @@ impl Group {
         })
     }
 
-    /// As of now; `applied` is exact.
+    /// Returns the current status, with an exact `applied`.
     pub(crate) fn status(&self) -> GroupStatus {
         let mut status = *self.status.borrow();
         status.applied = self.applied();
@@ -185,13 +180,13 @@ impl Group {
         status
     }
 
-    /// Every change of leader, term, leading, applied or first; the last two may lag.
+    /// Subscribes to the status. `applied` and `first` may lag.
     pub(crate) fn watch(&self) -> watch::Receiver<GroupStatus> {
         self.status.clone()
     }
 
-    /// Appends a command if this node leads. Returns when it has its index in the log, which is the
-    /// order of the calls for a caller that awaits each.
+    /// Appends a command if this node is the leader. Returns after the entry has been assigned an
+    /// index, so sequential calls keep their order.
     pub(crate) async fn propose(&self, command: Bytes) -> Result<(), ProposeError> {
         if command.len() > ENTRY_BYTES_MAX {
             return Err(ProposeError::TooLarge);
@@ -219,10 +214,10 @@ impl Group {
         }
     }
 
-    /// Commands from the local log, in the order asked for.
+    /// Reads commands from the local log, in the requested order.
     pub(crate) async fn read(&self, indexes: &[u64]) -> Result<Vec<(u64, Bytes)>, ReadError> {
         let applied = self.applied();
-        // What is not applied may still be replaced by another leader's entry.
+        // Another leader may still replace an entry that is not applied.
         if let Some(&index) = indexes.iter().find(|&&index| index > applied) {
             return Err(ReadError::NotACommand { index });
         }
@@ -237,14 +232,14 @@ impl Group {
         }
     }
 
-    /// Those of these commands that are here, see [`LogStore::some_commands`].
+    /// Reads those of the commands that this node has; see [`LogStore::some_commands`].
     pub(crate) async fn read_some(
         &self,
         indexes: Vec<u64>,
         bytes_max: usize,
     ) -> io::Result<(Vec<LogEntry>, usize)> {
         let (applied, log) = (self.applied(), self.log.clone());
-        // What is not applied may still be replaced by another leader's entry.
+        // Another leader may still replace an entry that is not applied.
         let settled = log.settled(applied);
         let end = indexes.iter().position(|&index| index > settled);
         let known = end.unwrap_or(indexes.len());
@@ -257,13 +252,13 @@ impl Group {
         .await
     }
 
-    /// Which of these entries are not in this node's log.
+    /// Returns the indexes whose entries are not in this node's log.
     pub(crate) async fn lacking(&self, indexes: Vec<u64>) -> io::Result<Vec<u64>> {
         let (log, applied) = (self.log.clone(), self.applied());
         blocking(move || Ok(log.lacking(&indexes, applied))).await
     }
 
-    /// Makes a snapshot of at least what is applied now; returns its last index.
+    /// Creates a snapshot that covers at least the applied entries, and returns its last index.
     pub(crate) async fn snapshot(&self) -> Result<u64, SnapshotError> {
         let wanted = self.applied();
         let deadline = Instant::now() + self.snapshot_timeout;
@@ -273,7 +268,7 @@ impl Group {
             if self.snapshots.refused() != refused {
                 return Err(SnapshotError::NoRoom);
             }
-            // Copied: openraft's core would wait for the metrics' lock.
+            // Copy the value, because openraft's core would block on the metrics' lock.
             let newest = metrics.borrow_watched().snapshot;
             let made = newest.map(|id| id.index);
             if let Some(made) = made
@@ -287,7 +282,7 @@ impl Group {
                 forgotten.await.map_err(|_| SnapshotError::Stopped)?;
                 return Ok(made);
             }
-            // Ignored while another one is being built.
+            // openraft ignores the request while another snapshot is being built.
             self.raft
                 .trigger()
                 .snapshot()
@@ -305,8 +300,8 @@ impl Group {
         Err(SnapshotError::Slow)
     }
 
-    /// Takes in a snapshot of a leader; answers with this node's vote. The caller may go away: what
-    /// has begun is finished.
+    /// Installs a leader's snapshot and returns this node's vote. The install continues if the
+    /// caller is cancelled.
     pub(crate) async fn install(&self, vote: Vote, file: SnapshotFile) -> Result<Vote, String> {
         let (raft, turns) = (self.raft.clone(), self.installs.clone());
         let installed = tokio::spawn(async move {
@@ -316,7 +311,7 @@ impl Group {
         installed.await.map_err(|e| e.to_string())?
     }
 
-    /// Commits what a snapshot of a leader ends with, when it is here; this node's vote, or `None`.
+    /// Commits the last entry of a leader's snapshot; see [`install::commit`].
     pub(crate) async fn commit(
         &self,
         vote: Vote,
@@ -325,9 +320,11 @@ impl Group {
         install::commit(&self.raft, vote, last).await
     }
 
-    /// Lets the log go up to an index. What a receiver of a snapshot needs behind it stays while
-    /// it moves, unless the disk has no room: else a transfer that takes longer than the log lasts
-    /// would be followed by another one for ever.
+    /// Purges the log up to an index.
+    ///
+    /// Entries that the receiver of a snapshot needs afterwards are retained while it makes
+    /// progress, unless the disk is low on space. Otherwise a transfer that outlasts the log would
+    /// be followed by another one, forever.
     pub(crate) async fn purge(&self, upto: u64) -> Result<(), SnapshotError> {
         let upto = match self.wal.space() {
             Space::Enough => self.sendings.hold(upto, &self.matched()),
@@ -340,7 +337,7 @@ impl Group {
         purge.map_err(|_| SnapshotError::Stopped)
     }
 
-    /// How much of the log each node has, when this one leads.
+    /// The match index of each node, if this node is the leader.
     pub(super) fn matched(&self) -> BTreeMap<NodeId, u64> {
         let replication = self.raft.metrics().borrow_watched().replication.clone();
         let matched = replication.into_iter().flatten();
@@ -348,22 +345,22 @@ impl Group {
         matched.collect()
     }
 
-    /// Last applied index, exact.
+    /// The exact last applied index.
     pub(crate) fn applied(&self) -> u64 {
         self.applied.load(Ordering::Acquire)
     }
 
-    /// Stops openraft; the log is closed when all groups have stopped.
+    /// Stops openraft. The log is closed after all groups have stopped.
     pub(crate) async fn stop(&self) {
         self.stopping.store(true, Ordering::Release);
-        // Else openraft's core may wait for the disk for as long as that is full.
+        // Otherwise openraft's core could block for as long as the disk is full.
         self.wal.give_up_waiting();
         if let Err(e) = self.raft.shutdown().await {
             tracing::warn!(group = self.id, error = %e, "group did not stop cleanly");
         }
     }
 
-    /// The members, as the newest membership in the log has them.
+    /// The members and their addresses, from the newest membership in the log.
     pub(crate) fn members(&self) -> Vec<(NodeId, String)> {
         let membership = self.membership();
         let members = membership.nodes();
@@ -372,12 +369,12 @@ impl Group {
             .collect()
     }
 
-    /// Their ids: no addresses are copied.
+    /// The ids of the members, without copying their addresses.
     pub(crate) fn member_ids(&self) -> Vec<NodeId> {
         self.membership().nodes().map(|(id, _)| *id).collect()
     }
 
-    /// Those of them that vote.
+    /// The voters and their addresses.
     pub(crate) fn voters(&self) -> Vec<(NodeId, String)> {
         let membership = self.membership();
         let voters: Vec<NodeId> = membership.voter_ids().collect();
@@ -397,8 +394,8 @@ impl Group {
         self.log.end().1
     }
 
-    /// See [`LogStore::may_follow`]. Who may not does not stand for election either: it would
-    /// replace what the others have acknowledged since.
+    /// Whether this node may follow a leader; see [`LogStore::may_follow`]. If not, it also stops
+    /// standing for election, because it would overwrite entries that the others have acknowledged.
     pub(crate) fn may_follow(&self, vote: &Vote) -> bool {
         let may_follow = self.log.may_follow(vote);
         if !may_follow {

@@ -1,4 +1,4 @@
-//! Handing a group's leadership to another node, and who can take it.
+//! Leadership transfer, and the choice of nodes that can take over.
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, ServerState};
@@ -8,13 +8,13 @@ use super::consensus::Consensus;
 use super::group::Group;
 use roomcast_core::ids::{GroupId, NodeId};
 
-/// Entries that a voter may lack and still take over: it gets them within milliseconds, and its
-/// group waits for that.
+/// How many entries a voter may lack and still take over. It receives them within milliseconds, and
+/// the group waits for that.
 const BEHIND_MAX: u64 = 512;
 
 impl Group {
-    /// Why a node cannot take this group's leadership over, when this one leads it. A leader that
-    /// hands over takes nothing until another one is elected.
+    /// Returns why a node cannot take over from this leader. The check matters because a leader
+    /// accepts no entries from the start of a transfer until the next election ends.
     pub(crate) fn obstacle(&self, to: NodeId) -> Option<String> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -23,18 +23,18 @@ impl Group {
         }
         let (own, group) = (metrics.id, self.id);
         if to == own {
-            return Some(format!("node {to} leads group {group} already"));
+            return Some(format!("node {to} already leads group {group}"));
         }
         if !metrics.membership_config.voter_ids().any(|id| id == to) {
-            return Some(format!("node {to} is no voter of group {group}"));
+            return Some(format!("node {to} is not a voter of group {group}"));
         }
         let heard = metrics.heartbeat.as_ref().and_then(|all| all.get(&to));
         let heard = heard.and_then(|at| at.as_ref()).map(|at| at.elapsed());
         let is_alive = heard.is_some_and(|ago| ago < self.lease);
-        (!is_alive).then(|| format!("node {to} does not answer the leader of group {group}"))
+        (!is_alive).then(|| format!("node {to} does not respond to the leader of group {group}"))
     }
 
-    /// The voters that answer this leader and lack much of the log.
+    /// The voters that respond to this leader but lag far behind.
     fn behind(&self) -> Vec<NodeId> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -50,7 +50,7 @@ impl Group {
         behind
     }
 
-    /// The nodes that can take leadership over, the next one by id first.
+    /// The nodes that can take over leadership, starting with the next higher id.
     pub(crate) fn successors(&self) -> Vec<NodeId> {
         let own = self.raft.metrics().borrow_watched().id;
         let mut others: Vec<NodeId> = self.voters().into_iter().map(|(id, _)| id).collect();
@@ -59,10 +59,10 @@ impl Group {
         others
     }
 
-    /// Hands leadership over, if this node has it and the other one can take it.
+    /// Transfers leadership, if this node is the leader and the target can take over.
     pub(crate) async fn hand_to(&self, to: NodeId) -> Result<(), ProposeError> {
         if let Some(reason) = self.obstacle(to) {
-            tracing::warn!(group = self.id, to, reason, "leadership stays here");
+            tracing::warn!(group = self.id, to, reason, "not transferring leadership");
             return Ok(());
         }
         let transfer = self.raft.trigger().transfer_leader(to).await;
@@ -71,9 +71,10 @@ impl Group {
 }
 
 impl Consensus {
-    /// Hands a group's leadership to a voter; ignored when this node does not lead it, or when
-    /// [`Self::transfer_obstacle`] has a reason. Seen in [`Self::watch`]; the other node may turn
-    /// out not to be ready for it.
+    /// Transfers a group's leadership to a voter.
+    ///
+    /// Does nothing if this node is not the leader, or if [`Self::transfer_obstacle`] returns a
+    /// reason. The target may still reject the transfer; [`Self::watch`] shows the outcome.
     ///
     /// # Errors
     /// The group is stopped.
@@ -84,7 +85,8 @@ impl Consensus {
         }
     }
 
-    /// Why a node cannot take over a group that this one leads: it is this one, or does not answer.
+    /// Returns why a node cannot take over a group that this node leads: it is this node, is not a
+    /// voter, or does not respond.
     #[must_use]
     pub fn transfer_obstacle(&self, group: GroupId, to: NodeId) -> Option<String> {
         self.group(group)?.obstacle(to)
@@ -105,8 +107,7 @@ impl Consensus {
         voters.map(|(id, _)| id).collect()
     }
 
-    /// The nodes that could take over a group that this one leads, and lack much of its log: it
-    /// would wait for them.
+    /// The successors that lag so far behind that the group would have to wait for them.
     #[must_use]
     pub fn behind(&self, group: GroupId) -> Vec<NodeId> {
         let group = self.group(group);

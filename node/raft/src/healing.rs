@@ -1,7 +1,9 @@
-//! How a node whose disk is in doubt comes to vote again. [`super::rules::rejoin`] decides from the
-//! responses of its peers what it needs. After that it follows no leader of an earlier term, votes
-//! only for a candidate that has everything, and is trusted again once its own log has everything.
-//! When all disks were put back together, the node with the furthest log is elected.
+//! Lets a node whose disk is in doubt catch up and vote again.
+//!
+//! [`super::rules::rejoin`] decides from the peers' responses what the node needs. After that the
+//! node follows no leader of an earlier term, and votes only for a candidate that has every
+//! acknowledged entry. It is trusted again after its own log has them. If all disks were restored
+//! together, the node with the furthest log is elected.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,14 +26,14 @@ use super::types::{LeaderId, LogId, Vote, log_id};
 use crate::peers::QUESTION_TIMEOUT;
 use crate::wal::Wal;
 
-/// How often a disk's life gets a new number, and the others are told.
+/// How often the disk generation is incremented and sent to the peers.
 const GO_ON_EVERY: Duration = Duration::from_secs(60);
-/// How soon a log that has grown gives it one: what was copied before is then known to be old.
+/// How soon the generation is incremented after the log has grown. Earlier copies are then old.
 const GROWN_EVERY: Duration = Duration::from_secs(5);
-/// Whom a node votes for when it only wants no leader of an earlier term; no node has this id.
+/// An id that no node has. A vote for it only fences off the leaders of earlier terms.
 const NOBODY: u64 = 0;
 
-/// What the others have of a group's log.
+/// The highest term and the furthest log end that the peers report for a group.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Furthest {
     term: u64,
@@ -47,7 +49,7 @@ impl From<Needs> for Furthest {
     }
 }
 
-/// Lets the groups of a node that starts hold elections, unless it has to ask its peers first.
+/// Enables elections at start-up, unless the node has to ask its peers first.
 pub(super) fn allow_elections(gate: &Gate, groups: &[Arc<Group>], has_run_before: bool) {
     let is_alone = |group: &Arc<Group>| group.raft.voter_ids().eq([*group.raft.node_id()]);
     if has_run_before && groups.iter().any(is_alone) {
@@ -72,7 +74,7 @@ async fn check_sole_voter(local: &Local) {
         match rejoin::sole_voter(local.disk(&logs), &answers, &local.called_by(), listened) {
             SoleVoter::Wait => sleep(ROUND).await,
             SoleVoter::Doubt => {
-                tracing::warn!("a peer knows a later membership: this node's disk is an old one");
+                tracing::warn!("a peer knows a later membership: this node's disk is out of date");
                 gate.shut();
             }
             SoleVoter::Lead => elect(local.started(), gate.checked()),
@@ -80,7 +82,7 @@ async fn check_sole_voter(local: &Local) {
     }
 }
 
-/// Keeps the gate until the node stops.
+/// Maintains the vote barrier and the disk generation until the node stops.
 pub(super) async fn watch(local: Arc<Local>, wal: Wal, stop: CancellationToken) {
     let heal = async {
         check_sole_voter(&local).await;
@@ -98,7 +100,7 @@ pub(super) async fn watch(local: Arc<Local>, wal: Wal, stop: CancellationToken) 
     }
 }
 
-/// Writes down what was learned of lives, and tells the others how far this one is.
+/// Stores changed generations, advances this node's, and sends it to the peers.
 async fn go_on(local: &Arc<Local>) {
     let mut every = interval(GO_ON_EVERY);
     every.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -129,15 +131,15 @@ fn log_ends(local: &Local) -> Vec<Option<LogId>> {
     local.started().iter().map(|group| group.last()).collect()
 }
 
-/// The node ends: a copy that was taken while it ran is an old one, even when it is put back over
-/// the same files and finds their inodes.
+/// Advances the generation at shutdown. A copy that was taken while the node ran is then old, even
+/// if it is restored over the same files and keeps their inodes.
 pub(super) async fn end(local: &Arc<Local>) {
     local.lives.go_on();
-    // A disk that hangs must not keep the process.
+    // A hanging disk must not keep the process alive.
     timeout(QUESTION_TIMEOUT, store(local)).await.ok();
 }
 
-/// Compares each group's state with those who have answered.
+/// Compares each group's state hashes with those of the peers that responded.
 fn compare(local: &Local, answers: &Answers) {
     for (place, group) in local.started().iter().enumerate() {
         let said = answers
@@ -154,13 +156,13 @@ async fn store(local: &Arc<Local>) {
     if let Err(error) = blocking(move || lives.store()).await {
         tracing::warn!(
             %error,
-            "life.json was not written: the node goes on, but an old copy of this disk may pass \
-             for the newest until it is"
+            "cannot write life.json: until it is written, an old copy of this disk may be \
+             mistaken for the current one"
         );
     }
 }
 
-/// One way from the closed gate to the open one; given up when the gate is shut anew.
+/// Catches up and opens the vote barrier. Gives up if the barrier is closed again meanwhile.
 async fn heal(local: &Arc<Local>, wal: &Wal) {
     let (gate, groups) = (&local.lives.gate, local.started());
     let gauge = roomcast_base::metrics::disk_in_doubt();
@@ -168,18 +170,18 @@ async fn heal(local: &Arc<Local>, wal: &Wal) {
     elect(groups, false);
     // If this node leads a group, its silence lets the others elect a leader.
     heartbeat(groups, false);
-    // The others remember this life before it counts.
+    // Make the new generation durable before the peers learn of it.
     store(local).await;
     let furthest = learn(local).await;
     heartbeat(groups, true);
     for (group, furthest) in groups.iter().zip(&furthest) {
         if let Err(error) = pass(group, furthest).await {
-            tracing::debug!(group = group.id, error, "the term was not taken");
+            tracing::debug!(group = group.id, error, "cannot advance to the peers' term");
             return;
         }
     }
     gate.needs(furthest.iter().map(|furthest| furthest.last).collect());
-    gate.says("its log to have what the other nodes have");
+    gate.says("its log to catch up with the other nodes");
     while !stand(groups, &furthest) {
         sleep(ROUND).await;
         if !gate.takes_entries() {
@@ -191,7 +193,7 @@ async fn heal(local: &Arc<Local>, wal: &Wal) {
         return;
     }
     store(local).await;
-    tracing::info!("this node has what the others have, and votes again");
+    tracing::info!("this node has caught up with the other nodes and votes again");
     gauge.set(0.0);
 }
 
@@ -222,9 +224,10 @@ async fn learn(local: &Local) -> Vec<Furthest> {
     }
 }
 
-/// Lets this node be elected in each group of which it has everything; whether that is all of them.
-/// When all disks are in doubt, the furthest log of one group may be here and that of another
-/// elsewhere: nobody would ever have everything if none of them led.
+/// Enables elections in each group whose log has caught up, and returns whether all have.
+///
+/// If all disks are in doubt, the furthest logs of two groups may be on different nodes. No node
+/// would ever catch up unless each could lead its group.
 fn stand(groups: &[Arc<Group>], furthest: &[Furthest]) -> bool {
     let mut has_all = true;
     for (group, furthest) in groups.iter().zip(furthest) {
@@ -235,8 +238,8 @@ fn stand(groups: &[Arc<Group>], furthest: &[Furthest]) -> bool {
     has_all
 }
 
-/// Makes a group follow no leader of a term before the others' highest one, and vote for nobody in
-/// that one: this node may have done so, and forgotten it.
+/// Advances a group to the peers' highest term, with a vote for no node. This node may have voted
+/// in that term and forgotten it. It then follows no leader of an earlier term.
 async fn pass(group: &Group, furthest: &Furthest) -> Result<(), String> {
     if group.term() >= furthest.term {
         return Ok(());
@@ -250,7 +253,7 @@ async fn pass(group: &Group, furthest: &Furthest) -> Result<(), String> {
         committed: false,
     };
     let mut request = VoteRequest::new(vote, group.last().max(furthest.last));
-    // No lease of a leader that it may still believe in stands against it.
+    // Override the lease of a leader that this node may still believe in.
     request.leadership_transfer = true;
     let answer = group.raft.vote(request).await;
     let answer = answer.map_err(|fatal| fatal.to_string())?;
@@ -261,8 +264,8 @@ async fn pass(group: &Group, furthest: &Furthest) -> Result<(), String> {
 }
 
 impl Consensus {
-    /// Why this node's data does not count at present, for people: its disk may be an old one, or
-    /// its state is not the other nodes'.
+    /// Describes why this node's data is not trusted at present: its disk may be old, or its state
+    /// has diverged from the other nodes'.
     #[must_use]
     pub fn doubt(&self) -> Option<String> {
         let inner = self.inner()?;
@@ -272,14 +275,14 @@ impl Consensus {
         }
         if let Some(what) = gate.waiting() {
             return Some(match gate.is_in_doubt() {
-                true => format!("this node's disk may be an old one: it waits for {what}"),
+                true => format!("this node's disk may be out of date: it waits for {what}"),
                 false => format!("this node is the only voter: it waits for {what}"),
             });
         }
         let differs = inner.groups.iter().find(|group| group.agreement.differs());
         differs.map(|group| {
             format!(
-                "this node's state of group {} is not the other nodes'",
+                "this node's state of group {} has diverged from the other nodes",
                 group.id
             )
         })

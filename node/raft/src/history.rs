@@ -1,5 +1,5 @@
-//! Commands that this node's log lacks, from other members: those somebody waits for, and those
-//! that are fetched in the background until this node can serve them itself.
+//! Fetches commands that this node's log lacks from other members, either for a waiting reader or
+//! as a background backfill.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -20,23 +20,23 @@ use crate::peers::{Class, QUESTION_TIMEOUT};
 use crate::wal::{Record, Space, Wal};
 use roomcast_core::ids::{GroupId, NodeId};
 
-/// Entries that are asked for at once of those that are elsewhere: each may be a largest one.
+/// How many remote entries a reader requests at once. Each may have the maximum size.
 const ELSEWHERE_ENTRY_COUNT: usize = 16;
 
-/// What a backfill has brought.
+/// The result of a backfill.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub struct Backfilled {
-    /// Entries that are in this node's log now.
+    /// The number of entries that were added to this node's log.
     pub entries: usize,
-    /// Their bytes there.
+    /// Their size in the log, in bytes.
     pub bytes: u64,
 }
 
-/// Entries on their way into this node's log.
+/// Buffers fetched entries and writes them to this node's log.
 struct Filling {
     wal: Wal,
     group: GroupId,
-    /// Not stored yet.
+    /// Entries that are not stored yet.
     waiting: Vec<Record>,
     waiting_bytes: usize,
     stored: Backfilled,
@@ -70,7 +70,7 @@ impl Filling {
     }
 }
 
-/// A question for entries to one member.
+/// A request for entries to one member.
 struct Question<'a> {
     group: GroupId,
     indexes: &'a [u64],
@@ -78,10 +78,10 @@ struct Question<'a> {
 }
 
 impl Consensus {
-    /// As [`Self::read`], and what is missing here from other members. All or nothing.
+    /// Like [`Self::read`], but fetches missing entries from other members. Returns all or none.
     ///
     /// # Errors
-    /// [`ReadError::Hole`] when the members that answer do not have all of them.
+    /// [`ReadError::Hole`] if the reachable members do not have all of the entries.
     pub async fn read_anywhere(
         &self,
         group: GroupId,
@@ -94,7 +94,8 @@ impl Consensus {
         tracing::debug!(group, %hole, "asking other members for entries");
         let leader = self.status(group).leader;
         let mut members = self.other_members();
-        // The leader has applied most, and should not work for gateways if others can.
+        // A member asks the leader first, because it has applied the most. A gateway asks it last,
+        // to spare it the work.
         members.sort_by_key(|&id| (Some(id) == leader) == self.is_gateway());
         let mut found: BTreeMap<u64, Bytes> = self.here(group, indexes).await?;
         for member in members {
@@ -120,7 +121,7 @@ impl Consensus {
         all.ok_or(hole)
     }
 
-    /// Those of these commands that this node has.
+    /// Reads those of the commands that this node has.
     async fn here(&self, group: GroupId, indexes: &[u64]) -> io::Result<BTreeMap<u64, Bytes>> {
         let here = match &*self.part {
             Part::Gateway(gateway) => gateway.group(group).read_some(indexes),
@@ -133,11 +134,11 @@ impl Consensus {
         Ok(here.into_iter().collect())
     }
 
-    /// The first of these commands, which are applied, from here or from other members: as many as
-    /// have about `bytes_max` together, at least one. `indexes` in ascending order.
+    /// Reads a prefix of these applied commands, locally or from other members: about `bytes_max`
+    /// in total, and at least one command. `indexes` must be ascending.
     ///
     /// # Errors
-    /// [`ReadError::Hole`] when the members that answer do not have one of them.
+    /// [`ReadError::Hole`] if the reachable members lack one of the entries.
     pub async fn read_first(
         &self,
         group: GroupId,
@@ -156,7 +157,7 @@ impl Consensus {
         let mut holes = asked[..looked_at].to_vec();
         holes.retain(|index| !found.contains_key(index));
         if let Some(later) = holes.get(ELSEWHERE_ENTRY_COUNT) {
-            // Asked for the next time, with what is behind it.
+            // This entry and all later ones are left for the next call.
             found.split_off(later);
             holes.truncate(ELSEWHERE_ENTRY_COUNT);
         }
@@ -166,10 +167,10 @@ impl Consensus {
         Ok(found.into_iter().collect())
     }
 
-    /// Those of a group's applied entries that this node's log lacks, in the order asked for.
+    /// Returns the indexes of applied entries that this node's log lacks, in the requested order.
     ///
     /// # Errors
-    /// The runtime ends.
+    /// The runtime is shutting down.
     pub async fn lacking(&self, group: GroupId, indexes: Vec<u64>) -> io::Result<Vec<u64>> {
         match self.group(group) {
             Some(group) => group.lacking(indexes).await,
@@ -177,19 +178,20 @@ impl Consensus {
         }
     }
 
-    /// Fetches entries from other members at the pace that they send in bulk, and stores what they
-    /// have of them: from then on this node serves them itself. Ends early on a disk that is nearly
-    /// full. `indexes` in ascending order; their entries need not fit into memory.
+    /// Fetches entries from other members and stores them, so that this node can serve them itself.
+    ///
+    /// The members limit the rate. The backfill ends early if the disk is nearly full. `indexes`
+    /// must be ascending; the entries need not fit in memory.
     ///
     /// # Errors
-    /// The disk.
+    /// A disk operation failed.
     pub async fn backfill(&self, group: GroupId, indexes: &[u64]) -> io::Result<Backfilled> {
         let Some(inner) = self.inner() else {
             return Ok(Backfilled::default());
         };
         let leader = self.status(group).leader;
         let mut members = self.other_members();
-        // The leader has enough to do.
+        // Ask the leader last, because it is the busiest.
         members.sort_by_key(|&id| Some(id) == leader);
         let mut filling = Filling {
             wal: inner.wal.clone(),
@@ -229,7 +231,7 @@ impl Consensus {
         members.filter(|&id| id != self.node_id()).collect()
     }
 
-    /// What a member has of the wanted entries; less when it stops answering.
+    /// Fetches the requested entries that a member has. Stops early if the member stops responding.
     async fn ask_all(&self, member: NodeId, question: &Question<'_>) -> Vec<LogEntry> {
         let mut found = Vec::new();
         let mut rest = question.indexes;
@@ -247,7 +249,7 @@ impl Consensus {
         found
     }
 
-    /// A page of the wanted entries, and how many of the first a member has looked at for it.
+    /// Fetches one page of entries. Also returns how many of the indexes the member has examined.
     async fn ask(&self, member: NodeId, question: &Question<'_>) -> Option<(Vec<LogEntry>, usize)> {
         let (class, limit) = match question.background {
             true => (Class::Bulk, BACKFILL_TIMEOUT),
@@ -264,7 +266,8 @@ impl Consensus {
         let answer = match tokio::time::timeout(limit, client.read_entries(request)).await {
             Ok(Ok(answer)) => answer.into_inner(),
             Ok(Err(status)) => {
-                tracing::debug!(member, group, error = %status, "entries not read");
+                tracing::debug!(member, group, error = %status,
+                    "cannot read entries from a member");
                 return None;
             }
             Err(_) => return None,

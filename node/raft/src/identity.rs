@@ -1,5 +1,4 @@
-//! Who a data directory belongs to: `node.json`, replaced as a whole and durably; and the lock that
-//! keeps a second process out.
+//! The layout, lock and identity file (`node.json`) of a data directory.
 
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -16,33 +15,32 @@ use roomcast_core::ids::NodeId;
 
 pub(super) const FILE_NAME: &str = "node.json";
 const LOCK_NAME: &str = "LOCK";
-/// The folder in which a directory's new content is made, see [`super::offline`].
+/// The subdirectory in which a restore builds the new content; see [`super::offline`].
 pub(super) const UNFINISHED: &str = "unfinished";
 
-/// How far the node is on its way into a cluster. (docs/design.md, "Bootstrap".)
+/// How far the node has come in joining a cluster (docs/design.md, "Bootstrap").
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Stage {
-    /// It founds a cluster with `members`, and waits until each of them has stored the same.
+    /// The node is ready to bootstrap, and waits until the other founders are ready too.
     Ready,
-    /// It has a cluster.
+    /// The node belongs to a cluster.
     Member,
 }
 
 /// The content of `node.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Identity {
-    /// Format of this file and of the directory.
+    /// The format version of this file and of the directory.
     pub(crate) version: u32,
-    /// The node. Never used again once this directory is gone.
+    /// The node's id. It is never reused after this directory is lost.
     pub(crate) node_id: NodeId,
-    /// How far it is.
     pub(crate) stage: Stage,
     /// The cluster; empty while [`Stage::Ready`].
     pub(crate) cluster_id: String,
-    /// Number of Raft groups.
+    /// The number of Raft groups.
     pub(crate) groups: u32,
-    /// True once every group has its log: from then on a missing one is lost data.
+    /// Set after every group has a log. From then on, a missing log means lost data.
     pub(crate) initialized: bool,
     /// Founding members; empty for a node that was added later.
     pub(crate) founders: Vec<Founder>,
@@ -77,9 +75,8 @@ impl Origin {
 /// A founding member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Founder {
-    /// Its id.
     pub(crate) id: NodeId,
-    /// Its peer address at founding.
+    /// The peer address at bootstrap.
     pub(crate) address: String,
 }
 
@@ -87,7 +84,7 @@ pub(crate) struct Founder {
 const VERSION: u32 = 2;
 
 impl Identity {
-    /// Of a node that is ready to found a cluster.
+    /// Returns the identity of a node that is ready to bootstrap.
     pub(crate) fn ready(node_id: NodeId, groups: u32, members: &[PeerAddress]) -> Self {
         let founder = |m: &PeerAddress| Founder {
             id: m.id,
@@ -109,12 +106,12 @@ impl Identity {
         }
     }
 
-    /// Of a node that was added to this member's cluster.
+    /// Returns the identity of a node that was added to this member's cluster.
     pub(crate) fn added(node_id: NodeId, member: &pb::IdentifyResponse) -> Self {
         Self::ready(node_id, member.groups, &[]).entering(&member.cluster_id, Origin::of(member))
     }
 
-    /// The same node as a member of a cluster.
+    /// Returns this identity as a member of a cluster.
     pub(crate) fn entering(self, cluster_id: &str, origin: Origin) -> Self {
         Self {
             stage: Stage::Member,
@@ -130,7 +127,7 @@ impl Identity {
         let text = match fs::read_to_string(&path) {
             Ok(text) => text,
             Err(e) if e.kind() == io::ErrorKind::NotFound => {
-                // A node without a word of its past would found a cluster beside it.
+                // If data exists without an identity, the node must not bootstrap a new cluster.
                 return match has_rest(dir) {
                     true => Err(StartError::Damaged {
                         path,
@@ -152,15 +149,20 @@ impl Identity {
         };
         let identity: Self = serde_json::from_str(&text).map_err(|e| damaged(e.to_string()))?;
         if identity.version != VERSION {
-            return Err(damaged(format!("format {} is unknown", identity.version)));
+            return Err(damaged(format!(
+                "unknown format version {}",
+                identity.version
+            )));
         }
         if identity.stage == Stage::Member && identity.cluster_id.is_empty() {
-            return Err(damaged("a member without a cluster".to_owned()));
+            return Err(damaged(
+                "the node is a member, but the cluster id is empty".to_owned(),
+            ));
         }
         Ok(Some(identity))
     }
 
-    /// The nodes that founded its cluster, where they were then.
+    /// The founding members, with their addresses at bootstrap.
     pub(crate) fn founding_members(&self) -> Vec<PeerAddress> {
         let founder = |founder: &Founder| PeerAddress {
             id: founder.id,
@@ -169,7 +171,7 @@ impl Identity {
         self.founders.iter().map(founder).collect()
     }
 
-    /// Whose log is in the directory: another node's or cluster's files are refused.
+    /// The owner id in the log's files, by which files of another node or cluster are rejected.
     pub(crate) fn log_owner(&self) -> u64 {
         let text = format!("{}/{}", self.cluster_id, self.node_id);
         xxhash_rust::xxh3::xxh3_64(text.as_bytes())
@@ -184,19 +186,19 @@ impl Identity {
     }
 }
 
-/// What stands in a directory without its identity.
-const REST: &str = "it is missing, and there is data beside it: a restore or a recovery was \
-    interrupted. Repeat the restore in an empty directory; what a recovery has put aside is in a \
-    folder kept-N, to be moved back first";
+/// The error for a directory that has data but no identity.
+const REST: &str = "the file is missing, but the directory has data: a restore or a recovery was interrupted. \
+     Repeat a restore in an empty directory. Before repeating a recovery, move the data back from \
+     the kept-N subdirectory";
 
 fn has_rest(dir: &Path) -> bool {
     dir.join(UNFINISHED).exists() || !wal::is_empty(&log_dir(dir))
 }
 
-/// The number of groups of the cluster that a data directory belongs to, `None` for a new one.
+/// Returns the number of groups in a data directory's cluster, or `None` for a new directory.
 ///
 /// # Errors
-/// An unreadable directory.
+/// The directory cannot be read.
 pub fn stored_groups(dir: &Path) -> Result<Option<u32>, StartError> {
     Ok(Identity::load(dir)?.map(|identity| identity.groups))
 }
@@ -211,7 +213,7 @@ pub(crate) fn group_dir(dir: &Path, group: u32) -> PathBuf {
     dir.join("groups").join(group.to_string())
 }
 
-/// Creates the directory if need be and locks it for this process; the lock goes with the file.
+/// Creates the directory if necessary and locks it. Dropping the file releases the lock.
 pub(crate) fn lock(dir: &Path) -> Result<File, StartError> {
     let failed = |source| StartError::DataDir {
         dir: dir.to_owned(),
@@ -226,8 +228,8 @@ pub(crate) fn lock(dir: &Path) -> Result<File, StartError> {
     }
 }
 
-/// Moves these files and folders of a directory into a folder of it that is there or not, one after
-/// the other and durably: after a crash the last ones have not been moved. Blocks.
+/// Moves entries of `dir` into `to`, which is created if necessary. Each move is durable before the
+/// next, so a crash leaves only the last names unmoved. Blocks.
 pub(super) fn move_aside(dir: &Path, to: &Path, names: &[impl AsRef<Path>]) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for name in names {
@@ -242,7 +244,7 @@ pub(super) fn move_aside(dir: &Path, to: &Path, names: &[impl AsRef<Path>]) -> i
     Ok(())
 }
 
-/// Creates a directory below another; all between them are on stable storage, so that a lost one is
+/// Creates a directory and syncs it and its ancestors up to `root`. A lost directory is therefore
 /// never mistaken for one that did not exist yet.
 pub(super) fn create_durably(root: &Path, dir: &Path) -> io::Result<()> {
     std::fs::create_dir_all(dir)?;

@@ -1,14 +1,15 @@
-//! How a follower takes in a leader's snapshot. openraft's core is at its weakest here: it moves
-//! its pointers when an install is planned, and the log behind them when the install is done.
+//! Installs a leader's snapshot on a follower, working around two faults in openraft.
 //!
-//! - A snapshot of what the log holds already is not installed: that it was made means that its
-//!   last entry is committed, and committing it is enough. openraft 0.10.0-alpha.37 would let its
-//!   mark of what was submitted go back from the end of the log to the snapshot's (its debug
-//!   builds panic).
-//! - Installs take turns, whether or not their callers still wait: a leader that takes one for lost
-//!   sends the next, and its purge would pass entries that the core still has to hand to apply.
-//!   Its `run_save_committed_and_apply` panics then. A group whose core has panicked never comes
-//!   back by itself, so the node ends and is restarted from its log.
+//! openraft moves its pointers when an install is planned, but purges the log only when the install
+//! is done. Therefore:
+//!
+//! - A snapshot whose last entry is already in the log is not installed. The snapshot proves that
+//!   this entry is committed, so committing it is enough. openraft 0.10.0-alpha.37 would move its
+//!   mark of submitted entries back from the end of the log to the snapshot (debug builds panic).
+//! - Installs run one at a time, even if their callers have stopped waiting. A leader that
+//!   considers a snapshot lost sends the next, whose purge would pass entries that are not yet
+//!   applied. `run_save_committed_and_apply` then panics, and the node has to exit and restart from
+//!   its log.
 
 use openraft::Raft;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
@@ -18,14 +19,14 @@ use super::snapshot::SnapshotFile;
 use super::state_machine::Machine;
 use super::types::{LogId, TypeConfig, Vote};
 
-/// See the module's text; callers see to it that there is one at a time.
+/// Installs a snapshot and returns this node's vote. Callers must not run two installs at once.
 pub(super) async fn install(
     raft: &Raft<TypeConfig, Machine>,
     vote: Vote,
     file: SnapshotFile,
 ) -> Result<Vote, String> {
     if let Some(vote) = commit(raft, vote, file.meta.last_log_id).await? {
-        tracing::debug!("the log holds what the snapshot ends with: it is not installed");
+        tracing::debug!("skipping a snapshot whose last entry is already in the log");
         return Ok(vote);
     }
     let snapshot = Snapshot {
@@ -38,8 +39,8 @@ pub(super) async fn install(
         .map_err(|fatal| fatal.to_string())
 }
 
-/// Commits an entry that a leader says is committed, when the log holds it: this node's vote then,
-/// or when it follows somebody newer. `None` when the log does not hold it.
+/// Commits an entry that a leader reports as committed. Returns this node's vote, which may be for
+/// a newer leader, or `None` if the log does not have the entry.
 pub(super) async fn commit(
     raft: &Raft<TypeConfig, Machine>,
     vote: Vote,

@@ -1,13 +1,15 @@
-//! Whether a data directory is the newest that this node ever had: `life.json`. An old disk is a
-//! lost disk, because whoever votes on it has forgotten what it acknowledged and for whom it voted.
-//! Two kinds of evidence tell:
+//! Detects that a data directory is older than one that this node has already used (`life.json`).
 //!
-//! - The file knows its own inode and birth: a directory that was copied is recognised by itself.
-//! - A directory's life has a number that grows with every start and every minute. The other nodes
-//!   remember it, and whoever comes back with less than they remember has an old disk: a restored
-//!   volume, or a virtual machine's snapshot.
+//! An old disk is as dangerous as a lost one: the node has forgotten entries that it acknowledged
+//! and votes that it granted. There are two kinds of evidence:
 //!
-//! Nodes say both numbers whenever they ask each other who they are, and with every vote.
+//! - The file records its own inode and creation time, so a copied directory is recognised.
+//! - The directory has a generation number, which grows at every start and every minute. Peers
+//!   remember it. A node that returns with a lower number has an old disk, such as a restored
+//!   volume or a snapshot of a virtual machine.
+//!
+//! With every `Identify` and vote request, nodes exchange their own generation and the one that
+//! they remember of the peer.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -26,29 +28,30 @@ use super::gate::Gate;
 use roomcast_core::ids::NodeId;
 
 pub(super) const FILE_NAME: &str = "life.json";
-/// An operator's word that a copy was made after the node's last end: counts for one start.
+/// A marker file by which an operator confirms that a copy was made after the node last stopped. It
+/// is valid for one start.
 const NEWEST: &str = "newest";
 
 /// The content of the file.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 struct Stored {
-    /// Inode of this file, and nanoseconds of its birth: a copy has others.
+    /// The inode and creation time (in nanoseconds) of this file. They differ in a copy.
     inode: u64,
     born: u64,
-    /// Grows with every start, and while the node runs.
+    /// The generation. It grows at every start and while the node runs.
     number: u64,
     /// The node may lack acknowledged entries and must not vote.
     doubtful: bool,
-    /// Another node has said so, and knows better than an operator.
+    /// A peer has reported that this disk is old. The `newest` marker cannot override that.
     outdated: bool,
-    /// The last life that this node knows of each other one.
+    /// The last known generation of each peer.
     peers: BTreeMap<NodeId, Life>,
 }
 
-/// A life of another node.
+/// A disk generation of another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Life {
-    /// Random, of one run of its process.
+    /// A random id of one run of the node's process.
     run: u64,
     number: u64,
 }
@@ -66,30 +69,30 @@ impl Life {
 #[derive(Debug)]
 struct State {
     stored: Stored,
-    /// What the directory had when it was last known to be the newest.
+    /// The generation at which the directory was last known to be current.
     since: u64,
-    /// Number and `since` as the file has them: nobody is told more, or a crash would make this
-    /// disk an old one.
+    /// The generation and `since` that are durable. Peers are never told more, because a crash
+    /// would then make this disk look old.
     told: (u64, u64),
 }
 
-/// This node's life, and what it knows of the others'.
+/// This node's disk generation, and the last known ones of its peers.
 #[derive(Debug)]
 pub(crate) struct Lives {
     dir: PathBuf,
     run: u64,
     state: Mutex<State>,
-    /// One writes the file at a time.
+    /// Serializes writes of the file.
     writing: Mutex<()>,
-    /// Shut when this node's disk turns out to be an old one.
+    /// Closed when this node's disk turns out to be old.
     pub(crate) gate: Arc<Gate>,
-    /// Something is not in the file yet.
+    /// Notified when the file needs to be written.
     pub(crate) changed: Notify,
 }
 
 impl Lives {
-    /// Begins a life in a directory; the gate is shut when that is a copy, or was in doubt before.
-    /// A directory of an earlier version has no such file and counts as the newest. Blocks.
+    /// Starts a new generation. Closes the vote barrier if the directory is a copy or was already
+    /// in doubt. A directory of an earlier version has no file and counts as current. Blocks.
     pub(crate) fn begin(dir: &Path, run: u64) -> io::Result<Self> {
         let gate = Arc::new(Gate::default());
         let (mut stored, is_copy) = read(&dir.join(FILE_NAME))?;
@@ -99,9 +102,9 @@ impl Lives {
         } else if (is_copy || stored.doubtful) && !is_vouched_for {
             tracing::warn!(
                 dir = %dir.display(),
-                "this data directory is a copy and may be old: the node does not vote before it \
-                 has caught up. If it was copied after the node had ended for the last time, \
-                 create an empty file `newest` in it and start the node again"
+                "this data directory is a copy and may be old: the node does not vote until it \
+                 has caught up. If the copy was made after the node last stopped, create an empty \
+                 file `newest` in the directory and restart the node"
             );
             gate.shut();
         }
@@ -142,12 +145,12 @@ impl Lives {
         Ok(())
     }
 
-    /// Time has passed: a copy of the running disk is an old one from now on.
+    /// Increments the generation, so that any earlier copy of the disk becomes old.
     pub(crate) fn go_on(&self) {
         self.state.lock().stored.number += 1;
     }
 
-    /// What another node is told.
+    /// Returns the generations to send to a peer.
     pub(crate) fn tell(&self, to: NodeId) -> pb::Lives {
         let state = self.state.lock();
         let own = pb::Life {
@@ -162,8 +165,8 @@ impl Lives {
         }
     }
 
-    /// What a request to an address carries. Any node may respond there, so each known life names
-    /// its node.
+    /// Adds the generations to a request. Any node may respond at the address, so each known
+    /// generation is keyed by its node.
     pub(crate) fn add_to(&self, request: &mut pb::IdentifyRequest) {
         request.lives = Some(pb::Lives {
             known: None,
@@ -174,7 +177,7 @@ impl Lives {
         request.known_lives = known.map(|(id, life)| (*id, life.to_wire())).collect();
     }
 
-    /// The other side of [`Self::add_to`]. `lives.known` of version 0.1 names no node, and is
+    /// Processes the generations in a request. `lives.known` of version 0.1 names no node, and is
     /// ignored: it may be about an earlier node at this address.
     pub(crate) fn asked(&self, own: NodeId, request: &pb::IdentifyRequest) {
         let lives = pb::Lives {
@@ -184,8 +187,8 @@ impl Lives {
         self.heard(request.from, Some(&lives));
     }
 
-    /// Another node has said the same. False: that node runs on an old disk. Nothing said (by an
-    /// earlier version) proves nothing.
+    /// Processes the generations that a peer has sent. Returns false if the peer runs on an old
+    /// disk. An earlier version sends none, which proves nothing.
     pub(crate) fn heard(&self, from: NodeId, said: Option<&pb::Lives>) -> bool {
         let Some(said) = said else {
             return true;
@@ -199,7 +202,7 @@ impl Lives {
                 says = from,
                 life = state.since,
                 newest = known.number,
-                "this node's disk is an old one: it does not vote before it has caught up"
+                "this node's disk is out of date: the node does not vote until it has caught up"
             );
             state.since = known.number;
             state.stored.outdated = true;
@@ -226,7 +229,7 @@ impl Lives {
     }
 }
 
-/// Whether a directory of a node that does not run may be an older one than the node had last.
+/// Whether the data directory of a stopped node may be older than the one that it used last.
 pub(super) fn is_in_doubt(dir: &Path) -> bool {
     match read(&dir.join(FILE_NAME)) {
         Ok((stored, is_copy)) => is_copy || stored.doubtful || stored.outdated,
@@ -234,7 +237,7 @@ pub(super) fn is_in_doubt(dir: &Path) -> bool {
     }
 }
 
-/// What a directory's file says, and whether it is a copy of what was written.
+/// Reads the file, and returns whether it is a copy.
 fn read(path: &Path) -> io::Result<(Stored, bool)> {
     let text = match fs::read_to_string(path) {
         Ok(text) => text,
@@ -249,14 +252,16 @@ fn read(path: &Path) -> io::Result<(Stored, bool)> {
             Ok((stored, is_copy))
         }
         Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "it is damaged");
+            tracing::warn!(path = %path.display(), %error,
+                "life.json is damaged; treating the data directory as a copy");
             Ok((Stored::default(), true))
         }
     }
 }
 
-/// Whether both are of one file. Births tell by themselves: some file systems number their files
-/// anew at every mount. Where one is not known, as before an update of the system, the inode does.
+/// Whether two pairs of inode and creation time identify the same file. The creation time decides,
+/// because some file systems renumber inodes at every mount. The inode decides if a creation time
+/// is unknown, as it may be before a system update.
 fn is_one(written: (u64, u64), found: (u64, u64)) -> bool {
     match (written.1, found.1) {
         (0, _) | (_, 0) => written.0 == found.0,
@@ -264,8 +269,8 @@ fn is_one(written: (u64, u64), found: (u64, u64)) -> bool {
     }
 }
 
-/// A file's inode, and its birth, where the file system has one. Neither changes when an operator
-/// moves a directory or gives it to another user.
+/// Returns a file's inode and creation time (0 if the file system has none). Neither changes when
+/// the directory is moved or gets another owner.
 fn birth(file: &fs::Metadata) -> (u64, u64) {
     let born = file.created().ok();
     let born = born.and_then(|born| born.duration_since(UNIX_EPOCH).ok());

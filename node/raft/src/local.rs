@@ -1,5 +1,5 @@
-//! What this node is, and its response when another node asks. Other nodes ask from before this
-//! node has a cluster.
+//! This node's identity and shared state, and its response to `Identify` requests. Those requests
+//! can arrive before the node has a cluster.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -27,7 +27,7 @@ use crate::peers::{PeerAddress, Peers};
 use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_core::limits::{CALLER_REMEMBERED, NODE_ID_MAX, STARTING_NODES_WAIT};
 
-/// The state that the start of a node, its peer service and its handle share.
+/// The state that the start-up code, the peer service and the `Consensus` handle share.
 pub(crate) struct Local {
     /// The other nodes, and our cluster's id.
     pub(crate) peers: Arc<Peers>,
@@ -40,16 +40,16 @@ pub(crate) struct Local {
     /// Where other nodes can reach this one, best first.
     pub(super) advertised: Vec<String>,
     pub(super) data_dir: PathBuf,
-    /// What the data directory says; `None` while it is empty.
+    /// The content of `node.json`; `None` while the data directory is empty.
     identity: Mutex<Option<Identity>>,
     /// The number of groups that this node would bootstrap a cluster with.
     bootstrap_groups: u32,
     timings: Timings,
-    /// Since when the peer port is served.
+    /// When the peer port was opened.
     listens_since: Instant,
     /// Set once all groups have started.
     pub(crate) groups: OnceLock<Vec<Arc<Group>>>,
-    /// Whether this node's disk is the newest it had.
+    /// Detects that this node runs on an old disk.
     pub(crate) lives: Arc<Lives>,
     /// Another cluster that this node has met recently.
     pub(super) meeting: Mutex<Option<Meeting>>,
@@ -57,14 +57,14 @@ pub(crate) struct Local {
     pub(crate) leaving: Mutex<BTreeSet<NodeId>>,
     /// What a node without a vote waits for before it is ready.
     pub(super) awaited_vote: Mutex<Option<String>>,
-    /// See `Consensus::is_complete`.
+    /// Whether this node has all retained events and holds its leases.
     pub(crate) is_complete: AtomicBool,
-    /// The cluster has removed this node.
+    /// Cancelled when the cluster has removed this node.
     pub(crate) removed: CancellationToken,
 }
 
 impl Local {
-    /// A node with an empty data directory, until [`Self::becomes`].
+    /// Creates the state of a node without an identity; see [`Self::becomes`].
     pub(super) fn new(
         config: &Config,
         advertised: &[String],
@@ -98,7 +98,7 @@ impl Local {
         }
     }
 
-    /// Takes over what the data directory now says. A member accepts its cluster's messages.
+    /// Adopts the identity in the data directory. A member then accepts its cluster's messages.
     pub(super) fn becomes(&self, identity: &Identity) {
         if identity.stage == Stage::Member {
             self.peers.enter(identity.cluster_id.clone());
@@ -134,7 +134,7 @@ impl Local {
         self.dialed(self.started().first().map(|group| group.voters()))
     }
 
-    /// The same with the learners.
+    /// The other voters and learners of group 0, at the addresses that this node would dial.
     pub(super) fn other_members(&self) -> Vec<PeerAddress> {
         self.dialed(self.started().first().map(|group| group.members()))
     }
@@ -168,7 +168,7 @@ impl Local {
         callers.map(|(id, _)| id).collect()
     }
 
-    /// What this node has of each group.
+    /// Where this node's log ends in each group.
     pub(super) fn log_ends(&self) -> Vec<pb::LogEnd> {
         self.started().iter().map(|group| log_end(group)).collect()
     }

@@ -1,6 +1,6 @@
-//! A group's log behind openraft's traits: what entries, votes and marks are in the records of
-//! [`crate::wal`]. An append is answered after fdatasync; a vote is on stable storage before
-//! `save_vote` returns.
+//! openraft's log storage on top of [`crate::wal`].
+//!
+//! An append is acknowledged after fdatasync. A vote is durable before `save_vote` returns.
 
 use std::fmt::Debug;
 use std::io;
@@ -24,23 +24,23 @@ use super::state_machine::blocking;
 use super::types::{Content, LeaderId, LogEntry, LogId, TypeConfig, Vote, log_id};
 use crate::wal::{Done, EntryId, GroupLog, Record, SavedVote};
 
-/// What a record's payload is: nothing, a new leader's first entry.
+/// The kind of a record without a payload: a new leader's first entry.
 const KIND_BLANK: u8 = 0;
-/// An encoded command.
+/// The kind of a record with an encoded command.
 const KIND_COMMAND: u8 = 1;
-/// An encoded membership.
+/// The kind of a record with an encoded membership.
 const KIND_MEMBERSHIP: u8 = 2;
 
 /// A group's log; clones share it.
 #[derive(Clone)]
 pub(crate) struct LogStore {
     log: GroupLog,
-    /// Told when a leader replaces what is applied.
+    /// Notified when a leader replaces applied entries.
     agreement: Arc<Agreement>,
 }
 
 impl LogStore {
-    /// Over a group's part of the node's log.
+    /// Wraps a group's part of the node's log.
     pub(crate) fn new(log: GroupLog, agreement: Arc<Agreement>) -> Self {
         Self { log, agreement }
     }
@@ -52,16 +52,18 @@ impl LogStore {
         (term, marks.last.map(to_log_id))
     }
 
-    /// Whether a leader may be followed: not when another one led in the same term. An old disk has
-    /// voted twice then, and the other nodes have forgotten what that one acknowledged. Openraft
-    /// takes this for impossible: it panics, or mixes the two logs.
+    /// Whether this node may follow a leader. It may not if another node led in the same term.
+    ///
+    /// That happens when a node with an old disk has voted twice, and the other nodes have lost
+    /// what the first leader acknowledged. openraft assumes that this is impossible, and would
+    /// panic or mix the two logs.
     pub(crate) fn may_follow(&self, vote: &Vote) -> bool {
         let marks = self.log.marks();
         let (Some(saved), Some(last)) = (marks.vote, marks.last) else {
             return true;
         };
         let term = vote.leader_id.term;
-        // Whoever has an entry of a term has saved its vote for that term's leader before.
+        // A node saves its vote for a term's leader before it stores an entry of that term.
         let other =
             saved.term == term && last.term == term && saved.voted_for != vote.leader_id.voted_for;
         if vote.committed && other && !self.agreement.differs() {
@@ -70,9 +72,10 @@ impl LogStore {
         !(vote.committed && other)
     }
 
-    /// Makes a log that ends before a snapshot begin behind it. A crash while the snapshot was
-    /// installed leaves that; openraft looks at the terms first and would take a tail of a later
-    /// term for the newer end.
+    /// Purges a log that ends before the snapshot, so that it continues after the snapshot.
+    ///
+    /// A crash during an install leaves such a log. openraft compares terms first, and would
+    /// mistake a tail with a later term for the newer end.
     pub(crate) async fn begin_behind(&mut self, snapshot: Option<LogId>) -> io::Result<()> {
         let Some(snapshot) = snapshot else {
             return Ok(());
@@ -88,13 +91,13 @@ impl LogStore {
         Ok(())
     }
 
-    /// First index that Raft has not given up; history before it may still be here.
+    /// The first index that Raft has not purged. Earlier entries may still exist as history.
     pub(crate) fn first(&self) -> u64 {
         self.log.marks().first()
     }
 
-    /// Those of these commands that are here, in the order asked for: at least one when there is
-    /// one, and no more than `bytes_max` with it. Also how many indexes were looked at. Blocks.
+    /// Reads those of the commands that are present, in the requested order, up to `bytes_max` but
+    /// at least one. Also returns how many indexes were examined. Blocks.
     pub(crate) fn some_commands(
         &self,
         indexes: &[u64],
@@ -117,16 +120,17 @@ impl LogStore {
         Ok((found, indexes.len()))
     }
 
-    /// Which of these entries are not here, when everything up to `applied` is applied.
+    /// Returns the indexes that the log lacks, given the last applied index.
     pub(crate) fn lacking(&self, indexes: &[u64], applied: u64) -> Vec<u64> {
         let settled = self.settled(applied);
         let (here, later) = indexes.split_at(indexes.partition_point(|index| *index <= settled));
         [&self.log.lacking(here), later].concat()
     }
 
-    /// Up to where the log holds what was applied, and nothing else. Less than `applied` between
-    /// the install of a snapshot and the purge that follows it: behind it there may be entries of
-    /// a former leader's that nobody has committed.
+    /// Returns the index up to which the log holds only applied entries.
+    ///
+    /// This is below `applied` between a snapshot install and the following purge, when the log may
+    /// still end with uncommitted entries of a former leader.
     pub(crate) fn settled(&self, applied: u64) -> u64 {
         let marks = self.log.marks();
         let index = |id: Option<EntryId>| id.map_or(0, |id| id.index);
@@ -136,8 +140,8 @@ impl LogStore {
         index(marks.committed).max(index(marks.purged))
     }
 
-    /// Commands by index, in the order asked for. Blocks on the disk when they are not cached.
-    /// The caller asks for applied entries only.
+    /// Reads commands in the requested order. The caller must request only applied entries. Blocks
+    /// if they are not cached.
     pub(crate) fn commands(&self, indexes: &[u64]) -> Result<Vec<(u64, Bytes)>, ReadError> {
         let mut commands = Vec::with_capacity(indexes.len());
         for &index in indexes {
@@ -155,12 +159,12 @@ impl LogStore {
         Ok(commands)
     }
 
-    /// An entry, if it is here. Blocks when it is not cached.
+    /// Reads an entry, if it is present. Blocks if it is not cached.
     pub(super) fn entry(&self, index: u64) -> io::Result<Option<LogEntry>> {
         self.log.read(index)?.map(to_entry).transpose()
     }
 
-    /// The index behind the last entry.
+    /// The index after the last entry.
     fn next(&self) -> u64 {
         self.log.marks().next()
     }
@@ -168,14 +172,14 @@ impl LogStore {
     /// Makes a change and waits until it is on stable storage.
     async fn durably(&self, change: impl FnOnce(Done) -> io::Result<()>) -> io::Result<()> {
         let (done, wait) = oneshot::channel();
-        // A caller that no longer waits is being dropped with its node.
+        // The caller stops waiting only when the node shuts down.
         change(Box::new(|result| drop(done.send(result))))?;
         let closed = |_| io::Error::new(io::ErrorKind::NotConnected, "the log is closed");
         wait.await.map_err(closed)?
     }
 
-    /// Entries of a range from its start: at least one when there is one, and no more than
-    /// `bytes_soft` (one entry may exceed it) or a page's count.
+    /// Reads one page from the start of a range: at least one entry if there is any. The page ends
+    /// at `PAGE_ENTRY_COUNT_MAX` entries, or with the entry that reaches `bytes_soft`.
     fn page(&self, from: u64, to: u64, bytes_soft: usize) -> io::Result<Vec<LogEntry>> {
         let mut page = Vec::new();
         let mut bytes = 0;
@@ -195,16 +199,16 @@ impl LogStore {
                 break;
             }
         }
-        // What was given up meanwhile may have been trimmed: it is no entry of Raft's any more.
+        // An entry that was purged in the meantime may have been trimmed, and is unusable for Raft.
         if from < self.first() {
             page.clear();
         }
         Ok(page)
     }
 
-    /// The same, off the runtime's workers when the disk is needed for it.
+    /// Reads one page, on a blocking thread if it is not cached.
     pub(crate) async fn read_page(&self, from: u64, to: u64) -> io::Result<Vec<LogEntry>> {
-        // Apply asks behind the last entry, each time: no other thread is to be woken for that.
+        // Apply always ends with a request for an empty range, which must not wake another thread.
         if from >= to || self.log.is_cached(from) {
             return self.page(from, to, PAGE_BYTES);
         }
@@ -212,15 +216,15 @@ impl LogStore {
         blocking(move || store.page(from, to, PAGE_BYTES)).await
     }
 
-    /// What is stored of a range.
+    /// Reads the stored entries of a range.
     fn stored(&self, from: u64, to: u64) -> io::Result<Vec<LogEntry>> {
-        // The contract is "what is stored", not "from the beginning of the range".
+        // openraft expects the stored entries, even if they start later than the range.
         let indexes = from.max(self.first())..to.min(self.next());
         let mut entries = Vec::new();
         for index in indexes {
             match self.entry(index)? {
                 Some(entry) => entries.push(entry),
-                // Before the log, or given up or taken back meanwhile.
+                // The entry precedes the log, or was purged or truncated in the meantime.
                 None if entries.is_empty() || index < self.first() || index >= self.next() => {}
                 None => return Err(missing(index)),
             }
@@ -231,7 +235,7 @@ impl LogStore {
     }
 }
 
-/// A range's first index, and the one behind its last.
+/// Converts a range to an inclusive start and an exclusive end.
 fn bounds<RB: RangeBounds<u64>>(range: &RB) -> (u64, u64) {
     let from = match range.start_bound() {
         Bound::Included(from) => *from,
@@ -247,7 +251,7 @@ fn bounds<RB: RangeBounds<u64>>(range: &RB) -> (u64, u64) {
 }
 
 fn missing(index: u64) -> io::Error {
-    io::Error::other(format!("entry {index} is missing in the log"))
+    io::Error::other(format!("entry {index} is missing from the log"))
 }
 
 fn to_entry(record: Record) -> io::Result<LogEntry> {
@@ -261,7 +265,7 @@ fn to_entry(record: Record) -> io::Result<LogEntry> {
             let membership = membership_from_wire(wire).map_err(|e| damaged(e.to_string()))?;
             Content::Membership(membership.into())
         }
-        kind => return Err(damaged(format!("entries of kind {kind} are unknown"))),
+        kind => return Err(damaged(format!("unknown entry kind {kind}"))),
     };
     Ok(LogEntry {
         log_id: log_id(record.id.term, record.id.index),
@@ -309,8 +313,8 @@ impl RaftLogReader<TypeConfig> for LogStore {
         blocking(move || store.stored(from, to)).await
     }
 
-    /// What apply reads, page by page: after a restart that may be a whole log. An entry that is
-    /// not there is an error, because nothing would be as wrong as to apply around it.
+    /// Streams entries to apply, page by page, because after a restart the range may be the whole
+    /// log. A missing entry is an error, since skipping it would corrupt the state.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -345,7 +349,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         }))
     }
 
-    /// The only guard that a message of entries stays below the peer link's limit.
+    /// Reads one page. Only this keeps an append below the maximum size of a peer message.
     async fn limited_get_log_entries(&mut self, from: u64, to: u64) -> io::Result<Vec<LogEntry>> {
         self.read_page(from, to).await
     }
@@ -399,8 +403,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.log.append(records, Box::new(done))
     }
 
-    /// Waits for the disk, so that a crash cannot bring back a conflicting tail behind a snapshot
-    /// that was installed after it. Rare.
+    /// Waits for the disk, so that a crash cannot bring back a conflicting tail after a later
+    /// snapshot install. Truncation is rare.
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         let from = last.as_ref().map_or(0, |last| last.index + 1);
         if from >= self.next() {
@@ -413,7 +417,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.durably(|done| self.log.truncate(from, done)).await
     }
 
-    /// Moves a pointer: what is wanted as history stays, see [`crate::wal::Wal::reclaim`].
+    /// Only moves the start of the log. History stays until [`crate::wal::Wal::reclaim`].
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         self.durably(|done| self.log.purge(from_log_id(&upto), done))
             .await

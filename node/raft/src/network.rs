@@ -1,6 +1,7 @@
-//! The client side of Raft: openraft's network traits over tonic. Appends run pipelined on one
-//! stream per peer and group, heartbeats on another; votes and snapshots have connections of their
-//! own.
+//! The client side of Raft: openraft's network traits over tonic.
+//!
+//! Appends are pipelined on one stream per peer and group, and heartbeats on another. Votes and
+//! snapshots use separate connections.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -38,37 +39,27 @@ use super::types::{PeerNode, RpcError, TypeConfig, Vote};
 use crate::peers::{Class, Peers};
 use roomcast_core::ids::{GroupId, NodeId};
 
-/// Makes the clients of one group.
+/// Creates the clients of one group.
 pub(crate) struct Network {
-    /// The other nodes.
     pub(crate) peers: Arc<Peers>,
-    /// The group.
     pub(crate) group: GroupId,
-    /// Deadline of a vote.
     pub(crate) vote_timeout: Duration,
-    /// The group's snapshots on their way.
+    /// The snapshots that the group is sending.
     pub(crate) sendings: Arc<Sendings>,
-    /// Told with every vote.
+    /// The disk generations, which are sent with every vote request.
     pub(crate) lives: Arc<Lives>,
 }
 
-/// One group's client to one node.
+/// One group's client for one peer.
 pub(crate) struct Link {
-    /// The other nodes.
     peers: Arc<Peers>,
-    /// The group.
     group: GroupId,
-    /// The node.
     target: NodeId,
-    /// What it sends: entries, or heartbeats alone.
+    /// Whether the client carries entries, heartbeats or snapshots.
     class: Class,
-    /// The stream of heartbeats.
     pulse: Pulse,
-    /// See [`Network::vote_timeout`].
     vote_timeout: Duration,
-    /// See [`Network::sendings`].
     sendings: Arc<Sendings>,
-    /// See [`Network::lives`].
     lives: Arc<Lives>,
 }
 
@@ -125,14 +116,16 @@ impl Link {
         };
         let answer = async { self.client(Class::Control)?.vote(message).await };
         let answer = tokio::time::timeout(self.vote_timeout, answer).await;
-        let answer = answer.map_err(|_| unreachable("no answer to a vote in time"))?;
+        let answer = answer.map_err(|_| unreachable("the vote request timed out"))?;
         let answer = answer.map_err(|status| self.failed(&status))?.into_inner();
-        // Both ways: whoever has an old disk neither gives votes nor gets any, but for a group of
-        // which it has everything.
+        // A node with an old disk neither grants nor receives votes, except in a group in which the
+        // candidate has every acknowledged entry.
         let is_newest = self.lives.heard(self.target, answer.lives.as_ref());
         let last = request.last_log_id.as_ref();
         if !is_newest || !self.lives.gate.votes_for(self.group, last) {
-            return Err(unreachable("a vote between a disk in doubt and another"));
+            return Err(unreachable(
+                "the vote is ignored because one node's disk is in doubt",
+            ));
         }
         vote_response_from_wire(&answer).map_err(|status| self.failed(&status))
     }
@@ -155,14 +148,14 @@ impl Link {
                 node = self.target,
                 group = self.group,
                 reason = status.message(),
-                "a peer refuses this node's messages",
+                "a peer rejects this node's messages",
             );
         }
         unreachable(format!("{:?}: {}", status.code(), status.message()))
     }
 }
 
-/// Openraft waits before it tries again.
+/// Returns the error after which openraft backs off before it retries.
 fn unreachable(reason: impl ToString) -> RpcError {
     RpcError::Unreachable(Unreachable::from_string(reason))
 }
@@ -212,7 +205,7 @@ impl NetTransferLeader<TypeConfig> for Link {
         };
         let answer = async { self.client(Class::Control)?.transfer_leader(message).await };
         let answer = tokio::time::timeout(APPEND_TIMEOUT, answer).await;
-        let answer = answer.map_err(|_| unreachable("no answer to a transfer in time"))?;
+        let answer = answer.map_err(|_| unreachable("the leadership transfer timed out"))?;
         answer
             .map(|_| Ok(()))
             .map_err(|status| self.failed(&status))
@@ -229,8 +222,8 @@ impl Link {
         let awaited = Arc::new(Awaited::new());
         let (header, group) = (self.peers.header(self.target), self.group);
         let sender = awaited.clone();
-        // Openraft waits out its backoff when it makes a request. A node that is gone refuses the
-        // call before it reads one, so without this look the backoff would never be waited for.
+        // openraft applies its backoff when it produces a request. A node that is down rejects the
+        // call before it reads one, so without this peek the backoff would never apply.
         let mut input = input.peekable();
         if Pin::new(&mut input).peek().await.is_none() {
             return Ok(stream::empty().boxed());
@@ -246,7 +239,7 @@ impl Link {
             .client(self.class)
             .map_err(|status| self.failed(&status))?;
         let opened = awaited.wait(client.append(requests)).await;
-        let opened = opened.ok_or_else(|| unreachable("no answer to an append in time"))?;
+        let opened = opened.ok_or_else(|| unreachable("the append timed out"))?;
         let answers = opened.map_err(|status| self.failed(&status))?.into_inner();
         let answers = stream::unfold(Some(answers), move |answers| {
             let awaited = awaited.clone();
@@ -260,8 +253,8 @@ impl Link {
         Ok(answers.boxed())
     }
 
-    /// Sends a heartbeat and waits for what became of it. Boxed, for the compiler does not see
-    /// through the generic future around it that this one may change threads.
+    /// Sends a heartbeat and waits for the outcome. The future is boxed because the compiler cannot
+    /// otherwise prove that the enclosing generic future is `Send`.
     fn beat(
         &mut self,
         heartbeat: AppendEntriesRequest<TypeConfig>,
@@ -284,7 +277,7 @@ impl Link {
         awaited: &Awaited,
     ) -> Option<AppendResult> {
         let Some(answer) = awaited.wait(answers.message()).await else {
-            return Some(Err(unreachable("no answer to an append in time")));
+            return Some(Err(unreachable("the append timed out")));
         };
         match answer {
             Ok(None) => None,
@@ -357,14 +350,14 @@ impl NetSnapshot<TypeConfig> for Link {
         };
         match answer {
             Ok(vote) => Ok(SnapshotResponse::new(vote)),
-            // Openraft waits a moment and calls again; the receiver has kept what it has.
+            // openraft retries after a pause, and the receiver retains what it has received.
             Err(status) => {
                 let reason = format!("{:?}: {}", status.code(), status.message());
                 tracing::debug!(
                     node = self.target,
                     group = self.group,
                     reason,
-                    "the transfer of a snapshot broke"
+                    "a snapshot transfer was interrupted"
                 );
                 Err(unreachable(reason).into())
             }

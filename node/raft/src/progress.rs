@@ -1,14 +1,13 @@
-//! Says how far a long start is: a node with a long log must not be taken for one that hangs.
+//! Reports the progress of a slow start, so that a node with a long log does not seem to hang.
 
 use std::pin::pin;
 use std::time::Duration;
 
 use crate::peers::Waits;
 
-/// How often it is said.
 const SAY_EVERY: Duration = Duration::from_secs(5);
 
-/// Does a part of the start; `what` tells where it is.
+/// Runs one step of the start, and periodically logs the progress that `what` describes.
 pub(super) async fn told<T>(
     waits: &Waits,
     what: impl Fn() -> String,

@@ -132,7 +132,7 @@ fn is_success(response: &pb::AppendResponse) -> bool {
 }
 
 fn ended() -> Status {
-    Status::unavailable("the stream of heartbeats has ended")
+    Status::unavailable("the heartbeat stream has ended")
 }
 
 #[cfg(test)]

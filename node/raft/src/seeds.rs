@@ -1,6 +1,7 @@
-//! How a node comes into a cluster where nobody gives it an id: it asks the seeds. The first time
-//! they found a cluster together, each with its place in the list as its id. Whoever comes later,
-//! with a lost disk too, is admitted under an id that nobody had.
+//! Joining a cluster through seeds, without an id from the operator.
+//!
+//! The first seeds bootstrap the cluster together, and each takes its position in the sorted list
+//! as its id. Any later node, including one that lost its disk, is admitted under a new id.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,26 +20,26 @@ use roomcast_core::ids::NodeId;
 /// How long the leader may take to admit a node.
 const ADMIT_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Whom a node asks for a cluster.
+/// The addresses at which a node looks for its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Seeds {
-    /// `host:port` of their peer ports; the first ones are the same at every node, in this order.
+    /// The `host:port` of each peer port. The founders come first, in the same order on every node.
     addresses: Vec<String>,
-    /// So many of the first ones found a cluster.
+    /// The number of founders.
     expect: usize,
-    /// Where the others reach this node.
+    /// This node's advertised address.
     own: String,
 }
 
 impl Seeds {
-    /// Those of a configuration, if it has any.
+    /// Returns the seeds of a configuration, if it has any.
     pub(super) fn of(config: &Config, outside: &Outside) -> Result<Option<Self>, StartError> {
         if config.seeds.is_empty() {
             return Ok(None);
         }
         let own = outside.advertised.first().cloned();
         let addresses = in_order(&config.seeds, config.bootstrap_expect);
-        let missing = || StartError::Config("nobody said where the others reach this node".into());
+        let missing = || StartError::Config("a node with seeds needs an advertised address".into());
         Ok(Some(Self {
             addresses,
             expect: config.bootstrap_expect,
@@ -46,8 +47,8 @@ impl Seeds {
         }))
     }
 
-    /// Gives a configuration the id and the founding list that this node has, or would found a
-    /// cluster with. Id 0: it can only be admitted.
+    /// Sets the node id and the initial cluster: the stored ones, or those that this node would
+    /// bootstrap with. Id 0 means that the node is not a founder and must be admitted.
     pub(super) fn place(&self, config: &mut Config, stored: Option<&Identity>) {
         if let Some(identity) = stored {
             config.node_id = identity.node_id;
@@ -89,25 +90,25 @@ impl Seeds {
 
     async fn ask(&self, peers: &Peers, address: &str) -> Result<pb::AdmitResponse, String> {
         let channel = connect_lazily(address, peers.tls.as_ref());
-        let mut client = client_over(channel.ok_or("the address is not usable")?);
+        let mut client = client_over(channel.ok_or("the address is not valid")?);
         let request = pb::AdmitRequest {
             address: self.own.clone(),
         };
         let answer = tokio::time::timeout(ADMIT_TIMEOUT, client.admit(request)).await;
-        match answer.map_err(|_| "no answer in time")? {
+        match answer.map_err(|_| "the request timed out")? {
             Ok(answer) => Ok(answer.into_inner()),
             Err(status) => Err(innermost(&status)),
         }
     }
 }
 
-/// The nodes that found a cluster by these seeds.
+/// Returns the nodes that bootstrap a cluster with these seeds.
 pub fn founders(seeds: &[String], expect: usize) -> Vec<PeerAddress> {
     let addresses = in_order(seeds, expect);
     numbered(&addresses).take(expect).collect()
 }
 
-/// Nodes may have those that found the cluster in different orders.
+/// Sorts the founders, because nodes may list them in different orders.
 fn in_order(seeds: &[String], expect: usize) -> Vec<String> {
     let mut addresses = seeds.to_vec();
     let founders = addresses.len().min(expect);
@@ -122,8 +123,8 @@ fn numbered(addresses: &[String]) -> impl Iterator<Item = PeerAddress> {
         .map(|(address, id)| PeerAddress { id, address })
 }
 
-/// Puts the data of a node aside that its cluster has let go, so that the directory can be a new
-/// one's. Nothing is deleted. After a crash on the way it goes on: the identity is moved last.
+/// Moves a removed node's data into a subdirectory, so that a new node can use the directory.
+/// Nothing is deleted. The identity is moved last, so the next start resumes after a crash.
 pub(super) async fn set_aside(dir: &Path, node: NodeId) -> Result<PathBuf, StartError> {
     let (from, to) = (dir.to_owned(), dir.join(format!("removed-node-{node}")));
     let kept = to.clone();

@@ -1,4 +1,4 @@
-//! This node's responses to the Raft messages of other nodes, each by its group.
+//! The server side of Raft: dispatches the messages of other nodes to their groups.
 
 use std::sync::Arc;
 
@@ -38,10 +38,10 @@ fn reject_if_leading_alone(group: &Group) -> Result<(), Status> {
 }
 
 fn second_leader() -> Status {
-    Status::unavailable("another node has led this one in that term")
+    Status::unavailable("this node has followed another leader in the same term")
 }
 
-/// Ends a stream of requests at its first fault, which the stream of answers then ends with.
+/// The first error in a request stream. It ends that stream and is sent as the last response.
 type Fault = Arc<Mutex<Option<Status>>>;
 
 fn kept<T>(fault: &Fault, item: Result<T, Status>) -> Option<T> {
@@ -74,7 +74,9 @@ impl RaftHandler for Local {
             let request = item.and_then(|request: pb::AppendRequest| {
                 peers.check(request.header.as_ref())?;
                 if request.group != id {
-                    return Err(Status::invalid_argument("one stream, one group"));
+                    return Err(Status::invalid_argument(
+                        "all appends on a stream must belong to the same group",
+                    ));
                 }
                 space::admit(&follower, &request.entries)?;
                 if !lives.gate.takes_entries() {
@@ -113,7 +115,10 @@ impl RaftHandler for Local {
         reject_if_leading_alone(group)?;
         let lives = &self.lives;
         if !lives.heard(from, message.lives.as_ref()) {
-            tracing::warn!(node = from, "it runs on an old disk: it gets no vote");
+            tracing::warn!(
+                node = from,
+                "rejecting the vote request of a node with an old disk"
+            );
             return Ok(pb::VoteResponse {
                 vote: message.vote,
                 granted: false,
@@ -162,7 +167,7 @@ impl RaftHandler for Local {
         let request = transfer_from_wire(&message)?;
         let answer = group.raft.handle_transfer_leader(request).await;
         let answer = answer.map_err(|e| Status::unavailable(e.to_string()))?;
-        // Not ready for it (its log is behind): the old leader goes on.
+        // This node's log is behind, so the old leader stays.
         answer.map_err(|e| Status::aborted(e.to_string()))?;
         Ok(pb::TransferLeaderResponse {})
     }

@@ -1,4 +1,4 @@
-//! The numbers of consensus, each with its reason, and openraft's configuration.
+//! Raft's limits and timeouts, and openraft's configuration, each with its reason.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,16 +8,16 @@ use openraft::SnapshotPolicy;
 use super::api::{StartError, Timings};
 use roomcast_core::limits::PEER_MESSAGE_BYTES_MAX;
 
-/// Largest command of one entry (docs/design.md, "P11: bounded").
+/// The maximum size of the command in one entry (docs/design.md, "P11: bounded").
 pub const ENTRY_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Entries read or sent at once stop at the one that reaches this; the largest entry still fits.
+/// A page of entries ends with the entry that reaches this size, so the largest entry still fits.
 pub(crate) const PAGE_BYTES: usize = 1024 * 1024;
-/// Entries read or sent at once.
+/// The maximum number of entries in a page.
 pub(crate) const PAGE_ENTRY_COUNT_MAX: u64 = 512;
-/// A blank or command entry's bytes in a message besides its command, at most.
+/// The maximum size of a blank or command entry in a message, excluding the command.
 const ENTRY_OVERHEAD_BYTES: usize = 64;
-/// Header, vote, log ids and one membership entry of a message, at most.
+/// The maximum size of a message's header, vote, log ids and one membership entry.
 const MESSAGE_OVERHEAD_BYTES: usize = 256 * 1024;
 
 const _: () = assert!(
@@ -28,30 +28,30 @@ const _: () = assert!(
     "a page of entries must fit one message"
 );
 
-/// A piece of a snapshot on the wire: small enough not to delay what shares the network.
+/// The size of a snapshot chunk: small enough not to delay other traffic.
 pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 256 * 1024;
-/// Bytes of a snapshot on their way: enough to hide a round trip.
+/// The bytes of a snapshot in flight: enough to hide a round trip.
 pub(crate) const SNAPSHOT_WINDOW_BYTES: u64 = 4 * SNAPSHOT_CHUNK_BYTES as u64;
-/// A transfer of a snapshot in which nothing has moved for this long is given up and goes on over a
-/// new call. As a whole it may take as long as it needs.
+/// A snapshot transfer without progress for this long is aborted, and resumes on a new call. The
+/// total duration is not limited.
 pub(crate) const SNAPSHOT_STALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// A transfer that has not moved for this long does not keep the log behind its snapshot any more.
-/// Longer than an install may take, in which nothing moves.
+/// A transfer without progress for this long no longer prevents a purge of the log after its
+/// snapshot. This is longer than an install, during which there is no progress.
 pub(crate) const SNAPSHOT_HOLD: Duration = Duration::from_secs(180);
 
-/// An append stream on which something is unanswered for this long is given up and opened anew.
+/// An append stream is reopened after an append has been unacknowledged for this long.
 pub(crate) const APPEND_TIMEOUT: Duration = Duration::from_secs(3);
-/// A question for entries that nobody waits for: the peer answers within its rate in bulk.
+/// The timeout of a backfill request. The peer responds at its bulk rate limit.
 pub(crate) const BACKFILL_TIMEOUT: Duration = Duration::from_secs(30);
-/// Entries of one such question.
+/// The maximum number of entries in a backfill request.
 pub(crate) const QUESTION_ENTRY_COUNT_MAX: usize = 4096;
-/// Bytes of fetched entries that are stored at once; more than a page, so that the files are few.
+/// Fetched entries are stored in batches of this size. It exceeds a page, to create fewer files.
 pub(crate) const BACKFILL_STORE_BYTES: usize = 8 * 1024 * 1024;
 
 const _: () = assert!(
     ENTRY_BYTES_MAX as u64
         <= BACKFILL_TIMEOUT.as_secs() / 2 * roomcast_core::limits::TRANSFER_BYTES_PER_SECOND_MIN,
-    "the largest entry must pass before its receiver gives up"
+    "the largest entry must be transferred before its receiver times out"
 );
 
 /// How long a candidate waits for the response to a vote request: as long as openraft allows.
@@ -66,22 +66,22 @@ pub(crate) fn raft_config(timings: &Timings) -> Result<Arc<openraft::Config>, St
     let config = openraft::Config {
         cluster_name: "roomcast".to_owned(),
         heartbeat_interval: heartbeat,
-        // An acknowledged append proves what a heartbeat proves: a busy group sends none.
+        // An acknowledged append also serves as a heartbeat, so a busy group sends none.
         heartbeat_min_interval: Some(heartbeat * 2 / 3),
         election_timeout_min: millis(timings.election_min),
         election_timeout_max: election_max,
-        // A leader that lost the unsynced tail of its log and came back in the same term would give
-        // the same log ids to other entries. It must stand for election. (None means yes.)
+        // A leader that lost the unsynced tail of its log and resumed in the same term would reuse
+        // log ids for other entries. It must stand for election. (`None` enables the restore.)
         enable_leader_restore: Some(false),
-        // A node that comes back must not depose a healthy leader by its higher term. (None: off.)
+        // A node that rejoins must not depose a healthy leader with a higher term. (`None` is off.)
         enable_pre_vote: Some(true),
-        // Else the heartbeats of a leader without quorum can keep a connected quorum from electing.
-        // At least twice the longest election timeout.
+        // Otherwise the heartbeats of a leader without a quorum can keep a connected quorum from
+        // holding an election. This must be at least twice the longest election timeout.
         quorum_loss_probe_interval: Some(4 * election_max),
-        // The floor above decides when: it knows what a snapshot costs, and all groups share a
+        // The layer above schedules snapshots, because it knows their cost and all groups share a
         // disk.
         snapshot_policy: SnapshotPolicy::Never,
-        // Nothing is purged but by our call: the log is the event history.
+        // Only an explicit call purges entries, because the log is the event history.
         max_in_snapshot_log_to_keep: u64::MAX,
         purge_batch_size: 1,
         // Followers get a snapshot only when the log they need is purged.
@@ -90,18 +90,19 @@ pub(crate) fn raft_config(timings: &Timings) -> Result<Arc<openraft::Config>, St
         install_snapshot_timeout: millis(timings.install_snapshot),
         snapshot_max_chunk_size: SNAPSHOT_CHUNK_BYTES as u64,
         max_payload_entries: PAGE_ENTRY_COUNT_MAX,
-        // Entries of one append: one write, one fdatasync.
+        // The entries of one append need one write and one fdatasync.
         max_append_entries: Some(1024),
-        // Proposals are batches already and wait for their index; when full, proposers wait.
+        // Proposals are already batches and wait for their index. A full channel blocks proposers.
         api_channel_size: Some(4096),
         api_batch_capacity: 1024,
         notification_channel_size: Some(8192),
-        // Apply commands hold ranges, not entries; when full, the group's core waits for apply.
+        // Apply commands hold ranges, not entries. A full channel blocks the group's core.
         state_machine_channel_size: Some(1024),
-        // Towards a node that is gone.
+        // The retry delays for an unreachable node.
         backoff: "50ms 100ms 200ms ...1s".to_owned(),
-        // A node that has lost the end of its log, or came back on an old disk, is sent what it
-        // lacks. (None: a leader's debug build panics, a release build sends the same for ever.)
+        // A node that lost the tail of its log, or returned with an old disk, is sent what it
+        // lacks. (With `None`, a leader panics in a debug build, and resends forever in a release
+        // build.)
         allow_log_reversion: Some(true),
         ..openraft::Config::default()
     };

@@ -1,8 +1,10 @@
-//! Snapshot files of one group: written to a temporary name, synced, renamed, directory synced; a
-//! checksum over everything. The newest one is kept. Never decides when.
+//! The snapshot files of one group.
 //!
-//! Format: `RCSNAP01`, u32 length of the meta data, meta data (`SnapshotMeta`, protobuf), u64
-//! length of the state, state, XXH3-64 of all before it. Numbers are big endian.
+//! A file is written under a temporary name, synced and renamed; then its directory is synced. Only
+//! the newest snapshot is retained. The caller decides when to create one.
+//!
+//! Format: `RCSNAP01`, u32 length of the metadata, metadata (`SnapshotMeta`, protobuf), u64 length
+//! of the state, state, XXH3-64 of all preceding bytes. Numbers are big endian.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -26,35 +28,32 @@ use crate::wal::Shortage;
 
 const MAGIC: &[u8; 8] = b"RCSNAP01";
 const CHECKSUM_BYTES: u64 = 8;
-/// Meta data is a membership of some nodes.
+/// The metadata is mostly a membership, so it is small.
 const META_BYTES_MAX: usize = 1024 * 1024;
-/// How the file is read for its checksum.
+/// The buffer size for computing checksums.
 const READ_BYTES: usize = 1024 * 1024;
 
 /// The snapshots of one group.
 #[derive(Debug)]
 pub(crate) struct SnapshotStore {
-    /// Their directory.
     dir: PathBuf,
-    /// The newest one.
+    /// The newest snapshot.
     current: Mutex<Option<SnapshotFile>>,
     /// Numbers temporary files.
     sequence: AtomicU64,
-    /// An empty one, over the directory itself: what is answered for a snapshot that could not be
-    /// made when there is none before it. Also syncs names without opening a file.
+    /// An empty snapshot, returned when the first snapshot cannot be created. Its file handle is
+    /// the directory, so it also syncs renames without opening a file.
     nothing: SnapshotFile,
-    /// How many could not be made for want of room or of an open file.
+    /// How many snapshots were skipped for lack of disk space or file descriptors.
     refused: AtomicU64,
 }
 
 /// A complete snapshot file; clones share it. It stays readable when a newer one replaces it.
 #[derive(Debug, Clone)]
 pub(crate) struct SnapshotFile {
-    /// What it contains.
     pub(crate) meta: SnapshotMeta,
-    /// Where it is.
     place: Arc<Place>,
-    /// Where the state begins.
+    /// The offset of the state in the file.
     state_offset: u64,
     /// Length of the state.
     pub(crate) state_len: u64,
@@ -65,11 +64,10 @@ pub(crate) struct SnapshotFile {
 /// A file that is removed with its last handle unless it was given its final name.
 #[derive(Debug)]
 struct Place {
-    /// The open file.
     file: File,
-    /// Its name; changes once, when it is adopted.
+    /// Changes once, when the file gets its final name.
     path: Mutex<PathBuf>,
-    /// True until it has its final name.
+    /// True until the file has its final name.
     temporary: Mutex<bool>,
 }
 
@@ -78,14 +76,15 @@ impl Drop for Place {
         if *self.temporary.lock() {
             let path = self.path.lock();
             if let Err(e) = fs::remove_file(&*path) {
-                tracing::warn!(path = %path.display(), error = %e, "temporary file not removed");
+                tracing::warn!(path = %path.display(), error = %e,
+                    "cannot remove a temporary file");
             }
         }
     }
 }
 
 impl SnapshotStore {
-    /// Opens the directory, removes what a crash left, and finds the newest snapshot. Blocks.
+    /// Opens the directory, removes temporary files, and finds the newest snapshot. Blocks.
     pub(crate) fn open(dir: PathBuf) -> io::Result<Self> {
         fs::create_dir_all(&dir)?;
         for (index, path) in files(&dir)? {
@@ -93,7 +92,7 @@ impl SnapshotStore {
                 fs::remove_file(path)?;
             }
         }
-        // Older ones go when the next one is kept.
+        // Older snapshots are deleted when the next one is stored.
         let current = newest(&dir)?;
         let nothing = Place {
             file: File::open(&dir)?,
@@ -115,9 +114,10 @@ impl SnapshotStore {
         })
     }
 
-    /// Makes the newest snapshot of a state. When room or an open file is lacking, the one before
-    /// it stays the newest and is the answer: a group whose snapshot fails ends, and what is
-    /// lacking comes back by itself. Blocks.
+    /// Creates a snapshot of a state. Blocks.
+    ///
+    /// If disk space or file descriptors run out, this returns the previous snapshot. An error
+    /// would stop the group, and such a shortage is temporary.
     pub(crate) fn make(
         &self,
         meta: SnapshotMeta,
@@ -127,20 +127,20 @@ impl SnapshotStore {
         if let Err(error) = &made
             && Shortage::of(error).is_some()
         {
-            tracing::warn!(%error, "no snapshot was made: the log is kept instead");
+            tracing::warn!(%error, "cannot create a snapshot; retaining the log instead");
             self.refused.fetch_add(1, Ordering::AcqRel);
             return Ok(self.current().unwrap_or_else(|| self.nothing.clone()));
         }
         made
     }
 
-    /// How often [`Self::make`] has made nothing.
+    /// How often [`Self::make`] has skipped a snapshot.
     pub(crate) fn refused(&self) -> u64 {
         self.refused.load(Ordering::Acquire)
     }
 
     fn write(&self, meta: SnapshotMeta, state: &dyn FrozenState) -> io::Result<SnapshotFile> {
-        // Before the work is done: it will not be much smaller than the last one.
+        // Check before encoding: the snapshot will not be much smaller than the previous one.
         self.want_room(self.current().map_or(0, |current| current.state_len))?;
         let state = state.encode();
         self.want_room(state.len() as u64)?;
@@ -151,7 +151,7 @@ impl SnapshotStore {
         Ok(file)
     }
 
-    /// A snapshot must not take the last room of the disk from the log.
+    /// Fails unless the disk has room, because a snapshot must not take the log's last free space.
     fn want_room(&self, bytes: u64) -> io::Result<()> {
         let space = fstatvfs(&self.nothing.place.file)?;
         let free = space.blocks_available() as u64 * space.fragment_size() as u64;
@@ -161,18 +161,19 @@ impl SnapshotStore {
         }
     }
 
-    /// The newest one.
+    /// The newest snapshot.
     pub(crate) fn current(&self) -> Option<SnapshotFile> {
         self.current.lock().clone()
     }
 
-    /// Begins a file; it is gone unless it is finished and kept.
+    /// Starts a temporary file, which is deleted unless it is finished and passed to
+    /// [`Self::keep`].
     pub(crate) fn begin(&self, meta: SnapshotMeta) -> io::Result<SnapshotWriter> {
         let number = self.sequence.fetch_add(1, Ordering::Relaxed);
         SnapshotWriter::begin(self.dir.join(format!("snap-{number}.tmp")), meta)
     }
 
-    /// Gives a finished file its final name, durably, and drops older ones. Blocks.
+    /// Durably gives a finished file its final name, and deletes older snapshots. Blocks.
     pub(crate) fn keep(&self, file: &SnapshotFile) -> io::Result<()> {
         let index = file.meta.last_log_id.as_ref().map_or(0, |id| id.index);
         let path = self.dir.join(format!("snap-{index:020}"));
@@ -189,7 +190,7 @@ impl SnapshotStore {
         *current = Some(file.clone());
         drop(current);
         if let Err(error) = self.remove_before(index) {
-            tracing::warn!(%error, "older snapshots stay until the next one is kept");
+            tracing::warn!(%error, "cannot delete older snapshots; retrying after the next one");
         }
         Ok(())
     }
@@ -221,7 +222,7 @@ impl SnapshotStore {
     }
 }
 
-/// The snapshots in a directory, each with the index of its last entry; unfinished ones have none.
+/// Lists the snapshot files in a directory with their last index. Temporary files have no index.
 fn files(dir: &Path) -> io::Result<Vec<(Option<u64>, PathBuf)>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(dir)? {
@@ -234,7 +235,7 @@ fn files(dir: &Path) -> io::Result<Vec<(Option<u64>, PathBuf)>> {
     Ok(files)
 }
 
-/// The newest snapshot in a directory; none in one that is not there. Blocks.
+/// Opens the newest snapshot in a directory. A missing directory has none. Blocks.
 pub(super) fn newest(dir: &Path) -> io::Result<Option<SnapshotFile>> {
     let files = match files(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
@@ -246,7 +247,7 @@ pub(super) fn newest(dir: &Path) -> io::Result<Option<SnapshotFile>> {
 }
 
 impl SnapshotFile {
-    /// Opens a file under its final name and checks all of it.
+    /// Opens a finished snapshot and verifies its checksum.
     fn open(path: PathBuf) -> io::Result<Self> {
         let file = File::open(&path)?;
         let damaged = |what: &str| {
@@ -256,16 +257,17 @@ impl SnapshotFile {
         let mut head = [0; 12];
         file.read_exact_at(&mut head, 0)?;
         if &head[..8] != MAGIC {
-            return Err(damaged("it is not one"));
+            return Err(damaged("wrong magic number"));
         }
         let meta_len = u32::from_be_bytes([head[8], head[9], head[10], head[11]]) as usize;
         if meta_len > META_BYTES_MAX {
-            return Err(damaged("meta data"));
+            return Err(damaged("metadata too long"));
         }
         let mut meta = vec![0; meta_len];
         file.read_exact_at(&mut meta, 12)?;
-        let meta = pb::SnapshotMeta::decode(meta.as_slice()).map_err(|_| damaged("meta data"))?;
-        let meta = snapshot_meta_from_wire(meta).map_err(|_| damaged("meta data"))?;
+        let meta =
+            pb::SnapshotMeta::decode(meta.as_slice()).map_err(|_| damaged("invalid metadata"))?;
+        let meta = snapshot_meta_from_wire(meta).map_err(|_| damaged("invalid metadata"))?;
         let mut len = [0; 8];
         let len_offset = 12 + meta_len as u64;
         file.read_exact_at(&mut len, len_offset)?;
@@ -294,7 +296,7 @@ impl SnapshotFile {
         })
     }
 
-    /// A piece of the state. Blocks.
+    /// Reads a chunk of the state. Blocks.
     pub(crate) fn read(&self, offset: u64, len: usize) -> io::Result<Bytes> {
         let left = usize::try_from(self.state_len.saturating_sub(offset)).unwrap_or(usize::MAX);
         let mut piece = vec![0; len.min(left)];
@@ -304,7 +306,7 @@ impl SnapshotFile {
         Ok(Bytes::from(piece))
     }
 
-    /// The whole state. Blocks.
+    /// Reads the whole state. Blocks.
     pub(crate) fn state(&self) -> io::Result<Bytes> {
         self.read(
             0,
@@ -319,7 +321,7 @@ fn checksums(file: &File, state_offset: u64, state_len: u64) -> io::Result<(u64,
     let mut buffer = vec![0; READ_BYTES];
     let mut at = 0;
     while at < state_offset + state_len {
-        // A piece is of the head or of the state.
+        // Each read covers either the header or the state, never both.
         let (hash_state, end) = match at < state_offset {
             true => (false, state_offset),
             false => (true, state_offset + state_len),
@@ -340,9 +342,8 @@ fn checksums(file: &File, state_offset: u64, state_len: u64) -> io::Result<(u64,
 pub(crate) struct SnapshotWriter {
     /// Removed when dropped unfinished.
     place: Place,
-    /// What it will contain.
     meta: SnapshotMeta,
-    /// Where the state begins.
+    /// The offset of the state in the file.
     state_offset: u64,
     /// Bytes of state so far.
     pub(crate) state_len: u64,
@@ -379,18 +380,18 @@ impl SnapshotWriter {
         })
     }
 
-    /// Adds a piece of the state. Blocks.
+    /// Appends a chunk of the state. Blocks.
     pub(crate) fn write(&mut self, piece: &[u8]) -> io::Result<()> {
         (&self.place.file).write_all(piece)?;
         self.state_len += piece.len() as u64;
         Ok(())
     }
 
-    /// Completes and syncs it; [`SnapshotStore::keep`] gives it its name. Blocks.
+    /// Completes and syncs the file. [`SnapshotStore::keep`] gives it its final name. Blocks.
     pub(crate) fn finish(self) -> io::Result<SnapshotFile> {
         let file = &self.place.file;
         file.write_all_at(&self.state_len.to_be_bytes(), self.state_offset - 8)?;
-        // Read back rather than hashed on the way: the length stands before the state.
+        // The checksum is computed by reading back, because the length precedes the state.
         let (whole, state_checksum) = checksums(file, self.state_offset, self.state_len)?;
         let end = self.state_offset + self.state_len;
         file.write_all_at(&whole.to_be_bytes(), end)?;

@@ -23,15 +23,15 @@ use crate::wal::{Space, Wal};
 use roomcast_core::ids::GroupId;
 use roomcast_core::limits;
 
-/// How often the disk is looked at. A segment is preallocated, so that what is written meanwhile
-/// has its place already.
+/// How often the disk is checked. Segments are preallocated, so writes between two checks already
+/// have their space.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// How long a leader's report that it rejects new events stays valid. Each renewal repeats it.
 const OVERDRAFT_FOR: Duration = Duration::from_secs(10);
 /// Events never take the last free bytes of a follower: a snapshot needs them to free space.
 const OVERDRAFT_FLOOR_BYTES: u64 = 4 << 20;
 
-/// Runs until the node stops.
+/// Checks the disk's space and speed until the node stops.
 pub(super) async fn watch(wal: Wal, stop: CancellationToken) {
     let mut every = interval(LOOK_EVERY);
     every.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -43,14 +43,14 @@ pub(super) async fn watch(wal: Wal, stop: CancellationToken) {
             () = stop.cancelled() => return,
             _ = every.tick() => {}
         }
-        // A disk that hangs may not even answer this.
+        // On a hanging disk even this check may never return.
         if looking.as_ref().is_none_or(JoinHandle::is_finished) {
             looking = Some(tokio::spawn(look_at_space(wal.clone())));
         }
         if wal.look_at_pace(limits::LOG_WRITE_MAX) != stalled {
             stalled = !stalled;
             match wal.trouble() {
-                Some(trouble) if stalled => tracing::error!("{trouble}: others take over"),
+                Some(trouble) if stalled => tracing::error!("{trouble}: other nodes take over"),
                 _ => tracing::info!("this node's disk keeps up again"),
             }
         }
@@ -60,7 +60,7 @@ pub(super) async fn watch(wal: Wal, stop: CancellationToken) {
 
 async fn look_at_space(wal: Wal) {
     if let Err(error) = blocking(move || wal.look_at_space()).await {
-        tracing::warn!(%error, "the disk's space is not known");
+        tracing::warn!(%error, "cannot determine the free disk space");
     }
 }
 
@@ -133,14 +133,14 @@ pub(super) fn has_room_for_snapshot(wal: &Wal, bytes: u64) -> bool {
 }
 
 impl Consensus {
-    /// What is wrong with this node's disk, for people; `None` when it has room and keeps up.
+    /// Describes the problem with this node's disk, or returns `None` if it has room and keeps up.
     #[must_use]
     pub fn disk_trouble(&self) -> Option<String> {
         self.inner()?.wal.trouble()
     }
 
-    /// Whether what a group's leader writes reaches this node's disk: a node that takes no entries
-    /// knows less every moment.
+    /// Whether this node's disk accepts the entries of a group's leader. If it does not, the node
+    /// falls further and further behind.
     #[must_use]
     pub fn takes_entries(&self, group: GroupId) -> bool {
         let Some(inner) = self.inner() else {

@@ -1,5 +1,5 @@
-//! The steps of a start: what is refused before anything is opened, the
-//! log, and the first entry of each group.
+//! The steps of a member's start: validating the configuration, opening the log, and writing the
+//! first entry of each group.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,12 +18,12 @@ use super::types::PeerNode;
 use crate::wal::{self, Wal};
 use roomcast_core::ids::NodeId;
 
-/// Refuses what cannot work before anything is opened.
+/// Validates the configuration before anything is opened.
 pub(super) fn check(config: &Config, seeds: Option<&Seeds>) -> Result<(), StartError> {
     let refuse = |reason: String| Err(StartError::Config(reason));
     raft_config(&config.timings)?;
     if config.groups == 0 {
-        return refuse("at least one group is needed".to_owned());
+        return refuse("the number of groups must be at least 1".to_owned());
     }
     if seeds.is_some() {
         return Ok(());
@@ -49,7 +49,7 @@ pub(super) fn check(config: &Config, seeds: Option<&Seeds>) -> Result<(), StartE
     Ok(())
 }
 
-/// Refuses a directory of another node.
+/// Rejects a data directory that belongs to another node.
 pub(super) fn check_owner(config: &Config, stored: Option<&Identity>) -> Result<(), StartError> {
     match stored {
         Some(identity) if identity.node_id != config.node_id => Err(StartError::OtherNode {
@@ -61,7 +61,7 @@ pub(super) fn check_owner(config: &Config, stored: Option<&Identity>) -> Result<
     }
 }
 
-/// Begins a new life in the data directory. Whoever is told of it finds it there after a crash.
+/// Starts a new disk generation. It is durable before any peer learns of it.
 pub(super) async fn begin_life(
     config: &Config,
     stored: Option<&Identity>,
@@ -74,11 +74,11 @@ pub(super) async fn begin_life(
     let begun = blocking(move || {
         let lives = Lives::begin(&dir, run)?;
         if !is_new && let Err(error) = lives.store() {
-            // On a full disk a node starts all the same.
+            // A node must be able to start on a full disk.
             tracing::warn!(
                 %error,
-                "life.json was not written: the node goes on, but an old copy of this disk may \
-                 pass for the newest until it is"
+                "cannot write life.json: until it is written, an old copy of this disk may be \
+                 mistaken for the current one"
             );
         }
         Ok(Arc::new(lives))
@@ -118,8 +118,8 @@ pub(super) async fn open_log(config: &Config, identity: &Identity) -> Result<Wal
     }
 }
 
-/// Gives every group its first entry, the same on every founding member, so that it does not matter
-/// who leads first. An added node gets its log from the leader.
+/// Writes the first entry of every group. It is identical on all founding members, so it does not
+/// matter which one leads first. A node that was added later gets its log from the leader.
 pub(super) async fn initialize(
     config: &Config,
     identity: &Identity,
@@ -149,7 +149,7 @@ pub(super) async fn initialize(
             .map(|founder| (founder.id, node(&founder.address)))
             .collect();
         match group.raft.initialize(members).await {
-            // Another member was faster, and has given this one the same entry or a vote.
+            // An API error means that a faster member has already sent the same entry or a vote.
             Ok(()) | Err(RaftError::APIError(_)) => {}
             Err(RaftError::Fatal(e)) => return Err(failed(e.to_string())),
         }

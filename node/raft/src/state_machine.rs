@@ -1,5 +1,5 @@
-//! openraft's state machine over ours: applies committed commands in batches, and makes, installs
-//! and hands out snapshots. The state itself is behind [`StateMachine`].
+//! Adapts [`StateMachine`] to openraft: applies committed commands in batches, and builds, installs
+//! and provides snapshots.
 
 use std::io;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use super::snapshot::{SnapshotFile, SnapshotStore};
 use super::transfer::Sendings;
 use super::types::{Content, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 
-/// Commands handed to the state at once.
+/// The maximum number of commands in one call to apply.
 const BATCH_COMMAND_COUNT_MAX: usize = 256;
 
 /// A snapshot with openraft's meta data.
@@ -28,17 +28,15 @@ pub(crate) type MachineSnapshot =
 
 /// One group's state machine, owned by openraft's worker.
 pub(crate) struct Machine {
-    /// The state.
     state: Arc<dyn StateMachine>,
-    /// Its snapshots.
     snapshots: Arc<SnapshotStore>,
-    /// Those that are being sent.
+    /// The snapshots that are being sent.
     sendings: Arc<Sendings>,
-    /// Last applied entry; `None` at start: the state is in memory and is restored.
+    /// The last applied entry. It is `None` at start-up, because the state lives only in memory.
     applied: Option<LogId>,
-    /// The same index for other tasks; 0 before the first.
+    /// The last applied index, for other tasks; 0 before the first entry.
     applied_index: Arc<AtomicU64>,
-    /// The same for those who wait for the next one.
+    /// The last applied index, for tasks that wait for it to advance.
     told: watch::Sender<u64>,
     /// Last applied membership.
     membership: StoredMembership,
@@ -46,16 +44,16 @@ pub(crate) struct Machine {
     agreement: Arc<Agreement>,
 }
 
-/// What is collected before it is applied.
+/// Entries that are applied together.
 #[derive(Default)]
 struct Batch {
     /// Commands, in log order.
     commands: Vec<Committed>,
     /// Bytes of commands.
     bytes: usize,
-    /// Told after the batch is applied.
+    /// Notified after the batch is applied.
     responders: Vec<ApplyResponder<TypeConfig>>,
-    /// The last entry taken in.
+    /// The last entry in the batch.
     last: Option<LogId>,
 }
 
@@ -68,7 +66,7 @@ impl Batch {
 }
 
 impl Machine {
-    /// Over an empty state.
+    /// Wraps an empty state.
     pub(crate) fn new(
         state: Arc<dyn StateMachine>,
         snapshots: Arc<SnapshotStore>,
@@ -88,7 +86,7 @@ impl Machine {
         }
     }
 
-    /// Tells how far apply has come.
+    /// Subscribes to the last applied index.
     pub(crate) fn told(&self) -> watch::Receiver<u64> {
         self.told.subscribe()
     }
@@ -172,8 +170,8 @@ impl RaftStateMachine<TypeConfig> for Machine {
         }
     }
 
-    /// The file is durable under its final name before the state changes: openraft purges the log
-    /// after this.
+    /// Makes the file durable under its final name before the state changes, because openraft
+    /// purges the log afterwards.
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMeta,
@@ -193,8 +191,8 @@ impl RaftStateMachine<TypeConfig> for Machine {
         Ok(())
     }
 
-    /// What is to be sent: rather one that is on its way than a newer one, of which a receiver
-    /// would have nothing yet.
+    /// Returns the snapshot to send. One that is already in transfer is preferred to a newer one,
+    /// for which the receiver would have to start again.
     async fn get_current_snapshot(&mut self) -> io::Result<Option<MachineSnapshot>> {
         let current = self.sendings.oldest().or_else(|| self.snapshots.current());
         Ok(current.map(|file| Snapshot {
@@ -204,13 +202,11 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 }
 
-/// Writes one snapshot of a frozen state, while apply goes on.
+/// Writes one snapshot of a frozen state while apply continues.
 pub(crate) struct Builder {
     /// The state; the lock only makes it `Sync`. Taken by the first build.
     frozen: Mutex<Option<Box<dyn FrozenState>>>,
-    /// What it contains.
     meta: SnapshotMeta,
-    /// Where it goes.
     snapshots: Arc<SnapshotStore>,
 }
 
@@ -219,7 +215,8 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
 
     async fn build_snapshot(&mut self) -> io::Result<MachineSnapshot> {
         let frozen = self.frozen.lock().take();
-        let frozen = frozen.ok_or_else(|| io::Error::other("a builder builds once"))?;
+        let frozen =
+            frozen.ok_or_else(|| io::Error::other("the snapshot builder was already used"))?;
         let (snapshots, meta) = (self.snapshots.clone(), self.meta.clone());
         let file = blocking(move || snapshots.make(meta, &*frozen)).await?;
         Ok(Snapshot {
@@ -229,7 +226,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     }
 }
 
-/// Runs what waits for the disk off the runtime's workers.
+/// Runs disk I/O on a blocking thread.
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {

@@ -1,5 +1,5 @@
-//! Asks other nodes what they are. An address only says where to ask: the response says which node
-//! of which cluster is there.
+//! Sends `Identify` requests to other nodes. An address only says where to ask: the response says
+//! which node of which cluster is there.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -130,7 +130,7 @@ pub(super) async fn ask(local: &Local, nodes: &[PeerAddress], limit: Duration) -
     .await
 }
 
-/// Asks the node at an address what it is.
+/// Sends one `Identify` request to an address.
 pub(super) async fn ask_one(
     address: &str,
     peers: &Peers,
@@ -138,9 +138,9 @@ pub(super) async fn ask_one(
     limit: Duration,
 ) -> Result<pb::IdentifyResponse, String> {
     let channel = connect_lazily(address, peers.tls.as_ref());
-    let mut client = client_over(channel.ok_or("the address is not usable")?);
+    let mut client = client_over(channel.ok_or("the address is not valid")?);
     let answer = tokio::time::timeout(limit, client.identify(question)).await;
-    match answer.map_err(|_| "no answer in time")? {
+    match answer.map_err(|_| "the request timed out")? {
         Ok(answer) => Ok(answer.into_inner()),
         Err(status) => Err(innermost(&status)),
     }

@@ -1,5 +1,6 @@
-//! openraft's type configuration. Entries carry the command's bytes as they came: encoded once by
-//! the proposer, then shared by log, wire and apply.
+//! openraft's type configuration.
+//!
+//! The proposer encodes a command once. The log, the network and apply then share those bytes.
 
 use std::fmt;
 use std::sync::Arc;
@@ -41,22 +42,21 @@ pub(crate) fn log_id(term: u64, index: u64) -> LogId {
     LogId::new(CommittedLeaderId::new(term), index)
 }
 
-/// A member as the membership entry holds it.
+/// A member, as stored in a membership entry.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct PeerNode {
     /// `host:port` of its peer port.
     pub(crate) address: String,
 }
 
-/// Tells the proposer the index its command got; dropped untold when it got none.
+/// Sends the proposer its command's index. It is dropped unused if the command was not appended.
 pub(crate) type Accepted = oneshot::Sender<u64>;
 
 /// A command on its way to the leader's log.
 pub(crate) struct Proposal {
-    /// Encoded command.
     pub(crate) command: Bytes,
-    /// Told by [`LogEntry::new`], which the leader calls when it assigns the index: openraft has no
-    /// earlier sign than commit that a proposal was accepted.
+    /// Notified by [`LogEntry::new`], which the leader calls when it assigns the index. openraft
+    /// gives no other sign before the commit that a proposal was accepted.
     pub(crate) accepted: Option<Accepted>,
 }
 
@@ -72,11 +72,11 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// What openraft wraps before an index is assigned.
+/// The payload of an entry before it is assigned an index.
 pub(crate) enum Payload {
     /// A new leader's first entry.
     Blank,
-    /// A command; the lock only makes it `Sync`, nobody contends.
+    /// A command. The lock only makes it `Sync` and is never contended.
     Proposal(Mutex<Proposal>),
     /// A membership change.
     Membership(Membership),
@@ -123,14 +123,14 @@ impl RaftPayload for Payload {
     }
 }
 
-/// What an entry holds.
+/// The payload of a log entry.
 #[derive(Clone, PartialEq)]
 pub(crate) enum Content {
-    /// Nothing: a new leader's first entry.
+    /// A new leader's first entry.
     Blank,
     /// An encoded command.
     Command(Bytes),
-    /// A membership; rare, and entries are cloned often.
+    /// A membership, shared because entries are cloned often.
     Membership(Arc<Membership>),
 }
 
@@ -147,9 +147,7 @@ impl fmt::Debug for Content {
 /// One entry of a group's log; cloning it copies no payload.
 #[derive(Clone)]
 pub(crate) struct LogEntry {
-    /// Term and index.
     pub(crate) log_id: LogId,
-    /// Payload.
     pub(crate) content: Content,
 }
 
@@ -180,7 +178,7 @@ impl RaftEntry for LogEntry {
             Payload::Proposal(proposal) => {
                 let Proposal { command, accepted } = proposal.into_inner();
                 if let Some(accepted) = accepted {
-                    // A proposer that no longer waits has given up by itself.
+                    // The proposer may have stopped waiting.
                     accepted.send(log_id.index).ok();
                 }
                 Content::Command(command)

@@ -1,4 +1,4 @@
-//! What others are told of a group's state, from openraft's metrics.
+//! Derives a group's status from openraft's metrics.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,28 +16,27 @@ use super::log_store::LogStore;
 use super::types::TypeConfig;
 use roomcast_core::ids::GroupId;
 
-/// Every entry changes the metrics several times. While only entries come they are looked at so
-/// often: a look for each change would cost more than the entry's own way through the log.
+/// The minimum interval between status updates while only entries change. Each entry changes the
+/// metrics several times, and handling every change would cost more than the entry itself.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// Turns openraft's metrics into a status, and its failures into the end of this node.
+/// Publishes a group's status, and reports a failure of openraft as fatal.
 pub(super) struct Watcher {
-    /// The group.
     pub(super) id: GroupId,
-    /// For the first index.
+    /// Provides the first index.
     pub(super) log: LogStore,
-    /// Where the status goes.
     pub(super) publish: watch::Sender<GroupStatus>,
-    /// A leader that no quorum has answered for this long does not lead.
+    /// A leader that has not heard from a quorum for this long no longer counts as leading.
     pub(super) lease: Duration,
-    /// See [`Group::stopping`].
+    /// Set when a deliberate shutdown begins.
     pub(super) stopping: Arc<AtomicBool>,
-    /// Told of a failure: after a panic of its core a group never comes back by itself.
+    /// Called on a failure, because a group never recovers from a panic in openraft's core.
     pub(super) on_fatal: FatalHook,
 }
 
 impl Watcher {
-    /// `server` changes with who leads and who is a member, but not with each entry.
+    /// Runs until the group stops. `server` changes with the leader and the membership, but not
+    /// with each entry.
     pub(super) async fn run(
         self,
         mut metrics: WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>,
@@ -56,9 +55,9 @@ impl Watcher {
                 .publish
                 .send_if_modified(|last| std::mem::replace(last, status) != status);
             let look_again = lease_end.filter(|_| status.leading);
-            // No entry changes who leads, except the first one of a leader: it leads from there on.
+            // Only a leader's first entry can change `leading`.
             let is_settled = status.leading || status.leader.is_some_and(|leader| leader != own);
-            // News of the server come a moment before the metrics that have them.
+            // `server` changes a moment before `metrics` does.
             let may_rest = is_news && !has_changed && failure.is_none() && is_settled;
             has_changed = may_rest && {
                 let rest = Instant::now() + LOOK_EVERY;
@@ -71,7 +70,7 @@ impl Watcher {
                 Some(failure) => failure.to_string(),
                 None => match change_or(metrics.changed(), look_again).await {
                     Ok(()) => continue,
-                    Err(_) => "it ended without a reason".to_owned(),
+                    Err(_) => "openraft stopped without reporting an error".to_owned(),
                 },
             };
             if !self.stopping.load(Ordering::Acquire) {
@@ -81,12 +80,12 @@ impl Watcher {
         }
     }
 
-    /// When a leader's lease ends; `None` for one that is a quorum by itself.
+    /// Returns when the leader's lease ends, or `None` for a sole voter.
     fn lease_end(&self, metrics: &RaftMetrics<TypeConfig>) -> Option<Instant> {
         if metrics.membership_config.voter_ids().count() == 1 {
             return None;
         }
-        // Never acknowledged: it has ended.
+        // A lease that no quorum has acknowledged counts as expired.
         let acked = metrics.last_quorum_acked.map(|acked| acked.elapsed());
         let left = acked.map_or(Duration::ZERO, |age| self.lease.saturating_sub(age));
         Some(Instant::now() + left)
@@ -101,7 +100,7 @@ impl Watcher {
         let has_quorum = lease_end.is_none_or(|end| Instant::now() < end);
         let applied_term = metrics.last_applied.map(|id| id.leader_id.term);
         GroupStatus {
-            // A leader without its quorum refuses proposals: then none is known here.
+            // A leader without a quorum rejects proposals, so it reports no leader.
             leader: metrics.current_leader.filter(|_| !is_leader || has_quorum),
             term: metrics.current_term,
             // A leader's first entry is its blank one: an applied entry of its term means that all
@@ -113,7 +112,7 @@ impl Watcher {
     }
 }
 
-/// Waits for a change, or until a point in time.
+/// Waits for a change, or until the deadline.
 async fn change_or<E>(
     changed: impl Future<Output = Result<(), E>>,
     until: Option<Instant>,

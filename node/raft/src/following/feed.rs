@@ -1,6 +1,7 @@
-//! What a replica sends to a gateway of one group. It is read from the log when the gateway takes
-//! it: a slow one costs a place in the log, not memory. One that the log has left behind gets the
-//! state anew.
+//! Streams one group from a replica to a gateway.
+//!
+//! Entries are read from the log at the gateway's pace, so a slow gateway costs only a log position
+//! and no memory. A gateway whose next entry has been purged receives a snapshot.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,34 +26,34 @@ use crate::types::{Content, LogEntry};
 use roomcast_base::metrics;
 use roomcast_core::ids::NodeId;
 
-/// How often a gateway is told at least where the group stands: one that hears nothing goes to
-/// another replica.
+/// The maximum interval between status messages. A gateway that hears nothing switches to another
+/// replica.
 pub(super) const TELL_EVERY: Duration = Duration::from_secs(1);
-/// How long a gateway waits here that has more than this node, because it comes from a faster one.
+/// How long this replica may take to catch up with a gateway that comes from a faster one.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 
-/// One gateway's way through a group's log.
+/// The stream of one group to one gateway.
 pub(crate) struct Feed {
     gateway: NodeId,
     group: Arc<Group>,
     peers: Arc<Peers>,
-    /// Moves with what is applied here.
+    /// This node's last applied index.
     applied: watch::Receiver<u64>,
     status: watch::Receiver<GroupStatus>,
-    /// The last entry that the gateway has been sent, in a state or by itself.
+    /// The last index that was sent, as an entry or in a snapshot.
     sent: u64,
-    /// A state on its way, and how much of it was sent.
+    /// The snapshot that is being sent, and the offset of its next chunk.
     state: Option<(SnapshotFile, u64)>,
-    /// Nothing was sent yet behind the last state.
+    /// No entry has been sent since the last snapshot.
     is_new: bool,
-    /// Leader and term as they were told last, and when.
+    /// The leader and term that were reported last, and when.
     told: Option<(Option<NodeId>, u64)>,
     told_at: Instant,
     sent_bytes: Counter,
 }
 
 impl Feed {
-    /// For a gateway that has the state up to an entry; 0: it has none.
+    /// Starts a stream for a gateway that has applied the entries up to `has` (0 for no state).
     pub(crate) async fn begin(
         group: &Arc<Group>,
         peers: &Arc<Peers>,
@@ -62,7 +63,7 @@ impl Feed {
         let mut applied = group.told.clone();
         let reached = applied.wait_for(|applied| *applied >= has.max(1));
         if !matches!(timeout(CATCH_UP_MAX, reached).await, Ok(Ok(_))) {
-            return Err(Status::out_of_range("this node has applied less"));
+            return Err(Status::out_of_range("this replica is behind the gateway"));
         }
         let mut feed = Self {
             gateway,
@@ -83,7 +84,7 @@ impl Feed {
         Ok(feed)
     }
 
-    /// All that the gateway is sent, as fast as it takes it.
+    /// Returns the stream, which advances as fast as the gateway reads it.
     pub(crate) fn steps(self) -> BoxStream<'static, Result<pb::FollowResponse, Status>> {
         let steps = stream::unfold(Some(self), |feed| async {
             let mut feed = feed?;
@@ -112,7 +113,8 @@ impl Feed {
                 continue;
             }
             let page = self.group.log.read_page(self.sent + 1, end + 1).await;
-            let page = page.map_err(|e| Status::unavailable(format!("log not readable: {e}")))?;
+            let page =
+                page.map_err(|e| Status::unavailable(format!("cannot read the Raft log: {e}")))?;
             if let Some(last) = page.last() {
                 (self.sent, self.is_new) = (last.log_id.index, false);
                 let entries = self.for_gateway(page);
@@ -121,13 +123,13 @@ impl Feed {
                 return Ok(Step::Entries(entries));
             }
             if self.is_new {
-                return Err(Status::unavailable("the log has left its snapshot behind"));
+                return Err(Status::unavailable("the log after the snapshot was purged"));
             }
             self.begin_anew().await?;
         }
     }
 
-    /// Leaves out what concerns no socket of the gateway.
+    /// Strips the data that concerns none of the gateway's sockets.
     fn for_gateway(&self, page: Vec<LogEntry>) -> pb::NextEntries {
         let mut next = pb::NextEntries::default();
         for mut entry in page {
@@ -142,7 +144,7 @@ impl Feed {
         next
     }
 
-    /// The newest snapshot is next; one is made when there is none.
+    /// Queues the newest snapshot, and creates one first if there is none.
     async fn begin_anew(&mut self) -> Result<(), Status> {
         let snapshots = &self.group.snapshots;
         if snapshots.current().is_none() {
@@ -158,9 +160,9 @@ impl Feed {
     async fn piece(&mut self, file: SnapshotFile, at: u64) -> Result<Step, Status> {
         let read = file.clone();
         let data = blocking(move || read.read(at, SNAPSHOT_CHUNK_BYTES)).await;
-        let data = data.map_err(|e| Status::internal(format!("snapshot not readable: {e}")))?;
+        let data = data.map_err(|e| Status::internal(format!("cannot read the snapshot: {e}")))?;
         if at > 0 {
-            // The first one tells the gateway what it waits for.
+            // The first chunk skips the rate limit, so that the gateway knows what to wait for.
             self.peers.bulk.take(data.len()).await;
         }
         metrics::transfer_sent_bytes("state").increment(data.len() as u64);
@@ -179,7 +181,7 @@ impl Feed {
         Ok(Step::State(piece))
     }
 
-    /// Where the group stands, when it is time to say so.
+    /// Returns the group's status if it has changed or a report is due.
     fn news(&mut self) -> Option<pb::Standing> {
         let status = *self.status.borrow_and_update();
         let now = Some((status.leader, status.term));
@@ -200,7 +202,7 @@ impl Feed {
         })
     }
 
-    /// Waits for an entry, another leader, or the time to say that there is neither.
+    /// Waits for a new entry, a new leader, or the next status report.
     async fn wait(&mut self) -> Result<(), Status> {
         let told = self.told;
         let other = |status: &GroupStatus| Some((status.leader, status.term)) != told;
@@ -211,7 +213,7 @@ impl Feed {
         };
         match is_open {
             true => Ok(()),
-            false => Err(Status::unavailable("this node ends")),
+            false => Err(Status::unavailable("this node is shutting down")),
         }
     }
 }

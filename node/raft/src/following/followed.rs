@@ -1,4 +1,4 @@
-//! One group as a gateway has it: the state, where the group stands, and the last entries.
+//! A gateway's copy of one group.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,32 +16,30 @@ use crate::convert::entry_from_wire;
 use crate::types::Content;
 use roomcast_core::ids::{GroupId, NodeId};
 
-/// See the module's text.
+/// The state, status and recent entries of one group on a gateway.
 pub(crate) struct Followed {
-    /// Its number.
     pub(crate) id: GroupId,
     machine: Arc<dyn StateMachine>,
     status: watch::Sender<GroupStatus>,
     source: Mutex<Source>,
     recent: Mutex<Recent>,
-    /// Told when what comes may be old.
+    /// Notified when the source may be stale.
     pub(super) doubt: Notify,
 }
 
-/// What the replica that is followed says.
+/// The last status report of the replica that the gateway follows.
 #[derive(Debug, Default, Clone)]
 pub(super) struct Source {
-    /// Which one it is.
     pub(super) node: Option<NodeId>,
-    /// The last entry that it had applied.
+    /// The replica's last applied index.
     pub(super) applied: u64,
-    /// The group's members, and where they are.
+    /// The group's members and their addresses.
     pub(super) members: BTreeMap<NodeId, String>,
-    /// Those of them without a vote.
+    /// The learners.
     pub(super) without_vote: Vec<NodeId>,
 }
 
-/// A state on its way here.
+/// The chunks of a snapshot that have been received so far.
 #[derive(Debug, Default)]
 pub(super) struct Arriving(Vec<u8>);
 
@@ -83,12 +81,12 @@ impl Followed {
         self.source.lock().members.clone()
     }
 
-    /// Whether this node has all that its source had when that last said so.
+    /// Whether this node has applied everything that its source last reported.
     pub(super) fn is_level(&self) -> bool {
         self.status().applied >= self.source.lock().applied
     }
 
-    /// Waits until the state is here, and as new as its source's when that last said so.
+    /// Waits until this node has a state and has caught up with its source's last report.
     pub(super) async fn caught_up(&self) {
         let mut status = self.watch();
         while self.status().applied == 0 || !self.is_level() {
@@ -97,12 +95,12 @@ impl Followed {
         }
     }
 
-    /// What comes may be old: the group's leader has not confirmed it for a while.
+    /// Reports that the source may be stale, because the leader has not confirmed it for a while.
     pub(crate) fn doubt(&self) {
         self.doubt.notify_one();
     }
 
-    /// Commands that are in memory, in the order asked for; all or none.
+    /// Reads commands from memory, in the requested order. Returns all or none.
     pub(crate) fn read(&self, indexes: &[u64]) -> Result<Vec<(u64, Bytes)>, ReadError> {
         let applied = self.status().applied;
         if let Some(&index) = indexes.iter().find(|index| **index > applied) {
@@ -115,7 +113,7 @@ impl Followed {
         }
     }
 
-    /// Those of these commands that are in memory.
+    /// Reads those of the commands that are in memory.
     pub(crate) fn read_some(&self, indexes: &[u64]) -> Vec<(u64, Bytes)> {
         let recent = self.recent.lock();
         let here = indexes.iter();
@@ -123,7 +121,7 @@ impl Followed {
             .collect()
     }
 
-    /// Another node has read these for it: others here may want them, too.
+    /// Caches commands that were fetched from another node, because other sockets may need them.
     pub(crate) fn remember(&self, commands: &[(u64, Bytes)]) {
         let mut recent = self.recent.lock();
         for (index, command) in commands {
@@ -136,7 +134,7 @@ impl Followed {
         self.recent.lock().bytes()
     }
 
-    /// A replica is followed from now on.
+    /// Records the replica that is followed from now on.
     pub(super) fn begins(&self, node: NodeId) {
         self.source.lock().node = Some(node);
     }
@@ -155,7 +153,7 @@ impl Followed {
         });
     }
 
-    /// Applies what comes next in the log.
+    /// Applies the next entries of the log.
     pub(super) async fn apply(&self, next: pb::NextEntries) -> Result<(), Status> {
         let pb::NextEntries { entries, partial } = next;
         let mut applied = self.status().applied;
@@ -164,7 +162,8 @@ impl Followed {
             let entry = entry_from_wire(entry)?;
             let index = entry.log_id.index;
             if index != applied + 1 {
-                let what = format!("entry {index} came behind entry {applied}");
+                let what =
+                    format!("expected the entry after {applied}, but received entry {index}");
                 return Err(Status::data_loss(what));
             }
             applied = index;
@@ -184,7 +183,7 @@ impl Followed {
         Ok(())
     }
 
-    /// Takes in a piece of a state, and with the last one the state.
+    /// Adds a snapshot chunk, and restores the state after the last one.
     pub(super) async fn restore(
         &self,
         arriving: &mut Arriving,
@@ -197,7 +196,9 @@ impl Followed {
         }
         let state = std::mem::take(bytes);
         if state.len() as u64 != piece.length || xxh3_64(&state) != piece.checksum {
-            return Err(Status::data_loss("the state is not what was sent"));
+            return Err(Status::data_loss(
+                "the snapshot has a wrong length or checksum",
+            ));
         }
         let restored = self.machine.restore(state.into()).await;
         restored.map_err(|error| Status::data_loss(error.to_string()))?;

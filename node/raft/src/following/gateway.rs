@@ -1,5 +1,4 @@
-//! A node that follows every group and has a log of none: how it finds its cluster, and what it
-//! answers to those who take it for more.
+//! The start of a gateway, and its responses to Raft requests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,16 +23,16 @@ use crate::progress;
 use crate::survey::ask_one;
 use roomcast_core::ids::{Entropy, GroupId, NodeId};
 
-/// See the module's text.
+/// A node that follows every group and stores no log.
 pub(crate) struct Gateway {
     pub(crate) peers: Arc<Peers>,
-    /// By number.
+    /// The groups, indexed by id.
     pub(crate) groups: Vec<Arc<Followed>>,
     port: Serving,
 }
 
 impl Gateway {
-    /// Returns when every group's state is here, and nearly what it is elsewhere.
+    /// Finds the cluster, and returns after every group has nearly caught up.
     pub(crate) async fn start(
         config: Config,
         outside: Outside,
@@ -78,7 +77,7 @@ impl Gateway {
         for group in &followed {
             let what = || {
                 let (id, has, all) = (group.id, group.status().applied, group.source().applied);
-                format!("group {id} to be as it is elsewhere: entry {has} of {all}")
+                format!("group {id} to catch up: entry {has} of {all}")
             };
             progress::told(&peers.waits, what, group.caught_up()).await;
         }
@@ -98,10 +97,10 @@ impl Gateway {
 
     pub(crate) fn group(&self, group: GroupId) -> &Arc<Followed> {
         let group = self.groups.get(group as usize);
-        group.expect("callers take group numbers below group_count()")
+        group.expect("the group id is below group_count()")
     }
 
-    /// Ends all streams, those of the peer port too.
+    /// Ends all streams, including those of the peer port.
     pub(crate) async fn shutdown(&self) {
         self.port.stop.cancel();
         self.peers.disconnect();
@@ -109,8 +108,10 @@ impl Gateway {
     }
 }
 
-/// The id of a new gateway: a random one of the upper half of those that the number of a question
-/// to clients has room for (24 bits). Members have low ones.
+/// Returns a random id for a new gateway.
+///
+/// A client acknowledgement id has 24 bits for the node id. Gateways use the upper half of that
+/// range, and members use low ids.
 #[must_use]
 pub fn gateway_id(entropy: &Entropy) -> NodeId {
     const UPPER_HALF: NodeId = 1 << 23;
@@ -118,8 +119,8 @@ pub fn gateway_id(entropy: &Entropy) -> NodeId {
 }
 
 impl Consensus {
-    /// The leader of a group has not confirmed for a while that this node has what it has. What a
-    /// gateway gets may be old then: it goes to another replica, unless it lags by itself.
+    /// Reports that a group's leader has not confirmed for a while that this node is current. A
+    /// gateway then switches to another replica, unless the gateway itself is the one that lags.
     pub fn suspect(&self, group: GroupId) {
         if let Part::Gateway(gateway) = &*self.part {
             gateway.group(group).doubt();
@@ -127,7 +128,7 @@ impl Consensus {
     }
 }
 
-/// Asks the seeds until one of them has a cluster, and enters it; how many groups that has.
+/// Polls the seeds until one has a cluster, joins that cluster, and returns its number of groups.
 async fn find(seeds: &[String], peers: &Peers, advertised: &[String]) -> u32 {
     let mut said = String::new();
     loop {
@@ -161,8 +162,8 @@ async fn find(seeds: &[String], peers: &Peers, advertised: &[String]) -> u32 {
     }
 }
 
-/// Where the other nodes are, as one of them says. Without an answer that one is followed at first,
-/// which tells the same.
+/// Asks a node for the addresses of the others. If that fails, the gateway follows this node first
+/// and learns the addresses from its status reports.
 async fn learn_others(node: NodeId, peers: &Peers, advertised: &[String]) {
     let Some(mut client) = peers.client(node, Class::Control) else {
         return;
@@ -178,7 +179,7 @@ async fn learn_others(node: NodeId, peers: &Peers, advertised: &[String]) {
     }
 }
 
-/// Answers the calls that belong to consensus.
+/// Handles Raft requests on a gateway: responds to `Identify` and rejects all others.
 struct Answers {
     peers: Arc<Peers>,
     groups: Arc<Mutex<Vec<Arc<Followed>>>>,

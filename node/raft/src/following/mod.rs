@@ -1,10 +1,16 @@
-//! Groups without a log. A gateway has the state of each group in memory, as every replica does: a
-//! replica sends it the state and then each entry that is committed. It has no vote and no files.
-//! What it proposes goes to the leader, and what it wants of the history other nodes read for it.
-//! (docs/design.md, "Gateways".)
+//! Replication to gateways (docs/design.md, "Gateways").
 //!
-//! In reading order: what a replica sends; what a gateway has of a group; how it gets that, and
-//! from whom; the gateway as a whole; how it detects that its cluster was replaced.
+//! - `feed`: the stream that a replica sends.
+//! - `followed`: a gateway's copy of one group.
+//! - `recent`: the gateway's cache of entries.
+//! - `pull`: the task that follows a replica.
+//! - `sources`: the choice of that replica.
+//! - `gateway`: the start of a gateway.
+//! - `replaced`: detects that the gateway's cluster was replaced.
+//!
+//! Like a replica, a gateway has each group's state in memory, but it has no vote and no files. A
+//! replica sends it a snapshot and then each committed entry. The gateway sends its proposals to
+//! the leader, and reads history from other nodes.
 
 mod feed;
 

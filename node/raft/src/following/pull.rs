@@ -1,5 +1,5 @@
-//! Follows one group as long as the gateway lives: at one replica after the other, from where it
-//! stands. What does not come, or may be old, is looked for elsewhere.
+//! The task that keeps one group current on a gateway. It follows one replica at a time, and
+//! switches to another one if that replica is silent or may be stale.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,23 +15,22 @@ use super::sources::Sources;
 use crate::peers::{Class, Peers, QUESTION_TIMEOUT};
 use roomcast_core::ids::NodeId;
 
-/// A replica that says nothing for so long is gone.
+/// A replica that is silent for this long is considered down.
 const SILENT_MAX: Duration = Duration::from_millis(2500);
-/// The same while it sends a state: its pieces wait for their turn among all that it sends in bulk.
+/// The timeout for a snapshot chunk, which shares the replica's rate limit for bulk data.
 const PIECE_MAX: Duration = Duration::from_secs(30);
-/// How long a replica has to begin: it may wait for what the gateway has already, or make a
-/// snapshot.
+/// The timeout for opening a stream. The replica may first have to catch up with the gateway, or
+/// create a snapshot.
 const BEGIN_MAX: Duration = Duration::from_secs(10);
-/// How long a replica is followed before doubts about it count, and before its group's leader is
-/// left for another one.
+/// How long a replica is followed before the gateway leaves it for being stale or the leader.
 const PATIENCE: Duration = Duration::from_millis(1500);
-/// After so long those that have failed may be tried again.
+/// After a stream has lasted this long, replicas that failed earlier may be tried again.
 const FORGIVE_AFTER: Duration = Duration::from_secs(30);
-/// Pause when no replica will do.
+/// The pause after all replicas have failed.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Whoever has heard of no replica for so long begins anew: an operator may have put the cluster
-/// back to a copy of its disks, in which the same places of the log hold something else. Its
-/// leases are lost by then, so nobody here loses a connection by it.
+/// A gateway that has heard from no replica for this long requests a new snapshot. An operator may
+/// have restored the cluster's disks, so the same indexes may now hold other entries. The gateway's
+/// leases have expired by then, so this disconnects no client.
 const FORGET_AFTER: Duration = Duration::from_secs(5);
 
 const _: () = assert!(SILENT_MAX.as_millis() > 2 * TELL_EVERY.as_millis());
@@ -58,9 +57,9 @@ pub(super) async fn run(followed: Arc<Followed>, peers: Arc<Peers>) {
         }
         let group = pull.followed.id;
         match ended {
-            Ok(()) => tracing::debug!(group, node, "a follower takes over from the leader"),
+            Ok(()) => tracing::debug!(group, node, "switching from the leader to a follower"),
             Err(status) => {
-                tracing::debug!(group, node, %status, "going to another replica");
+                tracing::debug!(group, node, %status, "switching to another replica");
                 roomcast_base::metrics::follow_changes().increment(1);
                 sources.failed(node);
             }
@@ -71,7 +70,7 @@ pub(super) async fn run(followed: Arc<Followed>, peers: Arc<Peers>) {
 struct Pull {
     followed: Arc<Followed>,
     peers: Arc<Peers>,
-    /// When a replica has said something last.
+    /// When any replica last sent a message.
     heard: Instant,
 }
 
@@ -84,7 +83,7 @@ impl Pull {
         }
     }
 
-    /// Follows a replica until it will not do any more, or until a better one is there.
+    /// Follows a replica until it fails (`Err`) or a better one is available (`Ok`).
     async fn follow(&mut self, node: NodeId, sources: &Sources) -> Result<(), Status> {
         let mut steps = self.begin(node).await?;
         let (began, followed) = (Instant::now(), Arc::clone(&self.followed));
@@ -98,17 +97,17 @@ impl Pull {
             let step = tokio::select! {
                 biased;
                 step = timeout(silent_max, steps.message()) => {
-                    step.map_err(|_| Status::deadline_exceeded("it says nothing"))??
+                    step.map_err(|_| Status::deadline_exceeded("the replica is silent"))??
                 }
                 () = followed.doubt.notified() => {
                     if began.elapsed() > PATIENCE && followed.is_level() {
-                        return Err(Status::aborted("it may be cut off"));
+                        return Err(Status::aborted("the replica may be partitioned"));
                     }
                     continue;
                 }
             };
             let step = step.and_then(|response| response.step);
-            match step.ok_or_else(|| Status::unavailable("it has ended the stream"))? {
+            match step.ok_or_else(|| Status::unavailable("the replica ended the stream"))? {
                 Step::Standing(standing) => {
                     for (member, address) in &standing.members {
                         self.peers.learn(*member, address);
@@ -138,11 +137,13 @@ impl Pull {
         };
         let mut client = self.peers.reach(node, Class::Append)?;
         let begun = timeout(BEGIN_MAX, client.follow(request)).await;
-        let begun = begun.map_err(|_| Status::deadline_exceeded("it does not begin"))?;
+        let begun = begun.map_err(|_| {
+            Status::deadline_exceeded("the replica did not open the stream in time")
+        })?;
         begun.map(tonic::Response::into_inner)
     }
 
-    /// Whether a replica that does not lead answers, and has not failed lately.
+    /// Whether a replica other than the leader responds and has not failed recently.
     fn has_better(&self, leader: NodeId, sources: &Sources) -> bool {
         let mut others = self.followed.members().into_keys();
         others.any(|node| node != leader && !sources.has_failed(node) && is_up(&self.peers, node))

@@ -1,15 +1,14 @@
-//! Entries that a gateway keeps in memory for sockets that catch up: the last ones that came, and
-//! those that other nodes have read for it.
+//! A gateway's cache of entries, for sockets that catch up.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-/// See the module's text. Above its bound the ones that came first go.
+/// The entries that were most recently applied or fetched. The first inserted is evicted first.
 #[derive(Debug)]
 pub(super) struct Recent {
     entries: BTreeMap<u64, Bytes>,
-    /// Their indexes in the order in which they came.
+    /// The indexes in insertion order.
     order: VecDeque<u64>,
     bytes: usize,
     bytes_max: usize,
@@ -48,7 +47,7 @@ impl Recent {
         self.bytes
     }
 
-    /// Forgets all: another state has taken the place of the one that they led to.
+    /// Empties the cache after a snapshot has replaced the state.
     pub(super) fn clear(&mut self) {
         *self = Self::new(self.bytes_max);
     }

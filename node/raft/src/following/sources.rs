@@ -1,5 +1,5 @@
-//! Whom a gateway follows: rather a replica that does not lead, so that gateways cost a leader
-//! nothing, and each gateway another one.
+//! Chooses the replica that a gateway follows. Gateways prefer followers, so that they do not load
+//! the leader, and spread evenly over them.
 
 use std::collections::BTreeSet;
 
@@ -7,12 +7,12 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use roomcast_core::ids::{GroupId, NodeId};
 
-/// The replicas of one group, as a gateway's experience with them is.
+/// Chooses among the replicas of one group, and remembers their failures.
 #[derive(Debug)]
 pub(super) struct Sources {
     gateway: NodeId,
     group: GroupId,
-    /// Those that it has tried in vain, until all are.
+    /// The replicas that have failed since the last reset.
     failed: BTreeSet<NodeId>,
 }
 
@@ -25,7 +25,7 @@ impl Sources {
         }
     }
 
-    /// The next one to follow; `None` when all have failed: after that they begin anew.
+    /// Returns the next replica to follow. If all have failed, returns `None` and resets.
     pub(super) fn next(
         &mut self,
         nodes: impl Iterator<Item = NodeId>,
@@ -39,7 +39,7 @@ impl Sources {
         next
     }
 
-    /// Spreads the gateways.
+    /// A hash that spreads the gateways over the replicas.
     fn rank(&self, node: NodeId) -> u64 {
         let numbers = [self.gateway, u64::from(self.group), node];
         xxh3_64(&numbers.map(u64::to_le_bytes).concat())
@@ -49,7 +49,7 @@ impl Sources {
         self.failed.insert(node);
     }
 
-    /// One has been good for a while: the others may be so again.
+    /// Forgets all failures.
     pub(super) fn forgive(&mut self) {
         self.failed.clear();
     }

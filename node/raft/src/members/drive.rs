@@ -24,9 +24,9 @@ use crate::rules::plan::{Seen, plan};
 use crate::survey::ask_members;
 use roomcast_core::ids::NodeId;
 
-/// How often a leader looks at its group's members while no change is in progress.
+/// How often a leader checks its group's membership while no change is in progress.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// The same during a change.
+/// The interval during a change.
 const LOOK_DURING_CHANGE: Duration = Duration::from_millis(50);
 /// A rejected step is not retried sooner. Other groups do not wait for it.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -78,7 +78,7 @@ async fn drive(local: &Local, group: &Group, led: &mut Option<Led>) {
     if now < led.next_try {
         return;
     }
-    // A request by an operator is making a change.
+    // The lock is held while an operator's request makes a change.
     let Ok(_turn) = group.changing.try_lock() else {
         return;
     };
@@ -154,7 +154,7 @@ async fn seen(local: &Local, group: &Group, roll: &Roll, since: Instant) -> Vec<
     let silences = group.silences();
     let silence = |id: &NodeId| match *id == local.peers.node_id() {
         true => Duration::ZERO,
-        // A new leader has not heard anybody yet.
+        // A new leader has not heard from any member yet.
         false => silences.get(id).copied().unwrap_or(since.elapsed()),
     };
     let members = roll.nodes.iter().map(|(id, address)| Seen {

@@ -45,7 +45,7 @@ impl Consensus {
         let inner = self.inner().ok_or_else(not_here)?;
         let turn = inner.group(0).changing.lock().await;
         let first = inner.first_led()?;
-        // One that was admitted there before, and has never heard of it.
+        // Remove learners that were added at this address earlier but never learned their id.
         let roll = first.roll();
         let stale = roll.nodes.iter().filter(|(id, address)| {
             !roll.voters.contains(id) && **address == node.address && **id != node.id
@@ -120,14 +120,14 @@ impl Consensus {
         describe_pending(&rolls(&self.inner()?.local))
     }
 
-    /// The lost voter whose place this node is to take: it has come to its address, and has no vote
-    /// yet. Until it has, the cluster bears one loss less.
+    /// Returns the lost voter that this learner replaces, because it runs at that voter's address.
+    /// Until the learner is promoted, the cluster tolerates one failure less.
     #[must_use]
     pub fn stands_in_for(&self) -> Option<NodeId> {
         stands_in_for(self.node_id(), &self.group(0)?.roll())
     }
 
-    /// Waits until the cluster has let this node go.
+    /// Waits until the cluster has removed this node.
     pub async fn removed(&self) {
         match self.inner() {
             Some(inner) => inner.local.removed.cancelled().await,
@@ -135,8 +135,8 @@ impl Consensus {
         }
     }
 
-    /// Whether this node has every event that the members keep, and holds its leases: only then it
-    /// gets a vote.
+    /// Records whether this node has all retained events and holds its leases. A learner is
+    /// promoted only then.
     pub fn is_complete(&self, is_complete: bool) {
         if let Some(inner) = self.inner() {
             let known = &inner.local.is_complete;

@@ -1,5 +1,4 @@
-//! How a node learns that its cluster has let it go: its leader is silent, and the next one says
-//! so.
+//! How a node learns that it was removed: its leader falls silent, and a survey confirms it.
 
 use std::io;
 use std::path::Path;
@@ -23,10 +22,10 @@ use crate::survey::survey;
 use crate::types::{Content, LogId, Membership};
 use crate::wal::Wal;
 
-/// A leader is heard many times a second.
+/// A leader sends several heartbeats per second, so this is a long silence.
 const SILENT_AFTER: Duration = Duration::from_secs(2);
 
-/// Waits until this node is no member any more.
+/// Waits until this node is no longer a member, and then signals `Local::removed`.
 pub(super) async fn notice(local: &Arc<Local>) {
     loop {
         sleep(SILENT_AFTER).await;
@@ -38,7 +37,7 @@ pub(super) async fn notice(local: &Arc<Local>) {
         }
         let answers = survey(local, QUESTION_TIMEOUT).await;
         if was_removed(local.disk(&local.log_ends()), &answers) {
-            tracing::warn!("this node was removed from its cluster: it ends");
+            tracing::warn!("this node was removed from its cluster; shutting down");
             local.removed.cancel();
             return;
         }

@@ -15,7 +15,7 @@ use crate::rules::change::Roll;
 use crate::types::PeerNode;
 use roomcast_core::ids::NodeId;
 
-/// A change that is not committed by then is looked at again.
+/// How long one step of a change may take to commit. After that, the step is reconsidered.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The membership of every group, by number.
@@ -39,7 +39,7 @@ impl Group {
         };
         let address = |(id, node): (&NodeId, &PeerNode)| (*id, node.address.clone());
         Roll {
-            // Of two configurations the later one is where the change goes.
+            // In a joint configuration, the last set is the target.
             voters: configs.last().cloned().unwrap_or_default(),
             committed_voters: committed.voter_ids().filter(in_all).collect(),
             nodes: effective.nodes().map(address).collect(),
@@ -47,14 +47,14 @@ impl Group {
         }
     }
 
-    /// Members without a vote.
+    /// The ids of the learners.
     pub(crate) fn without_vote(&self) -> Vec<NodeId> {
         let roll = self.roll();
         let nodes = roll.nodes.into_keys();
         nodes.filter(|id| !roll.voters.contains(id)).collect()
     }
 
-    /// How long each other member has not answered this leader; without those that never have.
+    /// The time since each member last responded to this leader. Omits members that never have.
     pub(super) fn silences(&self) -> BTreeMap<NodeId, Duration> {
         let metrics = self.raft.metrics();
         let heard = metrics.borrow_watched().heartbeat.clone();
@@ -89,14 +89,14 @@ impl Group {
             .await
     }
 
-    /// Gives exactly these members a vote; who had one and has it no more stays a member.
+    /// Makes exactly these members voters, without a quorum check. Other voters become learners.
     pub(super) async fn give_votes(&self, voters: BTreeSet<NodeId>) -> Result<(), ChangeError> {
         let change = ChangeMembers::ReplaceAllVoters(voters);
         self.bounded(self.raft.change_membership(change, true))
             .await
     }
 
-    /// Lets members go that have no vote.
+    /// Removes learners from the membership.
     pub(super) async fn forget(&self, nodes: BTreeSet<NodeId>) -> Result<(), ChangeError> {
         let change = ChangeMembers::RemoveNodes(nodes);
         self.bounded(self.raft.change_membership(change, true))
@@ -119,7 +119,8 @@ impl Group {
             Ok(Err(error)) => Err(change_error(self.id, error)),
             Err(_) => Err(ChangeError::Refused {
                 group: self.id,
-                reason: "no majority has confirmed it in time; it may still come".to_owned(),
+                reason: "no majority has confirmed the change in time; it may still be committed"
+                    .to_owned(),
             }),
         }
     }

@@ -1,9 +1,10 @@
-//! Makes the data directory of a node whose cluster is founded with a state and its events. Raft
-//! finds a snapshot and a log that begins behind it; the events before it are history, as those
-//! that a replica gets from another one.
+//! Builds the data directory of a node whose cluster is bootstrapped from a state and its events.
 //!
-//! Everything is made in a folder of its own and moved to its place at the end, `node.json` last:
-//! a node does not start on half of it.
+//! Raft finds a snapshot and a log that starts after it. Earlier events are stored as history, like
+//! entries that a replica has backfilled.
+//!
+//! Everything is built in a subdirectory and moved into place at the end. `node.json` comes last,
+//! so a node never starts on a partial directory.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -26,16 +27,16 @@ use crate::types::{
 use crate::wal::{EntryId, Record, SavedVote, Wal};
 use roomcast_core::ids::{GroupId, NodeId};
 
-/// The term of everything that a cluster is founded with.
+/// The term of all entries that the new cluster starts with.
 const TERM: u64 = 1;
-/// No node has this id: nobody has led in that term.
+/// An id that no node has, because no node has led in that term.
 const NOBODY: NodeId = 0;
-/// What is no data of a node.
+/// Directory entries that are not node data.
 const IGNORED: [&str; 3] = ["LOCK", "lost+found", UNFINISHED];
-/// How the folders begin that have what was there before.
+/// The prefix of the subdirectories that hold replaced data.
 const KEPT: &str = "kept-";
 
-/// A directory that is ours until this is dropped.
+/// A data directory that stays locked until this value is dropped.
 #[allow(missing_debug_implementations, reason = "it holds open files")]
 pub struct Reserved {
     dir: PathBuf,
@@ -43,7 +44,7 @@ pub struct Reserved {
 }
 
 impl Reserved {
-    /// A directory without data. It is made if need be. Blocks.
+    /// Locks a directory that must have no data, and creates it if necessary. Blocks.
     pub fn empty(dir: &Path) -> Result<Self, OfflineError> {
         let lock = Arc::new(identity::lock(dir)?);
         let failed = |source| OfflineError::Disk {
@@ -59,7 +60,7 @@ impl Reserved {
         }
     }
 
-    /// A directory that whoever has its lock may replace.
+    /// Wraps a directory that the caller has locked. Its data may be replaced.
     pub fn with(dir: &Path, lock: Arc<File>) -> Self {
         Self {
             dir: dir.to_owned(),
@@ -68,7 +69,7 @@ impl Reserved {
     }
 }
 
-/// Names of what is in a directory.
+/// Lists the node data in a directory.
 fn data(dir: &Path) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(dir)? {
@@ -81,7 +82,7 @@ fn data(dir: &Path) -> io::Result<Vec<String>> {
     Ok(names)
 }
 
-/// The cluster that is founded, and which of its nodes the directory is for.
+/// The new cluster, and the node that the directory is for.
 #[derive(Debug, Clone)]
 pub struct Founded {
     pub(crate) cluster_id: String,
@@ -90,21 +91,21 @@ pub struct Founded {
     pub(crate) groups: u32,
 }
 
-/// See the module's text.
+/// A data directory under construction. Dropping it unfinished deletes the new data.
 #[allow(missing_debug_implementations, reason = "it holds open files")]
 pub struct NewDirectory {
     place: Reserved,
     identity: Identity,
     membership: Membership,
     wal: Wal,
-    /// History that is not stored yet: more than a page, so that the files are few.
+    /// History that is not stored yet. Batches exceed a page, to create fewer files.
     waiting: Vec<Record>,
     waiting_bytes: usize,
     is_finished: bool,
 }
 
 impl NewDirectory {
-    /// Begins with an empty log. Blocks.
+    /// Starts with an empty log. Blocks.
     pub fn begin(place: Reserved, founded: &Founded) -> Result<Self, OfflineError> {
         let ready = Identity::ready(founded.node_id, founded.groups, &founded.members);
         let identity = Identity {
@@ -129,7 +130,7 @@ impl NewDirectory {
             source,
         })?;
         let options = log_options(&identity);
-        // Whoever waits for a write is told that it failed.
+        // No fatal hook is needed, because the caller of a failed write gets the error.
         let opened = Wal::open(&log, options, Arc::new(|_: &str| {}));
         let wal = opened.map_err(|error| StartError::Log {
             dir: log,
@@ -151,7 +152,7 @@ impl NewDirectory {
         self.place.dir.join(UNFINISHED)
     }
 
-    /// A group's log goes on behind this entry, the last one in its state. Comes first.
+    /// Starts a group's log after `last`, the last entry in its state. Call this first.
     pub fn begin_group(&self, group: GroupId, last: u64) -> Result<(), OfflineError> {
         let begin = || {
             let log = self.wal.group(group);
@@ -171,7 +172,7 @@ impl NewDirectory {
         begin().map_err(|source| self.failed(source))
     }
 
-    /// Commands of the group whose events can be replayed, ascending by index.
+    /// Adds commands whose events can be replayed, in ascending order of index.
     pub fn add_history(
         &mut self,
         group: GroupId,
@@ -196,11 +197,11 @@ impl NewDirectory {
         let stored = self.wal.backfill(group, &records);
         match stored.map_err(|source| self.failed(source))?.0 == records.len() {
             true => Ok(()),
-            false => Err(self.failed(io::Error::other("entries are not in their order"))),
+            false => Err(self.failed(io::Error::other("history entries are out of order"))),
         }
     }
 
-    /// The group's state, of which `last` is the last entry. Comes last.
+    /// Adds the group's state, which ends with entry `last`. Call this last.
     pub fn add_state(
         &mut self,
         group: GroupId,
@@ -224,8 +225,8 @@ impl NewDirectory {
         write().map_err(|source| self.failed(source))
     }
 
-    /// Moves everything to its place. What was there before is kept in a folder beside it, whose
-    /// path is the answer.
+    /// Moves the new data into place. Any previous data is moved to a subdirectory, whose path is
+    /// returned.
     pub fn finish(mut self) -> Result<Option<PathBuf>, OfflineError> {
         let finished = self.wal.sync().and_then(|()| {
             self.wal.close();
@@ -256,7 +257,8 @@ impl Drop for NewDirectory {
         if !self.is_finished {
             self.wal.close();
             if let Err(error) = remove_if_there(&self.unfinished()) {
-                tracing::warn!(%error, "what is unfinished stays; the next attempt removes it");
+                tracing::warn!(%error,
+                    "cannot delete unfinished data; the next attempt deletes it");
             }
         }
     }
@@ -269,8 +271,8 @@ fn remove_if_there(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Moves a node's data into a folder beside it, `node.json` first: without it nobody starts on the
-/// rest.
+/// Moves a node's data into a subdirectory. `node.json` is moved first, so that no node starts on
+/// the remainder.
 fn put_aside(dir: &Path) -> io::Result<Option<PathBuf>> {
     let mut names = data(dir)?;
     if names.is_empty() {

@@ -1,5 +1,7 @@
-//! Data directories without a node that runs on them: what is in one, and a new one for a cluster
-//! that is founded from a state and its events.
+//! Access to data directories while no node is running.
+//!
+//! - `stopped`: reads the directory of a stopped node.
+//! - `founded`: builds a directory for a restored or recovered cluster.
 
 mod stopped;
 
@@ -19,7 +21,7 @@ use super::identity::Identity;
 use crate::wal;
 use roomcast_core::limits;
 
-/// How the log of a node that does not run is opened: with nothing set aside, on disk or in memory.
+/// The options for opening a log offline: no disk reserve and no cache.
 fn log_options(identity: &Identity) -> wal::Options {
     wal::Options {
         groups: identity.groups,
@@ -30,31 +32,32 @@ fn log_options(identity: &Identity) -> wal::Options {
     }
 }
 
-/// Why a directory cannot be read, or made.
+/// Why a data directory cannot be read or created.
 #[derive(Debug, thiserror::Error)]
 pub enum OfflineError {
-    /// No node has been there.
-    #[error("{0} is no data directory of a node that was in a cluster")]
+    /// The directory has never belonged to a cluster member.
+    #[error("{0} is not the data directory of a cluster member")]
     NoData(PathBuf),
-    /// Somebody's data would be mixed with other data.
+    /// The directory already has data.
     #[error(
-        "{dir} is not empty, it has {name}: give another directory, or move away what is there"
+        "{dir} is not empty (it contains {name}): use another directory, or move its contents \
+         away"
     )]
     HasData {
         /// The directory.
         dir: PathBuf,
-        /// Something that is in it.
+        /// One of its entries.
         name: String,
     },
-    /// What a node would refuse as well.
+    /// An error that would also prevent a node from starting.
     #[error(transparent)]
     Start(#[from] StartError),
-    /// The disk.
+    /// A disk operation failed.
     #[error("{dir}: {source}")]
     Disk {
         /// The directory.
         dir: PathBuf,
-        /// What went wrong.
+        /// The I/O error.
         source: io::Error,
     },
 }

@@ -1,5 +1,5 @@
-//! What a node that does not run has on its disk. Nothing there is changed, so that the disks that
-//! are left of a cluster can be compared.
+//! Reads the data directory of a stopped node. Nothing is modified, so the surviving disks of a
+//! cluster can be compared.
 
 use std::fs::File;
 use std::io;
@@ -19,24 +19,24 @@ use crate::types::Content;
 use crate::wal::{self, Wal};
 use roomcast_core::ids::{GroupId, NodeId};
 
-/// See the module's text.
+/// A read-only view of a stopped node's data directory.
 #[allow(missing_debug_implementations, reason = "it holds open files")]
 pub struct StoppedNode {
     dir: PathBuf,
     identity: Identity,
     wal: Wal,
-    /// Keeps the node from starting meanwhile.
+    /// Keeps the node from starting while the directory is read.
     lock: Arc<File>,
 }
 
-/// Where a group's log ends on a disk. Of two disks the one with the later end has more.
+/// Where a group's log ends on a disk. The disk with the greater end is more up to date.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogEnd {
     pub term: u64,
     pub index: u64,
 }
 
-/// A group's state as a snapshot has it, and the last entry in it.
+/// The last entry and the encoded state of a snapshot.
 type Snapshot = (LogEnd, Bytes);
 
 impl StoppedNode {
@@ -74,23 +74,23 @@ impl StoppedNode {
         self.identity.groups
     }
 
-    /// The nodes that founded its cluster.
+    /// The founding members of the node's cluster.
     pub fn founders(&self) -> Vec<PeerAddress> {
         self.identity.founding_members()
     }
 
-    /// Whether the disk may be older than the newest that this node ever had: the log lacks what
-    /// was durable once, or the directory is a copy.
+    /// Whether the disk may be out of date: the log has lost durable data, or the directory is a
+    /// copy.
     pub fn may_be_old(&self) -> bool {
         self.wal.has_loss() || lives::is_in_doubt(&self.dir)
     }
 
-    /// For whoever replaces what is in the directory.
+    /// The directory's lock, for a caller that replaces its content.
     pub fn lock(&self) -> Arc<File> {
         Arc::clone(&self.lock)
     }
 
-    /// Where a group's log ends; none when nothing was ever written to it.
+    /// Where a group's log ends, or `None` if it was never written.
     pub fn end(&self, group: GroupId) -> Option<LogEnd> {
         let last = self.wal.group(group).marks().last?;
         Some(LogEnd {
@@ -128,8 +128,8 @@ impl StoppedNode {
         })
     }
 
-    /// The indexes of the entries that come behind a snapshot, whether or not the node knew that
-    /// they were committed: a majority may have had them.
+    /// Returns the indexes of the entries after a snapshot. This includes entries that the node did
+    /// not know to be committed, because a majority may have had them.
     pub fn behind(
         &self,
         group: GroupId,
@@ -141,7 +141,7 @@ impl StoppedNode {
             return self.whole(group, first, 0, next);
         };
         let from = snapshot.index + 1;
-        // Behind a snapshot that came from another node there may be a tail of a former leader's.
+        // After a snapshot from another node, the log may still have a former leader's tail.
         let is_other = log
             .term(snapshot.index)
             .is_some_and(|of| of != snapshot.term);
@@ -162,20 +162,20 @@ impl StoppedNode {
             return Ok(from..next);
         }
         let reason = format!(
-            "entries {from} to {} of group {group} are neither there nor in a snapshot",
+            "entries {from} to {} of group {group} are neither in the log nor in a snapshot",
             first - 1
         );
         let dir = log_dir(&self.dir);
         Err(StartError::Log { dir, reason }.into())
     }
 
-    /// Those of a group's entries that are not here.
+    /// Returns the indexes whose entries the log lacks.
     pub fn lacking(&self, group: GroupId, indexes: &[u64]) -> Vec<u64> {
         self.wal.group(group).lacking(indexes)
     }
 
-    /// A command of the log, whole or as an archive has it; none when the entry is something else,
-    /// or is not here. Blocks.
+    /// Reads a command, either whole or as trimmed in an archive. Returns `None` if the entry is
+    /// missing or is not a command. Blocks.
     pub fn command(&self, group: GroupId, index: u64) -> Result<Option<Bytes>, OfflineError> {
         let log = LogStore::new(self.wal.group(group), Arc::default());
         let entry = log.entry(index).map_err(|source| OfflineError::Disk {

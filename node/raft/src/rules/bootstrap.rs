@@ -193,7 +193,7 @@ fn founder<'a>(
     let answer = answers.iter().find(|(asked, _)| asked.address == *address);
     let answer = match answer.map(|(_, answer)| answer) {
         Some(Ok(answer)) => answer,
-        Some(Err(error)) => return Err(format!("node {id} at {address} to answer ({error})")),
+        Some(Err(error)) => return Err(format!("node {id} at {address} to respond ({error})")),
         None => {
             return Err(format!(
                 "node {id} to have an address of its own, not {address}"
@@ -203,7 +203,7 @@ fn founder<'a>(
     if answer.node_id != *id {
         let found = answer.node_id;
         return Err(format!(
-            "{address} to be node {id}: node {found} answers there"
+            "{address} to be node {id}: node {found} responds there"
         ));
     }
     if answer.initial_cluster != me.initial_cluster {

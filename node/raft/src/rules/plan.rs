@@ -1,7 +1,7 @@
-//! What the leader of the first group does about the members by itself. Pure.
+//! Plans the membership changes that the leader of group 0 makes automatically.
 //!
-//! A newcomer gets a vote once it has everything, when that takes the place of somebody who is
-//! gone, or makes the number of voters odd: a fourth voter would bear no more losses than three.
+//! A learner that has caught up is promoted if it replaces an unreachable voter, or if the number
+//! of voters becomes odd. Four voters would tolerate no more failures than three.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -10,24 +10,24 @@ use super::change::{Roll, has_vote, pending};
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits::{VOTER_GONE_AFTER, VOTER_SILENT_AFTER, VOTERS_MAX};
 
-/// A member as that leader sees it.
+/// A member, as seen by the leader of group 0.
 #[derive(Debug, Clone)]
 pub(crate) struct Seen {
     pub(crate) id: NodeId,
     pub(crate) address: String,
     pub(crate) votes: bool,
-    /// How long it has not answered.
+    /// The time since its last response.
     pub(crate) silent: Duration,
-    /// It has everything that a voter needs.
+    /// Whether it has everything that a voter needs.
     pub(crate) is_complete: bool,
 }
 
-/// One change of the members.
+/// One membership change.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Change {
-    /// Who votes from then on.
+    /// The voters after the change.
     pub(crate) voters: BTreeSet<NodeId>,
-    /// Who is no member any more.
+    /// The nodes that are removed from the cluster.
     pub(crate) forgotten: BTreeSet<NodeId>,
 }
 
@@ -41,7 +41,7 @@ pub(crate) fn plan(members: &[Seen]) -> Option<Change> {
         let voters = members.iter().filter(|member| member.votes);
         voters.filter(move |member| member.silent >= after)
     };
-    // A new disk, or a new machine, at the address of one that is gone.
+    // A learner at the address of an unreachable voter is its new disk or machine.
     let replaces = |old: &Seen| ready.iter().find(|new| new.address == old.address);
     let mut replaced = gone(VOTER_SILENT_AFTER);
     let replaced = replaced.find_map(|old| Some((old.id, replaces(old)?.id)));
@@ -51,14 +51,14 @@ pub(crate) fn plan(members: &[Seen]) -> Option<Change> {
             forgotten: [old].into(),
         }
     } else if let Some(old) = gone(VOTER_GONE_AFTER).next() {
-        // It stays a member: when it comes back, it is the one in reserve.
+        // The voter becomes a learner, and is the spare if it returns.
         Change {
             voters: exchanged(&voters, old.id, newcomer.id),
             ..Change::default()
         }
     } else {
         let room = VOTERS_MAX.saturating_sub(voters.len());
-        // Who stands at the address of a voter takes its place, once that has been silent.
+        // A learner at a voter's address waits to replace that voter.
         let waits = |new: &Seen| {
             let mut voters = members.iter().filter(|member| member.votes);
             voters.any(|old| old.address == new.address)
@@ -92,7 +92,7 @@ pub(crate) fn awaited_vote(
     }
     let first = &groups[0];
     if let Some(lost) = stands_in_for(node, first) {
-        return Some(format!("the vote of node {lost}, whose place it takes"));
+        return Some(format!("the vote of node {lost}, which it replaces"));
     }
     if !pending(groups).is_empty() || !first.nodes.contains_key(&node) {
         return Some("its membership to be committed in every group".to_owned());
@@ -119,7 +119,7 @@ pub(crate) fn stands_in_for(node: NodeId, roll: &Roll) -> Option<NodeId> {
     lost.filter(|_| !roll.voters.contains(&node))
 }
 
-/// Whether more than half of these nodes answer.
+/// Whether more than half of these nodes respond.
 fn has_majority(members: &[Seen], voters: &BTreeSet<NodeId>) -> bool {
     let there = ids(members, |member| {
         voters.contains(&member.id) && is_there(member)

@@ -156,8 +156,8 @@ async fn leadership_is_handed_only_to_a_node_that_can_take_it() {
     until("it is missed", || consensus.successors(0) == [ids[alive]]).await;
     for (to, why) in [
         (ids[leader], "leads"),
-        (ids[gone], "answer"),
-        (9, "no voter"),
+        (ids[gone], "respond"),
+        (9, "not a voter"),
     ] {
         let reason = consensus.transfer_obstacle(0, to).unwrap();
         assert!(reason.contains(why), "{reason}");

@@ -87,7 +87,7 @@ async fn no_node_starts_on_half_a_directory_and_none_is_made_over_data() {
     let refused = cluster.start_one(0).await.unwrap_err().to_string();
     assert!(refused.contains("was interrupted"), "{refused}");
     let refused = directory(&cluster, 0).map(drop).unwrap_err().to_string();
-    assert!(refused.contains("it has log"), "{refused}");
+    assert!(refused.contains("it contains log"), "{refused}");
     std::fs::remove_dir_all(dir.join("log")).unwrap();
     directory(&cluster, 0).unwrap().finish().unwrap();
     cluster.start_one(0).await.unwrap();

@@ -1,5 +1,6 @@
-//! What a group has received of a snapshot that is not complete. It outlives the connection that
-//! brought it, not the process: the file is temporary and swept at the next start.
+//! The part of a snapshot that a group has received so far.
+//!
+//! It survives the loss of a connection but not a restart, which deletes the temporary file.
 
 use std::io;
 use std::sync::Arc;
@@ -10,43 +11,37 @@ use parking_lot::Mutex;
 use crate::snapshot::{SnapshotFile, SnapshotStore, SnapshotWriter};
 use crate::types::{LogId, SnapshotMeta};
 
-/// The snapshot that one group receives, if it does; clones share it. Every call blocks.
+/// The snapshot that one group is receiving, if any. Clones share it. Every method blocks.
 #[derive(Clone)]
 pub(crate) struct Arriving {
-    /// Where it will belong.
     snapshots: Arc<SnapshotStore>,
-    /// What is here of it.
     partial: Arc<Mutex<Option<Partial>>>,
-    /// Transfers so far; a number is not used again.
+    /// Numbers the transfers.
     transfers: Arc<AtomicU64>,
 }
 
 struct Partial {
-    /// Which one it is.
     offered: Offered,
-    /// Its file so far.
     writer: SnapshotWriter,
-    /// The transfer that may go on with it; an earlier one, whose connection is dead, may not.
+    /// The only transfer that may append. An earlier one has lost its connection.
     transfer: u64,
 }
 
-/// Which snapshot is offered.
+/// Identifies an offered snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Offered {
-    /// What it contains.
     pub(super) meta: SnapshotMeta,
-    /// Length of its state.
+    /// The length of the state.
     pub(super) len: u64,
-    /// XXH3-64 of its state.
+    /// The XXH3-64 of the state.
     pub(super) checksum: u64,
 }
 
-/// One transfer.
+/// Identifies one transfer.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Ticket(u64);
 
 impl Arriving {
-    /// Nothing yet.
     pub(crate) fn new(snapshots: Arc<SnapshotStore>) -> Self {
         Self {
             snapshots,
@@ -55,8 +50,8 @@ impl Arriving {
         }
     }
 
-    /// Begins a transfer, or goes on with one that broke: how much of it is here. What is here of
-    /// another snapshot goes, and so does the right of an earlier transfer to add to this one.
+    /// Starts or resumes a transfer, and returns how many bytes are already present. Discards the
+    /// data of any other snapshot, and invalidates earlier transfers.
     pub(super) fn begin(&self, offered: Offered) -> io::Result<(Ticket, u64)> {
         let mut partial = self.partial.lock();
         let transfer = self.transfers.fetch_add(1, Ordering::Relaxed);
@@ -75,27 +70,27 @@ impl Arriving {
         Ok((Ticket(transfer), 0))
     }
 
-    /// Adds a piece; how much is here now.
+    /// Appends a chunk, and returns how many bytes are present now.
     pub(super) fn add(&self, ticket: Ticket, offset: u64, piece: &[u8]) -> io::Result<u64> {
         let mut slot = self.partial.lock();
         let partial = of(ticket, &mut slot)?;
         let end = offset + piece.len() as u64;
         if offset != partial.writer.state_len || end > partial.offered.len {
             return Err(io::Error::other(format!(
-                "a piece from {offset} to {end} of {} does not follow byte {}",
+                "snapshot chunk {offset}..{end} of {} bytes does not continue at byte {}",
                 partial.offered.len, partial.writer.state_len
             )));
         }
         let written = partial.writer.write(piece);
         if written.is_err() {
-            // Nobody knows how much of the piece is in the file.
+            // It is unknown how much of the chunk was written.
             *slot = None;
         }
         written.map(|()| end)
     }
 
-    /// The whole file, durable under its temporary name. Nothing is kept of one that is not what
-    /// was offered.
+    /// Returns the complete file, durable under its temporary name. Discards a file that does not
+    /// match the offer.
     pub(super) fn complete(&self, ticket: Ticket) -> io::Result<SnapshotFile> {
         let partial = {
             let mut partial = self.partial.lock();
@@ -108,13 +103,13 @@ impl Arriving {
         {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                "the snapshot is not the one that was offered",
+                "the received snapshot does not match the offered length and checksum",
             ));
         }
         Ok(file)
     }
 
-    /// What contains no more than this is not worth keeping.
+    /// Discards a partial snapshot that ends at or before `last`.
     pub(crate) fn forget_upto(&self, last: Option<LogId>) {
         let mut partial = self.partial.lock();
         if partial
@@ -136,7 +131,7 @@ fn of(ticket: Ticket, partial: &mut Option<Partial>) -> io::Result<&mut Partial>
 fn superseded() -> io::Error {
     io::Error::new(
         io::ErrorKind::Interrupted,
-        "another transfer goes on with it",
+        "a newer transfer has taken over this snapshot",
     )
 }
 

@@ -1,4 +1,4 @@
-//! The receiver of a snapshot: one call. What it has received stays when the call ends early.
+//! The receiving side of one snapshot call. The received data is retained if the call ends early.
 
 use std::sync::Arc;
 
@@ -17,27 +17,27 @@ use crate::state_machine::blocking;
 use crate::types::{LogId, Vote};
 use roomcast_core::ids::NodeId;
 
-/// A snapshot as it comes in.
+/// One call that receives a snapshot.
 pub(crate) struct Incoming {
     group: Arc<Group>,
-    /// The sender's.
+    /// The sender's vote.
     vote: Vote,
     requests: Streaming<pb::SnapshotRequest>,
     stage: Stage,
 }
 
-/// What is answered next.
+/// Determines the next response.
 enum Stage {
-    /// Everything up to here is here already.
+    /// This node has already applied the snapshot's last entry.
     Known(Option<LogId>),
-    /// How much of it is here; the first answer is due.
+    /// The response to the offer is due. Holds the bytes received and the total length.
     Offered(Ticket, u64, u64),
-    /// Of how many bytes these are here and answered.
+    /// Chunks are arriving. Holds the bytes acknowledged and the total length.
     Receiving(Ticket, u64, u64),
 }
 
 impl Incoming {
-    /// Takes an offer.
+    /// Accepts an offer.
     pub(crate) async fn begin(
         from: NodeId,
         group: &Arc<Group>,
@@ -45,11 +45,11 @@ impl Incoming {
         requests: Streaming<pb::SnapshotRequest>,
     ) -> Result<Self, Status> {
         let vote = vote_from_wire(offer.vote)?;
-        let missing = || Status::invalid_argument("meta data is missing");
+        let missing = || Status::invalid_argument("the snapshot offer has no metadata");
         let meta = snapshot_meta_from_wire(offer.meta.ok_or_else(missing)?)?;
         let last = meta.last_log_id.map_or(0, |id| id.index);
         let stage = if last <= group.applied() {
-            // An earlier call ended while it was being installed.
+            // An earlier call ended while this snapshot was being installed.
             Stage::Known(meta.last_log_id)
         } else if !has_room_for_snapshot(&group.wal, offer.length) {
             return Err(Status::resource_exhausted(
@@ -77,7 +77,7 @@ impl Incoming {
         })
     }
 
-    /// The answers, to the offer and to every chunk; the last one when it is installed.
+    /// Returns the responses: one to the offer, one per chunk, and a last one after the install.
     pub(crate) fn answers(self) -> impl Stream<Item = Result<pb::SnapshotResponse, Status>> {
         stream::unfold(Some(self), |incoming| async {
             let mut incoming = incoming?;
@@ -93,7 +93,9 @@ impl Incoming {
             Stage::Known(last) => {
                 let vote = self.group.commit(self.vote, last).await;
                 let vote = vote.map_err(Status::unavailable)?;
-                let vote = vote.ok_or_else(|| Status::aborted("another log's snapshot"))?;
+                let vote = vote.ok_or_else(|| {
+                    Status::aborted("the snapshot does not match this node's log")
+                })?;
                 return Ok(Answer::Installed(vote_to_wire(&vote)));
             }
             Stage::Offered(ticket, received, length) => {
@@ -110,7 +112,7 @@ impl Incoming {
             return Err(Status::aborted("the snapshot ended early"));
         };
         if chunk.checksum != xxh3_64(&chunk.data) {
-            return Err(Status::data_loss("a damaged piece of a snapshot"));
+            return Err(Status::data_loss("a snapshot chunk has a wrong checksum"));
         }
         let arriving = self.group.arriving.clone();
         let added = blocking(move || arriving.add(ticket, chunk.offset, &chunk.data));
@@ -130,5 +132,5 @@ impl Incoming {
 }
 
 fn disk(error: std::io::Error) -> Status {
-    Status::internal(format!("snapshot not received: {error}"))
+    Status::internal(format!("cannot store the received snapshot: {error}"))
 }

@@ -1,8 +1,11 @@
-//! Snapshots on their way between nodes. The sender offers one and goes on where the receiver
-//! stands; what was received survives the connection it came over, so that every attempt brings a
-//! transfer nearer to its end, however slow the network and however often it breaks.
+//! Resumable snapshot transfers between nodes.
 //!
-//! In reading order: the sender, the receiver, and what it has so far.
+//! - `outgoing`: the sender, and a group's record of its transfers.
+//! - `incoming`: the receiver.
+//! - `arriving`: the part that has been received so far.
+//!
+//! The sender offers a snapshot and continues at the receiver's offset. Received data survives the
+//! connection, so every attempt makes progress, even on a slow or unreliable network.
 
 mod outgoing;
 

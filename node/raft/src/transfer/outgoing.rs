@@ -1,4 +1,4 @@
-//! The sender of a snapshot, and what a group remembers of those it sends.
+//! The sending side of a snapshot transfer, and a group's record of its transfers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,28 +25,24 @@ use crate::state_machine::blocking;
 use crate::types::Vote;
 use roomcast_core::ids::{GroupId, NodeId};
 
-/// One attempt to bring a snapshot to a node.
+/// One attempt to send a snapshot to a node.
 pub(crate) struct Outgoing {
-    /// The node, on the connection for snapshots.
+    /// A client on the bulk connection.
     pub(crate) client: PeerClient<Channel>,
-    /// The other nodes.
     pub(crate) peers: Arc<Peers>,
-    /// The node.
     pub(crate) target: NodeId,
-    /// The group.
     pub(crate) group: GroupId,
     /// The leader's vote.
     pub(crate) vote: Vote,
-    /// The snapshot.
     pub(crate) file: SnapshotFile,
-    /// Told how it goes on.
+    /// Records the progress.
     pub(crate) sendings: Arc<Sendings>,
-    /// How long a received snapshot may take to be installed.
+    /// How long the receiver may take to install the snapshot.
     pub(crate) install_timeout: Duration,
 }
 
 impl Outgoing {
-    /// Sends what the receiver does not have; returns its vote when it has installed it.
+    /// Sends the part that the receiver lacks, and returns the receiver's vote after the install.
     pub(crate) async fn send(self) -> Result<Vote, Status> {
         self.sendings.began(self.target, &self.file);
         let (requests, outgoing) = mpsc::channel(1);
@@ -66,7 +62,7 @@ impl Outgoing {
                 group = self.group,
                 received,
                 length = self.file.state_len,
-                "a snapshot's transfer goes on"
+                "resuming a snapshot transfer"
             );
         }
         loop {
@@ -96,7 +92,7 @@ impl Outgoing {
         }
     }
 
-    /// Sends the piece at an offset when it is its turn; how long it is.
+    /// Sends the chunk at an offset, subject to the rate limit, and returns its length.
     async fn send_chunk(
         &self,
         requests: &mpsc::Sender<pb::SnapshotRequest>,
@@ -104,7 +100,7 @@ impl Outgoing {
     ) -> Result<u64, Status> {
         let file = self.file.clone();
         let data = blocking(move || file.read(offset, SNAPSHOT_CHUNK_BYTES)).await;
-        let data = data.map_err(|e| Status::internal(format!("snapshot not readable: {e}")))?;
+        let data = data.map_err(|e| Status::internal(format!("cannot read the snapshot: {e}")))?;
         let len = data.len();
         self.peers.bulk.take(len).await;
         let chunk = pb::SnapshotChunk {
@@ -127,7 +123,7 @@ async fn push(requests: &mpsc::Sender<pb::SnapshotRequest>, step: Step) -> Resul
     let request = pb::SnapshotRequest { step: Some(step) };
     let taken = async {
         let taken = requests.send(request).await;
-        taken.map_err(|_| Status::unavailable("the call has ended"))
+        taken.map_err(|_| Status::unavailable("the snapshot call has ended"))
     };
     moving(SNAPSHOT_STALL_TIMEOUT, taken).await
 }
@@ -145,13 +141,14 @@ async fn moving<T>(
     limit: Duration,
     step: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {
-    let late = |_| Status::deadline_exceeded("nothing moves");
+    let late = |_| Status::deadline_exceeded("the snapshot transfer has stalled");
     tokio::time::timeout(limit, step).await.map_err(late)?
 }
 
-/// The snapshots that one group sends, by receiver. One that is on its way is finished rather than
-/// begun anew with a newer one, and the log behind it stays while it moves, and until its receiver
-/// has caught up with it.
+/// The snapshot transfers of one group, by receiver.
+///
+/// A running transfer is finished, not restarted with a newer snapshot. The log after its snapshot
+/// is retained while the receiver makes progress, until the receiver has caught up.
 #[derive(Debug, Default)]
 pub(crate) struct Sendings {
     by_receiver: Mutex<BTreeMap<NodeId, Sending>>,
@@ -160,13 +157,13 @@ pub(crate) struct Sendings {
 #[derive(Debug)]
 struct Sending {
     file: SnapshotFile,
-    /// The receiver has it and takes the log behind it.
+    /// The receiver has installed the snapshot and is replicating the log after it.
     installed: bool,
-    /// Bytes of it that the receiver has had. One that begins anew gets nowhere.
+    /// The highest offset that the receiver has acknowledged. Starting again is not progress.
     received: u64,
-    /// What the receiver has or will have with the snapshot; it needs the log behind this.
+    /// The index that the receiver has, or will have after the install. It needs all later entries.
     reached: u64,
-    /// When the receiver last got something.
+    /// When the receiver last made progress.
     moved: Instant,
 }
 
@@ -200,17 +197,17 @@ impl Sendings {
         }
     }
 
-    /// Given up: somebody else leads, or the receiver is no member any more.
+    /// Forgets a transfer, because leadership has changed or the receiver was removed.
     pub(crate) fn ended(&self, to: NodeId) {
         self.by_receiver.lock().remove(&to);
     }
 
-    /// The log behind none of them stays: those on their way begin anew with a newer one.
+    /// Forgets all transfers, so that they retain no log. They restart with a newer snapshot.
     pub(crate) fn let_go(&self) {
         self.by_receiver.lock().clear();
     }
 
-    /// The oldest one on its way.
+    /// The oldest snapshot that is being sent.
     pub(crate) fn oldest(&self) -> Option<SnapshotFile> {
         let sendings = self.by_receiver.lock();
         let sendings = sendings.values().filter(|sending| !sending.installed);
@@ -219,8 +216,8 @@ impl Sendings {
         oldest.map(|sending| sending.file.clone())
     }
 
-    /// How much of the log up to `upto` may go; `matched` is how much of it each node has. What
-    /// does not move any more holds nothing, and is not gone on with.
+    /// Returns how far the log may be purged, at most `upto`. `matched` has each node's match
+    /// index. Transfers that have stalled are forgotten and retain nothing.
     pub(crate) fn hold(&self, upto: u64, matched: &BTreeMap<NodeId, u64>) -> u64 {
         let mut sendings = self.by_receiver.lock();
         for (to, sending) in sendings.iter_mut().filter(|(_, s)| s.installed) {

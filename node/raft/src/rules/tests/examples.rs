@@ -106,8 +106,8 @@ fn a_founder_waits_for_a_founder_with_another_configuration() {
         "the same initial",
     );
     beside(empty(2, |it| it.groups = 5), "number of groups");
-    beside(empty(2, |it| it.node_id = 7), "node 7 answers there");
-    beside(silent(2), "node 2 at host2:1 to answer (refused)");
+    beside(empty(2, |it| it.node_id = 7), "node 7 responds there");
+    beside(silent(2), "node 2 at host2:1 to respond (refused)");
 }
 
 #[test]
