@@ -141,7 +141,7 @@ mod tests {
         agreement.differs()
     }
 
-    /// Each hash costs as much as the state is large.
+    /// The cost of a hash grows with the size of the state.
     #[test]
     fn hashes_are_ever_rarer_and_then_regular() {
         let due: Vec<u64> = (0..=EVERY)

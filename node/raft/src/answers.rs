@@ -91,7 +91,7 @@ mod tests {
     use super::*;
     use crate::types::{Content, LogEntry, Vote, log_id};
 
-    /// The entries behind `after`, up to `last`.
+    /// An append of the entries after `after`, up to `last`.
     fn append(after: u64, last: u64) -> AppendEntriesRequest<TypeConfig> {
         let entry = |index| LogEntry {
             log_id: log_id(1, index),
@@ -129,7 +129,7 @@ mod tests {
         awaited.sent(&append(5, 7));
         assert!(!awaited.is_late(), "the idle time does not count");
         awaited.sent(&append(7, 7));
-        // An earlier version answers the commit before them.
+        // An earlier version also acknowledges the commit that precedes them.
         awaited.answered(Some(log_id(1, 5)));
         assert!(gives_up(&awaited).await, "entries");
         awaited.answered(Some(log_id(1, 7)));

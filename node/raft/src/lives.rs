@@ -282,14 +282,14 @@ fn birth(file: &fs::Metadata) -> (u64, u64) {
 mod tests {
     use super::*;
 
-    /// A start on a directory, by a run of this number.
+    /// Starts a node on a directory, with this run id.
     fn start(dir: &Path, run: u64) -> Lives {
         let lives = Lives::begin(dir, run).unwrap();
         lives.store().unwrap();
         lives
     }
 
-    /// A start on a file system that was put back to when the directory had this number.
+    /// Starts a node on a file system that was rolled back to this generation.
     fn put_back(dir: &Path, run: u64, number: u64) -> Lives {
         let lives = Lives::begin(dir, run).unwrap();
         {
@@ -301,7 +301,7 @@ mod tests {
         lives
     }
 
-    /// Two nodes ask each other; whether the first takes the second's disk for the newest.
+    /// Exchanges generations, and returns whether the first node trusts the second one's disk.
     fn meet(one: &Lives, two: &Lives) -> bool {
         two.heard(1, Some(&one.tell(2)));
         one.heard(2, Some(&two.tell(1)))
@@ -318,7 +318,7 @@ mod tests {
             "as of the version before"
         );
         assert!(!start(&here, 2).gate.is_closed());
-        // Births are told apart by the tick of the system's clock.
+        // Creation times differ only after a tick of the system clock.
         std::thread::sleep(std::time::Duration::from_millis(20));
         fs::copy(here.join(FILE_NAME), there.join(FILE_NAME)).unwrap();
         assert!(start(&there, 3).gate.is_closed());
@@ -343,7 +343,7 @@ mod tests {
         assert!(!is_one((1, 0), (2, 7)) && !is_one((1, 0), (2, 0)));
     }
 
-    /// The file system itself was put back: no file tells.
+    /// The whole file system was rolled back, so no file shows it.
     #[test]
     fn a_disk_that_was_put_back_is_told_by_those_who_remember() {
         let root = tempfile::tempdir().unwrap();

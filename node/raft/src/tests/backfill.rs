@@ -1,4 +1,4 @@
-//! What a snapshot leaves out: read from whoever has it, and fetched until this node has it.
+//! History that a snapshot omits: remote reads and backfill.
 
 use std::ops::{Range, RangeInclusive};
 
@@ -8,7 +8,7 @@ use super::transfer::left_behind;
 use super::{Cluster, until};
 use crate::{Needs, Part, ReadError};
 
-/// These entries are wanted of all groups.
+/// Retains these entries in every group.
 struct Wanted(Range<u64>);
 
 impl Needs for Wanted {
@@ -31,7 +31,7 @@ impl Needs for Wanted {
     }
 }
 
-/// Gives up the entries of the first group outside of a range, as far as whole files go.
+/// Deletes the entries of group 0 outside a range, as far as they fill whole files.
 async fn keep(cluster: &Cluster, place: usize, range: Range<u64>) {
     let consensus = &cluster.node(place).consensus;
     let before = consensus.log_size().0;
@@ -72,7 +72,7 @@ async fn what_a_snapshot_leaves_out_is_read_from_whoever_has_it_and_then_from_he
     exact.extend(late_exact);
     assert!(node.consensus.read(0, &ends).await.is_err());
     assert!(node.consensus.read_anywhere(0, &ends).await.unwrap() == exact);
-    // Page by page, as a backup does, whose pages end in the middle of what is elsewhere.
+    // Read page by page, as a backup does. Pages end in the middle of the remote entries.
     let (mut rest, mut read) = (ends.as_slice(), Vec::new());
     while !rest.is_empty() {
         let page = node.consensus.read_first(0, rest, 300_000).await.unwrap();
@@ -93,7 +93,7 @@ async fn what_a_snapshot_leaves_out_is_read_from_whoever_has_it_and_then_from_he
     assert!(middle.iter().all(asked) && holes.len() < 50, "{holes:?}");
     assert_eq!(node.consensus.read(0, &ends).await.unwrap(), exact);
 
-    // From here, whether the others live or not, and after a restart.
+    // The entries are now local, so they survive a restart and the loss of the other nodes.
     for place in others {
         cluster.kill(place).await;
     }

@@ -1,4 +1,4 @@
-//! Nodes that run: order, speed of commit, change of leaders.
+//! A running cluster: ordering, commit latency and leader changes.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ async fn all_nodes_apply_a_leaders_proposals_in_their_order() {
         .iter()
         .map(|(index, _)| *index)
         .collect();
-    // The group hears of it a moment after its state.
+    // The group's applied index advances a moment after its state.
     until("it is applied", || {
         consensus.status(0).applied >= indexes[299]
     })
@@ -132,7 +132,7 @@ async fn leadership_moves_on_request() {
     let to = cluster.seats[new].id;
     let mut watched = cluster.node(new).consensus.watch(1);
     let consensus = &cluster.node(old).consensus;
-    // A leader that is new has not heard of everybody.
+    // A new leader has not heard from every node yet.
     until("it answers", || consensus.successors(1).contains(&to)).await;
     consensus.transfer_leader(1, to).await.unwrap();
     until("the new leader leads", || {
@@ -143,7 +143,7 @@ async fn leadership_moves_on_request() {
     cluster.kill_all().await;
 }
 
-/// A leader that waits for another one takes nothing meanwhile.
+/// A leader accepts no proposals during a transfer.
 #[tokio::test(flavor = "multi_thread")]
 async fn leadership_is_handed_only_to_a_node_that_can_take_it() {
     let mut cluster = Cluster::running(3).await;

@@ -1,4 +1,4 @@
-//! Nodes that do not answer, and nodes that have moved.
+//! Nodes that are unreachable or have changed their address.
 
 use tokio::net::TcpListener;
 
@@ -12,7 +12,7 @@ fn contact(node: &Node, id: NodeId) -> PeerContact {
 }
 
 impl Seat {
-    /// Another port, known to nobody.
+    /// Moves to a port that no other node knows.
     async fn move_away(&mut self) {
         let moved = Seat::new(self.id, self.dir.clone()).await;
         *self = moved;
@@ -66,7 +66,7 @@ async fn a_node_that_has_moved_is_found_and_stays_found() {
     cluster.seats[2].move_away().await;
     let moved = cluster.seats[2].address.clone();
 
-    // Only its own list names the new place.
+    // Only the node's own configuration has the new address.
     cluster.start_one(2).await.unwrap();
     until("the others have found it", || {
         let mut others = cluster.nodes[..2].iter().flatten();

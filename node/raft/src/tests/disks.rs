@@ -1,4 +1,4 @@
-//! Disks that lack something for a while.
+//! Temporary shortages of disk space.
 
 use std::os::unix::fs::symlink;
 
@@ -6,7 +6,7 @@ use super::Cluster;
 use crate::SnapshotError;
 use crate::identity::group_dir;
 
-/// openraft ends a group whose snapshot fails, and the node with it.
+/// openraft stops a group whose snapshot fails, which would stop the node.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_without_room_ends_nothing_and_is_made_later() {
     let mut cluster = Cluster::running(1).await;
@@ -23,6 +23,6 @@ async fn a_snapshot_without_room_ends_nothing_and_is_made_later() {
     let made = consensus.snapshot(0).await.unwrap();
     assert!(made >= consensus.status(0).applied);
     drop(consensus);
-    // Says that nothing failed.
+    // Also asserts that no fatal error occurred.
     cluster.kill_all().await;
 }

@@ -1,4 +1,4 @@
-//! Gateways: they have every command in its order without a log, whoever dies.
+//! Gateways receive every command in order, whichever replica fails.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use super::{Cluster, Echo, GROUPS, Memory, config, until};
 use crate::following::Feed;
 use crate::{Config, Consensus, Outside, ProposeError, ReadError, StateMachine};
 
-/// A gateway with its state of the first group.
+/// Starts a gateway, and returns it with its state of group 0.
 async fn gateway(cluster: &Cluster) -> (Consensus, Arc<Memory>) {
     let seeds = cluster.seats.iter().map(|seat| seat.address.clone());
     let config = Config {
@@ -40,7 +40,7 @@ async fn a_gateway_has_every_command_in_order_whoever_dies() {
     for number in 0..20 {
         cluster.propose(0, &format!("before {number}")).await;
     }
-    // Whichever node it follows then has them all, and sends them as one state.
+    // Any replica that the gateway follows then has all commands, and sends them as one snapshot.
     cluster.applied(0, 20).await;
     let (gateway, state) = gateway(&cluster).await;
     until("it has caught up", || state.count() == 20).await;

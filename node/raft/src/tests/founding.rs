@@ -1,4 +1,4 @@
-//! Nodes that come into a cluster, and those that must not.
+//! Bootstrapping and joining a cluster, and nodes that must be rejected.
 
 use std::time::Duration;
 
@@ -180,7 +180,7 @@ async fn a_node_that_was_added_takes_part_and_one_that_was_removed_does_not_coun
     known.push(address.clone());
     let (seat, timings) = (new.clone(), cluster.timings);
     let joining = tokio::spawn(async move { start(&seat, known, timings).await });
-    // Added before it has asked, it would be taken for a node that has lost its disk.
+    // If the node were added before it has asked, it would seem to have lost its disk.
     until("it has asked", || new.waits.what().contains("to be added")).await;
     tokio::time::sleep(Duration::from_millis(800)).await;
     assert!(!joining.is_finished(), "it waits to be added");

@@ -1,7 +1,8 @@
-//! Snapshots that are installed under load, again and again: a follower is cut off, the leader
-//! snapshots and purges what the follower lacks, the follower comes back while entries are written,
-//! and leadership moves meanwhile. Without our care openraft's core would panic here and end a
-//! group: a snapshot's purge would meet entries that were accepted and not handed to apply.
+//! Repeated snapshot installs under load.
+//!
+//! A follower is partitioned, and the leader purges the entries that it lacks. The follower returns
+//! while entries are written and leadership moves. Without the workarounds in `install`, openraft
+//! would panic, because a snapshot's purge would reach entries that are not yet applied.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -18,14 +19,14 @@ use crate::snapshot::{SnapshotFile, SnapshotStore};
 use crate::types::{Content, LogEntry, SnapshotMeta, StoredMembership, Vote, log_id};
 use crate::{FrozenState, ProposeError};
 
-/// Times that a follower is cut off; `ROOMCAST_INSTALL_ROUNDS` overrides it for a longer hunt.
+/// How often a follower is partitioned. `ROOMCAST_INSTALL_ROUNDS` overrides it.
 const ROUNDS: usize = 6;
 /// Proposals in flight.
 const WRITERS: usize = 64;
-/// How long a follower is away in a round.
+/// How long a follower is partitioned in each round.
 const AWAY: Duration = Duration::from_millis(500);
 
-/// Proposes until told to stop, wherever the leader is; counts what was accepted.
+/// Proposes at the current leader until stopped, and counts the accepted proposals.
 async fn write(cluster: &Cluster, writer: usize, stop: &AtomicBool) -> usize {
     let mut accepted = 0;
     let command = Bytes::from(vec![u8::try_from(writer).unwrap(); 32]);
@@ -41,8 +42,8 @@ async fn write(cluster: &Cluster, writer: usize, stop: &AtomicBool) -> usize {
     accepted
 }
 
-/// The newest snapshot is made and everything before it is purged, at all nodes that answer: the
-/// most that could ever be purged, where the product keeps one more interval.
+/// Creates a snapshot and purges everything before it, on all reachable nodes. This is the worst
+/// case: the product retains one more interval.
 async fn purge_all(cluster: &Cluster) {
     for node in cluster.running_nodes() {
         let consensus = &node.consensus;
@@ -141,9 +142,9 @@ fn snapshot(
     writer.finish().unwrap()
 }
 
-/// A leader (the test) takes the first of its snapshots for lost and sends the next. The node's log
-/// ends so many entries behind what both have in common: before the snapshots, between, or behind
-/// them, which openraft's debug builds do not survive without the look into the log.
+/// The test acts as a leader that considers its first snapshot lost and sends another. The node's
+/// log ends `entries` after the common prefix: before, between or after the snapshots. In the last
+/// case, openraft's debug builds would panic without the check in `install`.
 async fn two_snapshots(entries: u64, ends: [u64; 2]) {
     let mut cluster = Cluster::running(3).await;
     cluster.propose(0, "before").await;

@@ -1,4 +1,4 @@
-//! Links between nodes that lose everything, or break.
+//! Proxies between nodes that can drop all traffic or break connections.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,15 +12,15 @@ use tokio::task::JoinSet;
 
 use super::{Cluster, PeerAddress, start};
 
-/// Where no node is.
+/// An address without a node.
 const NOWHERE: &str = "127.0.0.1:1";
 
 /// One direction between two nodes.
 pub(super) struct Link {
     address: String,
-    /// While cut it swallows what comes and says nothing.
+    /// While true, the link silently drops all traffic.
     pub(super) cut: Arc<watch::Sender<bool>>,
-    /// A connection ends when it has carried so many bytes.
+    /// A connection is closed after it has carried this many bytes.
     pub(super) fuse: Arc<AtomicU64>,
 }
 
@@ -35,7 +35,7 @@ async fn link(to: String, tasks: &mut JoinSet<()>) -> Link {
         while let Ok((from, _)) = listener.accept().await {
             let (to, state, limit) = (to.clone(), state.clone(), limit.clone());
             pipes.spawn(async move {
-                // A connection that is made while the link is cut gets nowhere.
+                // A connection that is opened while the link is cut hangs.
                 state.subscribe().wait_for(|cut| !cut).await.unwrap();
                 let Ok(to) = TcpStream::connect(to).await else {
                     return;
@@ -64,7 +64,7 @@ async fn pump(
         let Ok(len @ 1..) = from.read(&mut buffer).await else {
             return;
         };
-        // What was lost once is lost: the connection is dead, as after a long partition.
+        // A connection that has lost data stays dead, as after a long partition.
         if *cut.borrow() {
             return std::future::pending().await;
         }
@@ -79,7 +79,7 @@ async fn pump(
 pub(super) struct Links(pub(super) BTreeMap<(usize, usize), Link>);
 
 impl Links {
-    /// Cuts every link from and to a node, or mends them.
+    /// Cuts or restores every link from and to a node.
     pub(super) fn cut(&self, place: usize, cut: bool) {
         for ((from, to), link) in &self.0 {
             if *from == place || *to == place {
@@ -94,10 +94,10 @@ pub(super) async fn linked() -> (Cluster, Links, JoinSet<()>) {
     let mut cluster = Cluster::running(3).await;
     cluster.kill_all().await;
     let (mut links, mut tasks) = (BTreeMap::new(), JoinSet::new());
-    // Once there is data, each node's list is only where it looks for the others.
+    // After bootstrap, a node's initial cluster only says where it looks for its peers.
     for from in 0..3 {
         let mut members = cluster.members();
-        // What others are told of where it is must not lead them around the links.
+        // The advertised address must not let peers bypass the links.
         NOWHERE.clone_into(&mut members[from].address);
         for to in (0..3).filter(|to| *to != from) {
             let link = link(cluster.seats[to].address.clone(), &mut tasks).await;

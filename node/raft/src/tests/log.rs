@@ -1,4 +1,4 @@
-//! How much of the log is read at once. What a crash leaves of it is [`crate::wal`]'s to test.
+//! Reads from the log store. Crash recovery is tested in [`crate::wal`].
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -32,8 +32,7 @@ fn entry(term: u64, index: u64) -> LogEntry {
     }
 }
 
-/// A snapshot was installed, and the log has not been told yet: behind it are entries that nobody
-/// has committed.
+/// A snapshot was installed, but the log is not purged yet and has an uncommitted tail.
 #[tokio::test]
 async fn what_a_former_leader_left_is_never_taken_for_what_a_snapshot_holds() {
     let dir = tempfile::tempdir().unwrap();
@@ -47,7 +46,7 @@ async fn what_a_former_leader_left_is_never_taken_for_what_a_snapshot_holds() {
     assert_eq!((store.settled(3), store.settled(5)), (3, 5));
     assert_eq!(store.settled(40), 3);
     assert_eq!(store.lacking(&[3, 4, 5, 40], 40), [4, 5, 40]);
-    // The snapshot is of an earlier term than what was left.
+    // The snapshot has an earlier term than the tail.
     store.purge(log_id(4, 40)).await.unwrap();
     assert_eq!(store.settled(40), 40);
     assert_eq!(store.lacking(&[3, 4, 5, 40], 40), [4, 5, 40]);
@@ -81,7 +80,7 @@ async fn pages_end_at_their_byte_budget_and_never_before_one_entry() {
     assert_eq!(pages, [2, 1, 1]);
 }
 
-/// A crash while a snapshot was installed, beside a tail of a later term that nobody has committed.
+/// A crash during a snapshot install leaves an uncommitted tail with a later term.
 #[tokio::test]
 async fn a_log_that_ends_before_a_snapshot_begins_behind_it() {
     let dir = tempfile::tempdir().unwrap();
@@ -99,7 +98,7 @@ async fn a_log_that_ends_before_a_snapshot_begins_behind_it() {
     store.blocking_append([entry(6, 41)]).await.unwrap();
 }
 
-/// An old disk has voted twice in a term.
+/// A node with an old disk has voted twice in a term.
 #[tokio::test]
 async fn a_second_leader_of_a_term_is_not_followed() {
     let vote = |term, voted_for, committed| Vote {

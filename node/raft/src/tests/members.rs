@@ -1,4 +1,4 @@
-//! The first group decides who is a member, and the others come after it.
+//! Membership changes: group 0 decides, and the other groups follow.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ async fn every_group_comes_after_the_first_one() {
     for group in 0..GROUPS {
         cluster.propose(group, "before").await;
     }
-    // Two more come: they get their votes together.
+    // Two learners join and are promoted together.
     for id in [4, 5] {
         let new = Seat::new(id, cluster.seats[0].dir.with_file_name(format!("node{id}"))).await;
         let address = PeerAddress {
@@ -61,7 +61,7 @@ async fn every_group_comes_after_the_first_one() {
     cluster.applied(1, 2).await;
     cluster.assert_equal(1);
 
-    // Whoever leads can go, too.
+    // The leader can be removed too.
     let leader = cluster.leader(0).await;
     let gone = cluster.seats[leader].id;
     let removed = cluster.node(leader).consensus.clone();
@@ -87,7 +87,7 @@ async fn every_group_comes_after_the_first_one() {
     cluster.kill_all().await;
 }
 
-/// Else its vote would be missed there for ever: it ends as soon as it hears that it is gone.
+/// A node exits as soon as it learns of its removal, so no group may still need its vote.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_is_removed_is_missed_by_no_group() {
     let mut cluster = Cluster::running(2).await;

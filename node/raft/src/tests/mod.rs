@@ -1,4 +1,4 @@
-//! Consensus as a whole, over real sockets and disks: a cluster of nodes in this process.
+//! Tests of a whole cluster in one process, over real sockets and disks.
 
 mod backfill;
 mod cluster;
@@ -36,7 +36,7 @@ use tonic::Status;
 use super::*;
 use roomcast_core::ids::{GroupId, NodeId};
 
-/// Longest wait for anything; far more than any of it takes.
+/// The timeout for every wait; far longer than any of them takes.
 pub(super) const LIMIT: Duration = Duration::from_secs(30);
 
 /// A command that a state cannot apply.
@@ -53,7 +53,7 @@ pub(super) struct Memory {
     pub(super) restored: Mutex<u32>,
     /// How long it takes to restore one.
     pub(super) restore_takes: Mutex<Duration>,
-    /// Whether it has ever begun to.
+    /// Whether a restore has ever started.
     pub(super) restore_began: Mutex<bool>,
 }
 
@@ -120,7 +120,7 @@ impl FrozenState for Frozen {
     }
 }
 
-/// Answers renewals only.
+/// A peer handler that responds only to lease renewals.
 pub(super) struct Echo;
 
 #[async_trait]
@@ -167,13 +167,13 @@ pub(super) struct Node {
     pub(super) fatal: Arc<Mutex<Vec<String>>>,
 }
 
-/// What a node is started with.
+/// The id, directory and address of a node, which outlive its restarts.
 #[derive(Clone)]
 pub(super) struct Seat {
     pub(super) id: NodeId,
     pub(super) dir: PathBuf,
     pub(super) address: String,
-    /// How fast it sends in bulk, bytes per second.
+    /// The rate limit for bulk transfers, in bytes per second.
     pub(super) bulk_rate: u64,
     /// What its node waits for while it starts.
     pub(super) waits: Waits,
@@ -183,8 +183,8 @@ pub(super) struct Seat {
 
 impl Seat {
     pub(super) async fn new(id: NodeId, dir: PathBuf) -> Self {
-        // A loopback address of its own: nodes keep calling a dead member, and another test's node
-        // on that port would take the calls for its own cluster's.
+        // Each node gets its own loopback address. Peers keep calling a dead member, and another
+        // test's node on that port would mistake the calls for its own cluster's.
         static SEATS: AtomicU16 = AtomicU16::new(1);
         let [high, low] = SEATS.fetch_add(1, Ordering::Relaxed).to_be_bytes();
         let own = (Ipv4Addr::new(127, 1, high, low), 0);
@@ -217,7 +217,7 @@ impl Seat {
     }
 }
 
-/// A cluster of nodes in this process; their directories go with it.
+/// A cluster in this process. Dropping it deletes its directories.
 pub(super) struct Cluster {
     pub(super) seats: Vec<Seat>,
     pub(super) nodes: Vec<Option<Node>>,
@@ -276,7 +276,7 @@ pub(super) async fn start(
 }
 
 impl Cluster {
-    /// Seats 1 to `count`, nobody started.
+    /// Prepares nodes 1 to `count` without starting them.
     pub(super) async fn seats(count: u64) -> Self {
         let root = tempfile::tempdir().unwrap();
         let mut seats = Vec::new();
@@ -331,7 +331,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Stops a node without any word to the others.
+    /// Stops a node without notifying the others.
     pub(super) async fn kill(&mut self, place: usize) {
         if let Some(node) = self.nodes[place].take() {
             node.consensus.shutdown().await;
@@ -353,7 +353,7 @@ impl Cluster {
         self.nodes.iter().flatten()
     }
 
-    /// The place of the node that leads a group, once one does.
+    /// Waits for a group's leader, and returns its index in `nodes`.
     pub(super) async fn leader(&self, group: GroupId) -> usize {
         let mut leader = None;
         until("a leader", || {
@@ -367,8 +367,8 @@ impl Cluster {
         leader.expect("waited for")
     }
 
-    /// The same, and no other node that runs now stands for election there any more: a busy
-    /// machine does not move the leadership, which could lose what was accepted.
+    /// Like `leader`, and disables elections on the other running nodes. Otherwise a busy machine
+    /// could change the leader and lose accepted proposals.
     pub(super) async fn lasting_leader(&self, group: GroupId) -> usize {
         let leader = self.leader(group).await;
         for (place, node) in self.nodes.iter().enumerate() {
@@ -380,7 +380,7 @@ impl Cluster {
         leader
     }
 
-    /// Makes a node lead a group. A leader ignores the request until it has heard of that node.
+    /// Makes a node lead a group. A leader ignores the request until it has heard from that node.
     pub(super) async fn hand_over(&self, group: GroupId, place: usize) {
         let (deadline, to) = (Instant::now() + LIMIT, self.seats[place].id);
         let leads = || self.node(place).consensus.status(group).leading;
@@ -397,7 +397,7 @@ impl Cluster {
         }
     }
 
-    /// Proposes at the leader, whoever it is, until it is accepted.
+    /// Proposes at the current leader until the proposal is accepted.
     pub(super) async fn propose(&self, group: GroupId, command: &str) {
         let deadline = Instant::now() + LIMIT;
         loop {
@@ -435,7 +435,7 @@ impl Cluster {
     }
 }
 
-/// Waits until something holds, for a bounded time.
+/// Waits for a condition, up to `LIMIT`.
 pub(super) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + LIMIT;
     while !holds() {

@@ -1,9 +1,9 @@
-//! Data directories that were made without a node, and read without one.
+//! Creating and reading data directories without a running node.
 
 use super::*;
 use crate::offline::{Founded, NewDirectory, OfflineError, Reserved, StoppedNode};
 
-/// The last entry of the state that a cluster is founded with, and the first ones in it.
+/// The last index of the state that the cluster starts with.
 const LAST: u64 = 9;
 const FIRST: [(u64, &str); 2] = [(3, "first"), (7, "second")];
 
@@ -52,7 +52,7 @@ async fn nodes_that_are_founded_with_a_state_go_on_from_it_and_have_its_history(
     }
     cluster.kill_all().await;
 
-    // What is read without the node is what the node had.
+    // The offline view matches what the node had.
     let stopped = StoppedNode::open(&cluster.seats[0].dir).unwrap();
     let (end, state) = stopped.snapshot(0).unwrap().unwrap();
     assert_eq!((end.index, state.is_empty()), (LAST, false));
@@ -75,7 +75,7 @@ async fn no_node_starts_on_half_a_directory_and_none_is_made_over_data() {
     let unfinished = directory(&cluster, 0).unwrap();
     let refused = cluster.start_one(0).await.unwrap_err();
     assert!(matches!(refused, StartError::Locked(_)), "{refused}");
-    // As a crash leaves it.
+    // Simulate a crash.
     std::fs::create_dir_all(dir.join("log")).unwrap();
     std::fs::copy(
         dir.join("unfinished/log/log-0000000000"),

@@ -1,4 +1,4 @@
-//! Disks that went back, were copied, or lost the end of their log: no acknowledged entry goes.
+//! No acknowledged entry is lost when a disk is rolled back, copied, or loses its log's tail.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -16,7 +16,7 @@ use super::super::types::{Content, LogEntry, log_id};
 use super::{Cluster, GROUPS, Seat, config, start, until};
 use roomcast_core::ids::GroupId;
 
-/// Copies a directory as `cp -a` does; what a running node takes away meanwhile is left out.
+/// Copies a directory like `cp -a`. Files that a running node deletes meanwhile are skipped.
 fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
@@ -46,8 +46,8 @@ fn put_back(cluster: &Cluster, place: usize, from: &Path) {
     copy(from, dir);
 }
 
-/// Makes a copied directory look as if the whole file system had been put back: its files have the
-/// inodes and births that they had.
+/// Makes a copy look like a rollback of the whole file system, which keeps inodes and creation
+/// times.
 fn disguise(dir: &Path) {
     let path = dir.join("life.json");
     let file = fs::metadata(&path).unwrap();
@@ -70,8 +70,8 @@ enum Step {
     ThirdStopped,
 }
 
-/// Nodes 1 and 2 acknowledge while node 3 is away and end, and node 2 comes back on an older copy,
-/// beside node 3.
+/// Nodes 1 and 2 acknowledge entries while node 3 is down, and then stop. Node 2 restarts from an
+/// older copy, together with node 3.
 async fn two_comes_back_old(order: [Step; 3], is_disguised: bool) {
     let mut cluster = Cluster::running(3).await;
     cluster.propose(0, "before").await;
@@ -116,7 +116,7 @@ async fn two_comes_back_old(order: [Step; 3], is_disguised: bool) {
     assert_eq!(cluster.node(1).states[0].texts()[1], "paid 1");
     let healed = || cluster.node(1).consensus.doubt().is_none();
     until("it is as good as the others", healed).await;
-    // Now its vote is wanted.
+    // Now its vote is needed.
     cluster.kill(2).await;
     cluster.propose(0, "with its vote").await;
     cluster.applied(0, 6).await;
@@ -169,7 +169,7 @@ async fn a_copy_that_was_put_over_the_same_files_loses_nothing() {
     cluster.kill_all().await;
 }
 
-/// No file tells then, but the third node has seen the restart.
+/// No file shows the rollback, but the third node has seen the restart.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_volume_that_was_put_back_is_told_by_a_node_that_remembers() {
     use Step::{Copied, Restarted, ThirdStopped};
@@ -235,7 +235,7 @@ async fn a_sole_voter_that_ran_from_an_old_disk_stops_and_removes_no_node() {
 
     put_back(&cluster, 0, &old);
     disguise(&cluster.seats[0].dir);
-    // Each start raises its life's number, until the others no longer recognise the old disk.
+    // Each start raises the generation, until the others no longer recognise the old disk.
     for _ in 0..8 {
         cluster.kill(0).await;
         let node = start(&cluster.seats[0], alone.clone(), cluster.timings).await;
@@ -259,7 +259,7 @@ async fn a_sole_voter_that_ran_from_an_old_disk_stops_and_removes_no_node() {
     cluster.kill_all().await;
 }
 
-/// The only backup there is; one of the copies is older than the others.
+/// The copies are the only backup, and one of them is older than the others.
 #[tokio::test(flavor = "multi_thread")]
 async fn copies_of_all_disks_start_together() {
     for count in [1, 2, 3] {
@@ -292,8 +292,8 @@ async fn copies_of_all_disks_start_together() {
     }
 }
 
-/// Puts an entry at the end of a stopped node's log that no other node has: so does a leader that
-/// is killed while it writes.
+/// Appends an entry that no other node has to a stopped node's log, as if the node had been killed
+/// while leading.
 async fn leave_tail(cluster: &Cluster, place: usize, group: GroupId) {
     let seat = &cluster.seats[place];
     let config = config(
@@ -314,7 +314,7 @@ async fn leave_tail(cluster: &Cluster, place: usize, group: GroupId) {
     wal.close();
 }
 
-/// Nobody has everything of all groups until somebody leads one of them.
+/// No node can catch up in all groups until one of the groups has a leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn copies_start_together_though_each_is_the_furthest_in_another_group() {
     let mut cluster = Cluster::running(3).await;
@@ -361,13 +361,13 @@ fn newest_segment(dir: &Path) -> (fs::File, u64) {
     (file, end + 1)
 }
 
-/// Writes something behind the last frame, as a process leaves it that is killed while it writes.
+/// Leaves a torn write after the last frame.
 fn tear(dir: &Path) {
     let (file, end) = newest_segment(dir);
     file.write_at(b"torn", end + 64).unwrap();
 }
 
-/// Takes away what was durable at the end, and what attests it.
+/// Removes the durable tail of the log, and the record that attests it.
 fn lose_end(dir: &Path) {
     let (file, end) = newest_segment(dir);
     file.write_at(&[0; 200], end - 200).unwrap();

@@ -1,4 +1,4 @@
-//! A leader that is cut off, and comes back.
+//! A leader is partitioned and then rejoins.
 
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ async fn a_leader_that_is_cut_off_refuses_and_comes_back_as_a_follower() {
         "it deposed nobody: {status:?}"
     );
 
-    // Again: now a connection that was in use is dead when the links come back.
+    // This time, a connection that was in use is dead when the links are restored.
     links.cut(old, true);
     for i in 0..10 {
         cluster.propose(0, &format!("again{i}")).await;

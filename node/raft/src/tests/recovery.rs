@@ -1,4 +1,4 @@
-//! Nodes that come back: from their disk, or by a snapshot.
+//! Nodes that restart and catch up from their disk or from a snapshot.
 
 use bytes::Bytes;
 
@@ -88,7 +88,8 @@ async fn a_follower_behind_a_purged_log_gets_a_snapshot_and_asks_others_for_what
         cluster.propose(0, &format!("{i}{large}")).await;
     }
     cluster.applied(0, 101).await;
-    // The leader keeps nothing, the third node some; whoever leads, it has to send its snapshot.
+    // The leader retains no entries and the third node only some, so any leader must send a
+    // snapshot.
     let leader = cluster.leader(0).await;
     let third = 3 - behind - leader;
     let some = cluster.node(third).states[0].commands.lock()[20].0;
@@ -107,7 +108,7 @@ async fn a_follower_behind_a_purged_log_gets_a_snapshot_and_asks_others_for_what
     assert_ne!(*node.states[0].restored.lock(), 0);
     let wanted: Vec<(u64, Bytes)> = node.states[0].commands.lock()[40..60].to_vec();
     let indexes: Vec<u64> = wanted.iter().map(|(index, _)| *index).collect();
-    // The state is restored a moment before the log is told to begin behind it.
+    // The state is restored a moment before the log is purged.
     let begins = || node.consensus.status(0).first > indexes[19];
     until("its log begins behind the snapshot", begins).await;
     let hole = node.consensus.read(0, &indexes).await.unwrap_err();
@@ -135,7 +136,7 @@ async fn a_state_machine_that_panics_ends_the_node() {
         .await
         .unwrap();
     until("the failure is reported", || {
-        // The next proposal needs the worker that is gone.
+        // The next proposal needs the worker that has panicked.
         let consensus = cluster.node(0).consensus.clone();
         tokio::spawn(async move { consensus.propose(0, Bytes::from_static(b"next")).await.ok() });
         !cluster.node(0).fatal.lock().is_empty()

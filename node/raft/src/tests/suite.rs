@@ -1,4 +1,4 @@
-//! openraft's own tests of a log store and a state machine, on ours.
+//! Runs openraft's test suite against this log store and state machine.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::wal::{self, Wal};
 
 struct Builder;
 
-/// Kept while a case runs: the writer ends with it, then the directory goes.
+/// Lives as long as a test case. Dropping it stops the writer and then deletes the directory.
 struct Log {
     _wal: Wal,
     _dir: TempDir,

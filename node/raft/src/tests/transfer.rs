@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::link::linked;
 use super::{Cluster, LIMIT, until};
 
-/// A node is behind what the others keep of a group's log; it is not running. Returns its place.
+/// Stops a node and purges entries that it lacks on the others. Returns the node's index.
 pub(super) async fn left_behind(
     cluster: &mut Cluster,
     commands: usize,
@@ -35,8 +35,8 @@ pub(super) async fn left_behind(
     behind
 }
 
-/// Without going on where it broke, a transfer would never end here: no connection carries a third
-/// of it. And a newer snapshot must not begin it anew, nor take the log that follows it.
+/// No connection carries a third of the snapshot, so the transfer must resume. A newer snapshot
+/// must neither restart it nor purge the log after it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_arrives_over_connections_none_of_which_carries_it() {
     let (mut cluster, links, mut tasks) = linked().await;
@@ -65,13 +65,13 @@ async fn a_snapshot_arrives_over_connections_none_of_which_carries_it() {
     assert_eq!(*cluster.node(behind).states[0].restored.lock(), 1);
     assert!(meanwhile > 0, "no newer snapshot came meanwhile");
     let sent = cluster.node(leader).consensus.bulk_bytes() - before;
-    // What was on its way when a connection broke is sent again.
+    // Chunks that were in flight when a connection broke are sent again.
     assert!((6_000_000..12_000_000).contains(&sent), "{sent} bytes sent");
     cluster.kill_all().await;
     tasks.shutdown().await;
 }
 
-/// A slow transfer takes its time: what limits it is that something moves, not how long it takes.
+/// A slow transfer has no overall timeout as long as it makes progress.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_keeps_to_the_rate_and_no_timeout_cuts_it() {
     let mut cluster = Cluster::seats(3).await;

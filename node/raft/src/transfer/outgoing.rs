@@ -269,14 +269,15 @@ mod tests {
         assert_eq!(state(), (Some(5), 5));
         assert_eq!(sendings.hold(4, &none), 4);
 
-        // Attempts alone hold nothing for ever: the receiver may be gone.
+        // Attempts without progress do not retain the log forever, because the receiver may be
+        // down.
         tokio::time::advance(SNAPSHOT_HOLD / 2).await;
         sendings.moved(2, 1);
         sendings.began(3, &older);
         tokio::time::advance(SNAPSHOT_HOLD / 2).await;
         assert_eq!(state(), (Some(7), 7));
 
-        // Who has installed it needs the log behind it, as long as it takes that.
+        // After the install, the receiver needs the following log for as long as it makes progress.
         sendings.installed(2);
         assert_eq!(state(), (None, 7));
         for matched in [20, 40, 60] {
