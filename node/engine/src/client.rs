@@ -1,7 +1,9 @@
-//! Which kind of client opens a session, as far as its handshake tells. Some make nothing of what
-//! others need: an event's offset is one argument too many for Python's handlers and turns values
-//! into lists in Flutter, and only JavaScript's client resumes with it. Judged once, at the door;
-//! `docs/clients.md` has the table, and what each library does.
+//! Detects the client library from the Engine.IO handshake.
+//!
+//! The library decides whether events may carry an offset. Only the JavaScript client and
+//! `roomcast-client` use the offset to recover. It is an unexpected argument for Python handlers,
+//! and it turns values into lists in Flutter. Detection runs once, during the handshake.
+//! `docs/clients.md` describes how each library behaves.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -15,25 +17,25 @@ use roomcast_proto::socketio::Limits;
 
 use super::handler::Handshake;
 
-/// How far the clock of a client that stamps its requests with it may be off.
+/// Allowed clock skew for a client that uses its clock as the `t` parameter.
 const CLOCK_SLACK: Duration = Duration::from_secs(3600);
-/// The parameter with which a client says that it knows this server: offsets, and codes of closes.
+/// The query parameter with which a client opts in to offsets and Roomcast's close codes.
 const KNOWS: (&str, &str) = ("roomcast", "1");
-/// The order in which `tungstenite` writes them; from .NET 7 on the last two change places.
+/// The order in which `tungstenite` writes these headers. .NET 7 and later swap the last two.
 static BARE_ORDER: [HeaderName; 3] = [HOST, SEC_WEBSOCKET_VERSION, SEC_WEBSOCKET_KEY];
 
-/// A row of the table. Its number travels between nodes.
+/// The client library detected from a handshake. The discriminant is sent between nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[repr(u8)]
 pub enum ClientKind {
-    /// A client that nobody judges: its session was not opened at a client port, or by an older
-    /// node, or offsets are for all.
+    /// Not detected: the session was not opened on a client port, it was opened by an older node,
+    /// or offsets are enabled for all clients.
     #[default]
     Unjudged = 0,
-    /// A client that says `roomcast=1`, as our own does.
+    /// A client that sends `roomcast=1`, as `roomcast-client` does.
     Roomcast = 1,
-    /// A client whose `User-Agent` names a library that does not resume: those of Python, Dart,
-    /// C++, Go, PHP and Arduino, and k6.
+    /// The `User-Agent` names a library without session recovery: Python, Dart, C++, Go, PHP,
+    /// Arduino or k6.
     Library = 2,
     /// JavaScript on polling: `EIO`, `transport` and a random `t`, in that order
     /// (engine.io-client, `transports/polling.ts`, `uri`).
@@ -42,28 +44,28 @@ pub enum ClientKind {
     ScriptPollingDigits = 4,
     /// Any other handshake on polling.
     OtherPolling = 5,
-    /// JavaScript in a browser that begins with a WebSocket: `EIO` before `transport`, no `t` or a
-    /// random one (`transports/websocket.ts`, `uri`), `Origin`, and `Mozilla/…` or, in a web view
-    /// with a name of its own, the extension that browsers offer.
+    /// JavaScript in a browser, starting on WebSocket. `EIO` precedes `transport`, `t` is absent or
+    /// random (`transports/websocket.ts`, `uri`), and `Origin` is set. The `User-Agent` starts with
+    /// `Mozilla/`, or a web view with a custom name offers the browsers' compression extension.
     Browser = 6,
-    /// JavaScript in React Native that begins with a WebSocket: as in a browser, but with
-    /// `okhttp/…` or no `User-Agent`.
+    /// JavaScript in React Native, starting on WebSocket. Like a browser, but the `User-Agent` is
+    /// `okhttp/…` or absent.
     ReactNative = 7,
-    /// JavaScript in Node: no `Origin`, but the extension that the package `ws` offers. Dart offers
-    /// the same, and sends `Cache-Control` (`websocket_impl.dart`, `connect`).
+    /// JavaScript in Node.js: no `Origin`, and the extension that the `ws` package offers. Dart
+    /// offers the same extension but also sends `Cache-Control` (`websocket_impl.dart`, `connect`).
     Node = 8,
     /// Any other client.
     Other = 9,
-    /// Dart's client, which gives itself away by a CONNECT with `"offset":null`
-    /// (socket.io-client-dart, `socket.dart`, `onopen`); in a browser it looks like JavaScript's.
+    /// The Dart client, detected by a CONNECT with `"offset":null` (socket.io-client-dart,
+    /// `socket.dart`, `onopen`). In a browser its handshake looks like JavaScript's.
     Dart = 10,
-    /// A WebSocket that says nothing of its client: `roomcast-client` of the first release, which
-    /// resumes. Clients of Unity and .NET 5 and 6 look the same, and pass over one argument more.
+    /// A WebSocket handshake without identifying headers: the first release of `roomcast-client`,
+    /// which supports recovery. Unity and .NET 5 and 6 look the same and ignore the extra argument.
     Bare = 11,
 }
 
 impl ClientKind {
-    /// All of them, by their numbers.
+    /// All kinds, indexed by discriminant.
     pub const ALL: [Self; 12] = [
         Self::Unjudged,
         Self::Roomcast,
@@ -79,14 +81,14 @@ impl ClientKind {
         Self::Bare,
     ];
 
-    /// The kind of this number; what a newer node made of it is nobody's here.
+    /// Returns the kind with this discriminant, or `Unjudged` for one that only a newer node knows.
     #[must_use]
     pub fn numbered(number: u32) -> Self {
         let number = usize::try_from(number).unwrap_or(usize::MAX);
         Self::ALL.get(number).copied().unwrap_or_default()
     }
 
-    /// Whether its client resumes with offsets, and its handlers do not mind them.
+    /// Whether events for this client carry offsets.
     #[must_use]
     pub const fn uses_offsets(self) -> bool {
         match self {
@@ -102,24 +104,24 @@ impl ClientKind {
         }
     }
 
-    /// Whether its client wants to hear why a connection ends that it should open again. For others
-    /// a polite close is worse than none: see [`super::CloseReason::passes`].
+    /// Whether the client wants a close code for temporary failures. For other clients a clean
+    /// close is worse than a broken connection: see [`super::CloseReason::passes`].
     #[must_use]
     pub const fn takes_codes(self) -> bool {
         matches!(self, Self::Roomcast)
     }
 
-    /// How many attachments its client can be expected to take in one packet.
+    /// Maximum number of attachments that the client is expected to accept in one packet.
     pub const fn attachments_max(self) -> usize {
         match self {
             Self::Roomcast | Self::Bare => Limits::CLIENT.attachments_max,
-            // The libraries of JavaScript and Python have one parser for both ends.
+            // The JavaScript and Python libraries use the same parser in client and server.
             _ => Limits::SERVER.attachments_max,
         }
     }
 
-    /// What it is when it sends a PONG before anything else: rust_socketio does, which looks like
-    /// [`ClientKind::Bare`] and loses binary events that carry an offset.
+    /// Refines the kind of a client whose first packet is a PONG. rust_socketio does this. It looks
+    /// like [`ClientKind::Bare`] but loses binary events that carry an offset.
     pub(super) const fn beginning_with_pong(self) -> Self {
         match self {
             Self::Bare => Self::Other,
@@ -127,7 +129,7 @@ impl ClientKind {
         }
     }
 
-    /// A word for logs and metric labels.
+    /// The name used in logs and metric labels.
     #[must_use]
     pub const fn label(self) -> &'static str {
         match self {
@@ -146,7 +148,7 @@ impl ClientKind {
         }
     }
 
-    /// Judges a handshake; `query` is the part of its URL behind `?`, as it came.
+    /// Detects the kind from a handshake request. `query` is the raw query string.
     pub fn judge(query: &str, headers: &HeaderMap, transport: Transport, now: SystemTime) -> Self {
         let agent = text(headers, USER_AGENT).unwrap_or_default();
         if query
@@ -165,14 +167,14 @@ impl ClientKind {
     }
 }
 
-/// A client that opens a session: a [`Handshake`], or one that was judged.
+/// A client that is opening a session: its [`Handshake`] and its detected kind.
 #[derive(Debug)]
 pub struct Newcomer {
     pub(crate) handshake: Handshake,
     pub(crate) kind: ClientKind,
 }
 
-/// Of a client that is judged by nothing but what it says itself.
+/// Skips detection and only honours `roomcast=1`.
 impl From<Handshake> for Newcomer {
     fn from(handshake: Handshake) -> Self {
         let kind = match handshake.query(KNOWS.0) {
@@ -187,8 +189,8 @@ fn text(headers: &HeaderMap, name: http::HeaderName) -> Option<&str> {
     headers.get(name)?.to_str().ok()
 }
 
-/// What the `User-Agent` of libraries begins with, whatever the case: aiohttp writes `Python/`,
-/// requests `python-requests/`.
+/// Whether the `User-Agent` starts with the name of a known library. Case is ignored: aiohttp sends
+/// `Python/`, and requests sends `python-requests/`.
 fn is_library(agent: &str) -> bool {
     const BEGINNINGS: [&str; 8] = [
         "python",
@@ -226,7 +228,7 @@ fn polling(query: &str, agent: &str, now: SystemTime) -> ClientKind {
 
 fn websocket(query: &str, agent: &str, headers: &HeaderMap, now: SystemTime) -> ClientKind {
     let in_order = behind(query, "EIO=4&transport=websocket").is_some();
-    // With `timestampRequests`, JavaScript stamps this request as it does its polling.
+    // With `timestampRequests`, JavaScript adds `t` to this request as it does when polling.
     let stamp = behind(query, "EIO=4&transport=websocket&t=");
     if !in_order || stamp.is_some_and(|stamp| !is_random(stamp, now)) {
         return ClientKind::Other;
@@ -247,22 +249,22 @@ fn websocket(query: &str, agent: &str, headers: &HeaderMap, now: SystemTime) -> 
     }
 }
 
-/// What stands behind these parameters, up to the next one.
+/// Returns the text between `parameters` and the next `&`.
 fn behind<'a>(query: &'a str, parameters: &str) -> Option<&'a str> {
     let starts = query.match_indices(parameters).map(|(at, _)| at);
     let mut starts = starts.filter(|&at| at == 0 || query.as_bytes()[at - 1] == b'&');
     let rest = &query[starts.next()? + parameters.len()..];
     let value = rest.split('&').next().unwrap_or_default();
-    // A whole parameter: `transport=websocketX` is none.
+    // Match whole parameters only: `transport=websocketX` does not count.
     (parameters.ends_with('=') || value.is_empty()).then_some(value)
 }
 
-/// Neither a number nor a clock.
+/// Whether `stamp` is neither a decimal number nor a timestamp.
 fn is_random(stamp: &str, now: SystemTime) -> bool {
     stamp.bytes().any(|byte| !byte.is_ascii_digit()) && !is_clock(stamp, now)
 }
 
-/// The clock in base 36, as Dart's older client stamps its requests.
+/// Whether `stamp` is the current time in base 36, as older Dart clients send it.
 fn is_clock(stamp: &str, now: SystemTime) -> bool {
     let Ok(millis) = u64::from_str_radix(stamp, 36) else {
         return false;
@@ -271,7 +273,7 @@ fn is_clock(stamp: &str, now: SystemTime) -> bool {
     now.abs_diff(Duration::from_millis(millis)) <= CLOCK_SLACK
 }
 
-/// As the package `ws` does when it is not told otherwise; OkHttp leaves the window out.
+/// Whether the request has the default offer of the `ws` package. OkHttp omits the window bits.
 fn offers_compression(headers: &HeaderMap) -> bool {
     let offer = text(headers, SEC_WEBSOCKET_EXTENSIONS);
     offer == Some("permessage-deflate; client_max_window_bits")

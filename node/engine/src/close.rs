@@ -1,23 +1,23 @@
-//! Why a session ends, and what each side is told about it: the only place that knows the WebSocket
-//! close codes and the words of Socket.IO's server-side `disconnect` event.
+//! Reasons for closing a session, with their WebSocket close codes and their texts for Socket.IO's
+//! server-side `disconnect` event.
 
 /// Why an Engine.IO session ended. The first reason given wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum CloseReason {
     /// The client closed: an Engine.IO `1` packet or a WebSocket close frame.
     ClientClosed,
-    /// The connection ended without a goodbye.
+    /// The connection ended without a close packet or close frame.
     TransportClosed,
     /// Reading or writing the connection failed.
     TransportError,
     /// No PONG within the ping timeout.
     PingTimeout,
-    /// The client broke a protocol: WebSocket or Engine.IO.
+    /// The client violated the WebSocket or Engine.IO protocol.
     ParseError,
-    /// The client broke the protocol that its messages carry: a malformed packet, or one that has
-    /// no business there. (The reference calls both a "forced close".)
+    /// The client violated the upper-layer protocol with a malformed or unexpected packet. The
+    /// Node.js server reports both as "forced close".
     Violation,
-    /// A text message of the client was not UTF-8, for which WebSocket has a code of its own.
+    /// A text message from the client was not valid UTF-8, which has its own WebSocket close code.
     NotUtf8,
     /// A message was larger than `maxPayload`.
     TooLarge,
@@ -27,19 +27,19 @@ pub enum CloseReason {
     ServerClosed,
     /// The node is shutting down; the session can resume elsewhere.
     Draining,
-    /// The client did not keep up with what it is owed; it resumes from the log.
+    /// The client did not keep up with its pending events. It recovers them from the log.
     SlowConsumer,
     /// A newer socket owns the session, or this node was detached from it.
     Fenced,
-    /// The node cannot reach a majority; clients should go where it is.
+    /// The node cannot reach a quorum. Clients should reconnect to a node that can.
     NoQuorum,
     /// The node is out of some resource.
     Overloaded,
-    /// The client's token ran out.
+    /// The client's token expired.
     TokenExpired,
     /// The client's token was revoked.
     TokenRevoked,
-    /// The session goes on at another node; its client notices nothing.
+    /// The session moved to another node, unnoticed by the client.
     Moved,
 }
 
@@ -66,8 +66,9 @@ impl CloseReason {
         Self::Moved,
     ];
 
-    /// The WebSocket close code and word. Codes from 4000 are ours (docs/design.md, "How
-    /// connections end"). Clients get those of [`CloseReason::passes`] only when they ask for them.
+    /// Returns the WebSocket close code and reason. Codes from 4000 are specific to Roomcast
+    /// (docs/design.md, "How connections end"). When [`CloseReason::passes`] is true, only clients
+    /// that opted in receive the code.
     #[must_use]
     pub const fn websocket(self) -> (u16, &'static str) {
         match self {
@@ -89,7 +90,7 @@ impl CloseReason {
         }
     }
 
-    /// The reason handed to Socket.IO disconnect handlers, in the words of the reference server.
+    /// The reason passed to Socket.IO disconnect handlers, worded as in the Node.js server.
     #[must_use]
     pub const fn disconnect_reason(self) -> &'static str {
         match self {
@@ -112,7 +113,7 @@ impl CloseReason {
         }
     }
 
-    /// A word for logs and metric labels.
+    /// The name used in logs and metric labels.
     #[must_use]
     pub const fn label(self) -> &'static str {
         match self {
@@ -137,8 +138,8 @@ impl CloseReason {
         }
     }
 
-    /// Whether what already waits in the outbox is still written. Not for a peer that is gone, left
-    /// or does not read: it would only delay the end.
+    /// Whether the outbox is flushed before closing. Flushing to a client that is gone or does not
+    /// read would only delay the close.
     #[must_use]
     pub(crate) const fn flushes(self) -> bool {
         !matches!(
@@ -152,7 +153,7 @@ impl CloseReason {
         )
     }
 
-    /// Whether the peer can still be told: a broken connection cannot carry a close frame.
+    /// Whether the connection can still carry a close frame.
     #[must_use]
     pub(crate) const fn says_goodbye(self) -> bool {
         !matches!(
@@ -161,11 +162,12 @@ impl CloseReason {
         )
     }
 
-    /// Whether the trouble passes by itself, so that the client should come again at once. Such an
-    /// end is a broken connection to clients that do not ask for more: TCP ends without a close
-    /// frame, a GET that waits gets a 400 instead of the packet `1`. After a polite close Java's
-    /// client is deaf until the ping timeout, .NET's for ever, and C++'s, Python's and Rust's may
-    /// take it for final.
+    /// Whether the failure is temporary, so that the client should reconnect immediately.
+    ///
+    /// Unless the client opted in to close codes, such a close looks like a broken connection: TCP
+    /// ends without a close frame, and a pending GET receives a 400 instead of packet `1`. After a
+    /// clean close, the Java client stalls until the ping timeout and the .NET client stalls
+    /// forever. The C++, Python and Rust clients may treat a clean close as final.
     #[must_use]
     pub const fn passes(self) -> bool {
         matches!(
@@ -182,7 +184,7 @@ impl CloseReason {
         )
     }
 
-    /// Place in [`CloseReason::ALL`].
+    /// Index into [`CloseReason::ALL`].
     #[must_use]
     pub(crate) const fn index(self) -> usize {
         self as usize

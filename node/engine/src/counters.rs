@@ -1,37 +1,27 @@
-//! Counts of the engine, kept as plain atomics; the floor that serves metrics reads them.
+//! Engine statistics as plain atomics, which the metrics endpoint reads.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::close::CloseReason;
 
-/// What all sessions of a node did. Only grows; what is open now is opened minus closed.
+/// Monotonic counters for all sessions of a node. [`CounterValues`] describes each one.
 #[derive(Debug, Default)]
 pub struct Counters {
-    /// Sessions opened.
     opened: AtomicU64,
-    /// Sessions closed, by place in [`CloseReason::ALL`].
+    /// Indexed like [`CloseReason::ALL`].
     closed: [AtomicU64; CloseReason::ALL.len()],
-    /// Messages received.
     messages_in: AtomicU64,
-    /// Bytes of messages received.
     bytes_in: AtomicU64,
-    /// Messages written completely.
     frames_out: AtomicU64,
-    /// Bytes of messages written.
     bytes_out: AtomicU64,
-    /// Vectored writes: frames divided by writes is how well writing coalesces.
     writes: AtomicU64,
-    /// Pushes refused because an outbox was full.
     outbox_full: AtomicU64,
-    /// Handshakes refused for now (503).
     refused: AtomicU64,
-    /// Handshakes refused for good (400, 403).
     bad_handshakes: AtomicU64,
-    /// Connections refused at the connection limit.
     connections_refused: AtomicU64,
 }
 
-/// [`Counters`] at one moment.
+/// A snapshot of [`Counters`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct CounterValues {
     /// Sessions opened.
@@ -46,15 +36,15 @@ pub struct CounterValues {
     pub frames_out: u64,
     /// Bytes of messages written.
     pub bytes_out: u64,
-    /// Vectored writes.
+    /// Vectored writes. `frames_out / writes` shows how well writes are coalesced.
     pub writes: u64,
-    /// Pushes refused because an outbox was full.
+    /// Pushes rejected because an outbox was full.
     pub outbox_full: u64,
-    /// Handshakes refused for now.
+    /// Handshakes rejected temporarily (429, 503).
     pub refused: u64,
-    /// Handshakes refused for good.
+    /// Handshakes rejected permanently (400, 403).
     pub bad_handshakes: u64,
-    /// Connections refused at the connection limit.
+    /// Connections rejected at the connection limit.
     pub connections_refused: u64,
 }
 
@@ -67,10 +57,10 @@ impl CounterValues {
 }
 
 impl Counters {
-    /// The values now; each is exact, together they are of about one moment.
+    /// Takes a snapshot. Each value is exact, but the values are not read atomically together.
     #[must_use]
     pub fn values(&self) -> CounterValues {
-        // Closed before opened: the difference is then never negative.
+        // Read `closed` before `opened`, so that the difference is never negative.
         let closed = std::array::from_fn(|i| self.closed[i].load(Relaxed));
         CounterValues {
             opened: self.opened.load(Relaxed),

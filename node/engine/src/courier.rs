@@ -1,33 +1,35 @@
-//! Writes what a fan-out has for idle connections, without waking their sessions' tasks.
+//! Writes a fan-out's frames to idle connections without waking their session tasks.
 //!
-//! Most frames are for a connection that has nothing else to write and takes them at once. Its task
-//! would be fetched from memory, and look at its timers and its reading half, for this one write.
-//! So a task that waits lends its connection to the outbox, and a courier writes for several
-//! sessions in a row. What a connection does not take at once is left to its task.
+//! Most frames go to a connection that has nothing else queued and accepts them immediately. Waking
+//! the session task for that one write would load it into the cache and poll its timers and its
+//! read half. Instead, an idle task lends its connection to the outbox, and one batch writer task
+//! writes to several sessions in a row. Anything that a connection does not accept immediately is
+//! left to the session task.
 //!
-//! Couriers leave when the [`Gathering`] ends, so all that a connection gets in it is one write.
+//! Batch writers start when the [`Gathering`] is dropped, so each connection receives all frames of
+//! that scope in one write.
 
 use std::cell::RefCell;
 use std::marker::PhantomData;
 
 use super::session::SessionHandle;
 
-/// Sessions of one courier. Each is a task, so the writes of a large room spread over all threads,
-/// and other tasks get their turn in between.
+/// Maximum sessions per batch writer. Each writer is a task, so the writes for a large room spread
+/// over all threads and other tasks can run in between.
 const COURIER_SESSIONS_MAX: usize = 16;
 
 thread_local! {
-    /// Sessions that wait for a courier, while this thread gathers them.
+    /// Sessions that wait for a batch writer. `None` outside a [`Gathering`].
     static GATHERED: RefCell<Option<Vec<SessionHandle>>> = const { RefCell::new(None) };
 }
 
-/// While it lives, what its thread pushes to idle connections waits for its end. It belongs to that
-/// thread, so no task can hold it while it waits.
+/// A guard that defers this thread's writes to idle connections until it is dropped. It is not
+/// `Send`, so a task cannot hold it across an await.
 #[derive(Debug)]
 pub struct Gathering(PhantomData<*const ()>);
 
 impl Gathering {
-    /// On the runtime of the sessions.
+    /// Opens a scope. Must be called on the runtime that runs the sessions.
     pub fn begin() -> Self {
         GATHERED.with_borrow_mut(|gathered| {
             gathered.get_or_insert_default();
@@ -46,7 +48,7 @@ impl Drop for Gathering {
     }
 }
 
-/// An idle connection has something to write: a courier does it, or its task if nobody gathers.
+/// Schedules a write to an idle connection. Outside a [`Gathering`], wakes the session task.
 pub(super) fn call(session: &SessionHandle) {
     GATHERED.with_borrow_mut(|gathered| match gathered {
         Some(sessions) => sessions.push(session.clone()),

@@ -1,4 +1,4 @@
-//! The engine of a node: opens sessions over transports. Owns what all sessions share.
+//! The [`Engine`], which opens sessions and owns the state that they share.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,37 +23,34 @@ use super::websocket::{WebSocketSink, WebSocketSource};
 use roomcast_base::metrics;
 use roomcast_core::ids::{Entropy, NodeId};
 
-/// What all sessions of a node share.
+/// A node's Engine.IO server: opens sessions and owns the state that they share.
 pub struct Engine {
-    /// The node, readable from every sid; 0 before it has an id.
+    /// The node ID that is encoded in every sid. 0 until the node has an ID.
     node: AtomicU64,
-    /// Where sids come from.
+    /// Source of the random part of sids.
     entropy: Entropy,
-    /// Settings of all sessions.
     config: EngineConfig,
-    /// The sessions.
     registry: Arc<Registry>,
-    /// What they did.
     counters: Arc<Counters>,
-    /// The upper floor.
+    /// The upper layer.
     acceptor: Arc<dyn Acceptor>,
-    /// From when the steps of all heartbeats count.
+    /// The common origin of all heartbeat steps.
     began: Instant,
 }
 
-/// An upgraded connection.
+/// A connection that has been upgraded to WebSocket.
 #[derive(Debug)]
 pub struct WebSocketConnection<R, W> {
-    /// Its reading half.
+    /// The read half.
     pub read: R,
-    /// Its writing half.
+    /// The write half.
     pub write: W,
-    /// What arrived behind the handshake and was read with it.
+    /// Bytes that followed the handshake and were read with it.
     pub received: bytes::Bytes,
 }
 
 impl Engine {
-    /// An engine without sessions.
+    /// Creates an engine without sessions.
     #[must_use]
     pub fn new(
         node: NodeId,
@@ -78,19 +75,19 @@ impl Engine {
         &self.registry
     }
 
-    /// What the node's sessions did.
+    /// Statistics of the node's sessions.
     #[must_use]
     pub fn counters(&self) -> &Arc<Counters> {
         &self.counters
     }
 
-    /// The upper floor.
+    /// The upper layer, which admits sessions and provides their handlers.
     #[must_use]
     pub fn acceptor(&self) -> &dyn Acceptor {
         &*self.acceptor
     }
 
-    /// Opens a session over an upgraded connection and runs it to its end.
+    /// Opens a WebSocket session and runs it until it closes.
     pub async fn serve_websocket<R, W>(
         &self,
         connection: WebSocketConnection<R, W>,
@@ -99,13 +96,13 @@ impl Engine {
         R: AsyncRead + Unpin + Send,
         W: AsyncWrite + Unpin + Send,
     {
-        // Couriers are tasks of their own, and cannot have a connection that may be borrowed.
+        // `W` need not be `'static` here, so the sink cannot be shared with batch writer tasks.
         let sink = WebSocketSink::new(connection.write);
         self.open_with((connection.read, connection.received), sink, client.into())
             .await;
     }
 
-    /// The same as a future that keeps nothing of what the opening took.
+    /// Like [`Self::serve_websocket`], but the returned future holds no handshake state.
     pub fn open_websocket<R, W>(
         &self,
         connection: WebSocketConnection<R, W>,
@@ -142,14 +139,14 @@ impl Engine {
         task.run(self.heartbeat())
     }
 
-    /// Opens a session over polling, and the future that runs it to its end. Its first GET brings
+    /// Opens a polling session and returns it with the future that runs it. The first GET returns
     /// the OPEN packet.
     pub fn open_polling<C: Into<Newcomer>>(
         self: &Arc<Self>,
         client: C,
     ) -> (Polling, impl Future<Output = ()> + Send + use<C>) {
         let (handle, handler) = self.open(Transport::Polling, client.into());
-        let polling = Polling::of(handle.clone()).expect("opened on polling");
+        let polling = Polling::of(handle.clone()).expect("a session opened on polling has a link");
         let task = SessionTask {
             source: PollingSource::new(handle.clone()),
             sink: PollingSink::new(handle.clone(), self.max_payload()),
@@ -161,7 +158,7 @@ impl Engine {
         (polling, task.run(self.heartbeat()))
     }
 
-    /// A session as the HTTP side sees it, while it is on polling.
+    /// Looks up a session that is still on polling.
     ///
     /// # Errors
     /// [`RequestError::Unknown`] and [`RequestError::Upgraded`].
@@ -173,8 +170,8 @@ impl Engine {
         }
     }
 
-    /// Moves a session from polling to an upgraded connection, when its client goes through with
-    /// it; else closes the connection. Done with either, not at the session's end.
+    /// Upgrades a polling session to WebSocket if the client confirms, and otherwise closes the
+    /// WebSocket. Returns when the upgrade is decided, not when the session ends.
     pub async fn upgrade_polling<R, W>(
         &self,
         polling: &Polling,
@@ -187,24 +184,24 @@ impl Engine {
         polling.upgrade(connection, max_payload, outbox).await;
     }
 
-    /// The node, as its sids say.
+    /// The node ID that is encoded in this engine's sids.
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.node.load(Ordering::Relaxed)
     }
 
-    /// The node has got its id. Before that it takes no sessions.
+    /// Sets the node ID. The node accepts no sessions before it has one.
     pub fn is_of(&self, node: NodeId) {
         self.node.store(node, Ordering::Relaxed);
     }
 
-    /// Bytes of one payload of a client.
+    /// Maximum size of a client's payload, in bytes.
     #[must_use]
     pub fn max_payload(&self) -> usize {
         self.acceptor.max_payload(self.config.max_payload)
     }
 
-    /// That of a session that opens now.
+    /// Creates the heartbeat for a session that opens now.
     pub(super) fn heartbeat(&self) -> Heartbeat {
         Heartbeat::new(self.began, Instant::now(), &self.config)
     }
@@ -225,17 +222,17 @@ impl Engine {
         handle.set_client(kind);
         metrics::clients(kind.label()).increment(1);
         let (remote, client) = (handshake.remote, kind.label());
-        debug!(?sid, %remote, transport = transport.name(), client, "session opens");
+        debug!(?sid, %remote, transport = transport.name(), client, "session opened");
         handle
             .try_push(&Frames::text(self.open_packet(sid, transport)))
-            .expect("an empty outbox takes any one frame");
+            .expect("an empty outbox accepts a frame of any size");
         self.registry.insert(&handle);
         self.counters.session_opened();
         let handler = self.acceptor.open(handshake, handle.clone());
         (handle, handler)
     }
 
-    /// The first packet of a session. Over WebSocket there is nothing left to upgrade to.
+    /// Builds the OPEN packet. A WebSocket session is offered no upgrades.
     fn open_packet(&self, sid: Sid, transport: Transport) -> bytes::Bytes {
         let upgrades = match transport {
             Transport::Polling => vec![Transport::WebSocket.name().to_owned()],

@@ -1,5 +1,5 @@
-//! What is sent: the Engine.IO packets of one Socket.IO packet, encoded once and shared by every
-//! session that gets them. Never knows who they go to.
+//! Outgoing data: the Engine.IO packets of one Socket.IO packet, encoded once and shared by all
+//! recipients.
 
 use std::sync::Arc;
 
@@ -11,27 +11,28 @@ const TEXT: u8 = 0x81;
 const BINARY: u8 = 0x82;
 const CLOSE: u8 = 0x88;
 const PONG: u8 = 0x8a;
-/// Payload of a control frame at most (RFC 6455, 5.5).
+/// Maximum payload of a control frame (RFC 6455, 5.5).
 const CONTROL_PAYLOAD_MAX: usize = 125;
 
-/// One or more Engine.IO packets that belong together: a text packet and its binary attachments.
-/// The complete WebSocket frames are built at construction; the packets are slices of them, so that
-/// the bytes exist once whatever transport carries them.
+/// An Engine.IO text packet and its binary attachments, ready to send.
+///
+/// The WebSocket frames are built on construction. The packets are slices of those frames, so the
+/// bytes are stored once for both transports.
 #[derive(Debug)]
 pub struct Frames {
     /// Complete frames, back to back.
     websocket: Bytes,
-    /// The Engine.IO text packet, type digit first; empty for a binary message on its own and for a
-    /// control frame of the transport.
+    /// The Engine.IO text packet, starting with its type digit. Empty for a standalone binary
+    /// message and for a WebSocket control frame.
     text: Bytes,
     /// Binary message payloads that follow the text packet.
     attachments: Box<[Bytes]>,
-    /// Heartbeat and transport control: outside the outbox's limits and counters.
+    /// Set for heartbeats and WebSocket control frames, which bypass outbox limits and counters.
     control: bool,
 }
 
 impl Frames {
-    /// What one packet of the layer above became.
+    /// Builds the frames for an encoded Socket.IO packet.
     #[must_use]
     pub fn of(messages: Messages) -> Arc<Self> {
         Self::with_attachments(messages.text, messages.binary)
@@ -43,12 +44,11 @@ impl Frames {
         Self::with_attachments(packet, Vec::new())
     }
 
-    /// A text packet followed by its binary messages; nothing of the same session comes between
-    /// them.
+    /// A text packet followed by its binary messages. No other message is sent between them.
     #[must_use]
     #[allow(
         clippy::needless_pass_by_value,
-        reason = "the caller gives its bytes up: they are copied"
+        reason = "the caller hands over its bytes, which are copied"
     )]
     pub fn with_attachments(packet: Bytes, attachments: Vec<Bytes>) -> Arc<Self> {
         Arc::new(Self::build(&packet, &attachments, Class::Message))
@@ -58,13 +58,13 @@ impl Frames {
     #[must_use]
     #[allow(
         clippy::needless_pass_by_value,
-        reason = "the caller gives its bytes up: they are copied"
+        reason = "the caller hands over its bytes, which are copied"
     )]
     pub fn binary(message: Bytes) -> Arc<Self> {
         Arc::new(Self::build(&[], &[message], Class::Message))
     }
 
-    /// An Engine.IO packet of the heartbeat.
+    /// An Engine.IO PING or PONG packet.
     pub(crate) fn heartbeat(packet: &'static [u8]) -> Arc<Self> {
         Arc::new(Self::build(packet, &[], Class::Control))
     }
@@ -73,13 +73,13 @@ impl Frames {
     pub(crate) fn websocket_pong(payload: &[u8]) -> Arc<Self> {
         debug_assert!(
             payload.len() <= CONTROL_PAYLOAD_MAX,
-            "the reader refuses longer ones"
+            "the decoder rejects longer ping payloads"
         );
         let payload = &payload[..payload.len().min(CONTROL_PAYLOAD_MAX)];
         Arc::new(Self::raw(&[], PONG, payload))
     }
 
-    /// A WebSocket close frame with a code and a word (RFC 6455, 5.5.1).
+    /// A WebSocket close frame with a code and a reason (RFC 6455, 5.5.1).
     pub(crate) fn websocket_close(code: u16, word: &str) -> Arc<Self> {
         Arc::new(Self::raw(&code.to_be_bytes(), CLOSE, word.as_bytes()))
     }
@@ -90,18 +90,18 @@ impl Frames {
         &self.websocket
     }
 
-    /// The Engine.IO text packet and its binary messages, for transports that frame otherwise.
+    /// The Engine.IO text packet and its binary messages, without WebSocket framing.
     #[must_use]
     pub fn packets(&self) -> (&Bytes, &[Bytes]) {
         (&self.text, &self.attachments)
     }
 
-    /// How many Engine.IO packets these are.
+    /// The number of Engine.IO packets.
     pub(crate) fn packet_count(&self) -> usize {
         usize::from(!self.text.is_empty()) + self.attachments.len()
     }
 
-    /// The first `packets_max` packets and the rest, when there are more.
+    /// Splits into the first `packets_max` packets and the remainder, if any.
     pub(crate) fn split(self: &Arc<Self>, packets_max: usize) -> (Arc<Self>, Option<Arc<Self>>) {
         if self.packet_count() <= packets_max {
             return (Arc::clone(self), None);
@@ -114,7 +114,7 @@ impl Frames {
         )
     }
 
-    /// Size on the wire in bytes; what counts against an outbox.
+    /// Size on the wire in bytes, which counts against the outbox limit.
     #[must_use]
     pub fn len(&self) -> usize {
         self.websocket.len()
@@ -126,7 +126,7 @@ impl Frames {
         self.websocket.is_empty()
     }
 
-    /// Whether this is heartbeat or transport control.
+    /// Whether this is a heartbeat or a WebSocket control frame.
     pub(crate) fn is_control(&self) -> bool {
         self.control
     }
@@ -181,11 +181,9 @@ impl Frames {
     }
 }
 
-/// Whether a packet counts against the outbox.
+/// Whether a packet counts against the outbox limits. Only messages do.
 enum Class {
-    /// A message counts.
     Message,
-    /// Packets of the protocol itself do not.
     Control,
 }
 

@@ -1,4 +1,4 @@
-//! What this floor calls upward: who may open a session, and what happens to its messages.
+//! The traits that the upper layer implements to admit sessions and handle their messages.
 
 use std::fmt;
 use std::future::ready;
@@ -16,17 +16,17 @@ use super::headers::kept;
 use super::moving::{Adopted, Departed};
 use super::session::SessionHandle;
 
-/// A message of the client, without its Engine.IO type.
+/// A message from the client, without its Engine.IO type digit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Message {
-    /// Text; valid UTF-8. Holds exactly its own memory: keeping it pins nothing else.
+    /// Valid UTF-8. It has its own allocation, so keeping it pins no read buffer.
     Text(Bytes),
-    /// Bytes. Holds exactly its own memory.
+    /// Binary data, also in its own allocation.
     Binary(Bytes),
 }
 
 impl Message {
-    /// Bytes of the message.
+    /// The length in bytes.
     #[must_use]
     pub fn len(&self) -> usize {
         match self {
@@ -34,146 +34,148 @@ impl Message {
         }
     }
 
-    /// Whether the message has none.
+    /// Whether the length is zero.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }
 
-/// The upper floor's side of one session. Its calls come from the session's task, one at a time.
+/// The upper layer's side of one session. The session task calls its methods one at a time.
 #[async_trait]
 pub trait Handler: Send {
-    /// A message arrived. While this runs nothing more is read from the client (backpressure);
-    /// writing and the heartbeat go on. When the session ends meanwhile, this is dropped at an
-    /// await and [`Handler::on_close`] follows.
+    /// Handles a message. Nothing is read from the client during this call (backpressure), but
+    /// writes and the heartbeat continue. If the session closes meanwhile, the future is dropped
+    /// and [`Handler::on_close`] is called.
     ///
     /// # Errors
-    /// The reason to end the session with.
+    /// The reason to close the session with.
     async fn on_message(&mut self, message: Message) -> Result<(), CloseReason>;
 
-    /// A PONG proved that the first `message_count` messages pushed to this session have arrived
-    /// (see [`SessionHandle::pushed_count`]).
+    /// Called when a PONG proves that the client received the first `message_count` messages pushed
+    /// to this session (see [`SessionHandle::pushed_count`]).
     ///
     /// # Errors
-    /// The reason to end the session with.
+    /// The reason to close the session with.
     async fn on_arrived(&mut self, message_count: u64) -> Result<(), CloseReason> {
         let _: u64 = message_count;
         Ok(())
     }
 
-    /// Gives the session's upper half up, to go on at another node: waits until nothing is under
-    /// way for it (the caller bounds that), then stops everything in one step. Once it has, no
-    /// other call follows, [`Handler::on_close`] neither. `None`: the session goes on here. While
-    /// this runs nothing is read or written; dropped at an await, it has changed nothing.
+    /// Hands over the upper layer's state, so that the session can move to another node.
+    ///
+    /// Waits until no work is in flight (the caller applies a timeout), then stops in one step.
+    /// After a handover no other method is called, not even [`Handler::on_close`]. `None` keeps the
+    /// session on this node. Nothing is read or written during this call. Cancel safe.
     async fn depart(&mut self) -> Option<Departed> {
         None
     }
 
-    /// Whether nothing is under way for the session that only this node can finish: a node that
-    /// ends waits for such a moment, so that no answer is lost.
+    /// Whether the session has no work in flight that only this node can finish. A draining node
+    /// waits for this, so that no acknowledgement is lost.
     fn is_quiet(&self) -> bool {
         true
     }
 
-    /// The session ended; called exactly once, last, beside the flush and the close of the
-    /// transport. Must come to an end: the session's task waits for it.
+    /// Called exactly once, as the last call, while the transport is flushed and closed. Must
+    /// return eventually, because the session task waits for it.
     async fn on_close(&mut self, reason: CloseReason);
 }
 
-/// Decides about new sessions and gives each its handler.
+/// Admits new sessions and creates their handlers.
 pub trait Acceptor: Send + Sync {
-    /// Whether the node takes sessions now; asked of every well-formed handshake.
+    /// Checks whether the node accepts sessions now. Called for every well-formed handshake.
     ///
     /// # Errors
-    /// What passes by itself (no quorum, overload): 503, and the client comes again.
+    /// A temporary failure (no quorum, overload). The client receives a 503 and retries.
     fn admit(&self) -> Result<(), Refused>;
 
-    /// Whether this client may have a session: its origin, for example.
+    /// Checks whether this client may open a session, for example by its origin.
     ///
     /// # Errors
-    /// What only the user can cure: 403 with these words, code 4 of the reference.
+    /// A permanent rejection. The client receives a 403 with the message and Engine.IO code 4.
     fn authorize(&self, handshake: &Handshake) -> Result<(), Forbidden> {
         let _: &Handshake = handshake;
         Ok(())
     }
 
-    /// As [`Acceptor::authorize`], which it asks, for those who have to wait for an answer. Also
-    /// what headers the answer to the handshake gets.
+    /// The asynchronous form of [`Acceptor::authorize`], which it calls by default. Returns extra
+    /// headers for the handshake response.
     ///
     /// # Errors
-    /// The same, or what passes by itself.
+    /// A permanent or a temporary rejection.
     fn allow<'a>(&'a self, handshake: &'a Handshake) -> BoxFuture<'a, Result<HeaderMap, Denied>> {
         let authorized = self.authorize(handshake);
         let allowed = authorized.map(|()| HeaderMap::new());
         ready(allowed.map_err(Denied::from)).boxed()
     }
 
-    /// Bytes of the largest message of a session that opens now, where the configuration says
-    /// `configured`.
+    /// Returns the maximum message size in bytes for a new session, given the configured limit.
     fn max_payload(&self, configured: usize) -> usize {
         configured
     }
 
-    /// A session is open; its OPEN packet is already in the outbox.
+    /// Creates the handler for a new session, whose OPEN packet is already in the outbox.
     fn open(&self, handshake: Handshake, session: SessionHandle) -> Box<dyn Handler>;
 
-    /// A session that another node's handler gave up goes on here; what was not written there is
-    /// already in the outbox. `None` when `state` is not understood.
+    /// Creates the handler for a session that moved here. Frames that the old owner did not write
+    /// are already in the outbox. Returns `None` if `state` cannot be decoded.
     fn adopt(&self, state: Bytes, session: SessionHandle) -> Option<Adopted> {
         let _: (Bytes, SessionHandle) = (state, session);
         None
     }
 }
 
-/// A handshake refused for now.
+/// A temporary rejection of a handshake.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct Refused {
     /// Seconds for `Retry-After`.
     pub retry_after_s: u32,
-    /// For the body and the log; the client's user may see it.
+    /// Text for the response body and the log. End users may see it.
     pub reason: String,
 }
 
-/// A handshake refused for good.
+/// A permanent rejection of a handshake.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Forbidden {
-    /// The message of the answer.
+    /// The message in the response.
     pub message: String,
 }
 
-/// A handshake that gets no session.
+/// A temporary or permanent rejection of a handshake.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Denied {
-    /// The client is refused for good.
+    /// The rejection is permanent.
     #[error(transparent)]
     Forbidden(#[from] Forbidden),
-    /// The client is refused for now, and may come again.
+    /// The rejection is temporary, and the client may retry.
     #[error(transparent)]
     Refused(#[from] Refused),
 }
 
-/// What is known of a client when its session opens. May hold secrets (query, `authorization`,
-/// `cookie`): the upper floor keeps what it needs and drops the rest; `Debug` shows no values.
+/// The request with which a client opened its session.
+///
+/// It may contain secrets (query, `authorization`, `cookie`), so the upper layer keeps only what it
+/// needs, and `Debug` omits all values.
 #[derive(Clone)]
 pub struct Handshake {
     /// Query parameters in their order, decoded, without `EIO`, `transport` and `sid`.
     pub query: Vec<(String, String)>,
-    /// The headers of the request, without those of the connection alone, within
-    /// [`roomcast_core::limits::HANDSHAKE_HEADER_BYTES_MAX`]. Those of [`HEADERS_KEPT`] come first, then
-    /// the others in their order; what is beyond is left out and counted.
+    /// Request headers without the connection-level ones, limited to
+    /// [`roomcast_core::limits::HANDSHAKE_HEADER_BYTES_MAX`]. [`HEADERS_KEPT`] come first, then the others
+    /// in request order. Headers over the limit are dropped and counted in a metric.
     pub headers: HeaderMap,
-    /// Where the client is: the other end of the TCP connection, or what a trusted proxy says. The
-    /// port is 0 when the proxy does not tell it.
+    /// The client's address: the TCP peer, or the address that a trusted proxy reports. The port is
+    /// 0 if the proxy does not report it.
     pub remote: SocketAddr,
 }
 
 impl Handshake {
-    /// Keeps the headers of a request that say something of its client.
+    /// Creates a handshake that keeps only the headers that describe the client.
     pub fn new(mut query: Vec<(String, String)>, headers: &HeaderMap, remote: SocketAddr) -> Self {
-        // It is kept for as long as its connection.
+        // The query lives as long as the connection.
         query.shrink_to_fit();
         Self {
             query,
@@ -191,7 +193,7 @@ impl Handshake {
             .map(|(_, value)| value.as_str())
     }
 
-    /// The first value of a kept header, when it is text in UTF-8.
+    /// The first value of this header, if it is valid UTF-8.
     #[must_use]
     pub fn header(&self, name: &str) -> Option<&str> {
         let value = self.headers.get(name)?;

@@ -1,4 +1,4 @@
-//! The headers of a handshake: what applications get of them.
+//! Selects the handshake headers that applications can read.
 
 use std::borrow::Cow;
 
@@ -14,7 +14,7 @@ use http::header::{
 use roomcast_base::metrics;
 use roomcast_core::limits;
 
-/// The headers that are kept before all others.
+/// Headers that have priority when a handshake's headers exceed the size limit.
 pub const HEADERS_KEPT: [HeaderName; 10] = [
     HOST,
     USER_AGENT,
@@ -30,8 +30,8 @@ pub const HEADERS_KEPT: [HeaderName; 10] = [
 
 static FIRST: [HeaderName; 10] = HEADERS_KEPT;
 
-/// What is about this connection or for a proxy, and says nothing of the client. What `Connection`
-/// names is kept: a client could take away what a proxy has added.
+/// Connection-level and proxy headers, which are dropped. Headers listed in `Connection` are kept:
+/// otherwise a client could remove a header that a proxy added.
 static OF_CONNECTION: [HeaderName; 13] = [
     CONNECTION,
     UPGRADE,
@@ -48,11 +48,11 @@ static OF_CONNECTION: [HeaderName; 13] = [
     HeaderName::from_static("proxy-connection"),
 ];
 
-/// What a header takes beside its name and value, as HTTP/2 counts it (RFC 9113, 6.5.2).
+/// Per-header overhead, as HTTP/2 counts it (RFC 9113, 6.5.2).
 const HEADER_OVERHEAD_BYTES: usize = 32;
 
-/// The headers that a handshake keeps. Their values share one piece of memory of their own: the
-/// request's would be pinned by any of them.
+/// Returns the headers that a handshake keeps. The values are copied into one new allocation,
+/// because any original value would pin the request's whole buffer.
 pub(super) fn kept(headers: &HeaderMap) -> HeaderMap {
     let is_first = |name: &HeaderName| FIRST.contains(name);
     let first = FIRST.iter().flat_map(|name| {
@@ -82,8 +82,9 @@ pub(super) fn kept(headers: &HeaderMap) -> HeaderMap {
     let mut kept = HeaderMap::with_capacity(chosen.len());
     for (name, value) in chosen {
         let own = values.split_to(value.len());
-        let mut own = HeaderValue::from_maybe_shared(own).expect("it was a header's value");
-        // What is not known may be a key.
+        let mut own = HeaderValue::from_maybe_shared(own)
+            .expect("the bytes were copied from a valid header value");
+        // An unknown header may hold a credential.
         let is_secret = !is_first(name) || *name == AUTHORIZATION || *name == COOKIE;
         own.set_sensitive(is_secret);
         kept.append(name, own);
@@ -91,7 +92,7 @@ pub(super) fn kept(headers: &HeaderMap) -> HeaderMap {
     kept
 }
 
-/// A header's value as text: UTF-8, or else what HTTP once was, where each byte is a character.
+/// Decodes a header value as UTF-8, falling back to Latin-1.
 pub fn header_text(value: &HeaderValue) -> Cow<'_, str> {
     match std::str::from_utf8(value.as_bytes()) {
         Ok(text) => text.into(),

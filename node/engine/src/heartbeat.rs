@@ -1,5 +1,5 @@
-//! The deadlines of a session as a pure struct: when to PING, how long to wait for the PONG, and
-//! how long a session may live without a namespace (Engine.IO v4, Heartbeat). Reads no clock.
+//! A session's deadlines: the next PING, the ping timeout and the connect timeout (Engine.IO v4,
+//! Heartbeat). This is a pure state machine that reads no clock.
 
 use std::time::Duration;
 
@@ -10,11 +10,11 @@ use super::moving::Due;
 use super::session::EngineConfig;
 use roomcast_core::limits;
 
-/// A ping interval has so many steps, and a PING is due at the beginning of its step: a node wakes
-/// once for all sessions of a step, and no PING is late for it.
+/// Number of steps per ping interval. PINGs are rounded down to the start of their step, so the
+/// node wakes once for all sessions in a step and the rounding never delays a PING.
 const STEPS: u32 = 1000;
 
-/// What a session has to do next about its deadlines.
+/// The next action that the heartbeat requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Beat {
     /// Nothing is due before this moment.
@@ -25,20 +25,19 @@ pub(crate) enum Beat {
     Close(CloseReason),
 }
 
-/// Where the heartbeat stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
     /// The next PING goes out at this moment.
     Idle(Instant),
     /// A PONG is due by this moment.
     Pinged(Instant),
-    /// A PONG was due, but the handler is busy, so it may lie unread in the connection: the client
-    /// is judged once the session reads again.
+    /// The PONG is late, but the handler is busy, so the PONG may be waiting unread. The ping
+    /// timeout restarts when the session resumes reading.
     Overdue,
 }
 
 impl Phase {
-    /// Idle for an interval from the beginning of the present step.
+    /// Schedules the next PING one interval after the start of the current step.
     fn idle(origin: Instant, now: Instant, interval: Duration) -> Self {
         let step = (interval / STEPS).as_nanos().max(1);
         let into_step = (now - origin).as_nanos() % step;
@@ -49,27 +48,26 @@ impl Phase {
 /// Deadlines of one session.
 #[derive(Debug)]
 pub(crate) struct Heartbeat {
-    /// From when the steps count; the same for all sessions of a node.
+    /// The start of step 0, shared by all sessions of a node.
     origin: Instant,
     /// Time from a PONG to the next PING.
     ping_interval: Duration,
-    /// Time from a PING to the last moment of its PONG.
+    /// Time allowed between a PING and its PONG.
     ping_timeout: Duration,
-    /// Where the heartbeat stands.
     phase: Phase,
-    /// When a session without a namespace ends; `None` once it has one.
+    /// Deadline for connecting to a namespace. `None` after the client has connected to one.
     connect_by: Option<Instant>,
-    /// Whether the handler is working, so that nothing is read.
+    /// Whether the handler is running, which pauses reading.
     busy: bool,
-    /// Whether a deadline moved since the session's timer was set.
+    /// Whether a deadline changed since the session's timer was set.
     moved: bool,
-    /// Messages written before the PING that is outstanding: what its PONG proves to have arrived.
-    /// `None` when none is, or when it was sent by another node.
+    /// Number of messages written before the outstanding PING. Its PONG proves that they arrived.
+    /// `None` if no PING is outstanding or another node sent it.
     written_before_ping: Option<u64>,
 }
 
 impl Heartbeat {
-    /// The first PING follows the opening by one interval.
+    /// Creates a heartbeat whose first PING is due after one interval.
     pub(crate) fn new(origin: Instant, now: Instant, config: &EngineConfig) -> Self {
         Self {
             origin,
@@ -83,8 +81,8 @@ impl Heartbeat {
         }
     }
 
-    /// The heartbeat of a session that comes from another node. A PONG that is due proves nothing
-    /// here: what was written before its PING is not known.
+    /// Continues the heartbeat of a session that moved here. An outstanding PONG proves no
+    /// delivery, because this node does not know what was written before its PING.
     pub(crate) fn moved(self, now: Instant, due: Due) -> Self {
         let phase = match due {
             Due::Ping(after) => Phase::Idle(now + after.min(self.ping_interval)),
@@ -93,7 +91,7 @@ impl Heartbeat {
         Self { phase, ..self }
     }
 
-    /// What a session that leaves at `now` takes along.
+    /// Returns the next deadline relative to `now`, for a session that moves to another node.
     pub(crate) fn due(&self, now: Instant) -> Due {
         match self.phase {
             Phase::Idle(at) => Due::Ping(at.saturating_duration_since(now)),
@@ -102,7 +100,7 @@ impl Heartbeat {
         }
     }
 
-    /// What is due at `now`.
+    /// Advances the heartbeat to `now` and returns the next action.
     pub(crate) fn next(&mut self, now: Instant, in_namespace: bool) -> Beat {
         if in_namespace {
             self.connect_by = None;
@@ -112,8 +110,8 @@ impl Heartbeat {
         }
         let due = match self.phase {
             Phase::Idle(at) if now >= at => {
-                // From when it was due: a timer's own lateness does not add up. From nearly now, if
-                // the whole process was late.
+                // Count from when the PING was due, so that timer lateness does not accumulate. If
+                // the whole process was stalled, count from just before now.
                 let from = now
                     .checked_sub(limits::TIMER_SLACK)
                     .map_or(at, |t| at.max(t));
@@ -133,13 +131,13 @@ impl Heartbeat {
         Beat::Sleep(self.connect_by.map_or(due, |by| due.min(by)))
     }
 
-    /// Notes how many messages were written before the PING that goes out now.
+    /// Records how many messages were written before the PING that is being sent.
     pub(crate) fn pinged(&mut self, written: u64) {
         self.written_before_ping = Some(written);
     }
 
-    /// A PONG arrived. Answers how many messages it proves to have arrived; `None` when no PING of
-    /// this node was outstanding: without any, it moves no deadline either.
+    /// Records a PONG and returns the number of messages that it proves to have arrived, or `None`
+    /// if this node did not send the PING. An unsolicited PONG changes no deadline.
     pub(crate) fn ponged(&mut self, now: Instant) -> Option<u64> {
         if matches!(self.phase, Phase::Idle(_)) {
             return None;
@@ -149,25 +147,25 @@ impl Heartbeat {
         self.written_before_ping.take()
     }
 
-    /// The handler starts to work on a message: reading stops.
+    /// Records that reading is paused while the handler runs.
     pub(crate) fn handler_entered(&mut self) {
         self.busy = true;
     }
 
-    /// The handler is done: reading goes on. Answers whether the client is still to be judged, by
-    /// [`Heartbeat::judge_again`].
+    /// Records that reading resumes. Returns true if the PONG became overdue meanwhile, in which
+    /// case the caller must call [`Heartbeat::judge_again`].
     pub(crate) fn handler_left(&mut self) -> bool {
         self.busy = false;
         self.phase == Phase::Overdue
     }
 
-    /// Gives the client a full ping timeout from now, while the session reads.
+    /// Restarts the ping timeout from `now`.
     pub(crate) fn judge_again(&mut self, now: Instant) {
         self.phase = Phase::Pinged(now + self.ping_timeout);
         self.moved = true;
     }
 
-    /// Whether a deadline moved since this was last asked.
+    /// Whether a deadline changed since the last call.
     pub(crate) fn take_moved(&mut self) -> bool {
         std::mem::take(&mut self.moved)
     }

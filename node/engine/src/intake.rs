@@ -1,6 +1,7 @@
-//! What one client may send in a second. Above that its session reads no further for a moment, so
-//! its connection fills and its client has to wait: nothing is lost. Only who is above it for long
-//! is closed.
+//! Per-session rate limits for incoming events and bytes.
+//!
+//! A session above its limit pauses reading, so backpressure slows the client and nothing is lost.
+//! A session is closed only if it stays above the limit for a long time.
 
 use std::time::Duration;
 
@@ -11,10 +12,10 @@ use roomcast_base::metrics;
 use roomcast_base::rates::{Bucket, Rate};
 use roomcast_core::limits;
 
-/// Limits of each session; `None`: as much as it likes.
+/// Rate limits for each session. `None` means unlimited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct IntakeLimits {
-    /// Messages, whatever they are, and other packets.
+    /// Packets of any type.
     pub events: Option<Rate>,
     /// Bytes of messages.
     pub bytes: Option<Rate>,
@@ -28,13 +29,13 @@ impl IntakeLimits {
     };
 }
 
-/// What a session has sent lately.
+/// The rate limiter of one session.
 #[derive(Debug)]
 pub(crate) struct Intake {
     limits: IntakeLimits,
     events: Bucket,
     bytes: Bucket,
-    /// Since when it has been above a limit; `None` once it has calmed down.
+    /// When the session first exceeded a limit. Reset after both buckets have recovered.
     above_since: Option<Instant>,
 }
 
@@ -48,15 +49,15 @@ impl Intake {
         }
     }
 
-    /// What a session holds: nothing without limits.
+    /// Creates a limiter, or returns `None` if there are no limits.
     pub(crate) fn within(limits: IntakeLimits) -> Option<Box<Self>> {
         (limits != IntakeLimits::NONE).then(|| Box::new(Self::new(limits)))
     }
 
-    /// Counts a packet with so many bytes, and tells how long nothing more is to be read.
+    /// Counts a packet of `bytes` bytes and returns how long reading must pause.
     ///
     /// # Errors
-    /// When this has gone on for too long.
+    /// The session has been above a limit for too long.
     pub(crate) fn take(&mut self, bytes: usize) -> Result<Option<Duration>, CloseReason> {
         let IntakeLimits {
             events: events_max,

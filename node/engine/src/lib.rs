@@ -1,12 +1,26 @@
-//! Engine.IO v4: sessions over transports. A session carries messages both ways, keeps its
-//! heartbeat, and knows when it ends and why. It knows neither Socket.IO, rooms nor Raft, nor what
-//! carries it.
+//! The Engine.IO v4 server: sessions that carry messages over WebSocket or HTTP long-polling.
 //!
-//! In reading order: the engine, which opens sessions, and what the upper floor implements; who a
-//! client is, as far as its handshake tells; what others hold of a session, and what waits for its
-//! client; who writes it, the session's task, its deadlines and its end; the seam to the
-//! transports, and both of them; sessions that go on at another node; ids, and what all sessions
-//! share.
+//! - `engine`: opens sessions and owns their shared state.
+//! - `handler`: the traits that the upper layer implements.
+//! - `client`: detects the client library from the handshake.
+//! - `headers`: the handshake headers that applications can read.
+//! - `session`: the shared session handle.
+//! - `frames`: encoded outgoing packets.
+//! - `outbox`: the bounded send queue.
+//! - `courier`: batched writes to idle connections.
+//! - `intake`: per-session rate limits.
+//! - `session_task`: the task that reads, writes and runs the heartbeat.
+//! - `close`: close reasons and their codes.
+//! - `heartbeat`: ping and connect deadlines.
+//! - `transport`: the traits that both transports implement.
+//! - `websocket`: the WebSocket transport.
+//! - `polling`: the long-polling transport and the upgrade to WebSocket.
+//! - `moving`: moves a session to the node that received its upgrade.
+//! - `sid`: session IDs.
+//! - `counters`: statistics.
+//! - `registry`: the node's open sessions, and draining.
+//!
+//! The engine knows nothing about Socket.IO, rooms or Raft.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -40,7 +54,7 @@ pub mod sid;
 pub mod counters;
 pub mod registry;
 
-/// What was here in the first release.
+/// The first release's path for `Engine` and `WebSocketConnection`.
 #[doc(hidden)]
 pub mod open {
     pub use super::engine::*;

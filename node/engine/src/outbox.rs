@@ -1,6 +1,7 @@
-//! The bounded queue between whoever has something for a client and whoever writes it: the
-//! session's task, or a courier while that waits. Owns the order of a session's frames. Never waits
-//! and never decides what a full queue means.
+//! A session's bounded send queue, which defines the order of its frames.
+//!
+//! The session task empties the queue, or a batch writer does while that task is idle. A push never
+//! waits, and the caller decides what to do when the queue is full.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -16,22 +17,22 @@ use tokio::sync::Notify;
 use super::frames::Frames;
 use roomcast_core::limits;
 
-/// Frames on their way to a transport: taken from an [`Outbox`], front first.
+/// Frames taken from a session's outbox, to be written front first.
 pub type Batch = VecDeque<Arc<Frames>>;
 
-/// Above this many slots an emptied queue is given back to the allocator: most sessions are idle.
+/// An empty queue with a larger capacity is freed, because most sessions are idle.
 const IDLE_SLOTS_MAX: usize = 16;
 
-/// What waits for a courier at most; more, or half of a small outbox, is left to the session's task
-/// at once. A courier writes under the outbox's lock, and volatile events are dropped behind a long
-/// queue.
+/// Maximum frames queued for a batch writer. Above this, or above half of the outbox limits, the
+/// session task takes over. A batch writer holds the outbox lock while it writes, and a long queue
+/// causes volatile events to be dropped.
 const LENT_FRAMES_MAX: usize = limits::VOLATILE_BEHIND_MAX / 4;
-/// See [`LENT_FRAMES_MAX`].
+/// Maximum bytes queued for a batch writer, for the same reasons as [`LENT_FRAMES_MAX`].
 const LENT_BYTES_MAX: usize = 64 * 1024;
 
-/// A connection that is written to from outside its session's task.
+/// A connection that a batch writer can write to from outside the session task.
 pub(crate) trait Wire: Send + Sync {
-    /// Writes what the connection takes at once, and removes from `queue` what is complete.
+    /// Writes as much as possible without blocking and removes completed frames from `queue`.
     fn write_now(&self, queue: &mut Batch) -> (Written, Left);
 }
 
@@ -41,40 +42,40 @@ impl fmt::Debug for dyn Wire {
     }
 }
 
-/// What such a write leaves to the session's task.
+/// The work that a batch writer leaves to the session task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Left {
     Nothing,
     /// Whole frames, bytes in the connection's own buffer, or an error.
     Work,
-    /// The rest of the first frame, and what stands behind it.
+    /// The rest of the first frame, and any frames after it.
     HalfFrame,
 }
 
-/// How much may wait for one client.
+/// Size limits of one session's outbox.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OutboxLimits {
-    /// Bytes of frames, those being written included. One larger frame is taken when nothing waits.
+    /// Maximum bytes, including frames being written. An empty outbox accepts one larger frame.
     pub bytes_max: usize,
-    /// Frames, those being written included.
+    /// Maximum frames, including those being written.
     pub frames_max: usize,
 }
 
-/// What carries a session now.
+/// What the outbox can currently be written to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Carrier {
-    /// Nothing: the session is on polling, and no GET waits.
+    /// Nothing: the session is on polling and no GET is pending.
     Nobody,
-    /// A GET that waits: it takes one payload.
+    /// A pending GET, which accepts one payload.
     Get,
-    /// A connection: it takes frames all the time.
+    /// A WebSocket connection, which accepts frames continuously.
     Connection,
 }
 
-/// Why a frame was not taken.
+/// Why a push was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PushError {
-    /// The limits are reached; what that means is the caller's policy.
+    /// The outbox is at its limit. The caller decides how to react.
     #[error("outbox is full")]
     Full,
     /// The session is closing or closed.
@@ -87,48 +88,45 @@ pub enum PushError {
 #[error("session is closed")]
 pub struct Closed;
 
-/// The queue of one session.
+/// The send queue of one session.
 #[derive(Debug)]
 pub struct Outbox {
-    /// Everything behind the short lock.
     state: Mutex<State>,
-    /// Wakes the session's task, whichever of its futures waits: see [`Outbox::wake_task`].
+    /// Wakes the session task: see [`Outbox::wake_task`].
     task: AtomicWaker,
-    /// Wakes those who wait for the queue to sink below low water.
+    /// Notified when the queue falls to its low-water mark.
     space: Notify,
-    /// How much may wait.
     limits: OutboxLimits,
 }
 
 #[derive(Debug)]
 struct State {
-    /// Messages that no one took yet.
+    /// Messages that no writer has taken yet.
     queue: Batch,
-    /// Bytes queued and taken but not written.
+    /// Bytes that are queued or taken, but not yet written.
     bytes: usize,
-    /// Messages queued and taken but not written.
+    /// Messages that are queued or taken, but not yet written.
     frames: usize,
-    /// Messages ever taken in, in order: the number of the last one.
+    /// Total messages pushed, which is also the number of the last one.
     pushed: u64,
-    /// Messages ever written completely.
+    /// Total messages written completely.
     written: u64,
-    /// The heartbeat's PING: overtakes what waits, so that a slow client is still judged by its
-    /// PONG.
+    /// The heartbeat's PING. It overtakes queued messages, so that a backlog does not delay the
+    /// PONG of a slow client.
     ping: Option<Arc<Frames>>,
-    /// Answer to the client's last WebSocket ping. A newer one replaces it (RFC 6455, 5.5.3), which
-    /// bounds what a flood of pings can cost.
+    /// The reply to the client's latest WebSocket ping. A newer one replaces it (RFC 6455, 5.5.3),
+    /// which bounds the cost of a ping flood.
     pong: Option<Arc<Frames>>,
-    /// The connection, while the session's task has nothing to write.
+    /// The connection, lent to batch writers while the session task has nothing to write.
     lent: Option<Arc<dyn Wire>>,
-    /// What a courier has left, until the task takes it over.
+    /// Work that a batch writer left for the session task.
     left: Left,
-    /// Someone waits for space since the last time it was told of some.
+    /// Whether a caller started waiting for space since the last notification.
     waiting: bool,
-    /// What takes frames now.
     carrier: Carrier,
-    /// The connection takes nothing more for now: its client does not keep up.
+    /// Whether the connection is blocked because the client does not keep up.
     blocked: bool,
-    /// Set once: nothing is taken in any more.
+    /// Once set, all pushes are rejected.
     closed: bool,
 }
 
@@ -157,8 +155,9 @@ impl Outbox {
         }
     }
 
-    /// Queues a message, or refuses it at the limit. True when it is the first for a connection
-    /// that is lent: the caller sees to a courier, or wakes the task.
+    /// Queues a message unless the outbox is full or closed. Returns true if it is the first
+    /// message for a lent connection: the caller must then schedule a batch writer or wake the
+    /// task.
     pub(crate) fn try_push(&self, frames: &Arc<Frames>) -> Result<bool, PushError> {
         let mut state = self.state.lock();
         let is_first = state.admit(frames, self.limits)?;
@@ -176,7 +175,7 @@ impl Outbox {
         Ok(false)
     }
 
-    /// A courier writes what waits, unless the session's task has taken it meanwhile.
+    /// Writes the queue to the lent connection, unless the session task has taken it back.
     pub(crate) fn write_lent(&self) -> Option<Written> {
         let mut guard = self.state.lock();
         let state = &mut *guard;
@@ -198,9 +197,10 @@ impl Outbox {
         Some(written).filter(|written| written.frames > 0)
     }
 
-    /// Waits until at most half of the limits is used and a message of so many bytes fits: the pace
-    /// of a reader of the log. What it then pushes is admitted as any message, so several readers
-    /// may share the rest.
+    /// Waits until at most half of the limits is used and a message of `bytes` bytes fits.
+    ///
+    /// This paces a catch-up from the log. It reserves nothing, so several callers may share the
+    /// free space.
     pub(crate) async fn space(&self, bytes: usize) -> Result<(), Closed> {
         loop {
             let mut notified = pin!(self.space.notified());
@@ -219,22 +219,23 @@ impl Outbox {
         }
     }
 
-    /// Puts the heartbeat's PING before everything that waits. Answers how many messages were
-    /// written before it at least. By the session's task, which looks for something to write next.
+    /// Queues the heartbeat's PING ahead of all messages. Returns a lower bound for the messages
+    /// written before it. Wakes nothing, because the caller is the session task, which polls its
+    /// writer next.
     pub(crate) fn push_ping(&self, ping: Arc<Frames>) -> u64 {
         let mut state = self.state.lock();
         state.ping = Some(ping);
         state.written
     }
 
-    /// Answers the client's last WebSocket ping, before everything that waits.
+    /// Queues the reply to a WebSocket ping ahead of all messages.
     pub(crate) fn push_pong(&self, pong: Arc<Frames>) {
         self.state.lock().pong = Some(pong);
         self.task.wake();
     }
 
-    /// Whether a frame pushed now would be written at once. On a connection, frames that were
-    /// written a moment ago may still count as waiting: what tells is whether it is blocked.
+    /// Whether a frame pushed now would be written immediately. On a WebSocket, frames that were
+    /// just written may still be counted, so `blocked` is checked instead of the count.
     pub(crate) fn is_writable(&self) -> bool {
         let state = self.state.lock();
         let takes = match state.carrier {
@@ -247,28 +248,28 @@ impl Outbox {
         takes && !state.closed
     }
 
-    /// Notes what takes frames now, for [`Outbox::is_writable`].
+    /// Records the current carrier, for [`Outbox::is_writable`].
     pub(crate) fn set_carrier(&self, carrier: Carrier) {
         self.state.lock().carrier = carrier;
     }
 
-    /// Notes whether the connection takes nothing more for now.
+    /// Records whether the connection is blocked.
     pub fn set_blocked(&self, blocked: bool) {
         self.state.lock().blocked = blocked;
     }
 
-    /// Messages ever taken in.
+    /// Total messages pushed.
     pub(crate) fn pushed(&self) -> u64 {
         self.state.lock().pushed
     }
 
-    /// Messages and bytes waiting.
+    /// Messages and bytes not yet written.
     pub(crate) fn depth(&self) -> (usize, usize) {
         let state = self.state.lock();
         (state.frames, state.bytes)
     }
 
-    /// Refuses everything from now on; waiting pushers learn it. No courier writes any more.
+    /// Rejects all further pushes, wakes callers that wait for space, and stops batch writers.
     pub(crate) fn close(&self) {
         let mut state = self.state.lock();
         (state.closed, state.lent) = (true, None);
@@ -277,19 +278,19 @@ impl Outbox {
         self.task.wake();
     }
 
-    /// Wakes the session's task. All its futures run in that one task and share one waker; each
-    /// looks again at what it waits for.
+    /// Wakes the session task. All of its futures share one waker, and each rechecks its own
+    /// condition.
     pub(crate) fn wake_task(&self) {
         self.task.wake();
     }
 
-    /// Registers the session's task, before it looks at what it waits for.
+    /// Registers the session task's waker. Must be called before the task checks its condition.
     pub(crate) fn register_task(&self, cx: &Context<'_>) {
         self.task.register(cx.waker());
     }
 
-    /// Waits until there is something to write and moves it into the empty `batch`, or until a
-    /// courier has left the connection with bytes to flush. Lends `wire` to couriers meanwhile.
+    /// Waits for frames and moves them into the empty `batch`. Also returns when a batch writer has
+    /// left bytes to flush. Lends `wire` to batch writers while it waits.
     pub(crate) fn take(
         &self,
         batch: &mut Batch,
@@ -309,13 +310,13 @@ impl Outbox {
         })
     }
 
-    /// Moves what is to be written into `batch`: control frames at `at` (after a frame that is half
-    /// written), and, when the batch is empty, the whole queue behind them.
+    /// Inserts control frames into `batch` at index `at`, which is after any partly written frame.
+    /// If `batch` is empty, also moves the whole queue into it. Returns whether `batch` has frames.
     pub fn try_take(&self, batch: &mut Batch, at: usize) -> bool {
         self.state.lock().take(batch, at)
     }
 
-    /// Drops what waits: the session is over, but handles to it may live on.
+    /// Drops all queued frames. The session is closed, but handles to it may outlive it.
     pub(crate) fn discard(&self) {
         let mut state = self.state.lock();
         state.queue = Batch::new();
@@ -323,7 +324,7 @@ impl Outbox {
         (state.ping, state.pong) = (None, None);
     }
 
-    /// Takes a message in that another node took in before, whatever the limits say.
+    /// Queues a message that the session's previous node had accepted, ignoring the limits.
     pub(crate) fn admit_moved(&self, frames: &Arc<Frames>) {
         let unlimited = OutboxLimits {
             bytes_max: usize::MAX,
@@ -334,8 +335,8 @@ impl Outbox {
         }
     }
 
-    /// Closes the outbox and takes everything out that was not written: what was taken into
-    /// `batch`, then the queue. Also whether a PING was among it, which is left out.
+    /// Closes the outbox and returns all unwritten messages: those in `batch`, then the queue. Also
+    /// returns whether a PING was unwritten. The PING itself is dropped.
     pub(crate) fn take_unwritten(&self, batch: &mut Batch) -> (Vec<Arc<Frames>>, bool) {
         self.close();
         let mut state = self.state.lock();
@@ -360,7 +361,7 @@ impl Outbox {
     }
 }
 
-/// Gives the memory of a past burst back.
+/// Frees the capacity left over from a burst.
 fn shrink_idle(queue: &mut Batch) {
     if queue.capacity() > IDLE_SLOTS_MAX {
         *queue = Batch::new();
@@ -368,8 +369,7 @@ fn shrink_idle(queue: &mut Batch) {
 }
 
 impl State {
-    /// Takes a message in; answers whether it is the first of the queue, so that the task must be
-    /// told.
+    /// Queues a message. Returns true if the queue was empty, so that a writer must be woken.
     fn admit(&mut self, frames: &Arc<Frames>, limits: OutboxLimits) -> Result<bool, PushError> {
         if self.closed {
             return Err(PushError::Closed);
@@ -384,7 +384,8 @@ impl State {
         Ok(self.queue.len() == 1)
     }
 
-    /// See [`Outbox::try_take`]. With something to write the task has its connection back.
+    /// Implements [`Outbox::try_take`]. If there is anything to write, the session task takes its
+    /// connection back.
     fn take(&mut self, batch: &mut Batch, mut at: usize) -> bool {
         if batch.is_empty() {
             std::mem::swap(&mut self.queue, batch);
@@ -401,7 +402,7 @@ impl State {
         !batch.is_empty()
     }
 
-    /// Messages were written; answers whether those who wait for space are to be told.
+    /// Accounts for written messages. Returns whether callers that wait for space must be woken.
     fn account(&mut self, written: Written, limits: OutboxLimits) -> bool {
         self.frames -= written.frames;
         self.bytes -= written.bytes;
@@ -411,7 +412,7 @@ impl State {
         has_space
     }
 
-    /// A message larger than the limits fits when nothing waits.
+    /// Whether a message fits. An empty outbox accepts a message of any size.
     fn fits(&self, bytes: usize, limits: OutboxLimits) -> bool {
         let within = self.bytes + bytes <= limits.bytes_max && self.frames < limits.frames_max;
         within || self.frames == 0

@@ -1,5 +1,5 @@
-//! The sessions of this node by id. Ordered maps, so that a drain visits them in an order that a
-//! simulation can repeat.
+//! The node's sessions, indexed by sid. The maps are ordered, so that a drain visits sessions in an
+//! order that a simulation can reproduce.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -12,7 +12,7 @@ use super::session::SessionHandle;
 use super::sid::Sid;
 use roomcast_core::limits;
 
-/// Locks are short, but all handshakes and closes of a node meet here.
+/// The locks are held briefly, but every handshake and every close takes one.
 const SHARD_COUNT: usize = 64;
 
 /// The open sessions of a node.
@@ -22,12 +22,12 @@ pub struct Registry {
     shards: Box<[Mutex<BTreeMap<Sid, SessionHandle>>]>,
     /// Sessions in all shards.
     count: AtomicUsize,
-    /// Sessions that went on at other nodes, oldest first, so that a late request of one is told
-    /// from one that was never known.
+    /// Sessions that moved to other nodes, oldest first. Distinguishes a late request for a moved
+    /// session from a request for an unknown one.
     moved: Mutex<VecDeque<Sid>>,
 }
 
-/// How fast a drain closes sessions, so that the nodes that take them are not overrun.
+/// The rate at which a drain closes sessions, so that reconnects do not overload other nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DrainPace {
     /// Sessions closed in a second; at least 1.
@@ -35,7 +35,7 @@ pub struct DrainPace {
 }
 
 impl Registry {
-    /// A registry without sessions.
+    /// Creates an empty registry.
     #[must_use]
     pub fn new() -> Self {
         let shards = (0..SHARD_COUNT).map(|_| Mutex::default()).collect();
@@ -46,13 +46,13 @@ impl Registry {
         }
     }
 
-    /// The session of this id.
+    /// Looks up a session.
     #[must_use]
     pub fn get(&self, sid: &Sid) -> Option<SessionHandle> {
         self.shard(sid).lock().get(sid).cloned()
     }
 
-    /// Sessions that are open or closing.
+    /// The number of sessions that are open or closing.
     #[must_use]
     pub fn count(&self) -> usize {
         self.count.load(Relaxed)
@@ -68,9 +68,11 @@ impl Registry {
         all
     }
 
-    /// Asks every session to close, at a pace, until none is left. Sessions that open meanwhile are
-    /// closed too; refusing them is the caller's business. When the node is [`Draining`], each
-    /// closes at a moment at which its client waits for no answer, if there is one soon.
+    /// Closes all sessions at the given rate and returns when none is left.
+    ///
+    /// Sessions that open meanwhile are closed too, so the caller should stop admitting them. With
+    /// [`Draining`], each session first waits briefly until its client has no acknowledgement
+    /// outstanding.
     ///
     /// [`Draining`]: CloseReason::Draining
     pub async fn drain(&self, pace: DrainPace, reason: CloseReason) {
@@ -99,7 +101,7 @@ impl Registry {
         }
     }
 
-    /// Notes that a session goes on at another node.
+    /// Records that a session moved to another node.
     pub(crate) fn note_moved(&self, sid: Sid) {
         let mut moved = self.moved.lock();
         if moved.len() == limits::MOVED_SIDS_MAX {
@@ -108,8 +110,7 @@ impl Registry {
         moved.push_back(sid);
     }
 
-    /// Whether a session went on at another node, as far as that is remembered. Only late requests
-    /// ask.
+    /// Whether the session recently moved to another node. Only late requests need this scan.
     pub(crate) fn has_moved(&self, sid: &Sid) -> bool {
         self.moved.lock().contains(sid)
     }
@@ -137,7 +138,8 @@ impl Registry {
     }
 }
 
-/// Closes those that were asked long ago: a handler that never returns must not keep its session.
+/// Closes draining sessions that are past their deadline, so that a stuck handler cannot keep its
+/// session open.
 fn close_late(parting: &mut VecDeque<(Instant, SessionHandle)>, reason: CloseReason) {
     while let Some((asked, session)) = parting.front()
         && asked.elapsed() > limits::PARTING_DEADLINE

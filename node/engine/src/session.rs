@@ -1,5 +1,7 @@
-//! One Engine.IO session as others see it: a handle that pushes, asks and closes, and never waits
-//! for the client unless its caller chose to. The session itself is owned by its task.
+//! The shared handle to an Engine.IO session, used to push frames, query state and close it.
+//!
+//! The session task owns the session itself. The handle waits for the client only in its `async`
+//! methods.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -31,18 +33,18 @@ pub struct EngineConfig {
     pub ping_interval: Duration,
     /// Time a client has for its PONG.
     pub ping_timeout: Duration,
-    /// Time a session may live without joining a namespace.
+    /// Time within which the client must connect to a namespace.
     pub connect_timeout: Duration,
     /// Largest message of a client, in bytes; a larger one ends the session.
     pub max_payload: usize,
-    /// How much may wait for one client.
+    /// Size limits of each session's outbox.
     pub outbox: OutboxLimits,
-    /// How much one client may send.
+    /// Rate limits for incoming packets.
     pub intake: IntakeLimits,
 }
 
 impl EngineConfig {
-    /// The defaults of the reference, and our own limits.
+    /// The defaults of the Node.js server, plus Roomcast's outbox limits.
     #[must_use]
     pub const fn standard() -> Self {
         Self {
@@ -59,39 +61,35 @@ impl EngineConfig {
     }
 }
 
-/// A session; clones are the same one. Dropping it does not close it.
+/// A cloneable handle to a session. Dropping it does not close the session.
 #[derive(Clone)]
 pub struct SessionHandle(Arc<Shared>);
 
 struct Shared {
-    /// The session's id.
     sid: Sid,
-    /// What waits for the client, and the waker of the session's task.
+    /// The send queue, which also holds the session task's waker.
     outbox: Outbox,
-    /// Where HTTP requests meet the session; `None` when it began over WebSocket.
+    /// State shared with polling requests. `None` if the session started on WebSocket.
     link: Option<Box<Link>>,
-    /// How far the session's end has come.
     end: Mutex<End>,
-    /// Tells those who wait for the end.
+    /// Notified when the session is fully closed.
     ended: Notify,
-    /// Whether its client has connected to a namespace: lifts the connect timeout.
+    /// Whether the client has connected to a namespace, which cancels the connect timeout.
     in_namespace: AtomicBool,
-    /// Its node ends: it is to close as soon as that costs its client nothing.
+    /// Set when the node drains. The session closes as soon as the client loses nothing by it.
     parting: AtomicBool,
-    /// The number of its [`ClientKind`].
+    /// The discriminant of the session's [`ClientKind`].
     client: AtomicU8,
-    /// The node's counts.
     counters: Arc<Counters>,
 }
 
-/// How far a session's end has come.
+/// The lifecycle state of a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
-    /// The session is open, and nobody has asked for its end.
     Open,
-    /// Its end was asked for, or caused by the client, and is under way.
+    /// The server or the client has started to close the session.
     Closing(CloseReason),
-    /// It is over: the transport is gone and the handler has returned from `on_close`.
+    /// The transport is closed and the handler has returned from `on_close`.
     Closed(CloseReason),
 }
 
@@ -125,7 +123,7 @@ impl SessionHandle {
         self.0.sid
     }
 
-    /// Queues frames for the client; they leave in the order of the calls.
+    /// Queues frames for the client. They are sent in call order.
     ///
     /// # Errors
     /// [`PushError::Full`] at the limit: the caller closes the session or drops the frames.
@@ -140,8 +138,8 @@ impl SessionHandle {
         pushed.map(drop)
     }
 
-    /// Waits until less than half of the outbox is used and frames of so many bytes fit: for a
-    /// replay at the client's pace, which then pushes.
+    /// Waits until at most half of the outbox is used and `bytes` bytes fit. A replay calls this
+    /// before each push to follow the client's pace.
     ///
     /// # Errors
     /// [`Closed`] when the session is closing or closed.
@@ -149,56 +147,56 @@ impl SessionHandle {
         self.0.outbox.space(bytes).await
     }
 
-    /// Whether a frame pushed now would be written now: its connection takes what it is given, or a
-    /// GET waits for something. What `volatile` asks.
+    /// Whether a frame pushed now would be written immediately: the WebSocket is not blocked, or a
+    /// GET is pending. Volatile events are dropped otherwise.
     #[must_use]
     pub fn is_writable(&self) -> bool {
         self.0.outbox.is_writable()
     }
 
-    /// Messages pushed so far; read after a push it is that message's number, or a later one's.
-    /// Compare with [`super::Handler::on_arrived`].
+    /// The number of messages pushed so far. After a push, it is at least that message's number.
+    /// Compare it with the argument of [`super::Handler::on_arrived`].
     #[must_use]
     pub fn pushed_count(&self) -> u64 {
         self.0.outbox.pushed()
     }
 
-    /// Messages and bytes that wait or are being written.
+    /// Messages and bytes that are queued or being written.
     #[must_use]
     pub fn outbox_depth(&self) -> (usize, usize) {
         self.0.outbox.depth()
     }
 
-    /// Its client has connected to a namespace: the connect timeout no longer ends the session.
+    /// Records that the client has connected to a namespace, which cancels the connect timeout.
     pub fn mark_in_namespace(&self) {
         self.0.in_namespace.store(true, Relaxed);
     }
 
-    /// What [`Self::mark_in_namespace`] was called in the first release.
+    /// The first release's name for [`Self::mark_in_namespace`].
     #[doc(hidden)]
     pub fn mark_joined(&self) {
         self.mark_in_namespace();
     }
 
-    /// Which kind of client it is.
+    /// The detected client library.
     #[must_use]
     pub fn client(&self) -> ClientKind {
         ClientKind::numbered(self.0.client.load(Relaxed).into())
     }
 
-    /// Notes which kind of client it is: what its handshake said, or something that it said later.
+    /// Sets the client kind, as detected from the handshake or from a later packet.
     pub fn set_client(&self, kind: ClientKind) {
         self.0.client.store(kind as u8, Relaxed);
     }
 
-    /// Ends the session: nothing is taken in any more, what waits is flushed as the reason allows,
-    /// the client is told. Returns at once; the first reason given wins.
+    /// Starts closing the session and returns immediately. Further pushes are rejected, the outbox
+    /// is flushed if the reason allows it, and the client is notified. The first reason given wins.
     pub fn close(&self, reason: CloseReason) {
         self.begin_close(reason);
     }
 
-    /// Asks the session to close because its node ends, at a moment at which its client waits for
-    /// no answer; the client then resumes elsewhere. False when that was asked before.
+    /// Asks the session to close as soon as its client has no acknowledgement outstanding, because
+    /// the node is draining. Returns false if this was already requested.
     pub(crate) fn part(&self) -> bool {
         let is_new = !self.0.parting.swap(true, Relaxed);
         self.0.outbox.wake_task();
@@ -215,7 +213,7 @@ impl SessionHandle {
         *self.0.end.lock() != End::Open
     }
 
-    /// Completes when the session is over: transport gone, handler told.
+    /// Waits until the transport is closed and the handler has been notified.
     pub async fn closed(&self) -> CloseReason {
         loop {
             let mut notified = pin!(self.0.ended.notified());
@@ -244,7 +242,7 @@ impl SessionHandle {
         self.0.in_namespace.load(Relaxed)
     }
 
-    /// Begins the end; answers the reason that won.
+    /// Starts closing the session and returns the first reason that was given.
     pub(crate) fn begin_close(&self, reason: CloseReason) -> CloseReason {
         let winner = {
             let mut end = self.0.end.lock();
@@ -260,7 +258,7 @@ impl SessionHandle {
         winner
     }
 
-    /// Completes when someone asked for the end. Polled in the session's task only.
+    /// Waits until the session starts closing. Only the session task may poll this.
     pub async fn closing(&self) -> CloseReason {
         poll_fn(|cx| {
             self.0.outbox.register_task(cx);
@@ -272,8 +270,8 @@ impl SessionHandle {
         .await
     }
 
-    /// Completes when the session's departure to another node is wished for. Polled in the
-    /// session's task only.
+    /// Waits for a request to move the session to another node. Only the session task may poll
+    /// this.
     pub(crate) async fn departing(&self) -> oneshot::Sender<Departure> {
         poll_fn(|cx| {
             self.0.outbox.register_task(cx);
@@ -283,7 +281,7 @@ impl SessionHandle {
         .await
     }
 
-    /// The end is reached; answers its reason.
+    /// Marks the session as closed and returns the first reason that was given.
     pub(crate) fn finish_close(&self, reason: CloseReason) -> CloseReason {
         let reason = self.begin_close(reason);
         *self.0.end.lock() = End::Closed(reason);

@@ -1,5 +1,7 @@
-//! The task of a session: reading, writing and the heartbeat run side by side in it, so that
-//! neither a slow client nor a busy handler stops the others. Ends the session exactly once.
+//! The task that runs a session and closes it exactly once.
+//!
+//! Reading, writing and the heartbeat run concurrently in this task, so that neither a slow client
+//! nor a busy handler blocks the other two.
 
 use std::convert::Infallible;
 use std::future::{Future, poll_fn};
@@ -28,28 +30,24 @@ use roomcast_core::limits;
 
 static PING: LazyLock<Arc<Frames>> = LazyLock::new(|| Frames::heartbeat(b"2"));
 
-/// What a session's task owns.
+/// The state that a session's task owns.
 pub(crate) struct SessionTask<S, K> {
-    /// What others hold.
     pub(crate) handle: SessionHandle,
-    /// The reading half of the transport.
+    /// The read half of the transport.
     pub(crate) source: S,
-    /// The writing half of the transport.
+    /// The write half of the transport.
     pub(crate) sink: K,
-    /// The upper floor.
     pub(crate) handler: Box<dyn Handler>,
-    /// What its client has sent lately, if that is limited.
+    /// The rate limiter, if any limits are set.
     pub(crate) intake: Option<Box<Intake>>,
-    /// Where the session is found while it lives.
     pub(crate) registry: Arc<Registry>,
 }
 
 impl<S: PacketSource, K: FrameSink> SessionTask<S, K> {
-    /// Runs the session to its end: transport closed, handler told, registry left. Or until it goes
-    /// on at another node.
+    /// Runs the session until it is closed and deregistered, or until it moves to another node.
     ///
-    /// The future is memory of every idle connection. An `async fn` would hold its arguments twice,
-    /// and what happens once in a session's life is boxed.
+    /// Every idle connection holds this future, so its size matters. An `async fn` would store its
+    /// arguments twice. Steps that run once per session are boxed.
     pub(crate) fn run(mut self, heartbeat: Heartbeat) -> impl Future<Output = ()> {
         let heartbeat = Mutex::new(heartbeat);
         async move { self.live(&heartbeat).await }
@@ -70,9 +68,9 @@ impl<S: PacketSource, K: FrameSink> SessionTask<S, K> {
                 heartbeat,
                 has_spoken: false,
             };
-            // Biased: an end that was asked for comes first, then what is cheap; a client that
-            // floods us comes last and yields by itself. A PING is written in the turn in which it
-            // is due.
+            // Biased: a requested close comes first, then the cheap branches. Reading comes last
+            // and yields cooperatively, so a flooding client starves nothing. A PING is written in
+            // the same poll in which it becomes due.
             let reason = tokio::select! {
                 biased;
                 reason = self.handle.closing() => reason,
@@ -87,7 +85,7 @@ impl<S: PacketSource, K: FrameSink> SessionTask<S, K> {
                 }
                 reason = beat(&self.handle, heartbeat) => reason,
                 Err(error) = write(&self.handle, &mut self.sink, &mut batch) => {
-                    debug!(sid = ?self.handle.sid(), %error, "write failed");
+                    debug!(sid = ?self.handle.sid(), %error, "write to client failed");
                     CloseReason::TransportError
                 }
                 reason = read(&mut reading) => reason,
@@ -98,11 +96,11 @@ impl<S: PacketSource, K: FrameSink> SessionTask<S, K> {
 
     async fn end(&mut self, reason: CloseReason, mut batch: Batch) {
         let reason = self.handle.begin_close(reason);
-        debug!(sid = ?self.handle.sid(), reason = reason.label(), "session closes");
+        debug!(sid = ?self.handle.sid(), reason = reason.label(), "closing session");
         let (outbox, counters) = (self.handle.outbox(), self.handle.counters());
         let client = self.handle.client();
         if !self.sink.flushes(reason) {
-            // A courier may have begun a frame.
+            // A batch writer may have written part of a frame.
             outbox.try_take(&mut batch, self.sink.boundary());
             outbox.discard();
             batch.truncate(self.sink.boundary());
@@ -121,7 +119,7 @@ impl<S: PacketSource, K: FrameSink> SessionTask<S, K> {
                 sink.close(reason, client).await
             };
             if let Ok(Ok(())) = timeout(deadline, goodbye).await {
-                // Running out of time is as good as the client's end of stream.
+                // A timeout here is as good as the client's end of stream.
                 timeout(limits::CLOSE_LINGER_DEADLINE, source.linger())
                     .await
                     .ok();
@@ -131,7 +129,7 @@ impl<S: PacketSource, K: FrameSink> SessionTask<S, K> {
     }
 }
 
-/// Takes the session out of the registry at the end of its task, a panic in the handler included.
+/// A guard that deregisters the session when its task ends, even if the handler panics.
 struct Leave {
     handle: SessionHandle,
     registry: Arc<Registry>,
@@ -199,7 +197,7 @@ async fn write(
     }
 }
 
-/// Tells the outbox when the transport takes nothing more for now.
+/// Awaits a write and marks the outbox as blocked while the write is pending.
 async fn blocking<T>(
     outbox: &Outbox,
     writing: impl Future<Output = io::Result<T>>,
@@ -216,34 +214,34 @@ async fn blocking<T>(
     }
 }
 
-/// What reading needs of a session.
+/// The parts of a session that the read loop borrows.
 struct Reading<'a, S> {
     handle: &'a SessionHandle,
     source: &'a mut S,
     handler: &'a mut dyn Handler,
     intake: Option<&'a mut Intake>,
     heartbeat: &'a Mutex<Heartbeat>,
-    /// Whether its client has sent anything.
+    /// Whether the client has sent any packet.
     has_spoken: bool,
 }
 
-/// Reads packets and hands messages up, one at a time.
+/// Reads packets and passes messages to the handler, one at a time.
 async fn read<S: PacketSource>(reading: &mut Reading<'_, S>) -> CloseReason {
     let handle = reading.handle;
-    // A pause may have been cut short by a departure that came to nothing.
+    // A failed attempt to move the session may have cancelled a read pause.
     read_on(handle, reading.heartbeat);
     loop {
         let packet = tokio::select! {
             biased;
             packet = reading.source.next(handle.outbox()) => packet,
-            // Whoever asks for it wakes the task. Boxed: it is not to be memory of every session.
+            // Setting the flag wakes the task. Boxed to keep every session's future small.
             () = poll_fn(|_| when(handle.is_parting())) => return Box::pin(part(reading)).await,
         };
-        // Boxed, too: most sessions are idle.
+        // Also boxed, because most sessions are idle.
         if let Err(reason) = Box::pin(reading.take(packet)).await {
             return reason;
         }
-        // Many messages of one read would otherwise keep the other futures and tasks waiting.
+        // Yield, so that many messages from one read do not starve other futures and tasks.
         tokio::task::coop::consume_budget().await;
     }
 }
@@ -255,9 +253,9 @@ fn when(is_so: bool) -> Poll<()> {
     }
 }
 
-/// The node ends: reads on until its client waits for no answer, and nothing that it has sent is
-/// unread. A client that always waits for one is not heard any more after a while, and gets its
-/// last answers.
+/// Drains the session: keeps reading until no input is pending and the client has no
+/// acknowledgement outstanding. If the client never becomes idle, stops reading after a while and
+/// waits for the last acknowledgements.
 async fn part<S: PacketSource>(reading: &mut Reading<'_, S>) -> CloseReason {
     let began = Instant::now();
     let mut enough = pin!(sleep_until(began + limits::PARTING_READS));
@@ -277,7 +275,8 @@ async fn part<S: PacketSource>(reading: &mut Reading<'_, S>) -> CloseReason {
         .await
         .is_err()
     {
-        debug!(sid = ?reading.handle.sid(), "closes though something is under way");
+        debug!(sid = ?reading.handle.sid(),
+            "drain deadline passed; closing a session with work in flight");
     }
     CloseReason::Draining
 }
@@ -289,7 +288,7 @@ async fn quiet(handler: &mut dyn Handler) {
 }
 
 impl<S> Reading<'_, S> {
-    /// Does what a packet asks for; an error ends the session.
+    /// Handles one packet. An error closes the session.
     async fn take(&mut self, packet: Result<Packet, TransportError>) -> Result<(), CloseReason> {
         let Self {
             handle,
@@ -300,7 +299,7 @@ impl<S> Reading<'_, S> {
             ..
         } = self;
         let packet = packet.map_err(|error| {
-            debug!(sid = ?handle.sid(), %error, "no more packets");
+            debug!(sid = ?handle.sid(), %error, "stopped reading from client");
             if let Some(kind) = error.fault() {
                 metrics::protocol_errors(kind).increment(1);
             }
@@ -322,7 +321,7 @@ impl<S> Reading<'_, S> {
                 deliver(handle, &mut **handler, heartbeat, Message::Binary(bytes)).await?;
             }
             Packet::Pong(_) => ponged(handle, &mut **handler, heartbeat).await?,
-            // The last two mean nothing here; the reference passes over them, too.
+            // OPEN and UPGRADE have no meaning here. The Node.js server also ignores them.
             Packet::Noop | Packet::Open(_) | Packet::Upgrade => {}
             Packet::Close => return Err(CloseReason::ClientClosed),
             // In version 4 only the server pings.
@@ -335,7 +334,7 @@ impl<S> Reading<'_, S> {
             && let Some(pause) = intake.take(bytes)?
         {
             heartbeat.lock().handler_entered();
-            // Boxed: few sessions pause, and all would have room for it.
+            // Boxed, because few sessions pause but all would reserve space for the timer.
             Box::pin(sleep(pause)).await;
             read_on(handle, heartbeat);
         }
@@ -356,7 +355,7 @@ async fn deliver(
     handled
 }
 
-/// Nothing holds up the reading any more. A PONG may have lain unread.
+/// Resumes reading. Restarts an expired ping timeout, because the PONG may be waiting unread.
 fn read_on(handle: &SessionHandle, heartbeat: &Mutex<Heartbeat>) {
     let mut beat = heartbeat.lock();
     if beat.handler_left() {

@@ -1,6 +1,5 @@
-//! The Engine.IO session id: the node that owns the session is readable from it, so that any node
-//! can forward a request to the owner without a look-up (docs/design.md, "Polling without
-//! stickiness").
+//! The Engine.IO session ID. It encodes the owning node, so that any node can forward a request to
+//! the owner without a lookup (docs/design.md, "Polling without stickiness").
 
 use std::fmt;
 
@@ -8,8 +7,9 @@ use roomcast_proto::base36::Base36;
 
 use roomcast_core::ids::{Entropy, NodeId, SocketId};
 
-/// Id of one Engine.IO session; its text is `<node, base 36>.<22 characters of base64>`. Whoever
-/// knows it can act for the client, hence a `Debug` that shows the node only.
+/// The ID of an Engine.IO session, formatted as `<node, base 36>.<22 characters of base64>`.
+///
+/// The ID is enough to act as the client, so `Debug` shows only the node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Sid {
     /// The node that owns the session.
@@ -34,13 +34,13 @@ impl Sid {
         self.node
     }
 
-    /// The text a client is given, to be sent only to that client.
+    /// Formats the secret ID. Send it only to the session's own client.
     #[must_use]
     pub fn reveal(&self) -> String {
         format!("{}.{}", Base36(self.node), SocketId(self.random))
     }
 
-    /// Reads a client's text; `None` when it is no id of ours.
+    /// Parses an ID sent by a client. Returns `None` if it is malformed.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (node, random) = text.split_once('.')?;

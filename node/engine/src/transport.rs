@@ -1,5 +1,7 @@
-//! The seam between a session and what carries it: two halves, so that reading never waits for
-//! writing. A transport knows framing, not heartbeats, limits of queues or why a session ends.
+//! The interface between a session and its transport.
+//!
+//! It has two halves, so that reading never waits for writing. A transport handles framing only,
+//! not heartbeats, queue limits or the decision to close.
 
 use std::future::Future;
 use std::io;
@@ -14,29 +16,29 @@ use super::close::CloseReason;
 use super::outbox::{Batch, Outbox, Wire, Written};
 use roomcast_core::limits;
 
-/// Why no more packets come from a transport.
+/// Why a transport yields no more packets.
 #[derive(Debug, thiserror::Error)]
 pub enum TransportError {
-    /// The client closed the transport in its own way, by a packet or a frame.
+    /// The client sent a close packet or a close frame.
     #[error("closed by the client")]
     ClosedByPeer,
-    /// The connection ended without such a goodbye.
+    /// The connection ended without a close packet or close frame.
     #[error("connection ended")]
     Ended,
     /// The connection failed.
     #[error("connection failed")]
     Io(#[from] io::Error),
-    /// The client broke the transport's rules; the text says which.
+    /// The client violated the transport protocol. The text names the rule.
     #[error("protocol violation: {0}")]
     Protocol(&'static str),
     /// A text frame was not UTF-8; WebSocket has a close code for that.
-    #[error("text is not utf-8")]
+    #[error("text message is not valid UTF-8")]
     NotUtf8,
-    /// A packet of the client cannot be decoded.
+    /// A packet from the client cannot be decoded.
     #[error("packet cannot be decoded")]
     Packet(#[from] roomcast_proto::DecodeError),
     /// A message was larger than allowed.
-    #[error("message larger than allowed")]
+    #[error("message exceeds the maximum payload size")]
     TooLarge,
 }
 
@@ -50,7 +52,7 @@ impl From<FrameError> for TransportError {
 }
 
 impl TransportError {
-    /// The kind of a peer's fault, for the metric of protocol errors.
+    /// The label for the protocol error metric, if the client is at fault.
     pub(crate) const fn fault(&self) -> Option<&'static str> {
         match self {
             Self::Protocol(_) | Self::NotUtf8 => Some("websocket"),
@@ -60,7 +62,7 @@ impl TransportError {
         }
     }
 
-    /// The reason a session ends with: the only place where a peer's fault becomes one.
+    /// Maps the error to the reason with which the session closes.
     #[must_use]
     pub fn close_reason(&self) -> CloseReason {
         match self {
@@ -74,55 +76,55 @@ impl TransportError {
     }
 }
 
-/// The reading half: Engine.IO packets of the client in order.
+/// The read half of a transport, which yields the client's Engine.IO packets in order.
 pub(crate) trait PacketSource: Send {
-    /// The next packet. Answers to the transport's own control frames go to `outbox`. Cancel safe.
+    /// Returns the next packet. Replies to transport control frames go to `outbox`. Cancel safe.
     fn next(
         &mut self,
         outbox: &Outbox,
     ) -> impl Future<Output = Result<Packet, TransportError>> + Send;
 
-    /// Reads and discards until the client's end of stream; bounded by the caller in time and by
-    /// the transport in bytes.
+    /// Discards input until the client's end of stream. The caller limits the time, and the
+    /// transport limits the bytes.
     fn linger(&mut self) -> impl Future<Output = ()> + Send;
 }
 
-/// The writing half: takes frames in order.
+/// The write half of a transport.
 pub(crate) trait FrameSink: Send {
-    /// Completes when the transport takes frames at all: while it does not, they stay in the
-    /// outbox, where later ones follow them. A connection always does; polling, when a GET waits.
+    /// Waits until the transport can accept frames. Until then they stay in the outbox, where later
+    /// frames join them. A WebSocket is always ready. Polling is ready while a GET is pending.
     fn ready(&mut self) -> impl Future<Output = ()> + Send {
         std::future::ready(())
     }
 
-    /// Writes as much of a non-empty batch as the transport takes at once and removes what is
-    /// written completely from its front. Cancel safe: a frame written in part stays first and is
-    /// continued.
+    /// Writes as much of a non-empty batch as the transport accepts at once, and removes the
+    /// completed frames. Cancel safe: a partly written frame stays first and is continued.
     fn write(&mut self, batch: &mut Batch) -> impl Future<Output = io::Result<Written>> + Send;
 
-    /// Pushes buffered bytes on, where the connection buffers; before the session goes idle.
+    /// Flushes any bytes that the connection buffers. Called before the session goes idle.
     fn flush(&mut self) -> impl Future<Output = io::Result<()>> + Send;
 
-    /// The connection as couriers write to it, if they may.
+    /// The connection's handle for batch writers, if it can be shared.
     fn wire(&self) -> Option<&Arc<dyn Wire>>;
 
-    /// Where in the batch a frame may be put in: 1 while the first is written in part, else 0.
+    /// The first batch index at which a frame may be inserted: 1 while the first frame is partly
+    /// written, otherwise 0.
     fn boundary(&self) -> usize;
 
-    /// Says goodbye, as far as that makes its client do the right thing, and ends the writing
-    /// direction. Not before the batch is empty, or [`FrameSink::boundary`] is 0.
+    /// Notifies the client in the way that suits its kind, and shuts down the write half. Call this
+    /// only when the batch is empty or [`FrameSink::boundary`] is 0.
     fn close(
         &mut self,
         reason: CloseReason,
         client: ClientKind,
     ) -> impl Future<Output = io::Result<()>> + Send;
 
-    /// Whether what waits is still written before a close of this reason.
+    /// Whether queued frames are written before closing for this reason.
     fn flushes(&self, reason: CloseReason) -> bool {
         reason.flushes()
     }
 
-    /// Time for that and for the goodbye.
+    /// Time allowed for flushing and closing.
     fn close_deadline(&self) -> Duration {
         limits::CLOSE_FLUSH_DEADLINE
     }

@@ -1,4 +1,4 @@
-//! The new owner's side: a WebSocket that wants the session of another node.
+//! The new owner's side of a move: a WebSocket upgrade for another node's session.
 
 use std::sync::Arc;
 
@@ -19,8 +19,10 @@ use crate::session_task::SessionTask;
 use roomcast_core::limits;
 
 impl Engine {
-    /// Moves the session of another node to a WebSocket that landed here, when its client goes
-    /// through with it, and runs it to its end; or carries its bytes; else closes the WebSocket.
+    /// Handles a WebSocket upgrade for a session that another node owns.
+    ///
+    /// If the client confirms, the session moves here and runs until it closes. If the session
+    /// cannot move, the WebSocket is tunnelled to the owner. Otherwise the WebSocket is closed.
     pub async fn upgrade_elsewhere<R, W>(
         &self,
         sid: Sid,
@@ -30,13 +32,13 @@ impl Engine {
         R: AsyncRead + Unpin + Send + 'static,
         W: AsyncWrite + Unpin + Send + 'static,
     {
-        // Both boxed: what the arrival takes is not to be memory of the idle session.
+        // Both futures are boxed, so that an idle session does not keep the memory of the move.
         if let Some(session) = Box::pin(self.take_over(sid, connection, owner)).await {
             session.await;
         }
     }
 
-    /// The session that has arrived, to be run.
+    /// Runs the upgrade. If the session moved here, returns the future that runs it.
     async fn take_over<R, W>(
         &self,
         sid: Sid,
@@ -52,7 +54,10 @@ impl Engine {
         match probing.await.unwrap_or(Err(OwnerLost)) {
             Ok(Taken::Session(session)) => return self.arrive(sid, session, probe, owner).await,
             Ok(Taken::Bytes) => {
-                debug!(?sid, "a session's bytes are carried");
+                debug!(
+                    ?sid,
+                    "tunnelling a WebSocket to the node that owns its session"
+                );
                 let (read, write, received) = probe.into_parts();
                 let client = Carried {
                     read: Box::new(read),
@@ -93,11 +98,11 @@ impl Engine {
         let Some(Adopted { handler, in_place }) =
             self.acceptor().adopt(session.state, handle.clone())
         else {
-            debug!(?sid, "a moved session is not understood");
+            debug!(?sid, "cannot decode the state of a session that moved here");
             probe.close().await;
             return None;
         };
-        debug!(?sid, "session arrives");
+        debug!(?sid, "session moved to this node");
         self.registry().insert(&handle);
         self.counters().session_opened();
         let (source, sink) = probe.into_halves();
@@ -109,10 +114,10 @@ impl Engine {
             intake: Intake::within(self.config().intake),
             registry: Arc::clone(self.registry()),
         };
-        // Read only then: what a client says to a socket must find it.
+        // Start reading only after the move is complete, so that packets find their sockets.
         let placed = in_place.await;
         if !placed {
-            // The client comes back with what it has.
+            // The client reconnects and recovers from its last offset.
             handle.close(CloseReason::NoQuorum);
         }
         let told = async move {
@@ -124,7 +129,7 @@ impl Engine {
     }
 }
 
-/// Runs a probe to what its confirmation brings.
+/// Runs the probe until the client confirms, and returns the owner's decision.
 async fn probed<R, W>(
     probe: &mut Probe<R, W>,
     owner: &mut dyn RemoteSession,
@@ -138,7 +143,7 @@ where
     if begun == Begun::Abandoned {
         return Err(OwnerLost);
     }
-    // Its owner releases the GET that waits.
+    // The owner releases the pending GET.
     owner.probed().await?;
     if begun == Begun::Probed && !probe.confirmed().await.map_err(lost)? {
         return Err(OwnerLost);

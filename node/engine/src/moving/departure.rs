@@ -1,5 +1,5 @@
-//! The old owner's side of an upgrade that landed elsewhere: the probe by proxy, then the session's
-//! departure, or its WebSocket by way of the other node.
+//! The old owner's side of a move. It takes part in the remote probe, and then hands over the
+//! session or serves it through a tunnel.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -22,35 +22,35 @@ use super::{Departed, Due, Left, MovingSession};
 use crate::engine::{Engine, WebSocketConnection};
 use roomcast_core::limits;
 
-/// A session that its task has given up.
+/// A session that its task has handed over.
 #[derive(Debug)]
 pub(crate) struct Departure {
     session: MovingSession,
     left: Box<dyn Left>,
 }
 
-/// A WebSocket at another node that probes a session of this one. Dropped, the session stays on
-/// polling.
+/// A probe of a local session by a WebSocket on another node. If it is dropped, the session stays
+/// on polling.
 pub struct RemoteProbe {
     engine: Arc<Engine>,
     upgrading: Upgrading,
 }
 
-/// What became of a session whose client confirmed an upgrade elsewhere.
+/// The outcome of an upgrade that the client confirmed on another node.
 #[derive(Debug)]
 pub enum Confirmed {
-    /// The session is over here. What is `Left` is dropped when nobody takes it.
+    /// The session leaves this node. The caller drops the `Left` if the new owner does not take it.
     Leaves(MovingSession, Box<dyn Left>),
-    /// The session stays: something is under way that cannot move. Its bytes are to be carried.
+    /// The session stays because it has work in flight. Its WebSocket must be tunnelled.
     Stays,
 }
 
 impl Engine {
-    /// Begins the probe of a WebSocket that landed on another node.
+    /// Starts a probe for a WebSocket that connected to another node.
     ///
     /// # Errors
-    /// [`RequestError`]; [`RequestError::Overlap`] when another WebSocket probes already, which
-    /// does not concern the session.
+    /// [`RequestError`]. [`RequestError::Overlap`] means that another WebSocket is already probing,
+    /// and does not close the session.
     pub fn probe_from_elsewhere(self: &Arc<Self>, sid: &Sid) -> Result<RemoteProbe, RequestError> {
         let upgrading = self.polling(sid)?.begin_upgrade();
         Ok(RemoteProbe {
@@ -61,17 +61,17 @@ impl Engine {
 }
 
 impl RemoteProbe {
-    /// Releases the GET that waits, again and again, once the probe was answered.
+    /// Repeatedly releases the pending GET. Run this after the probe has been answered.
     pub async fn release(&self) -> Infallible {
         release(self.polling()).await
     }
 
-    /// Completes when the session is over.
+    /// Waits until the session is closed.
     pub async fn session_over(&self) {
         self.polling().session().closed().await;
     }
 
-    /// The client confirmed. Waits for what is under way, for a bounded time.
+    /// Handles the client's confirmation. Waits a bounded time for work in flight.
     pub async fn confirmed(&self) -> Confirmed {
         let Some(departing) = self.polling().begin_departure() else {
             return Confirmed::Stays;
@@ -85,7 +85,7 @@ impl RemoteProbe {
         }
     }
 
-    /// The session goes on over a stream that carries its WebSocket's bytes.
+    /// Continues the session over a stream that tunnels its WebSocket.
     pub async fn carry<R, W>(self, read: R, write: W)
     where
         R: AsyncRead + Unpin + Send + 'static,
@@ -112,8 +112,10 @@ impl fmt::Debug for RemoteProbe {
     }
 }
 
-/// Gives a session up to whoever asked, in the session's task, while nothing of it is read or
-/// written; false when it goes on here. Once its upper half has departed there is no way back.
+/// Hands the session over through `to`, or returns false if it stays on this node.
+///
+/// Runs in the session task while nothing is read or written. The move cannot be undone after the
+/// handler has departed.
 pub(crate) async fn depart(
     session: &SessionHandle,
     handler: &mut dyn Handler,
@@ -132,12 +134,12 @@ pub(crate) async fn depart(
         else => None,
     };
     let Some(Departed { state, left }) = departed else {
-        debug!(sid = ?session.sid(), "a session cannot move now");
+        debug!(sid = ?session.sid(), "session cannot move to another node now");
         return false;
     };
     let (unwritten, ping_unwritten) = session.outbox().take_unwritten(batch);
     let due = match heartbeat.lock().due(Instant::now()) {
-        // The client has not seen it.
+        // The client never received the PING.
         Due::Pong(_) if ping_unwritten => Due::Ping(Duration::ZERO),
         due => due,
     };
@@ -147,12 +149,13 @@ pub(crate) async fn depart(
         joined: session.is_in_namespace(),
         state,
     };
-    debug!(sid = ?session.sid(), frames = moving.unwritten.len(), "session departs");
+    debug!(sid = ?session.sid(), frames = moving.unwritten.len(),
+        "session is moving to another node");
     let departure = Departure {
         session: moving,
         left,
     };
-    // Nobody waits any more: dropped, it ends as if its transport had closed.
+    // If the receiver is gone, dropping the departure ends the session like a transport close.
     to.send(departure).ok();
     true
 }

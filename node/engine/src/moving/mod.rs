@@ -1,9 +1,12 @@
-//! A session that goes on at another node: its client upgrades from polling with a WebSocket that
-//! landed there (docs/design.md, "Polling without stickiness"). The old owner stops the session and
-//! gives it up whole; the new one goes on with it, so that no request names the old one any more.
-//! When a session cannot be given up, the bytes of its WebSocket are carried instead.
+//! Moves a polling session to the node that received its WebSocket upgrade (docs/design.md,
+//! "Polling without stickiness").
 //!
-//! In reading order: what travels (here), the old owner, the new one.
+//! - `departure`: the old owner's side.
+//! - `arrival`: the new owner's side.
+//!
+//! The old owner stops the session and hands over all of its state. After that, no request involves
+//! the old owner. If the session cannot be handed over, the WebSocket's bytes are tunnelled to the
+//! old owner instead.
 
 mod departure;
 
@@ -24,49 +27,49 @@ pub(crate) use departure::{Departure, depart};
 use super::frames::Frames;
 use super::handler::Handler;
 
-/// A session between two nodes.
+/// A session in transit between two nodes.
 #[derive(Debug)]
 pub struct MovingSession {
-    /// What was not written yet, in order.
+    /// Frames not yet written, in order.
     pub unwritten: Vec<Arc<Frames>>,
-    /// Where its heartbeat stands.
+    /// The next heartbeat deadline.
     pub due: Due,
-    /// Whether its client has connected to a namespace.
+    /// Whether the client has connected to a namespace.
     pub joined: bool,
-    /// What the upper floor gave up, for the upper floor.
+    /// The upper layer's state, opaque to the engine.
     pub state: Bytes,
 }
 
-/// The next deadline of a heartbeat, from now.
+/// The next heartbeat deadline, relative to now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Due {
-    /// A PING is to be sent.
+    /// Time until the next PING.
     Ping(Duration),
-    /// The PONG to a PING that was sent must have come.
+    /// Time left for the PONG to an outstanding PING.
     Pong(Duration),
 }
 
-/// What the upper floor gives up of a session.
+/// What a [`Handler`] hands over when its session moves.
 #[derive(Debug)]
 pub struct Departed {
-    /// Whatever its other half needs to go on.
+    /// The state that the handler on the new owner needs.
     pub state: Bytes,
-    /// What becomes of the session if nobody goes on with it.
+    /// A guard that ends the session if no node takes it over.
     pub left: Box<dyn Left>,
 }
 
-/// A session that was given up and is not in place elsewhere yet. Dropped, it ends as if its
-/// transport had closed.
+/// A guard for a session that was handed over but is not yet established on the new owner. Dropping
+/// it ends the session as if its transport had closed.
 pub trait Left: Send + fmt::Debug {
-    /// It is in place elsewhere.
+    /// Disarms the guard, because the new owner has taken over.
     fn taken(self: Box<Self>);
 }
 
-/// What the upper floor makes of a session that was given up elsewhere.
+/// The upper layer's side of a session that moved to this node.
 pub struct Adopted {
-    /// The session's new upper half.
+    /// The session's new handler.
     pub handler: Box<dyn Handler>,
-    /// Completes when the session is in place, or (false) cannot be.
+    /// Resolves to true when the session is established here, or to false if that fails.
     pub in_place: BoxFuture<'static, bool>,
 }
 
@@ -76,50 +79,50 @@ impl fmt::Debug for Adopted {
     }
 }
 
-/// The session of another node that a WebSocket here wants, as its owner sees it. Dropped, the
-/// owner gives the probe up.
+/// The owner of a session that a local WebSocket is upgrading. Dropping it makes the owner abandon
+/// the probe.
 #[async_trait]
 pub trait RemoteSession: Send {
-    /// The client's probe was answered.
+    /// Tells the owner that the client's probe was answered.
     ///
     /// # Errors
     /// [`OwnerLost`].
     async fn probed(&mut self) -> Result<(), OwnerLost>;
 
-    /// The client confirmed: what becomes of its session.
+    /// Tells the owner that the client confirmed, and returns the owner's decision.
     ///
     /// # Errors
     /// [`OwnerLost`].
     async fn confirmed(&mut self) -> Result<Taken, OwnerLost>;
 
-    /// The session that was given up is in place here.
+    /// Tells the old owner that the session is established on this node.
     async fn in_place(self: Box<Self>);
 
-    /// Carries the WebSocket's bytes, those in `received` first, until either side ends.
+    /// Tunnels the WebSocket to the owner, starting with `received`, until either side closes.
     async fn carry(self: Box<Self>, client: Carried);
 }
 
-/// The owner of a session is gone, or has given the upgrade up.
+/// The session's owner is unreachable or has abandoned the upgrade.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the session's owner is lost")]
+#[error("the node that owns the session is unreachable or abandoned the upgrade")]
 pub struct OwnerLost;
 
-/// What a confirmed upgrade brings.
+/// The owner's decision after a confirmed upgrade.
 #[derive(Debug)]
 pub enum Taken {
-    /// The session itself, which goes on here.
+    /// The session moves to this node.
     Session(MovingSession),
-    /// Only the bytes of its WebSocket: the session stays with its owner.
+    /// The session stays with its owner, and this node tunnels the WebSocket's bytes.
     Bytes,
 }
 
-/// A WebSocket whose bytes are carried to another node.
+/// A WebSocket that is tunnelled to another node.
 pub struct Carried {
     /// From the client.
     pub read: Box<dyn AsyncRead + Send + Unpin>,
     /// To the client.
     pub write: Box<dyn AsyncWrite + Send + Unpin>,
-    /// What was read already and not used.
+    /// Bytes already read but not yet decoded.
     pub received: Bytes,
 }
 

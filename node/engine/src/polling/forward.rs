@@ -1,5 +1,5 @@
-//! Requests that arrive at a node which does not own their session (docs/design.md, "Polling
-//! without stickiness"): the owner is readable from the sid and answers as if they had come to it.
+//! Forwards polling requests to the node that owns their session (docs/design.md, "Polling without
+//! stickiness"). The sid names the owner, which responds as it would to a direct request.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -9,36 +9,36 @@ use crate::engine::Engine;
 use crate::moving::RemoteSession;
 use crate::sid::Sid;
 
-/// A request on its way to the owner of its session.
+/// A polling request that is forwarded to the session's owner.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Forwarded {
-    /// A GET, which waits for a payload; with the client's `t`, see [`super::Polling::get`].
+    /// A GET with the client's `t` parameter: see [`super::Polling::get`].
     Get(String),
-    /// A POST, which brings a payload.
+    /// A POST with its payload.
     Post(Bytes),
-    /// A POST that was cut off or is not allowed.
+    /// A POST whose body was truncated or has a forbidden content type.
     BrokenPost,
 }
 
-/// The other nodes as owners of sessions; what this floor calls upward to reach them.
+/// Reaches sessions that other nodes own. Implemented by the upper layer.
 #[async_trait]
 pub trait Owners: Send + Sync {
-    /// Brings a request to the owner and its answer back; empty for a POST. Dropped when the client
-    /// leaves, which the owner learns.
+    /// Forwards a request to the owner and returns the response body, which is empty for a POST.
+    /// The future is dropped when the client disconnects, and the owner is notified of that.
     ///
     /// # Errors
-    /// As at the owner; [`RequestError::Unknown`] when it cannot be reached.
+    /// The owner's error, or [`RequestError::Unknown`] if the owner is unreachable.
     async fn forward(&self, sid: Sid, request: Forwarded) -> Result<Bytes, RequestError>;
 
-    /// Asks the owner for a session that a WebSocket here wants to upgrade.
+    /// Starts a WebSocket upgrade of a session on its owner.
     ///
     /// # Errors
-    /// As at the owner; [`RequestError::Unknown`] when it cannot be reached.
+    /// The owner's error, or [`RequestError::Unknown`] if the owner is unreachable.
     async fn upgrade(&self, sid: Sid) -> Result<Box<dyn RemoteSession>, RequestError>;
 }
 
 impl Engine {
-    /// Answers a request that another node forwarded.
+    /// Handles a request that another node forwarded.
     ///
     /// # Errors
     /// [`RequestError`].

@@ -1,5 +1,7 @@
-//! Where the HTTP requests of a session meet its task: the GET that waits, the POST under way, and
-//! what carries the session. Behind one short lock; the task is woken through its outbox.
+//! The state that a polling session's task shares with its HTTP requests: the pending GET, the
+//! current POST and the active transport.
+//!
+//! One briefly held lock protects the state. The task is woken through its outbox.
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -11,67 +13,63 @@ use crate::moving::Departure;
 use crate::outbox::{self, Outbox};
 use crate::websocket::{WebSocketSink, WebSocketSource};
 
-/// The reading half of a WebSocket that took a session over, whatever stream it runs on.
+/// The read half of the WebSocket to which a session was upgraded, over any stream type.
 pub(super) type UpgradedSource = WebSocketSource<Box<dyn AsyncRead + Send + Unpin>>;
-/// Its writing half.
+/// The write half of that WebSocket.
 pub(super) type UpgradedSink = WebSocketSink<Box<dyn AsyncWrite + Send + Unpin>>;
 
-/// The packet that releases a GET with nothing to say.
+/// The NOOP packet, which completes a GET that has no data.
 pub(super) const NOOP: Bytes = Bytes::from_static(b"6");
-/// The packet that tells a client of the session's end.
+/// The CLOSE packet.
 pub(super) const CLOSE: Bytes = Bytes::from_static(b"1");
 
-/// A GET that waits: for its payload, or for why there is none. Dropped, its session is unknown.
+/// Completes a pending GET with a payload or an error. Dropping it reports an unknown session.
 pub(super) type Waiting = oneshot::Sender<Result<Bytes, RequestError>>;
 
-/// One session's meeting place.
+/// Connects a session's task with its HTTP requests.
 #[derive(Default)]
 #[allow(missing_debug_implementations, reason = "it holds a connection")]
 pub struct Link(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    /// Answers the GET that waits.
     get: Option<Waiting>,
-    /// The stamp of the last GET; empty when it had none.
+    /// The `t` parameter of the last GET, or empty if it had none.
     stamp: String,
-    /// How far the POST under way has come.
     post: Post,
-    /// What carries the session.
     carrier: Carrier,
 }
 
-/// The POST under way.
+/// The state of the current POST.
 #[derive(Default)]
 enum Post {
-    /// There is none.
     #[default]
     None,
     /// The POST's body is being received.
     Receiving,
-    /// The POST's packets wait for the session's task; dropping or using the sender answers it.
+    /// The packets wait for the session task. Using or dropping the sender completes the POST.
     Queued(Bytes, oneshot::Sender<()>),
-    /// The session's task works on the POST's packets.
+    /// The session task is handling the packets.
     Handled(oneshot::Sender<()>),
 }
 
-/// What carries the session.
+/// The session's transport, including the stages of an upgrade.
 #[derive(Default)]
 enum Carrier {
-    /// Polling does.
     #[default]
     Polling,
-    /// Polling does, while a WebSocket probes.
+    /// Polling, while a WebSocket probes.
     Probed,
-    /// A WebSocket at another node, if the session's task gives it up to whoever asked here.
+    /// The client confirmed an upgrade on another node. The session task takes the sender and uses
+    /// it to hand the session over.
     Leaving(Option<oneshot::Sender<Departure>>),
-    /// A WebSocket; each half is here until the session's task took it.
+    /// Upgraded. Each half is stored here until the session task takes it.
     WebSocket(Option<UpgradedSource>, Option<UpgradedSink>),
-    /// Nothing does: the session is over.
+    /// The session is closed.
     Over,
 }
 
-/// What the session's task reads next.
+/// The next input for the session task.
 pub(super) enum Readable {
     /// The packets of a POST.
     Payload(Bytes),
@@ -79,9 +77,9 @@ pub(super) enum Readable {
     WebSocket(UpgradedSource),
 }
 
-/// What the session's task can write to.
+/// An output that the session task can write to.
 pub(super) enum Writable {
-    /// A GET that waits.
+    /// A pending GET.
     Get,
     /// A WebSocket, from now on: the session was upgraded.
     WebSocket(UpgradedSink),
@@ -90,8 +88,8 @@ pub(super) enum Writable {
 impl Link {
     // --- The HTTP side ---
 
-    /// A GET begins to wait. One with the stamp of the last is the same GET once more: what
-    /// answered it was lost on the way, and nobody could tell its client.
+    /// Registers a pending GET. A GET with the same `t` as the previous one is a retry: the
+    /// previous response was lost and the client does not know it, so the session is closed.
     pub(super) fn begin_get(
         &self,
         outbox: &Outbox,
@@ -100,7 +98,7 @@ impl Link {
         let mut state = self.0.lock();
         state.on_polling()?;
         if let Some(first) = state.get.take() {
-            // Not to be told: that GET's client is the one who broke the rule.
+            // A failed send does not matter: the session closes because of the overlap.
             first.send(Ok(CLOSE)).ok();
             state.end(outbox);
             return Err(RequestError::Overlap);
@@ -118,7 +116,7 @@ impl Link {
         Ok(answered)
     }
 
-    /// A POST begins to arrive.
+    /// Registers a POST whose body is about to be received.
     pub(super) fn begin_post(&self, outbox: &Outbox) -> Result<(), RequestError> {
         let mut state = self.0.lock();
         state.on_polling()?;
@@ -130,7 +128,7 @@ impl Link {
         Ok(())
     }
 
-    /// The POST under way has arrived.
+    /// Queues the received body of the current POST.
     pub(super) fn queue_post(
         &self,
         body: Bytes,
@@ -145,7 +143,7 @@ impl Link {
         Ok(handled)
     }
 
-    /// The POST under way is refused; the session goes on.
+    /// Cancels the current POST without closing the session.
     pub(super) fn forget_post(&self) {
         let mut state = self.0.lock();
         if matches!(state.post, Post::Receiving) {
@@ -153,7 +151,7 @@ impl Link {
         }
     }
 
-    /// A request was cut off. Answers whether that ends the session.
+    /// Handles a request that was aborted. Returns whether the session must close.
     pub(super) fn cut(&self, outbox: &Outbox) -> bool {
         let mut state = self.0.lock();
         let ends = state.on_polling().is_ok();
@@ -165,7 +163,7 @@ impl Link {
 
     // --- The upgrade ---
 
-    /// A WebSocket begins to probe; refused when another does or did.
+    /// Starts a probe. Returns false if another WebSocket is probing or has upgraded the session.
     pub(super) fn begin_probe(&self) -> bool {
         let mut state = self.0.lock();
         let free = matches!(state.carrier, Carrier::Polling);
@@ -175,7 +173,7 @@ impl Link {
         free
     }
 
-    /// The probe failed: the session stays on polling.
+    /// Ends a failed probe. The session stays on polling.
     pub(super) fn end_probe(&self) {
         let mut state = self.0.lock();
         if matches!(state.carrier, Carrier::Probed) {
@@ -183,15 +181,15 @@ impl Link {
         }
     }
 
-    /// Answers a GET that waits, so that the client can pause polling.
+    /// Completes the pending GET with a NOOP, so that the client can pause polling.
     pub(super) fn release_get(&self, outbox: &Outbox) {
         if let Some(get) = self.take_get(outbox) {
             get.send(Ok(NOOP)).ok();
         }
     }
 
-    /// The client confirmed: the session's task finds its WebSocket here. `Err` when the session is
-    /// over: the caller closes it.
+    /// Stores the confirmed WebSocket for the session task. If the session is closed, returns the
+    /// sink, which the caller must close.
     pub(super) fn upgrade(
         &self,
         source: UpgradedSource,
@@ -210,8 +208,8 @@ impl Link {
         Ok(())
     }
 
-    /// The client confirmed at another node: the session's task finds the wish for its departure
-    /// here. `None` while a POST is under way, or when the session is over.
+    /// Asks the session task to hand the session over, after the client confirmed on another node.
+    /// Returns `None` if a POST is in flight or the session is closed.
     pub(super) fn begin_departure(&self, outbox: &Outbox) -> Option<oneshot::Receiver<Departure>> {
         let mut state = self.0.lock();
         if !matches!((&state.carrier, &state.post), (Carrier::Probed, Post::None)) {
@@ -225,7 +223,7 @@ impl Link {
         Some(departing)
     }
 
-    /// The session stays; its WebSocket is still to come.
+    /// Cancels the move. The session stays here and waits for the tunnelled WebSocket.
     pub(super) fn end_departure(&self) {
         let mut state = self.0.lock();
         if matches!(state.carrier, Carrier::Leaving(_)) {
@@ -235,7 +233,7 @@ impl Link {
 
     // --- The session's side ---
 
-    /// Who asked for the session's departure; once.
+    /// Takes the pending request to hand the session over, if any.
     pub(crate) fn take_departing(&self) -> Option<oneshot::Sender<Departure>> {
         match &mut self.0.lock().carrier {
             Carrier::Leaving(to) => to.take(),
@@ -243,7 +241,7 @@ impl Link {
         }
     }
 
-    /// The next thing to read. Packets that came by POST come before those of the WebSocket.
+    /// Takes the next input. Packets from a POST come before those from the WebSocket.
     pub(super) fn take_readable(&self) -> Option<Readable> {
         let mut state = self.0.lock();
         match std::mem::take(&mut state.post) {
@@ -259,17 +257,17 @@ impl Link {
         }
     }
 
-    /// Every packet of the POST was handled: its client may send the next one.
+    /// Completes the POST after all of its packets were handled, so the client may send the next.
     pub(super) fn post_handled(&self) {
         let mut state = self.0.lock();
         match std::mem::take(&mut state.post) {
-            // Its client may have left; that is found out by the next GET.
+            // If the client has disconnected, the next GET detects that.
             Post::Handled(done) => drop(done.send(())),
             other => state.post = other,
         }
     }
 
-    /// What there is to write to.
+    /// Returns the available output, if any.
     pub(super) fn writable(&self) -> Option<Writable> {
         let mut state = self.0.lock();
         if let Carrier::WebSocket(_, sink) = &mut state.carrier {
@@ -278,7 +276,7 @@ impl Link {
         state.get.is_some().then_some(Writable::Get)
     }
 
-    /// Takes the GET that waits, to answer it.
+    /// Takes the pending GET, which the caller must complete.
     pub(super) fn take_get(&self, outbox: &Outbox) -> Option<Waiting> {
         let mut state = self.0.lock();
         let get = state.get.take();
@@ -288,7 +286,7 @@ impl Link {
         get
     }
 
-    /// Nothing is taken from POSTs any more; the one under way is answered.
+    /// Completes the queued or running POST without handling its remaining packets.
     pub(super) fn stop_posts(&self) {
         let mut state = self.0.lock();
         if !matches!(state.post, Post::Receiving) {
@@ -296,7 +294,7 @@ impl Link {
         }
     }
 
-    /// The session is over for HTTP; a GET that waits is told `last`.
+    /// Closes the session for HTTP requests. A pending GET receives `last`.
     pub(super) fn end(&self, last: Result<Bytes, RequestError>, outbox: &Outbox) {
         let mut state = self.0.lock();
         if let Some(get) = state.get.take() {
@@ -307,7 +305,7 @@ impl Link {
         }
     }
 
-    /// The session's task is gone: whatever still waits is dropped.
+    /// Drops all pending requests after the session task has ended.
     pub(super) fn over(&self, outbox: &Outbox) {
         self.0.lock().end(outbox);
         self.stop_posts();
@@ -323,15 +321,15 @@ impl State {
         }
     }
 
-    /// A client confirms an upgrade when its last GET was answered: one that waits then came too
-    /// late, on another connection.
+    /// Rejects a pending GET. A client confirms an upgrade only after its last GET has completed,
+    /// so this GET arrived late on another connection.
     fn refuse_late_get(&mut self) {
         if let Some(late) = self.get.take() {
             late.send(Err(RequestError::Upgraded)).ok();
         }
     }
 
-    /// Drops what waits: a GET learns that its session is unknown.
+    /// Closes the link. A pending GET fails with [`RequestError::Unknown`].
     fn end(&mut self, outbox: &Outbox) {
         self.get = None;
         self.carrier = Carrier::Over;

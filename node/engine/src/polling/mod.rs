@@ -1,9 +1,15 @@
-//! The HTTP long-polling transport (Engine.IO v4, "HTTP long-polling") and the upgrade from it to
-//! WebSocket. The HTTP floor brings requests; a session's task meets them at its [`Link`]. Owns the
-//! rule of one GET and one POST at a time; never knows status codes or headers.
+//! The HTTP long-polling transport (Engine.IO v4, "HTTP long-polling") and its upgrade to
+//! WebSocket.
 //!
-//! In reading order: the link, the HTTP side, the session's side; the upgrade; requests that arrive
-//! at another node.
+//! - `link`: the state that a session task shares with its HTTP requests.
+//! - `request`: the interface for GET and POST requests.
+//! - `sink`: the write half.
+//! - `source`: the read half.
+//! - `upgrade`: the probe and the upgrade to WebSocket.
+//! - `forward`: requests for sessions that another node owns.
+//!
+//! This module enforces one GET and one POST at a time. Status codes and headers are left to the
+//! client port.
 
 mod link;
 mod request;

@@ -1,5 +1,5 @@
-//! The HTTP side of a session on polling: one GET and one POST at a time, each a future that may be
-//! dropped when its client leaves.
+//! The HTTP side of a polling session. It allows one GET and one POST at a time. Each is a future
+//! that is dropped if the client disconnects.
 
 use std::fmt;
 
@@ -9,37 +9,37 @@ use super::link::Link;
 use crate::close::CloseReason;
 use crate::session::SessionHandle;
 
-/// Why a request gets nothing of its session.
+/// Why a polling request failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
-    /// The session is over.
+    /// The session does not exist or is closed.
     #[error("session is unknown")]
     Unknown,
-    /// The session has left polling for WebSocket.
+    /// The session was upgraded to WebSocket.
     #[error("session has been upgraded")]
     Upgraded,
-    /// Another request of the same kind is under way: the session is closed.
-    #[error("another request is under way")]
+    /// Another request with the same method is in flight. The session is closed.
+    #[error("another request of this session is in flight")]
     Overlap,
-    /// The last GET was sent again by something between us and the client, which has lost its
-    /// answer: the session is closed, and its client resumes.
-    #[error("a request was repeated")]
+    /// A proxy retried the last GET after losing its response. The session is closed, and the
+    /// client recovers.
+    #[error("a polling GET was repeated")]
     Repeated,
-    /// The session is another node's, which cannot be asked now: too many requests are forwarded,
-    /// or this node does not know the others yet.
-    #[error("this node cannot ask the session's node now")]
+    /// The request cannot be forwarded to the session's owner now: too many requests are being
+    /// forwarded, or this node does not know its peers yet.
+    #[error("this node cannot forward the request to the session's node now")]
     Overloaded,
 }
 
 /// A session that began on polling.
 #[derive(Clone)]
 pub struct Polling {
-    /// The session; its link is there.
+    /// Always has a link.
     session: SessionHandle,
 }
 
 impl Polling {
-    /// `None` when the session began over WebSocket.
+    /// Returns `None` if the session started on WebSocket.
     #[must_use]
     pub fn of(session: SessionHandle) -> Option<Self> {
         session.link()?;
@@ -53,12 +53,14 @@ impl Polling {
     }
 
     pub(super) fn link(&self) -> &Link {
-        self.session.link().expect("checked at construction")
+        self.session.link().expect("a polling session has a link")
     }
 
-    /// Waits for packets: the answer of a GET. `stamp` is the client's `t`, which differs from GET
-    /// to GET; empty when there is none. Dropped before it is done, it ends the session: what its
-    /// client got of the answer cannot be known.
+    /// Handles a GET: waits for packets and returns the response body.
+    ///
+    /// `stamp` is the client's `t` parameter, which differs for every GET, or empty if there is
+    /// none. Dropping the future early closes the session, because the server cannot know how much
+    /// of the response the client received.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -96,15 +98,15 @@ impl fmt::Debug for Polling {
     }
 }
 
-/// A POST whose body is arriving. Dropped, it ends the session, as a connection that broke.
+/// A POST whose body is being received. Dropping it closes the session with a transport error.
 #[derive(Debug)]
 pub struct Upload<'a> {
     cut: Cut<'a>,
 }
 
 impl Upload<'_> {
-    /// Hands the body to the session; done once its packets are handled, so that a client sends no
-    /// faster than they are.
+    /// Passes the body to the session and waits until its packets are handled, which applies
+    /// backpressure to the client.
     ///
     /// # Errors
     /// [`RequestError`].
@@ -112,29 +114,29 @@ impl Upload<'_> {
         let polling = self.cut.polling;
         self.cut.armed = false;
         if polling.session.is_closed() {
-            // On its way out: what comes now is not taken, and its client is told by a GET.
+            // The session is closing, so the body is ignored. The client learns that from a GET.
             polling.link().forget_post();
             return Ok(());
         }
         let handled = polling.link().queue_post(body, polling.session.outbox())?;
-        // An error is a session that ended meanwhile: its next GET tells.
+        // An error means that the session closed meanwhile. The next GET reports that.
         handled.await.ok();
         Ok(())
     }
 
-    /// Refuses the body; the session goes on.
+    /// Rejects the body without closing the session.
     pub fn refuse(mut self) {
         self.cut.armed = false;
         self.cut.polling.link().forget_post();
     }
 
-    /// Completes when the session is over, so that a body need not be waited for.
+    /// Waits until the session is closed, so that the caller can stop receiving the body.
     pub async fn session_over(&self) {
         self.cut.polling.session.closed().await;
     }
 }
 
-/// Ends the session when a request is dropped before its end.
+/// A guard that closes the session if a request is dropped before it completes.
 #[derive(Debug)]
 struct Cut<'a> {
     polling: &'a Polling,

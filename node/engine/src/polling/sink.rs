@@ -1,5 +1,5 @@
-//! The writing half of a session that began on polling: frames to the payload of a GET, later to
-//! the WebSocket that took over.
+//! The write half of a session that started on polling. It writes frames to GET responses, and to
+//! the WebSocket after an upgrade.
 
 use std::future::poll_fn;
 use std::io;
@@ -21,13 +21,12 @@ use crate::session::SessionHandle;
 use crate::transport::FrameSink;
 use roomcast_core::limits;
 
-/// Writes one session.
 pub(crate) struct PollingSink {
-    /// The session; its link is there.
+    /// Always has a link.
     session: SessionHandle,
-    /// Bytes of one payload; a single larger packet makes a payload of its own.
+    /// Maximum payload size. A larger packet is sent as a payload of its own.
     payload_bytes_max: usize,
-    /// After the upgrade.
+    /// Set after the upgrade.
     websocket: Option<UpgradedSink>,
 }
 
@@ -42,10 +41,10 @@ impl PollingSink {
     }
 
     fn link(&self) -> &Link {
-        self.session.link().expect("given at construction")
+        self.session.link().expect("a polling session has a link")
     }
 
-    /// The session is over for HTTP; a GET that waits is told `last`.
+    /// Closes the session for HTTP requests. A pending GET receives `last`.
     fn end_with(&self, last: Result<Bytes, RequestError>) {
         self.link().end(last, self.session.outbox());
     }
@@ -79,7 +78,7 @@ impl PollingSink {
     }
 }
 
-/// What frames take in a payload, the separator before each packet included.
+/// The encoded size of `frames` in a payload, including a separator before each packet.
 fn payload_len(frames: &Frames) -> usize {
     let (text, attachments) = frames.packets();
     let binary = attachments
@@ -88,7 +87,7 @@ fn payload_len(frames: &Frames) -> usize {
     1 + text.len() + binary.sum::<usize>()
 }
 
-/// Appends a packet's parts, behind a separator where something stands before it.
+/// Appends a packet, with a separator unless it is the first.
 fn put_packet(payload: &mut BytesMut, parts: &[&[u8]]) {
     if !payload.is_empty() {
         payload.put_u8(payload::SEPARATOR);
@@ -130,11 +129,11 @@ impl FrameSink for PollingSink {
                 return websocket.write(batch).await;
             }
             let Some(get) = self.link().take_get(self.session.outbox()) else {
-                // An upgrade released it.
+                // An upgrade released the GET.
                 continue;
             };
             let (payload, written) = self.payload(batch);
-            // A client that left before its answer ends the session, see `Polling::get`.
+            // A client that disconnects before the response closes the session: see `Polling::get`.
             get.send(Ok(payload))
                 .map_err(|_| io::ErrorKind::BrokenPipe)?;
             return Ok(written);
@@ -167,21 +166,23 @@ impl FrameSink for PollingSink {
             self.link().stop_posts();
         }
         match reason {
-            // The client's own GET may be on its way, on another connection: it is released, too.
-            // The POST is answered after it: a GET that follows that answer finds no session.
+            // The client's GET may still be on its way on another connection, and must be released
+            // too. The POST completes after that, so a GET sent after the POST's response finds no
+            // session.
             CloseReason::ClientClosed => {
                 let late = tokio::time::timeout(limits::POLLING_RACE_DEADLINE, self.ready());
                 if late.await.is_err() {
-                    debug!(sid = ?self.session.sid(), "no GET to release at the client's close");
+                    debug!(sid = ?self.session.sid(),
+                        "client closed the session without a pending GET");
                 }
                 self.end_with(Ok(NOOP));
                 self.link().stop_posts();
             }
-            // A GET that comes later is told the same: the session is no more.
+            // A later GET receives the same error.
             reason if reason.passes() => self.end_with(Err(RequestError::Unknown)),
             reason if is_peers_fault(reason) => self.end_with(Ok(CLOSE)),
-            // Alone in its payload, after the one with the last events: a client that is told of
-            // both at once hands those events over and then resumes from before them.
+            // Send CLOSE in its own payload, after the last events. A client that receives both
+            // together delivers those events and then recovers from an offset before them.
             _ => {
                 self.ready().await;
                 if let Some(websocket) = &mut self.websocket {
@@ -205,7 +206,7 @@ impl FrameSink for PollingSink {
     }
 }
 
-/// Whether the client gets no time to fetch anything more: it broke the rules.
+/// Whether the client violated the protocol, in which case it gets no time to fetch more packets.
 const fn is_peers_fault(reason: CloseReason) -> bool {
     matches!(
         reason,

@@ -1,5 +1,5 @@
-//! The reading half of a session that began on polling: packets of POSTs, later those of the
-//! WebSocket that took over.
+//! The read half of a session that started on polling. It reads packets from POSTs, and from the
+//! WebSocket after an upgrade.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -12,13 +12,12 @@ use crate::outbox::Outbox;
 use crate::session::SessionHandle;
 use crate::transport::{PacketSource, TransportError};
 
-/// Reads one session.
 pub(crate) struct PollingSource {
-    /// The session; its link is there.
+    /// Always has a link.
     session: SessionHandle,
-    /// What is left of the payload under way.
+    /// The unread part of the current payload.
     payload: Option<Bytes>,
-    /// After the upgrade.
+    /// Set after the upgrade.
     websocket: Option<UpgradedSource>,
 }
 
@@ -33,10 +32,11 @@ impl PollingSource {
     }
 
     fn link(&self) -> &Link {
-        self.session.link().expect("given at construction")
+        self.session.link().expect("a polling session has a link")
     }
 
-    /// The next packet of the payload under way; those before a bad one count, as in the reference.
+    /// Decodes the next packet of the current payload. As in the Node.js server, packets before a
+    /// malformed one are handled.
     fn next_of_payload(&mut self) -> Option<Result<Packet, TransportError>> {
         let rest = self.payload.as_mut()?;
         let (text, after) = payload::split_first(rest);

@@ -1,7 +1,8 @@
-//! The upgrade from polling to WebSocket (Engine.IO v4, "Upgrade"): the client probes with
-//! `2probe`, is answered `3probe`, lets its polling run dry and confirms with `5`. Until then,
-//! whatever goes wrong with the WebSocket leaves the session on polling. Clients of .NET and PHP
-//! begin with the `5`.
+//! The upgrade from polling to WebSocket (Engine.IO v4, "Upgrade").
+//!
+//! The client sends `2probe`, receives `3probe`, pauses polling and confirms with `5`. Before the
+//! confirmation, any WebSocket failure leaves the session on polling. The .NET and PHP clients skip
+//! the probe and start with `5`.
 
 use std::convert::Infallible;
 use std::io;
@@ -28,8 +29,8 @@ type AnyRead = Box<dyn AsyncRead + Send + Unpin>;
 type AnyWrite = Box<dyn AsyncWrite + Send + Unpin>;
 
 impl Polling {
-    /// Probes a WebSocket and, when its client confirms, moves the session to it; else closes it.
-    /// Done with either: the session's own task carries on.
+    /// Probes a WebSocket and upgrades the session if the client confirms. Otherwise closes the
+    /// WebSocket. Returns when that is decided, and the session task continues either way.
     pub(crate) async fn upgrade<R, W>(
         &self,
         connection: WebSocketConnection<R, W>,
@@ -42,7 +43,7 @@ impl Polling {
         let mut probe = Probe::new(boxed(connection), max_payload, outbox);
         let sid = self.session().sid();
         let Some(upgrading) = self.begin_upgrade() else {
-            debug!(?sid, "a second websocket for a session");
+            debug!(?sid, "rejected a second WebSocket upgrade for a session");
             return probe.close().await;
         };
         let confirmed = tokio::select! {
@@ -61,32 +62,33 @@ impl Polling {
         upgrading.complete(source, sink).await;
     }
 
-    /// Keeps other WebSockets from probing; `None` when one does or did.
+    /// Reserves the session for one upgrade. Returns `None` if another WebSocket is probing or has
+    /// upgraded it.
     pub(crate) fn begin_upgrade(&self) -> Option<Upgrading> {
-        // Lazily: one that is not made must not be dropped either.
+        // Construct lazily: dropping an unused `Upgrading` would end the other WebSocket's probe.
         self.link().begin_probe().then(|| Upgrading {
             polling: self.clone(),
         })
     }
 
-    /// Answers a GET that waits, so that the client can pause polling.
+    /// Completes the pending GET with a NOOP, so that the client can pause polling.
     pub(crate) fn release_get(&self) {
         self.link().release_get(self.session().outbox());
     }
 
-    /// The client confirmed at another node: asks the session's task to give the session up. `None`
-    /// when a POST is under way.
+    /// Asks the session task to hand the session over, after the client confirmed on another node.
+    /// Returns `None` if a POST is in flight.
     pub(crate) fn begin_departure(&self) -> Option<oneshot::Receiver<Departure>> {
         self.link().begin_departure(self.session().outbox())
     }
 
-    /// The session's task declined: the session goes on here.
+    /// Cancels the move after the session task declined it.
     pub(crate) fn end_departure(&self) {
         self.link().end_departure();
     }
 }
 
-/// A session that a WebSocket probes. Dropped, the next one may.
+/// A guard for an upgrade in progress. Dropping it lets another WebSocket probe.
 #[derive(Debug)]
 pub(crate) struct Upgrading {
     polling: Polling,
@@ -97,7 +99,7 @@ impl Upgrading {
         &self.polling
     }
 
-    /// Its client confirmed elsewhere, and the connection is the way there.
+    /// Completes the upgrade with a tunnel to the node on which the client confirmed.
     pub(crate) async fn carry<R, W>(self, connection: WebSocketConnection<R, W>, max_payload: usize)
     where
         R: AsyncRead + Unpin + Send + 'static,
@@ -125,22 +127,22 @@ impl Drop for Upgrading {
     }
 }
 
-/// How a client begins an upgrade.
+/// The client's first packet on a WebSocket that is upgrading a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Begun {
-    /// The client probes the WebSocket. Its confirmation follows.
+    /// A probe. The confirmation follows.
     Probed,
-    /// The client confirms at once, without a probe.
+    /// A confirmation without a probe.
     Confirmed,
-    /// The client sends something else, which ends the upgrade.
+    /// Any other packet, which aborts the upgrade.
     Abandoned,
 }
 
-/// A WebSocket that wants a session.
+/// A WebSocket whose upgrade the client has not confirmed yet.
 pub(crate) struct Probe<R, W> {
     source: WebSocketSource<R>,
     sink: WebSocketSink<W>,
-    /// What the client sends of WebSocket's own pings meanwhile is not answered: no client does.
+    /// Collects replies to WebSocket pings and is never sent. No client pings during a probe.
     scratch: Outbox,
 }
 
@@ -157,9 +159,10 @@ impl<R: AsyncRead + Unpin + Send, W: AsyncWrite + Unpin + Send> Probe<R, W> {
         }
     }
 
-    /// Runs to the client's confirmation; `false` when it says anything else. The confirmation
-    /// comes before a release: a client that confirms in the same breath as it probes has no GET to
-    /// be released, and what it sends on polling then comes too late.
+    /// Runs until the client confirms. Returns false on any unexpected packet.
+    ///
+    /// The confirmation is polled before the release. A client that confirms right after its probe
+    /// has no GET to release, and its later polling requests are rejected as late.
     async fn run(&mut self, polling: &Polling) -> io::Result<bool> {
         match self.begun().await? {
             Begun::Probed => {}
@@ -176,7 +179,7 @@ impl<R: AsyncRead + Unpin + Send, W: AsyncWrite + Unpin + Send> Probe<R, W> {
         }
     }
 
-    /// The client's first word; a probe is answered.
+    /// Reads the client's first packet and replies if it is a probe.
     pub(crate) async fn begun(&mut self) -> io::Result<Begun> {
         match self.source.next(&self.scratch).await {
             Ok(packet) if is_probe(&packet) => self.answer().await.map(|()| Begun::Probed),
@@ -185,7 +188,7 @@ impl<R: AsyncRead + Unpin + Send, W: AsyncWrite + Unpin + Send> Probe<R, W> {
         }
     }
 
-    /// The client's confirmation; `false` when it says anything but that or another probe.
+    /// Waits for the confirmation and replies to further probes. Returns false on any other packet.
     pub(crate) async fn confirmed(&mut self) -> io::Result<bool> {
         loop {
             match self.source.next(&self.scratch).await {
@@ -204,12 +207,12 @@ impl<R: AsyncRead + Unpin + Send, W: AsyncWrite + Unpin + Send> Probe<R, W> {
         self.sink.flush().await
     }
 
-    /// What a session goes on with.
+    /// Returns the transport halves with which the session continues.
     pub(crate) fn into_halves(self) -> (WebSocketSource<R>, WebSocketSink<W>) {
         (self.source, self.sink)
     }
 
-    /// The connection, and what was read of it and not used; after a confirmation.
+    /// Returns the raw connection and the undecoded bytes. Call this after the confirmation.
     pub(crate) fn into_parts(self) -> (R, W, Bytes) {
         let (read, received) = self.source.into_parts();
         (read, self.sink.into_inner(), received)
@@ -223,8 +226,8 @@ impl<R: AsyncRead + Unpin + Send, W: AsyncWrite + Unpin + Send> Probe<R, W> {
     }
 }
 
-/// Releases the GET that waits, once the probe was answered and until it is over: a client may send
-/// another before it has paused.
+/// Repeatedly releases the pending GET between the probe and the confirmation. A client may send
+/// another GET before it has paused polling.
 pub(crate) async fn release(polling: &Polling) -> Infallible {
     let mut release = interval(limits::PROBE_RELEASE_EVERY);
     release.reset_after(limits::PROBE_RELEASE_AFTER);
@@ -253,6 +256,6 @@ where
 async fn close<W: AsyncWrite + Unpin + Send>(sink: &mut WebSocketSink<W>) {
     let goodbye = sink.close(CloseReason::ClientClosed, ClientKind::default());
     if let Ok(Err(error)) = timeout(limits::CLOSE_FLUSH_DEADLINE, goodbye).await {
-        debug!(%error, "a websocket without a session is gone");
+        debug!(%error, "failed to close a WebSocket that has no session");
     }
 }

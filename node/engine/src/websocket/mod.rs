@@ -1,5 +1,9 @@
-//! The WebSocket transport (RFC 6455), server side, over any byte stream. Frames are decoded by
-//! [`roomcast_proto::websocket`], not by a library; it says why.
+//! The server side of the WebSocket transport (RFC 6455), over any byte stream.
+//!
+//! - `sink`: the write half.
+//! - `source`: the read half.
+//!
+//! Frames are decoded by [`roomcast_proto::websocket`], which explains why it uses no library.
 
 mod sink;
 mod source;

@@ -1,4 +1,4 @@
-//! The writing half: finished frames to one vectored write. Copies nothing.
+//! The write half of a WebSocket. It sends prebuilt frames with one vectored write and no copy.
 
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
@@ -16,22 +16,20 @@ use crate::outbox::{Batch, Left, Wire, Written};
 use crate::transport::FrameSink;
 use roomcast_core::limits;
 
-/// Writes one connection.
 pub(crate) struct WebSocketSink<W> {
     writer: Arc<Mutex<Writer<W>>>,
-    /// The same for couriers, if they may have it.
+    /// The same writer as a trait object, if batch writers may use it.
     wire: Option<Arc<dyn Wire>>,
 }
 
 struct Writer<W> {
-    /// The writing half of the byte stream.
     io: W,
     /// Bytes of the first frame that are written already.
     front_written: usize,
 }
 
 impl<W: AsyncWrite + Unpin + Send> WebSocketSink<W> {
-    /// One that only its session's task writes to.
+    /// Creates a sink that only the session task writes to.
     pub(crate) fn new(io: W) -> Self {
         let writer = Arc::new(Mutex::new(Writer {
             io,
@@ -40,7 +38,7 @@ impl<W: AsyncWrite + Unpin + Send> WebSocketSink<W> {
         Self { writer, wire: None }
     }
 
-    /// The same, to which couriers write, too.
+    /// Allows batch writers to write to this sink too.
     pub(crate) fn shared(self) -> Self
     where
         W: 'static,
@@ -52,9 +50,9 @@ impl<W: AsyncWrite + Unpin + Send> WebSocketSink<W> {
         }
     }
 
-    /// The stream of one that was never shared; between two frames.
+    /// Returns the stream. The sink must not be shared or in the middle of a frame.
     pub(crate) fn into_inner(self) -> W {
-        let writer = Arc::into_inner(self.writer).expect("it is not shared");
+        let writer = Arc::into_inner(self.writer).expect("the sink is not shared");
         let Writer { io, front_written } = writer.into_inner();
         debug_assert_eq!(front_written, 0, "a frame is half written");
         io
@@ -68,7 +66,7 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
             "nothing to write would look like a closed connection"
         );
         let io = Pin::new(&mut self.io);
-        // The system's way for one piece is shorter than that for several.
+        // A plain write takes a shorter path through the kernel than a vectored one.
         let len = if batch.len() == 1 {
             ready!(io.poll_write(cx, &batch[0].websocket()[self.front_written..]))?
         } else {
@@ -92,7 +90,7 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
         Pin::new(&mut self.io).poll_flush(cx)
     }
 
-    /// Removes what `len` more bytes complete.
+    /// Records `len` more written bytes and removes the completed frames.
     fn advance(&mut self, batch: &mut Batch, len: usize) -> Written {
         let mut written = Written::default();
         self.front_written += len;
@@ -112,7 +110,7 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
 
 impl<W: AsyncWrite + Unpin + Send> Wire for Mutex<Writer<W>> {
     fn write_now(&self, queue: &mut Batch) -> (Written, Left) {
-        // Nobody waits here: the session's task tries again, and meets the error if there is one.
+        // Never wait here. The session task retries the write and sees any error.
         let cx = &mut Context::from_waker(Waker::noop());
         let mut writer = self.lock();
         let Poll::Ready(Ok(written)) = writer.poll_write(cx, queue) else {

@@ -1,4 +1,4 @@
-//! The reading half: bytes of a connection to Engine.IO packets.
+//! The read half of a WebSocket. It decodes the connection's bytes into Engine.IO packets.
 
 use std::future::poll_fn;
 use std::io;
@@ -17,17 +17,14 @@ use crate::outbox::Outbox;
 use crate::transport::{PacketSource, TransportError};
 use roomcast_core::limits;
 
-/// Reads one connection.
 #[derive(Debug)]
 pub(crate) struct WebSocketSource<R> {
-    /// The reading half of the byte stream.
     io: R,
-    /// Bytes to messages.
     decoder: Decoder,
 }
 
 impl<R: AsyncRead + Unpin + Send> WebSocketSource<R> {
-    /// `received` is what arrived behind the handshake.
+    /// `received` holds the bytes that were read together with the handshake.
     pub(crate) fn new(io: R, max_payload: usize, received: &[u8]) -> Self {
         let limits = Limits {
             message_bytes_max: max_payload,
@@ -40,16 +37,15 @@ impl<R: AsyncRead + Unpin + Send> WebSocketSource<R> {
         }
     }
 
-    /// The stream, and what was read of it and not decoded; between two messages.
+    /// Returns the stream and the undecoded bytes. Call this between two messages.
     pub(crate) fn into_parts(self) -> (R, Bytes) {
         (self.io, self.decoder.rest())
     }
 
-    /// Reads what is there into the decoder.
+    /// Reads the available bytes into the decoder.
     async fn fill(&mut self) -> Result<(), TransportError> {
         if let Some((message, len)) = self.decoder.direct(limits::READ_CHUNK_BYTES) {
-            // Cancel safe: bytes that were read are in the message when the future is ready, and
-            // only then.
+            // Cancel safe: bytes are appended to the message only when the future completes.
             let len = self.io.read_buf(&mut message.limit(len)).await?;
             self.decoder.filled(len);
             return if len == 0 {
@@ -79,7 +75,8 @@ impl<R: AsyncRead + Unpin + Send> PacketSource for WebSocketSource<R> {
                 Some(Event::Pong) => continue,
                 Some(Event::Close) => return Err(TransportError::ClosedByPeer),
             }
-            // Outside the `match`: an idle session would keep room for its event.
+            // Outside the `match`, or every idle session's future would reserve space for the
+            // event.
             self.fill().await?;
         }
     }
@@ -102,7 +99,7 @@ fn packet(text: Bytes) -> Result<Packet, TransportError> {
     })
 }
 
-/// Reads once, into a buffer on the stack that lives only while there is something to read.
+/// Reads once into a stack buffer, so that an idle connection holds no read buffer.
 async fn read_chunk<R: AsyncRead + Unpin>(
     io: &mut R,
     mut take: impl FnMut(&[u8]),
