@@ -1,4 +1,4 @@
-//! How much of this node one address may have. Whoever is refused comes again by itself.
+//! Per-IP limits on connections, sessions and handshakes. Rejected clients retry automatically.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
@@ -14,16 +14,16 @@ use roomcast_engine::Refused;
 
 static REACHED: Seldom = Seldom::new();
 
-/// The limits of the client port by address; clones count together. By default there are none.
+/// The client port's per-IP limits. Clones share their counts. The default has no limits.
 #[derive(Debug, Clone, Default)]
 pub struct Addresses {
-    /// Private ones count as well.
+    /// Whether the limits also apply to private addresses.
     counts_private: bool,
-    /// Sessions at once.
+    /// Concurrent sessions.
     sessions: Option<Arc<Places>>,
-    /// HTTP connections at once, as many.
+    /// Concurrent HTTP connections, with the same limit as sessions.
     connections: Option<Arc<Places>>,
-    /// Handshakes in a second.
+    /// Handshakes per second.
     handshakes: Option<Arc<Buckets>>,
 }
 
@@ -42,10 +42,10 @@ impl From<&RatesConfig> for Addresses {
 }
 
 impl Addresses {
-    /// A place for a connection that has just come.
+    /// Reserves a slot for a new connection.
     ///
     /// # Errors
-    /// When its address has as many as it may have.
+    /// The address is at its connection limit.
     pub(super) fn connection(&self, remote: IpAddr) -> Result<Option<Place>, Full> {
         match (&self.connections, self.counted(remote)) {
             (Some(connections), Some(address)) => {
@@ -56,10 +56,10 @@ impl Addresses {
         }
     }
 
-    /// A place for a new session.
+    /// Reserves a slot for a new session.
     ///
     /// # Errors
-    /// When its address has as many as it may have, or opens them too fast.
+    /// The address is at its session limit or exceeds its handshake rate.
     pub(super) fn session(&self, remote: IpAddr) -> Result<Option<Place>, Refused> {
         let Some(address) = self.counted(remote) else {
             return Ok(None);
@@ -76,12 +76,12 @@ impl Addresses {
         let place = sessions.take(address).map(Some);
         place.ok_or_else(|| {
             count(SESSIONS, remote);
-            refused("too many sessions of this address")
+            refused("too many sessions from this address")
         })
     }
 
-    /// What stands for whoever has an address, if that is counted: of IPv6 the half that a
-    /// household or a server gets, who can take any other half.
+    /// Returns the key under which an address is counted, or `None` if it is exempt. IPv6 addresses
+    /// are counted by their /64 prefix, because one household or server controls all of it.
     fn counted(&self, address: IpAddr) -> Option<IpAddr> {
         let address = address.to_canonical();
         if !self.counts_private && !is_public(address) {
@@ -96,17 +96,17 @@ impl Addresses {
     }
 }
 
-/// The address has as many connections as it may have.
+/// The address is at its connection limit.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Full;
 
-/// The limit of sessions and connections, as the metric calls it.
+/// The metric label for both the session limit and the connection limit.
 const SESSIONS: &str = "sessions_per_address";
 
 fn count(limit: &'static str, address: IpAddr) {
     metrics::limits_reached(limit).increment(1);
     REACHED.count(&format!("{limit} {address}"), |limit, count| {
-        tracing::warn!(limit, count, "an address has reached its limit");
+        tracing::warn!(limit, count, "a client address reached its limit");
     });
 }
 
@@ -117,9 +117,8 @@ fn refused(reason: &str) -> Refused {
     }
 }
 
-/// Whether the internet may know an address, or all of a machine's addresses are meant. It does not
-/// know this machine, a network of one's own, and that of a provider between its customers and the
-/// internet (RFC 6598), which clouds use for their own.
+/// Whether an address is public or unspecified. Loopback, private and link-local addresses are not
+/// public. Neither is the carrier-grade NAT range (RFC 6598), which clouds use internally.
 pub(crate) fn is_public(address: IpAddr) -> bool {
     const SHARED: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 0);
     match address.to_canonical() {
@@ -175,7 +174,7 @@ mod tests {
         let first = session("2001:db8::1").unwrap();
         let second = session("2001:db8::2").unwrap();
         let refused = session("2001:db8::3").unwrap_err();
-        assert_eq!(refused.reason, "too many sessions of this address");
+        assert_eq!(refused.reason, "too many sessions from this address");
         assert!(session("2001:db8:0:1::3").is_ok(), "a neighbour");
         drop(first);
         assert!(session("2001:db8::4").is_ok());

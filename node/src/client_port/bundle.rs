@@ -1,6 +1,7 @@
-//! The client bundle: the browser's files of the official client, beside Engine.IO as in the
-//! reference (`serveClient`). Read once, from a directory that the operator names; a request only
-//! chooses among fixed names and never reaches the disk.
+//! Serves the official browser client under the Engine.IO path, like Socket.IO's `serveClient`.
+//!
+//! The files are read once from a configured directory. A request only selects among fixed names
+//! and never touches the disk.
 
 use std::fmt;
 use std::io::{self, Read};
@@ -21,24 +22,22 @@ use super::settings::HttpSettings;
 use crate::config::CLIENT_BUNDLE_FILES;
 use roomcast_core::limits;
 
-/// A file of the bundle cannot be used.
+/// A file of the client bundle cannot be loaded.
 #[derive(Debug, thiserror::Error)]
 #[error("client-bundle-dir: {}: {source}", path.display())]
 pub struct BundleError {
-    /// Which file.
     path: PathBuf,
-    /// What is wrong with it.
     source: io::Error,
 }
 
-/// The files, in memory.
+/// The official browser client's files, held in memory.
 #[derive(Clone)]
 pub struct ClientBundle(Vec<File>);
 
 #[derive(Clone)]
 struct File {
     name: &'static str,
-    /// Changes with the content.
+    /// A hash of the content.
     etag: HeaderValue,
     plain: Bytes,
     gzip: Bytes,
@@ -57,7 +56,7 @@ impl ClientBundle {
         files.collect::<Result<_, _>>().map(Self)
     }
 
-    /// Answers a GET or a HEAD for a file of that name.
+    /// Builds the response to a GET or HEAD for the named file.
     pub(super) fn answer(&self, name: &str, request: &HeaderMap) -> Option<Response<Body>> {
         let file = self.0.iter().find(|file| file.name == name)?;
         let mut response = Response::new(Body::empty());
@@ -83,14 +82,14 @@ impl ClientBundle {
     }
 }
 
-/// Answers a request for one of the bundle's files; `None` for any other. Without a bundle they are
-/// not found.
+/// Handles a request for a bundle file, or returns `None` for any other request. Responds with 404
+/// if no bundle is configured.
 pub(super) fn answer<B>(
     http: &HttpSettings,
     rest: &str,
     request: &Request<B>,
 ) -> Option<Response<Body>> {
-    // With an optional slash, the slash before the name belongs to no path.
+    // If the path has no trailing slash, `rest` starts with the slash before the file name.
     let name = match http.path.ends_with('/') {
         true => rest,
         false => rest.strip_prefix('/')?,
@@ -148,7 +147,8 @@ impl File {
         encoder.write(&plain);
         Ok(Self {
             name,
-            etag: HeaderValue::try_from(etag).expect("quotes and digits"),
+            etag: HeaderValue::try_from(etag)
+                .expect("an ETag of hex digits is a valid header value"),
             plain: plain.into(),
             gzip: encoder.finish(),
         })

@@ -1,6 +1,7 @@
-//! Compressed answers to polling GETs (`httpCompression` of the reference, on by default): gzip or
-//! deflate, as the client's `Accept-Encoding` says, from a number of bytes on. Done at the node
-//! that talks to the client; between nodes a payload travels as it is.
+//! Compresses responses to polling GETs with gzip or deflate, like Socket.IO's `httpCompression`.
+//!
+//! Compression is on by default above a size threshold. The client's node does it, so payloads
+//! travel uncompressed between nodes.
 
 use std::io::{self, Write};
 
@@ -12,16 +13,16 @@ use http::header::ACCEPT_ENCODING;
 
 use roomcast_core::limits;
 
-/// When an answer is compressed.
+/// Which polling responses are compressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Compression {
-    /// Never.
+    /// None.
     Off,
-    /// From this number of bytes on.
+    /// Those with at least this many bytes.
     From(usize),
 }
 
-/// A way to compress that the reference offers. Their order is what it prefers.
+/// A content coding that the Node.js server supports, in its order of preference.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Coding {
     Gzip,
@@ -29,7 +30,7 @@ pub(super) enum Coding {
 }
 
 impl Coding {
-    /// What a client wants most of what there is; `None`: the body as it is.
+    /// Returns the supported coding that the client prefers, or `None` for no compression.
     pub(super) fn accepted(headers: &HeaderMap) -> Option<Self> {
         let values = headers.get_all(ACCEPT_ENCODING).iter();
         let texts: Vec<&str> = values.filter_map(|value| value.to_str().ok()).collect();
@@ -42,12 +43,12 @@ impl Coding {
         let codings = [Self::Gzip, Self::Deflate]
             .into_iter()
             .filter_map(|coding| {
-                // A wish by name counts before `*`.
+                // An explicit name takes precedence over `*`.
                 let by_name = wishes().find(|wish| wish.name.eq_ignore_ascii_case(coding.name()));
                 let wish = by_name.or_else(|| wishes().find(|wish| wish.name == "*"))?;
                 (wish.quality > 0.0).then_some((coding, wish))
             });
-        // The first of equals stays: what the client names first, then what we prefer.
+        // Ties go to the coding that the client lists first, then to the server's preference.
         let wanted = codings.reduce(|best, other| match other.1.is_before(&best.1) {
             true => other,
             false => best,
@@ -64,13 +65,13 @@ impl Coding {
     }
 }
 
-/// One item of an `Accept-Encoding`.
+/// One item of an `Accept-Encoding` header.
 struct Wish<'a> {
-    /// Where it stands.
+    /// The item's index in the header.
     place: usize,
     /// A coding, or `*`.
     name: &'a str,
-    /// How much it is wanted; 0: not at all.
+    /// The `q` value. 0 means not acceptable.
     quality: f32,
 }
 
@@ -79,7 +80,7 @@ impl<'a> Wish<'a> {
         let mut parts = item.split(';').map(str::trim);
         let name = parts.next().filter(|name| !name.is_empty())?;
         let quality = parts.find_map(|part| part.strip_prefix("q="));
-        // What is no number is no wish, as in the reference.
+        // As in the Node.js server, a `q` that is not a number counts as 0.
         let quality = quality.map_or(1.0, |text| text.parse().unwrap_or(0.0));
         Some(Self {
             place,
@@ -111,7 +112,7 @@ impl Compression {
     }
 }
 
-/// Compresses a body. Gives way to other tasks as it goes: the largest takes milliseconds.
+/// Compresses a body. Yields between slices, because the largest body takes milliseconds.
 pub(super) async fn compress(coding: Coding, body: &Bytes) -> Bytes {
     let mut encoder = Encoder::new(coding);
     for (i, slice) in body.chunks(limits::COMPRESSION_SLICE_BYTES).enumerate() {
@@ -123,7 +124,7 @@ pub(super) async fn compress(coding: Coding, body: &Bytes) -> Bytes {
     encoder.finish()
 }
 
-/// Compresses into memory, which does not fail.
+/// An infallible in-memory compressor.
 pub(super) enum Encoder {
     Gzip(GzEncoder<Vec<u8>>),
     Deflate(ZlibEncoder<Vec<u8>>),
@@ -131,7 +132,7 @@ pub(super) enum Encoder {
 
 impl Encoder {
     pub(super) fn new(coding: Coding) -> Self {
-        // The fastest level: four times as fast as the next that is notably smaller.
+        // The fastest level is four times as fast as the next one that compresses notably better.
         match coding {
             Coding::Gzip => Self::Gzip(GzEncoder::new(Vec::new(), Level::fast())),
             // HTTP's deflate is zlib's format.
@@ -144,7 +145,7 @@ impl Encoder {
             Self::Gzip(encoder) => encoder.write_all(slice),
             Self::Deflate(encoder) => encoder.write_all(slice),
         };
-        written.expect("a Vec takes everything");
+        written.expect("writing to a Vec cannot fail");
     }
 
     pub(super) fn finish(self) -> Bytes {
@@ -152,7 +153,7 @@ impl Encoder {
             Self::Gzip(encoder) => encoder.finish(),
             Self::Deflate(encoder) => encoder.finish(),
         };
-        finished.expect("a Vec takes everything").into()
+        finished.expect("writing to a Vec cannot fail").into()
     }
 }
 

@@ -1,5 +1,5 @@
-//! Which pages of other origins may talk to the Engine.IO path (Fetch standard, "CORS protocol").
-//! Matters to polling only: a WebSocket's origin is judged by the upper floor.
+//! CORS for the Engine.IO path (Fetch standard, "CORS protocol"). It only affects polling. The
+//! upper layer checks the origin of a WebSocket.
 
 use std::time::Duration;
 
@@ -13,26 +13,27 @@ use http::{HeaderMap, Method, Request, Response, StatusCode};
 
 use crate::config::CorsOrigins;
 
-/// Methods that the reference allows.
+/// The methods that the Node.js server allows.
 const METHODS: &str = "GET,HEAD,PUT,PATCH,POST,DELETE";
 
-/// A policy for pages of other origins.
+/// The CORS policy of the client port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Cors {
-    /// Nothing is said: browsers refuse them, or something in front decides.
+    /// No CORS headers. Browsers block cross-origin requests unless a proxy adds the headers.
     Off,
-    /// All of them, with credentials. For development.
+    /// Any origin, with credentials. For development.
     AnyOrigin,
-    /// All of them, without credentials: `*`, which browsers refuse for requests that carry any.
+    /// Any origin, without credentials. Browsers reject `*` for requests that carry credentials.
     Anonymous,
-    /// These, with credentials.
+    /// The listed origins, with credentials.
     Listed(Vec<HeaderValue>),
 }
 
 impl From<&CorsOrigins> for Cors {
     fn from(origins: &CorsOrigins) -> Self {
         let origin = |text: &String| {
-            HeaderValue::try_from(text.as_str()).expect("checked with the configuration")
+            HeaderValue::try_from(text.as_str())
+                .expect("origins are validated when the configuration is loaded")
         };
         match origins {
             CorsOrigins::Off => Self::Off,
@@ -43,7 +44,7 @@ impl From<&CorsOrigins> for Cors {
 }
 
 impl Cors {
-    /// The answer to a preflight request, when there is one to give.
+    /// Returns the response to a preflight request, or `None` if CORS is off or this is not one.
     pub(super) fn preflight<B>(
         &self,
         request: &Request<B>,
@@ -71,7 +72,7 @@ impl Cors {
         Some(response)
     }
 
-    /// Adds what lets a page of `origin` read an answer.
+    /// Adds the headers that let a page from `origin` read the response.
     pub(super) fn allow(&self, origin: Option<HeaderValue>, headers: &mut HeaderMap) {
         let allowed = match self {
             Self::Off => return,
@@ -82,7 +83,7 @@ impl Cors {
             Self::AnyOrigin => origin,
             Self::Listed(origins) => origin.filter(|origin| origins.contains(origin)),
         };
-        // By name, not `*`: browsers refuse `*` for requests with credentials.
+        // Echo the origin, because browsers reject `*` for requests with credentials.
         headers.append(VARY, HeaderValue::from_name(ORIGIN));
         headers.insert(
             ACCESS_CONTROL_ALLOW_CREDENTIALS,

@@ -1,5 +1,5 @@
-//! What comes before HTTP on a new connection: a proxy's header, and the handshake of TLS. Both
-//! happen in the connection's own task, under its place in the limit.
+//! The steps before HTTP on a new connection: the PROXY header and the TLS handshake. Both run in
+//! the connection's own task and count against the connection limit.
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,10 +12,10 @@ use super::settings::HttpSettings;
 use roomcast_base::tls::Link;
 use roomcast_core::limits;
 
-/// Brings a connection to where HTTP may begin, and tells whose it is.
+/// Prepares a connection for HTTP and returns it with the client's address.
 ///
 /// # Errors
-/// When what comes first is not what the port takes, or takes too long.
+/// The PROXY header or the TLS handshake is invalid or times out.
 pub(super) async fn enter(
     http: &HttpSettings,
     mut stream: TcpStream,
@@ -32,7 +32,7 @@ pub(super) async fn enter(
     }
     let link = match &http.tls {
         None => Link::Plain(stream),
-        // Boxed: a handshake is large, and plain connections would have room for one, too.
+        // Boxed, because the handshake future is large and plain connections would pay for it too.
         Some(tls) => Link::Secured(Box::new(Box::pin(tls.accept(stream)).await?.into())),
     };
     Ok((link, remote))

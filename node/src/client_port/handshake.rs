@@ -1,6 +1,7 @@
-//! A request to the Engine.IO path: refused with the reference's codes, answered as polling, or
-//! upgraded and handed to the engine. The HTTP side of an upgraded connection ends there; nothing
-//! of it stays in memory.
+//! Handles requests to the Engine.IO path.
+//!
+//! A request is rejected with the Node.js server's error codes, served as polling, or upgraded and
+//! passed to the engine. An upgraded connection keeps no HTTP state in memory.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -32,19 +33,19 @@ use roomcast_engine::WebSocketConnection;
 use roomcast_engine::moving::RemoteSession;
 use roomcast_engine::{ClientKind, Denied, Handshake, Newcomer, Polling, Refused, Sid};
 
-/// Transports a request may speak.
+/// The transports that a request may use.
 const ENABLED: [Transport; 2] = [Transport::Polling, Transport::WebSocket];
 
-/// The version of WebSocket.
+/// The only supported `Sec-WebSocket-Version`.
 const WEBSOCKET_VERSION: &str = "13";
 
-/// Why a handshake gets no session.
+/// Why a request to the Engine.IO path is rejected.
 pub(super) enum Rejection {
-    /// For good: the reference's codes.
+    /// A permanent error, with the Node.js server's error code.
     Bad(HandshakeError),
-    /// For now: 503.
+    /// A temporary failure: 503.
     Later(Refused),
-    /// For now, and because of its address: 429, so that no balancer tries another node.
+    /// A per-IP limit: 429, so that load balancers do not retry on another node.
     TooMany(Refused),
 }
 
@@ -54,7 +55,7 @@ impl From<HandshakeError> for Rejection {
     }
 }
 
-/// Answers a request to the Engine.IO path.
+/// Handles a request to the Engine.IO path.
 pub(super) async fn handle(
     shared: &Arc<Shared>,
     remote: SocketAddr,
@@ -72,7 +73,7 @@ pub(super) async fn handle(
         Ok(response) => response,
         Err(Rejection::Bad(error)) => {
             counters.handshake_bad();
-            debug!(%remote, code = error.code(), %error, "handshake is bad");
+            debug!(%remote, code = error.code(), %error, "rejected an invalid Engine.IO request");
             let mut response = respond::bad_handshake(&error);
             if error == HandshakeError::UnknownSid && is_asked_in_vain(shared, &uri) {
                 response.extensions_mut().insert(Cut);
@@ -81,19 +82,20 @@ pub(super) async fn handle(
         }
         Err(Rejection::Later(refused)) => {
             counters.handshake_refused();
-            debug!(%remote, reason = %refused.reason, "handshake refused for now");
+            debug!(%remote, reason = %refused.reason, "rejected a handshake temporarily");
             respond::refused(StatusCode::SERVICE_UNAVAILABLE, &refused)
         }
         Err(Rejection::TooMany(refused)) => {
             counters.handshake_refused();
-            debug!(%remote, reason = %refused.reason, "an address has too much");
-            // Who tries again at once gains nothing by it.
+            debug!(%remote, reason = %refused.reason,
+                "rejected a handshake at a per-address limit");
+            // Delay the response, so that a client gains nothing by retrying immediately.
             sleep(Duration::from_secs(refused.retry_after_s.into())).await;
             respond::refused(StatusCode::TOO_MANY_REQUESTS, &refused)
         }
     };
     if !knows_version {
-        // RFC 6455, 4.4: what would be understood.
+        // RFC 6455, 4.4: list the supported version.
         let version = HeaderValue::from_static(WEBSOCKET_VERSION);
         response
             .headers_mut()
@@ -103,7 +105,7 @@ pub(super) async fn handle(
     response
 }
 
-/// Whether the session of a request is gone, and its client does not hear that.
+/// Counts a request for an unknown session. Returns true if its client keeps ignoring the error.
 fn is_asked_in_vain(shared: &Shared, uri: &Uri) -> bool {
     let query = Query::parse(uri.query().unwrap_or_default());
     let sid = query.ok().and_then(|query| Sid::parse(&query.sid?));
@@ -170,7 +172,7 @@ async fn answer(
     }
 }
 
-/// Which kind of client sends a handshake.
+/// Detects the client library from a handshake request.
 fn client_kind<B>(shared: &Shared, request: &Request<B>, transport: Transport) -> ClientKind {
     let query = request.uri().query().unwrap_or_default();
     let kind = ClientKind::judge(query, request.headers(), transport, SystemTime::now());
@@ -180,21 +182,21 @@ fn client_kind<B>(shared: &Shared, request: &Request<B>, transport: Transport) -
     kind
 }
 
-/// The client's `t`, when it tells one GET from the next. A number is its clock, which may stand
-/// still from one to the other: for a second, or for a tick of 16 ms on Windows.
+/// Returns the `t` parameter if it is unique for each GET, or else an empty string. A numeric `t`
+/// is a clock reading, which may repeat for a second, or for a 16 ms tick on Windows.
 fn stamp(query: &Query) -> String {
     let tells =
         |stamp: &&str| stamp.len() <= limits::STAMP_BYTES_MAX && stamp.parse::<f64>().is_err();
     query.get("t").filter(tells).unwrap_or_default().to_owned()
 }
 
-/// Polling by `<script>` elements is for browsers of version 3; a client that asks for it could do
-/// nothing with another answer.
+/// Whether the request asks for JSONP polling, a feature of Engine.IO v3. Such a client could not
+/// use any other response format.
 fn is_jsonp(query: &Query) -> bool {
     query.transport.as_deref() == Some(Transport::Polling.name()) && query.get("j").is_some()
 }
 
-/// A place for a new session, when the node takes one of this client, and headers for its answer.
+/// Admits and authorizes a new session. Returns its permit and extra response headers.
 async fn admit(
     shared: &Shared,
     handshake: &Handshake,
@@ -209,8 +211,8 @@ async fn admit(
     }
 }
 
-/// A place for a session, when the node takes one. Its address comes first: whoever has too much is
-/// to be told that by every node, not to be sent to the next one.
+/// Acquires a session permit. Per-IP limits are checked first, so that a client over its limit
+/// receives a 429 from every node and is not sent on to the next one.
 fn admit_session(shared: &Shared, remote: SocketAddr) -> Result<SessionPermit, Rejection> {
     let address = shared.http.addresses.session(remote.ip());
     let address = address.map_err(Rejection::TooMany)?;
@@ -223,13 +225,13 @@ fn admit_session(shared: &Shared, remote: SocketAddr) -> Result<SessionPermit, R
     })
 }
 
-/// What an upgraded connection is for.
+/// The purpose of a WebSocket connection.
 enum Wanted {
-    /// A session of its own; the permit lives as long as that.
+    /// Open a new session, which holds the permit.
     New(Newcomer, SessionPermit),
-    /// To take this one over.
+    /// Upgrade a local polling session.
     Upgrade(Polling),
-    /// To take one over that this owner has; the permit is for the case that it moves here.
+    /// Upgrade another node's session. The permit is needed in case the session moves here.
     UpgradeElsewhere(Sid, Box<dyn RemoteSession>, SessionPermit),
 }
 
@@ -263,8 +265,8 @@ fn kind<B>(request: &Request<B>) -> RequestKind {
     }
 }
 
-/// The reference's WebSocket library takes the first subprotocol that a client offers; a browser
-/// refuses a connection on which none was chosen.
+/// Returns the first subprotocol that the client offers, as the Node.js server does. A browser
+/// closes the connection if the server selects none.
 fn first_protocol(headers: &HeaderMap) -> Option<HeaderValue> {
     let offered = headers.get(SEC_WEBSOCKET_PROTOCOL)?.to_str().ok()?;
     let first = offered.split(',').next()?.trim();
@@ -275,7 +277,7 @@ fn first_protocol(headers: &HeaderMap) -> Option<HeaderValue> {
     }
 }
 
-/// Waits for the upgraded connection and runs its session, or brings it to the session it is for.
+/// Waits for the HTTP upgrade to complete and passes the connection to the engine.
 async fn serve(shared: Arc<Shared>, on_upgrade: OnUpgrade, wanted: Wanted) {
     let upgraded = match tokio::time::timeout(limits::UPGRADE_DEADLINE, on_upgrade).await {
         Ok(Ok(upgraded)) => upgraded,
@@ -294,7 +296,7 @@ async fn serve(shared: Arc<Shared>, on_upgrade: OnUpgrade, wanted: Wanted) {
         }
         Err(upgraded) => {
             let secured = take_stream::<Box<TlsStream<TcpStream>>>(upgraded);
-            let (stream, received) = secured.expect("a connection is plain or has TLS");
+            let (stream, received) = secured.expect("a connection is either plain TCP or TLS");
             let (read, write) = tokio::io::split(stream);
             let connection = WebSocketConnection {
                 read,
@@ -306,7 +308,7 @@ async fn serve(shared: Arc<Shared>, on_upgrade: OnUpgrade, wanted: Wanted) {
     }
 }
 
-/// In a task of its own, which is as large as this kind of connection needs.
+/// Spawns a separate task, so that it is only as large as this kind of connection needs.
 fn run<R, W>(shared: &Shared, connection: WebSocketConnection<R, W>, wanted: Wanted)
 where
     R: AsyncRead + Unpin + Send + 'static,
@@ -328,15 +330,15 @@ where
     }
 }
 
-/// The stream under an upgraded connection, and what was read ahead of it; or the connection as it
-/// is, when another kind of stream carries it.
+/// Unwraps an upgraded connection into its stream and the bytes already read. Returns the
+/// connection unchanged if its stream is not an `S`.
 fn take_stream<S>(upgraded: Upgraded) -> Result<(S, Bytes), Upgraded>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let parts = upgraded.downcast::<TokioIo<Paced<S>>>()?;
-    // What came behind the handshake, which is little. hyper's buffer has 8 KiB, and the session
-    // would keep it as long as it lives.
+    // Copy the few bytes that followed the handshake. Otherwise the session would keep hyper's 8
+    // KiB buffer for its whole life.
     let received = Bytes::copy_from_slice(&parts.read_buf);
     Ok((parts.io.into_inner().into_inner(), received))
 }

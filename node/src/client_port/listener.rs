@@ -1,4 +1,4 @@
-//! Accepting clients: a limit with a polite answer.
+//! The accept loop, which responds with 503 to connections over the limit.
 
 use std::future::Future;
 use std::io;
@@ -18,15 +18,15 @@ use roomcast_base::process;
 use roomcast_base::shutdown::Tasks;
 use roomcast_core::limits;
 
-/// Limits of the connections that are served at once.
+/// Limits the number of concurrent connections.
 #[derive(Debug, Clone)]
 pub(super) struct ConnectionLimit {
     /// One permit per connection.
     served: Arc<Semaphore>,
-    /// One permit per connection that is being told of the limit.
+    /// One permit per connection that is being sent a 503.
     refusing: Arc<Semaphore>,
-    /// A connection that is this file or a later one is over the limit, too: what is left belongs
-    /// to the log and to the other nodes.
+    /// A connection with this file descriptor or a higher one is also over the limit. The remaining
+    /// descriptors are reserved for the Raft log and for peers.
     files_max: RawFd,
 }
 
@@ -39,7 +39,7 @@ impl ConnectionLimit {
         }
     }
 
-    /// A place for a connection, if there is one.
+    /// Acquires a permit for the connection, unless it is over a limit.
     fn place(&self, stream: &TcpStream) -> Option<OwnedSemaphorePermit> {
         let has_file = stream.as_raw_fd() < self.files_max;
         let permit = Arc::clone(&self.served).try_acquire_owned().ok();
@@ -47,7 +47,7 @@ impl ConnectionLimit {
     }
 }
 
-/// A connection with its place under the limit.
+/// An accepted connection with its permit.
 #[derive(Debug)]
 pub(super) struct Accepted {
     pub(super) stream: TcpStream,
@@ -56,8 +56,8 @@ pub(super) struct Accepted {
     pub(super) permit: OwnedSemaphorePermit,
 }
 
-/// Accepts until told to stop. `serve` is spawned for each connection; one over the limit is
-/// answered with 503 and counted by `refused`.
+/// Accepts connections until shutdown and spawns `serve` for each. A connection over the limit
+/// receives a 503 and is counted by `refused`.
 pub(super) async fn accept_loop<S, F>(
     listener: TcpListener,
     limit: ConnectionLimit,
@@ -90,7 +90,7 @@ pub(super) async fn accept_loop<S, F>(
     }
 }
 
-/// Tells a connection that there is no place, or drops it when too many are being told.
+/// Sends a 503, or just drops the connection if too many rejections are in flight.
 fn refuse(mut stream: TcpStream, limit: &ConnectionLimit, tasks: &Tasks) {
     let Ok(permit) = Arc::clone(&limit.refusing).try_acquire_owned() else {
         return;
@@ -100,14 +100,14 @@ fn refuse(mut stream: TcpStream, limit: &ConnectionLimit, tasks: &Tasks) {
         let tell = async {
             stream.write_all(respond::OVER_LIMIT).await?;
             stream.shutdown().await?;
-            // The request is read and dropped: closing over unread bytes would reset the answer
-            // away.
+            // Read and discard the request. Closing with unread bytes would send a TCP reset, which
+            // can destroy the response.
             let mut rest = [0; 512];
             while stream.read(&mut rest).await? > 0 {}
             io::Result::Ok(())
         };
         if let Ok(Err(error)) = tokio::time::timeout(limits::CLOSE_LINGER_DEADLINE, tell).await {
-            debug!(%error, "refused connection failed");
+            debug!(%error, "failed to send 503 to a connection over the limit");
         }
     });
 }

@@ -1,6 +1,7 @@
-//! Sessions that are gone and still asked for. .NET's client on polling does not look at the status
-//! of an answer: told that its session is unknown, it asks again without a pause, for ever. Only a
-//! connection that breaks makes it come back.
+//! Detects clients that keep polling a session that no longer exists.
+//!
+//! The .NET polling client ignores the response status. After an "unknown session" error it polls
+//! again immediately, forever. It reconnects only if the connection breaks.
 
 use std::collections::VecDeque;
 
@@ -9,17 +10,17 @@ use parking_lot::Mutex;
 use roomcast_core::limits;
 use roomcast_engine::Sid;
 
-/// On an answer: it is not to be sent, and its connection ends.
+/// A response extension that closes the connection instead of sending the response.
 #[derive(Debug, Clone, Copy, thiserror::Error)]
-#[error("a session that is gone is asked for again and again")]
+#[error("client keeps polling an unknown session")]
 pub(super) struct Cut;
 
-/// The sessions that were asked for last, and how often.
+/// The most recently requested unknown sids, with their request counts.
 #[derive(Debug, Default)]
 pub(super) struct Lost(Mutex<VecDeque<(Sid, u32)>>);
 
 impl Lost {
-    /// A session that is not there was asked for. Answers whether its client does not hear that.
+    /// Counts a request for an unknown sid. Returns true if the client keeps ignoring the error.
     pub(super) fn asked(&self, sid: Sid) -> bool {
         let mut lost = self.0.lock();
         if let Some((_, asked)) = lost.iter_mut().find(|(known, _)| *known == sid) {

@@ -1,10 +1,21 @@
-//! The port that clients and a balancer's probes connect to: Engine.IO over HTTP, `/healthz` and
-//! `/readyz`, and in development the demo page.
+//! The port for clients and load balancer probes: Engine.IO over HTTP, `/healthz`, `/readyz` and,
+//! in development, the demo page.
 //!
-//! In reading order: the port and its settings; a connection, what comes before HTTP on it, whose
-//! it is, how many an address may have, and the time that a request may take; a handshake; requests
-//! of sessions on polling, and of those that are gone; plain answers, compressed ones, those for
-//! pages of other origins, and the client bundle.
+//! - `port`: starts, routes, drains and stops the port.
+//! - `settings`: the port's HTTP settings.
+//! - `listener`: the accept loop and the connection limit.
+//! - `entrance`: the steps before HTTP on a new connection.
+//! - `proxy_header`: the PROXY protocol.
+//! - `remote`: the client's address behind trusted proxies.
+//! - `addresses`: per-IP limits.
+//! - `pace`: the timeout for request headers.
+//! - `handshake`: requests to the Engine.IO path, and WebSocket upgrades.
+//! - `polling`: polling GETs and POSTs.
+//! - `lost`: clients that keep polling an unknown session.
+//! - `respond`: plain-text and error responses.
+//! - `compression`: compressed polling responses.
+//! - `cors`: CORS headers and preflight requests.
+//! - `bundle`: the official browser client's files.
 
 pub mod port;
 mod settings;

@@ -1,5 +1,7 @@
-//! The time that a request's head may take, from its first byte on. hyper knows one time for that
-//! and for an idle connection, which a balancer keeps for a minute before it uses it again.
+//! The timeout for a request's head, measured from its first byte.
+//!
+//! hyper has a single timeout for this and for idle connections. That one must be long, because a
+//! load balancer may reuse a connection after a minute.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -13,34 +15,34 @@ use tokio::time::{Instant, sleep_until};
 
 use roomcast_core::limits;
 
-/// Where a connection is.
+/// The state of an HTTP connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
     /// Between two requests.
     Idle,
-    /// A head has begun to come, and is due.
+    /// A request head is arriving and must be complete by this deadline.
     Head(Instant),
-    /// A request is answered.
+    /// A request is being handled.
     Serving,
 }
 
-/// The pace of one HTTP connection. Everything of it happens in the connection's task.
+/// The request head timer of one HTTP connection. Only the connection's task uses it.
 #[derive(Debug, Clone)]
 pub(super) struct Pace(Arc<Mutex<Phase>>);
 
 impl Pace {
-    /// Of a connection that has just come: its first head is due.
+    /// Creates the timer for a new connection. It starts immediately for the first request.
     pub(super) fn new() -> Self {
         Self(Arc::new(Mutex::new(Phase::due())))
     }
 
-    /// The stream whose bytes tell.
+    /// Wraps the stream, so that the first byte of each request starts the timer.
     pub(super) fn watch<S>(&self, stream: S) -> Paced<S> {
         let pace = self.clone();
         Paced { stream, pace }
     }
 
-    /// Answers a request whose head is there.
+    /// Runs a request handler with the timer stopped.
     pub(super) async fn serving<F: Future>(&self, answering: F) -> F::Output {
         *self.0.lock() = Phase::Serving;
         let answer = answering.await;
@@ -48,8 +50,8 @@ impl Pace {
         answer
     }
 
-    /// Completes when a head has taken too long. Looked at whenever the task runs, so after every
-    /// read.
+    /// Completes when a request head times out. It is polled whenever the task runs, and therefore
+    /// after every read.
     pub(super) async fn overdue(&self) {
         let mut timer = pin!(sleep_until(Instant::now()));
         poll_fn(|cx| {
@@ -78,7 +80,7 @@ impl Phase {
     }
 }
 
-/// A connection whose pace is watched.
+/// A stream whose reads start the request head timer.
 #[derive(Debug)]
 pub(super) struct Paced<S> {
     stream: S,
@@ -86,7 +88,7 @@ pub(super) struct Paced<S> {
 }
 
 impl<S> Paced<S> {
-    /// The connection, when it is no longer HTTP's.
+    /// Unwraps the stream after a WebSocket upgrade.
     pub(super) fn into_inner(self) -> S {
         self.stream
     }

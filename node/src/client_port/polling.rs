@@ -1,4 +1,4 @@
-//! Requests of sessions on polling: bodies, statuses and headers. What they mean is the engine's.
+//! Translates between HTTP (bodies, statuses, headers) and the engine's polling transport.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use roomcast_base::metrics;
 use roomcast_core::limits;
 use roomcast_engine::{Forwarded, Newcomer, Owners, Polling, Refused, RequestError, Sid};
 
-/// Opens a session; its first payload answers the handshake.
+/// Opens a polling session and responds with its first payload.
 pub(super) async fn open(
     shared: &Shared,
     client: Newcomer,
@@ -37,15 +37,15 @@ pub(super) async fn open(
     Ok(response)
 }
 
-/// Where a session is.
+/// The node that owns a session.
 pub(super) enum Owner {
-    /// On this node.
+    /// This node.
     Here(Polling),
-    /// On the node that its sid names.
+    /// The node that the sid names.
     Other(Arc<dyn Owners>, Sid),
 }
 
-/// Answers a GET or a POST of a session; `stamp` is the query's `t`.
+/// Handles a GET or POST for an existing session. `stamp` is the `t` parameter.
 pub(super) async fn handle(
     shared: &Arc<Shared>,
     owner: &Owner,
@@ -100,7 +100,7 @@ async fn post(
         Err(error) => return refuse(error),
     };
     if is_binary(&request) {
-        // Dropping the upload ends the session. Binary payloads are of version 3.
+        // Binary payloads belong to Engine.IO v3. Dropping the upload closes the session.
         metrics::protocol_errors("content_type").increment(1);
         return Ok(empty(StatusCode::BAD_REQUEST));
     }
@@ -116,12 +116,12 @@ async fn post(
             metrics::protocol_errors("too_large").increment(1);
             Ok(empty(StatusCode::PAYLOAD_TOO_LARGE))
         }
-        // The connection is gone: nobody reads this.
+        // The connection is gone, so this response is never read.
         Err(ReceiveError::Cut) => Ok(empty(StatusCode::BAD_REQUEST)),
     }
 }
 
-/// A POST for another node's session. Its body is received here, as slowly as the client sends it.
+/// Forwards a POST to the session's owner, after receiving the whole body at the client's pace.
 async fn forward(
     shared: &Shared,
     owners: &dyn Owners,
@@ -166,9 +166,9 @@ fn handled(outcome: Result<(), RequestError>) -> Result<Response<Body>, Rejectio
 
 /// Why a body was not received.
 enum ReceiveError {
-    /// It is larger than allowed.
+    /// The body exceeds the maximum payload size.
     TooLarge,
-    /// Its connection ended or failed.
+    /// The connection ended or failed.
     Cut,
 }
 
@@ -177,7 +177,7 @@ async fn receive(request: Request<Incoming>, bytes_max: usize) -> Result<Bytes, 
     let mut body = request.into_body();
     let announced = body.size_hint().lower();
     if announced > bytes_max as u64 {
-        // A client that waits for our word has not sent anything yet.
+        // A client that waits for `100 Continue` has not sent the body yet.
         if !waits {
             discard(body).await;
         }
@@ -198,7 +198,8 @@ async fn receive(request: Request<Incoming>, bytes_max: usize) -> Result<Bytes, 
     Ok(received.freeze())
 }
 
-/// Reads some of a body that is not wanted: unread bytes would reset the answer away.
+/// Reads and discards part of an unwanted body. Closing with unread bytes would send a TCP reset,
+/// which can destroy the response.
 async fn discard(mut body: Incoming) {
     let reading = async {
         let mut bytes = 0;
@@ -209,7 +210,7 @@ async fn discard(mut body: Incoming) {
             }
         }
     };
-    // What was not read in that time is cut off.
+    // Anything still unread at the deadline is abandoned.
     timeout(limits::CLOSE_LINGER_DEADLINE, reading).await.ok();
 }
 
@@ -223,13 +224,13 @@ fn refuse(error: RequestError) -> Result<Response<Body>, Rejection> {
     }
 }
 
-/// What a request that gets nothing of its session is told. An upgrade that overlaps with another
-/// does not concern the session.
+/// Maps a polling error to its HTTP rejection. An overlap here is between two upgrades and does not
+/// close the session.
 pub(super) fn rejection(error: RequestError) -> Rejection {
     match error {
         RequestError::Unknown | RequestError::Repeated => HandshakeError::UnknownSid.into(),
         RequestError::Upgraded | RequestError::Overlap => HandshakeError::BadRequest.into(),
-        // Balancers bring what gets a 503 to another node, if they may.
+        // A load balancer may retry a 503 on another node.
         RequestError::Overloaded => Rejection::Later(Refused {
             retry_after_s: limits::RETRY_AFTER_S,
             reason: error.to_string(),
@@ -245,7 +246,7 @@ fn answer(body: Bytes, content_type: &'static str) -> Response<Body> {
     response
 }
 
-/// A refusal without words; its connection ends, as there may be bytes left on it.
+/// An error response without a body. It closes the connection, which may have unread bytes.
 fn empty(status: StatusCode) -> Response<Body> {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = status;

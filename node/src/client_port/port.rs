@@ -1,5 +1,5 @@
-//! The port that clients and probes connect to: `/socket.io/`, `/healthz`, `/readyz`, and the pages
-//! of an extra router in development. Owns the order of a graceful end.
+//! Runs the client port and shuts it down gracefully. Routes `/socket.io/`, `/healthz`, `/readyz`
+//! and, in development, the pages of an extra router.
 
 use std::fmt;
 use std::io;
@@ -38,34 +38,34 @@ use roomcast_base::tls::Link;
 use roomcast_core::limits;
 use roomcast_engine::{CloseReason, DrainPace, Engine, Owners, Refused};
 
-/// Where clients look for Engine.IO unless told otherwise; the trailing slash belongs to it, as in
-/// the reference.
+/// The default Engine.IO path. It includes the trailing slash, as in the Node.js server.
 pub const ENGINE_PATH: &str = "/socket.io/";
 
 /// Whether the node should get new clients; for `/readyz`.
 pub trait Readiness: Send + Sync {
-    /// Ready: every group has a quorum and is caught up.
+    /// Checks that every group has a quorum and is caught up.
     ///
     /// # Errors
-    /// What is missing, in words for an operator.
+    /// A message for operators that says why the node is not ready.
     fn ready(&self) -> Result<(), String>;
 }
 
-/// What a client port is made of.
+/// The dependencies and limits of a client port.
 pub struct ClientPortParts {
     /// Opens the sessions.
     pub engine: Arc<Engine>,
-    /// Answers `/readyz`.
+    /// Decides the response to `/readyz`.
     pub readiness: Arc<dyn Readiness>,
-    /// Reaches the sessions of other nodes; `None` where there are none.
+    /// Reaches sessions on other nodes. `None` without a cluster.
     pub owners: Option<Arc<dyn Owners>>,
-    /// How it speaks HTTP.
+    /// HTTP settings.
     pub http: HttpSettings,
-    /// Answers every other path: the demo page in development.
+    /// Serves all other paths, such as the demo page in development.
     pub extra: Option<Router>,
-    /// Sessions at once; above, a handshake gets 503.
+    /// Maximum concurrent sessions. Further handshakes receive a 503.
     pub sessions_max: usize,
-    /// HTTP connections at once that carry no session; above, a connection gets 503 unread.
+    /// Maximum concurrent HTTP connections, excluding WebSockets. Further connections receive a 503
+    /// before their request is read.
     pub http_connections_max: usize,
 }
 
@@ -76,25 +76,20 @@ pub struct ClientPort {
     local: SocketAddr,
 }
 
-/// What all connections of the port share.
+/// State shared by all connections of the port.
 pub(super) struct Shared {
-    /// Opens the sessions.
     pub(super) engine: Arc<Engine>,
     /// Tasks of connections and sessions.
     pub(super) tasks: Tasks,
-    /// Answers `/readyz`.
     readiness: Arc<dyn Readiness>,
-    /// Reaches the sessions of other nodes.
     pub(super) owners: Option<Arc<dyn Owners>>,
-    /// How the port speaks HTTP.
     pub(super) http: HttpSettings,
-    /// Answers every other path.
+    /// Serves all other paths.
     extra: Option<Router>,
     /// One permit per session.
     sessions: Arc<Semaphore>,
-    /// Set once: no new sessions, not ready.
+    /// Once set, the port rejects new sessions and reports that it is not ready.
     draining: AtomicBool,
-    /// Sessions that are gone and still asked for.
     pub(super) lost: Lost,
 }
 
@@ -132,26 +127,26 @@ impl ClientPort {
         Ok(Self { shared, local })
     }
 
-    /// The address it listens on.
+    /// The address that the port listens on.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.local
     }
 
-    /// The engine behind the port.
+    /// The engine that runs the port's sessions.
     #[must_use]
     pub fn engine(&self) -> &Arc<Engine> {
         &self.shared.engine
     }
 
-    /// No new sessions (503) and not ready from now on; sessions and probes go on. First step of an
-    /// end.
+    /// Starts a graceful shutdown: new sessions receive a 503 and `/readyz` fails. Existing
+    /// sessions and probes are still served.
     pub fn begin_drain(&self) {
         self.shared.draining.store(true, Relaxed);
     }
 
-    /// Closes all sessions at a pace, with the code that lets them resume elsewhere; done when none
-    /// is left. Begins the drain if that was not done.
+    /// Calls [`Self::begin_drain`], then closes all sessions at the given rate with a code that
+    /// lets clients recover on another node. Returns when no session is left.
     pub async fn drain(&self, pace: DrainPace) {
         self.begin_drain();
         self.shared
@@ -161,8 +156,8 @@ impl ClientPort {
             .await;
     }
 
-    /// Stops accepting and ends idle HTTP connections; done when every task has ended. Sessions are
-    /// not ended by this: drain first.
+    /// Stops accepting, closes idle HTTP connections and waits for all tasks. This does not close
+    /// sessions, so drain first.
     pub async fn stop(&self) {
         self.begin_drain();
         self.shared.tasks.stop();
@@ -170,7 +165,7 @@ impl ClientPort {
     }
 }
 
-/// A session's place on this node, and among those of its client's address.
+/// A session's share of the node's session limit and of its client's per-IP limit.
 #[derive(Debug)]
 #[expect(dead_code, reason = "held for as long as the session lives")]
 pub(super) struct SessionPermit {
@@ -179,7 +174,7 @@ pub(super) struct SessionPermit {
 }
 
 impl Shared {
-    /// Whether a new session may come, as far as the node can tell before its limits.
+    /// Checks whether the node accepts new sessions, apart from the session limits.
     pub(super) fn admit(&self) -> Result<(), Refused> {
         if self.draining.load(Relaxed) {
             let reason = "this node is shutting down".to_owned();
@@ -191,19 +186,19 @@ impl Shared {
         self.engine.acceptor().admit()
     }
 
-    /// A place for a session, beside the one that it has among those of its address.
+    /// Acquires a node-wide session permit and combines it with the per-IP one.
     pub(super) fn session_permit(&self, address: Option<Place>) -> Option<SessionPermit> {
         let place = Arc::clone(&self.sessions).try_acquire_owned().ok()?;
         Some(SessionPermit { place, address })
     }
 
-    /// Runs a session in a task that holds nothing else, and gives its place back at the end.
+    /// Spawns a task that runs only the session and releases its permit at the end.
     pub(super) fn run_session(
         &self,
         session: impl Future<Output = ()> + Send + 'static,
         permit: SessionPermit,
     ) {
-        // An `async` block would have room for the session twice.
+        // An `async` block would store the session future twice.
         self.tasks.spawn(session.map(|()| drop(permit)));
     }
 
@@ -229,7 +224,7 @@ async fn serve_connection(shared: Arc<Shared>, accepted: Accepted) {
         remote,
         permit: _permit,
     } = accepted;
-    // Behind a proxy that says who they are, clients are counted by their sessions.
+    // Clients behind a trusted proxy are limited by sessions only, not by connections.
     let is_proxy = shared.http.trusted_proxies.contains(remote.ip());
     let place = match is_proxy {
         true => Ok(None),
@@ -237,7 +232,7 @@ async fn serve_connection(shared: Arc<Shared>, accepted: Accepted) {
     };
     let Ok(_place) = place else {
         shared.engine.counters().connection_refused();
-        return debug!(%remote, "too many connections of this address");
+        return debug!(%remote, "too many connections from this address");
     };
     let entered = tokio::select! {
         biased;
@@ -247,7 +242,7 @@ async fn serve_connection(shared: Arc<Shared>, accepted: Accepted) {
     match entered {
         Ok((Link::Plain(stream), remote)) => serve_http(shared, stream, remote).await,
         Ok((Link::Secured(stream), remote)) => serve_http(shared, stream, remote).await,
-        Err(error) => debug!(%remote, %error, "a connection ended before its first request"),
+        Err(error) => debug!(%remote, %error, "connection ended before its first request"),
     }
 }
 
@@ -293,7 +288,7 @@ where
         ended = serving => if let Err(error) = ended {
             debug!(%remote, %error, "http connection failed");
         },
-        () = pace.overdue() => debug!(%remote, "a request's head took too long"),
+        () = pace.overdue() => debug!(%remote, "timed out reading request headers"),
     }
 }
 
@@ -330,7 +325,7 @@ async fn route(
     }
 }
 
-/// Judged here and not by hyper, whose answer no page of another origin may read.
+/// Checks the size limits here, because hyper's own error response has no CORS headers.
 fn is_head_too_large<B>(request: &Request<B>) -> bool {
     let headers = request.headers().iter();
     let bytes: usize = headers

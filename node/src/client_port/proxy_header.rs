@@ -1,5 +1,5 @@
-//! The PROXY protocol, version 2: what a balancer of connections says before their first byte. It
-//! is recognised by its signature, with which nothing else begins; a proxy may leave it out.
+//! Parses the PROXY protocol v2 header, which a TCP load balancer sends before the client's bytes.
+//! The header is optional and is recognised by its unique signature.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -10,47 +10,44 @@ use tokio::net::TcpStream;
 use roomcast_core::limits;
 
 const SIGNATURE: &[u8; 12] = b"\r\n\r\n\0\r\nQUIT\n";
-/// The signature, a version with a command, a family with a transport, a length.
+/// The signature, then version and command, family and transport, and the length.
 const HEAD_BYTES: usize = 16;
 
-/// Whether the sender's headers count.
+/// Whether the connection's peer is a trusted proxy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Sender {
     Trusted,
     Stranger,
 }
 
-/// What a header says of the client.
+/// The client address that a header reports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Said {
-    /// Its address.
     Client(SocketAddr),
-    /// Nothing: the proxy looks whether somebody is here, or does not know.
+    /// No address: the connection is a health check, or the proxy does not know the address.
     Nothing,
 }
 
-/// Takes a header off a connection, if it begins with one; answers what that says of the client.
-/// The caller bounds the time.
+/// Consumes a PROXY header, if the connection starts with one, and returns the client's address.
+/// The caller applies a timeout.
 ///
 /// # Errors
-/// When the header is none, or a stranger's.
+/// The header is invalid or its sender is not trusted.
 pub(super) async fn take(stream: &mut TcpStream, sender: Sender) -> io::Result<Option<SocketAddr>> {
     if !begins(stream).await? {
         return Ok(None);
     }
     if sender == Sender::Stranger {
-        return Err(wrong(
-            "it comes from an address that is not in trusted-proxies",
-        ));
+        return Err(wrong("the sender's address is not in trusted-proxies"));
     }
     let mut head = [0; HEAD_BYTES];
     stream.read_exact(&mut head).await?;
     if !head.starts_with(SIGNATURE) {
-        return Err(wrong("its signature is wrong"));
+        return Err(wrong("the signature is invalid"));
     }
     let length = usize::from(u16::from_be_bytes([head[14], head[15]]));
     if length > limits::PROXY_HEADER_BYTES_MAX {
-        return Err(wrong("it is too long"));
+        return Err(wrong("the header is too long"));
     }
     let mut rest = vec![0; length];
     stream.read_exact(&mut rest).await?;
@@ -60,25 +57,24 @@ pub(super) async fn take(stream: &mut TcpStream, sender: Sender) -> io::Result<O
     }
 }
 
-/// Looks without taking anything: what is no header belongs to HTTP or TLS. The first bytes tell,
-/// however few have come.
+/// Peeks for the signature without consuming bytes that belong to HTTP or TLS. Even a single byte
+/// is enough to decide.
 async fn begins(stream: &TcpStream) -> io::Result<bool> {
     let mut seen = [0; SIGNATURE.len()];
     let count = stream.peek(&mut seen).await?;
     Ok(count > 0 && SIGNATURE.starts_with(&seen[..count]))
 }
 
-/// Reads what stands behind the signature (version and command, family and transport) and behind
-/// the length.
+/// Parses the two bytes after the signature and the address block.
 fn read([version, family]: [u8; 2], rest: &[u8]) -> Result<Said, &'static str> {
     match version {
         0x20 => return Ok(Said::Nothing),
         0x21 => {}
-        _ => return Err("its version or command is unknown"),
+        _ => return Err("the version or command is unknown"),
     }
     let port = |at: usize| Some(u16::from_be_bytes([*rest.get(at)?, *rest.get(at + 1)?]));
     let client = match family {
-        // Unspecified, or a socket of the proxy's machine.
+        // Unspecified, or a Unix socket on the proxy's machine.
         0x00 | 0x31 => return Ok(Said::Nothing),
         0x11 => rest
             .first_chunk::<4>()
@@ -88,15 +84,15 @@ fn read([version, family]: [u8; 2], rest: &[u8]) -> Result<Said, &'static str> {
             .first_chunk::<16>()
             .zip(port(32).filter(|_| rest.len() >= 36))
             .map(|(address, port)| (Ipv6Addr::from(*address), port).into()),
-        _ => return Err("its address is of no TCP connection"),
+        _ => return Err("the address family is not TCP over IPv4 or IPv6"),
     };
-    client.map(Said::Client).ok_or("its address is cut")
+    client.map(Said::Client).ok_or("the address is truncated")
 }
 
 fn wrong(what: &'static str) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
-        format!("a PROXY header: {what}"),
+        format!("invalid PROXY header: {what}"),
     )
 }
 
@@ -114,7 +110,7 @@ mod tests {
     fn a_header_tells_the_client_or_nothing_or_is_refused() {
         let ipv4 = Said::Client("1.2.3.4:4660".parse().unwrap());
         let ipv6 = Said::Client("[2001:db8::7]:4660".parse().unwrap());
-        // Behind the addresses the proxy may say more.
+        // Further fields may follow the addresses.
         let longer = [IPV4, &[4, 0, 1, 0]].concat();
         for (kind, rest, said) in [
             ([0x21, 0x11], IPV4, Ok(ipv4)),
@@ -124,15 +120,15 @@ mod tests {
             ([0x20, 0x11], IPV4, Ok(Said::Nothing)),
             ([0x21, 0x00], &[], Ok(Said::Nothing)),
             ([0x21, 0x31], &[0; 216], Ok(Said::Nothing)),
-            ([0x21, 0x11], &IPV4[..11], Err("its address is cut")),
-            ([0x21, 0x21], IPV4, Err("its address is cut")),
+            ([0x21, 0x11], &IPV4[..11], Err("the address is truncated")),
+            ([0x21, 0x21], IPV4, Err("the address is truncated")),
             (
                 [0x21, 0x12],
                 IPV4,
-                Err("its address is of no TCP connection"),
+                Err("the address family is not TCP over IPv4 or IPv6"),
             ),
-            ([0x22, 0x11], IPV4, Err("its version or command is unknown")),
-            ([0x11, 0x11], IPV4, Err("its version or command is unknown")),
+            ([0x22, 0x11], IPV4, Err("the version or command is unknown")),
+            ([0x11, 0x11], IPV4, Err("the version or command is unknown")),
         ] {
             assert_eq!(read(kind, rest), said, "{kind:x?}");
         }

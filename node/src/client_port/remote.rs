@@ -1,6 +1,5 @@
-//! Who a client is, as far as its address tells: the one place that decides it. Logs, applications
-//! and whatever counts clients by address ask here. Only what trusted proxies say is believed;
-//! anybody can write a header.
+//! Determines a request's client address for logs, applications and per-IP limits. Forwarding
+//! headers count only from trusted proxies, because any client can send them.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -10,8 +9,8 @@ use crate::config::TrustedProxies;
 
 const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 
-/// The client of a request that came over a connection from `remote`: the nearest address that is
-/// no trusted proxy's. Its port is 0 when no proxy tells it.
+/// Returns the client address of a request received from `remote`: the nearest hop that is not a
+/// trusted proxy. The port is 0 if no proxy reports it.
 pub(super) fn client(
     trusted: &TrustedProxies,
     remote: SocketAddr,
@@ -20,8 +19,8 @@ pub(super) fn client(
     if !trusted.contains(remote.ip()) {
         return remote;
     }
-    // A proxy that writes one of them may pass on what a client wrote in the other. Most write the
-    // first one.
+    // Read only one of the two headers: a proxy that sets one may pass on a client's value in the
+    // other. Most proxies set `X-Forwarded-For`.
     let (name, read): (_, fn(&str) -> Option<SocketAddr>) =
         match headers.contains_key(X_FORWARDED_FOR) {
             true => (X_FORWARDED_FOR, address),
@@ -29,7 +28,7 @@ pub(super) fn client(
         };
     let mut nearest = remote;
     for hop in from_the_right(headers, &name) {
-        // What is before it was told by nobody who is trusted.
+        // Hops before an unreadable one were not reported by a trusted proxy.
         let Some(address) = hop.and_then(read) else {
             return nearest;
         };
@@ -41,7 +40,7 @@ pub(super) fn client(
     nearest
 }
 
-/// The items of a header's lists, the last one first; `None` where there is no text.
+/// Iterates over a header's list items from last to first. Yields `None` for a non-text value.
 fn from_the_right<'a>(
     headers: &'a HeaderMap,
     name: &HeaderName,
@@ -56,14 +55,14 @@ fn from_the_right<'a>(
     values.flat_map(items)
 }
 
-/// What an element of `Forwarded` says in `for` (RFC 7239, section 4).
+/// Parses the `for` parameter of a `Forwarded` element (RFC 7239, section 4).
 fn forwarded(element: &str) -> Option<SocketAddr> {
     let mut pairs = element.split(';').filter_map(|pair| pair.split_once('='));
     let (_, node) = pairs.find(|(name, _)| name.trim().eq_ignore_ascii_case("for"))?;
     address(node.trim().trim_matches('"'))
 }
 
-/// An address as proxies write it: with a port or without, IPv6 in brackets or not.
+/// Parses an address with an optional port. IPv6 addresses may be in brackets.
 fn address(text: &str) -> Option<SocketAddr> {
     if let Ok(address) = text.parse::<SocketAddr>() {
         return Some(address);

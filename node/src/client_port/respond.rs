@@ -1,4 +1,4 @@
-//! The few plain answers of the client port.
+//! The client port's plain-text and error responses.
 
 use axum::body::Body;
 use http::header::{CACHE_CONTROL, CONNECTION, CONTENT_TYPE, HeaderValue, RETRY_AFTER};
@@ -7,11 +7,11 @@ use roomcast_proto::engineio::HandshakeError;
 
 use roomcast_engine::Refused;
 
-/// What every connection over the limit is told, before it is read.
+/// The response sent to a connection over the limit, before its request is read.
 pub(super) const OVER_LIMIT: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nRetry-After: 1\r\n\
     Content-Length: 0\r\nConnection: close\r\n\r\n";
 
-/// Plain text.
+/// A plain-text response.
 pub(super) fn text(status: StatusCode, body: impl Into<Body>) -> Response<Body> {
     let mut response = Response::new(body.into());
     *response.status_mut() = status;
@@ -24,12 +24,11 @@ pub(super) fn text(status: StatusCode, body: impl Into<Body>) -> Response<Body> 
     response
 }
 
-/// Nothing is there.
 pub(super) fn not_found() -> Response<Body> {
     text(StatusCode::NOT_FOUND, "not found\n")
 }
 
-/// More headers, or more bytes of them, than a request may have.
+/// The response to a request with too many headers or too many header bytes.
 pub(super) fn head_too_large() -> Response<Body> {
     let mut response = text(
         StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
@@ -40,7 +39,7 @@ pub(super) fn head_too_large() -> Response<Body> {
     response
 }
 
-/// A handshake refused for good, in the reference's words.
+/// A permanent rejection, with the Node.js server's status and body.
 pub(super) fn bad_handshake(error: &HandshakeError) -> Response<Body> {
     let status = StatusCode::from_u16(error.status()).unwrap_or(StatusCode::BAD_REQUEST);
     let mut response = text(status, error.body());
@@ -50,7 +49,7 @@ pub(super) fn bad_handshake(error: &HandshakeError) -> Response<Body> {
     response
 }
 
-/// A handshake refused for now: the client comes again, perhaps elsewhere.
+/// A temporary rejection. The client retries, possibly on another node.
 pub(super) fn refused(status: StatusCode, refused: &Refused) -> Response<Body> {
     let mut response = text(status, format!("{}\n", refused.reason));
     let headers = response.headers_mut();

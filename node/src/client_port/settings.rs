@@ -1,4 +1,4 @@
-//! How the client port speaks HTTP, as far as an operator decides it.
+//! The configurable HTTP behaviour of the client port.
 
 use std::time::Duration;
 
@@ -18,33 +18,33 @@ use roomcast_engine::Sid;
 /// Settings of the Engine.IO path.
 #[derive(Debug, Clone)]
 pub struct HttpSettings {
-    /// What the path of an Engine.IO request begins with, as in the reference: [`ENGINE_PATH`] for
-    /// stock clients. Without a slash at its end, that slash is optional.
+    /// The path prefix of Engine.IO requests, by default [`ENGINE_PATH`]. If it does not end with a
+    /// slash, the trailing slash is optional in requests.
     pub path: String,
-    /// Which pages of other origins may talk to it.
+    /// The CORS policy.
     pub cors: Cors,
-    /// How long a browser may keep the answer to a preflight request.
+    /// How long a browser may cache a preflight response.
     pub cors_max_age: Option<Duration>,
-    /// Name of a cookie with the session's id on the answer to a polling handshake.
+    /// The name of a cookie that carries the sid in the response to a polling handshake.
     pub cookie: Option<String>,
     /// The official client's files, served below the path.
     pub bundle: Option<ClientBundle>,
-    /// When answers to polling GETs are compressed.
+    /// Which responses to polling GETs are compressed.
     pub compression: Compression,
-    /// Time for which a connection is kept at least between two requests.
+    /// The minimum time for which an idle connection is kept open.
     pub idle_timeout: Duration,
-    /// All clients get offsets unless they decline, whatever their handshakes tell.
+    /// Send offsets to every client that does not opt out, regardless of the detected library.
     pub offsets_to_all: bool,
-    /// The port's certificate; `None`: it is plain.
+    /// The port's certificate, or `None` for plain HTTP.
     pub tls: Option<TlsPort>,
-    /// Who is believed about a client's address.
+    /// The proxies that may report a client's address.
     pub trusted_proxies: TrustedProxies,
-    /// How much of the node one address may have.
+    /// Per-IP limits.
     pub addresses: Addresses,
 }
 
 impl HttpSettings {
-    /// The reference's defaults.
+    /// The defaults of the Node.js server.
     #[must_use]
     pub fn standard() -> Self {
         Self {
@@ -62,12 +62,12 @@ impl HttpSettings {
         }
     }
 
-    /// What a node's configuration of HTTP says, with the files of the client bundle. The caller
-    /// decides on `cors`: its default is not the same for every node. TLS and proxies are no part
-    /// of it.
+    /// Builds the settings from a node's HTTP configuration and loads the client bundle. The caller
+    /// passes `cors`, because its default differs between nodes. TLS and trusted proxies are not
+    /// set.
     ///
     /// # Errors
-    /// When a file of the bundle cannot be used.
+    /// A file of the bundle cannot be loaded.
     pub fn load(config: &HttpConfig, cors: Cors) -> Result<Self, BundleError> {
         let bundle = config.client_bundle_dir.as_deref();
         Ok(Self {
@@ -88,21 +88,23 @@ impl HttpSettings {
         })
     }
 
-    /// The answer to a preflight request, when there is one to give.
+    /// Returns the response to a preflight request, or `None` if CORS is off or this is not one.
     pub(super) fn preflight<B>(&self, request: &Request<B>) -> Option<Response<Body>> {
         self.cors.preflight(request, self.cors_max_age)
     }
 
-    /// What stands behind the path in a request's path; `None` when it is not ours.
+    /// Strips the Engine.IO prefix from a request path. Returns `None` if the prefix does not
+    /// match.
     pub(super) fn rest<'a>(&self, path: &'a str) -> Option<&'a str> {
         path.strip_prefix(&self.path)
     }
 
-    /// What a browser is told to remember of a session; nothing depends on it.
+    /// Builds the sid cookie, if one is configured. The server never reads it.
     pub(super) fn cookie(&self, sid: &Sid) -> Option<HeaderValue> {
         let name = self.cookie.as_ref()?;
         let text = format!("{name}={}; Path=/; HttpOnly; SameSite=Lax", sid.reveal());
-        let mut value = HeaderValue::try_from(text).expect("a name of the configuration");
+        let mut value = HeaderValue::try_from(text)
+            .expect("the cookie name is validated when the configuration is loaded");
         value.set_sensitive(true);
         Some(value)
     }
