@@ -1,8 +1,8 @@
-//! A chat in a terminal: lines typed go to the room, lines of the room are printed.
+//! A terminal chat: sends typed lines to a room and prints the room's lines.
 //!
 //! `cargo run -p roomcast-client --example chat -- <room> <name> ws://host:port [ws://host:port]`
 //!
-//! Start two, kill the node that one of them is on, and go on typing.
+//! Start two, kill the node that one of them is connected to, and keep typing.
 
 use std::env;
 use std::error::Error;
@@ -53,7 +53,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Lines from the terminal; reading them blocks, hence a thread.
+/// Reads lines from the terminal on a separate thread, because reading blocks.
 fn typed_lines() -> mpsc::Receiver<String> {
     let (lines, typed) = mpsc::channel(16);
     std::thread::spawn(move || {

@@ -1,5 +1,5 @@
-//! [`Auth`]: what a socket says of itself with CONNECT, as a value or from a provider that is
-//! asked at each connect.
+//! [`Auth`]: the credentials in a socket's CONNECT packet, either fixed or fetched from a provider
+//! for each connect.
 
 use std::fmt;
 use std::panic::AssertUnwindSafe;
@@ -15,10 +15,10 @@ use tokio::time::{sleep, timeout};
 use crate::backoff::{Backoff, BackoffOptions};
 use crate::socket_core::SocketCore;
 
-/// Asks the application once; the text of an error is for people.
+/// Fetches credentials from the application. The error is a human-readable message.
 pub(crate) type Provider = Arc<dyn Fn() -> BoxFuture<'static, Result<Value, String>> + Send + Sync>;
 
-/// Who a socket is, for [`Client::socket_as`](crate::Client::socket_as).
+/// A socket's credentials, for [`Client::socket_as`](crate::Client::socket_as).
 ///
 /// ```
 /// use roomcast_client::Auth;
@@ -26,32 +26,31 @@ pub(crate) type Provider = Arc<dyn Fn() -> BoxFuture<'static, Result<Value, Stri
 ///
 /// # async fn login() -> Result<String, std::io::Error> { Ok("t".into()) }
 /// let fixed = Auth::token("eyJhbGciOi…");
-/// let fresh = Auth::fresh_token(|| async { login().await }); // before it expires and after
+/// let fresh = Auth::fresh_token(|| async { login().await }); // called for each connect
 /// let other = Auth::from(json!({"token": "eyJhbGciOi…", "device": 7}));
 /// ```
 #[derive(Clone)]
 pub struct Auth(pub(crate) Source);
 
-/// Where the members of the CONNECT payload come from.
+/// The source of the CONNECT payload's fields.
 #[derive(Clone)]
 pub(crate) enum Source {
-    /// Always the same ones.
     Fixed(Value),
-    /// Asked at each connect.
+    /// Called for each connect.
     Fresh(Provider),
 }
 
 impl Auth {
-    /// The same token at each connect: `{"token": …}`. When it expires the server refuses the
-    /// next connect; [`Auth::fresh_token`] is for tokens that do.
+    /// Sends the same `{"token": …}` with every connect. After the token expires, the server
+    /// rejects the next connect, so use [`Auth::fresh_token`] for tokens that expire.
     pub fn token(token: impl Into<String>) -> Self {
         Self(Source::Fixed(token_member(token.into())))
     }
 
-    /// A token from `provider`, which is asked at each connect: `{"token": …}`.
+    /// Calls `provider` for each connect and sends its result as `{"token": …}`.
     ///
-    /// When it fails, or takes longer than `connect_timeout`, it is asked again after the pauses
-    /// of `backoff`, and each failure is a [`Notice::AuthFailed`](crate::Notice::AuthFailed).
+    /// If the provider fails or takes longer than `connect_timeout`, it is retried with `backoff`.
+    /// Each failure is reported as a [`Notice::AuthFailed`](crate::Notice::AuthFailed).
     pub fn fresh_token<P, F, E>(provider: P) -> Self
     where
         P: Fn() -> F + Send + Sync + 'static,
@@ -64,7 +63,7 @@ impl Auth {
         })
     }
 
-    /// A JSON object from `provider`, which is asked as by [`Auth::fresh_token`].
+    /// Like [`Auth::fresh_token`], but `provider` returns the whole JSON object.
     pub fn fresh<P, F, E>(provider: P) -> Self
     where
         P: Fn() -> F + Send + Sync + 'static,
@@ -94,7 +93,7 @@ impl From<Value> for Auth {
 }
 
 impl fmt::Debug for Auth {
-    /// Without the value, which is a secret.
+    /// Omits the value, which is a secret.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self.0 {
             Source::Fixed(_) => "Auth::Fixed",
@@ -108,32 +107,30 @@ fn token_member(token: String) -> Value {
     Value::Object(Map::from_iter(members))
 }
 
-/// How long a provider may take, and the pauses after a failure.
+/// The timeout and the backoff for calls to an auth provider.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Patience {
-    /// For one answer.
     pub(crate) timeout: Duration,
-    /// Between two questions.
     pub(crate) backoff: BackoffOptions,
 }
 
-/// What is known of the provider's answer for the next CONNECT.
+/// The state of fetching credentials for the next CONNECT.
 #[derive(Default)]
 pub(crate) enum Fresh {
-    /// It was not asked since the last connect.
+    /// The provider has not been called since the last connect.
     #[default]
     Unasked,
-    /// It was asked and has not answered yet.
+    /// A call is in progress.
     Asked(Question),
-    /// It has answered.
+    /// The provider has returned credentials.
     Given(Map<String, Value>),
 }
 
-/// A task that asks until there is an answer. Dropping this ends it.
+/// A task that calls the provider until it succeeds. Dropping this aborts the task.
 pub(crate) struct Question(AbortHandle);
 
 impl Question {
-    /// Asks `provider` for the next CONNECT of `socket`.
+    /// Starts fetching credentials for the next CONNECT of `socket`.
     pub(crate) fn start(provider: Provider, socket: Weak<SocketCore>, patience: Patience) -> Self {
         Self(tokio::spawn(ask(provider, socket, patience)).abort_handle())
     }
@@ -162,14 +159,16 @@ async fn ask(provider: Provider, socket: Weak<SocketCore>, patience: Patience) {
     }
 }
 
-/// One answer. A provider that panics must not leave its socket waiting for ever.
+/// Calls the provider once. Catches panics, which would leave the socket waiting forever.
 async fn answer(provider: &Provider, patience: Duration) -> Result<Map<String, Value>, String> {
     let asked = AssertUnwindSafe(async { provider().await }).catch_unwind();
     match timeout(patience, asked).await {
         Ok(Ok(Ok(Value::Object(auth)))) => Ok(auth),
-        Ok(Ok(Ok(_))) => Err("the provider gave no JSON object".to_owned()),
+        Ok(Ok(Ok(_))) => Err("the auth provider did not return a JSON object".to_owned()),
         Ok(Ok(Err(error))) => Err(error),
-        Ok(Err(_panic)) => Err("the provider panicked".to_owned()),
-        Err(_elapsed) => Err(format!("the provider gave nothing within {patience:?}")),
+        Ok(Err(_panic)) => Err("the auth provider panicked".to_owned()),
+        Err(_elapsed) => Err(format!(
+            "the auth provider did not return within {patience:?}"
+        )),
     }
 }

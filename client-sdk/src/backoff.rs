@@ -1,12 +1,12 @@
-//! How long to wait before the next attempt to connect: exponential with jitter.
+//! Exponential backoff with jitter between connection attempts.
 //!
-//! Pure: the caller brings the random number and does the waiting. The defaults are the stock
-//! client's (1 s, doubling to 5 s, ±50 %), so that all clients of a dead node come back within
-//! 0.5 to 1.5 s and not all in the same instant.
+//! The caller supplies the random number and does the waiting. The defaults match the official
+//! JavaScript client (1 s, doubling up to 5 s, ±50 %). The clients of a failed node therefore
+//! reconnect spread over 0.5 to 1.5 s.
 
 use std::time::Duration;
 
-/// Doublings after which the delay has certainly reached any sensible maximum.
+/// Enough doublings to reach any sensible maximum delay.
 const DOUBLINGS_MAX: u32 = 16;
 
 /// The bounds of the delay between attempts.
@@ -16,7 +16,7 @@ pub struct BackoffOptions {
     pub initial: Duration,
     /// The largest delay before jitter.
     pub max: Duration,
-    /// The share of the delay by which it varies to either side, 0 to 1.
+    /// The fraction by which the delay varies in either direction, from 0 to 1.
     pub jitter: f64,
 }
 
@@ -33,14 +33,12 @@ impl Default for BackoffOptions {
 /// The delays of one series of failed attempts.
 #[derive(Debug, Clone)]
 pub(crate) struct Backoff {
-    /// The bounds, fixed at construction.
     options: BackoffOptions,
-    /// Delays given since the last success.
+    /// Number of delays returned since the last success.
     attempt: u32,
 }
 
 impl Backoff {
-    /// Starts a series.
     pub(crate) fn new(options: BackoffOptions) -> Self {
         Self {
             options,
@@ -61,7 +59,7 @@ impl Backoff {
         base.mul_f64(1.0 + jitter * (2.0 * random.clamp(0.0, 1.0) - 1.0))
     }
 
-    /// Ends the series: a namespace was connected.
+    /// Resets the delay after a namespace has connected.
     pub(crate) fn reset(&mut self) {
         self.attempt = 0;
     }

@@ -1,4 +1,4 @@
-//! [`Client`]: one connection to a cluster, whichever node it leads to, and its namespaces.
+//! [`Client`]: one connection to any node of a cluster, and the namespaces on it.
 
 use std::sync::Arc;
 
@@ -18,33 +18,35 @@ use crate::socket_core::{SocketCore, SocketParts};
 use crate::tls::Tls;
 use crate::transport::websocket::WebSocketConnector;
 
-/// Commands on their way to the task; a further one waits.
+/// Capacity of the command channel to the connection task.
 const COMMANDS_MAX: usize = 16;
 
-/// One connection, on which namespaces are multiplexed. It is opened when the first socket is
-/// made and reopened whenever it is lost. Dropping the client and all its sockets and inboxes
-/// closes it; the sessions stay and can be resumed by their tokens. [`Client::close`] ends them.
+/// A connection to a cluster, on which namespaces are multiplexed.
+///
+/// The connection opens when the first socket is created and reconnects automatically. Dropping the
+/// client and all of its sockets and inboxes closes the connection, but the sessions remain and can
+/// be resumed with their tokens. [`Client::close`] ends the sessions.
 #[derive(Debug, Clone)]
 pub struct Client {
     /// Shared with sockets and inboxes.
     handle: Arc<ClientHandle>,
 }
 
-/// What keeps the task alive.
+/// Keeps the connection task alive.
 #[derive(Debug)]
 pub(crate) struct ClientHandle {
-    /// To the task; it ends when this is dropped.
+    /// The task ends when this sender is dropped.
     commands: mpsc::Sender<Command>,
     /// Shared with the task.
     shared: Arc<Shared>,
-    /// With those who are asked for tokens.
     patience: Patience,
 }
 
 impl Client {
-    /// A client of the cluster behind `endpoints` (`wss://host:port[/path/]`, or `ws://` without
-    /// TLS; any node or load balancer will do). Nothing is opened yet. Call it inside a tokio
-    /// runtime.
+    /// Creates a client for the cluster at `endpoints`, without connecting yet.
+    ///
+    /// An endpoint is any node or load balancer, as `wss://host:port[/path/]` or, without TLS,
+    /// `ws://`. This must be called inside a tokio runtime.
     ///
     /// # Errors
     /// [`ClientError::NoEndpoint`], [`ClientError::Endpoint`].
@@ -55,7 +57,7 @@ impl Client {
         Self::with_tls(endpoints, options, Tls::new())
     }
 
-    /// As [`Client::new`], for servers whose certificates are of an authority of one's own.
+    /// Like [`Client::new`], for servers with certificates from a private authority.
     ///
     /// # Errors
     /// See [`Client::new`].
@@ -81,7 +83,7 @@ impl Client {
             backoff: options.backoff,
         };
         let connection = Connection::new(connector, options, endpoints, shared.clone(), received);
-        // It ends by itself when the last handle is dropped.
+        // The task ends when the last handle is dropped.
         drop(tokio::spawn(connection.run()));
         let handle = Arc::new(ClientHandle {
             commands,
@@ -91,12 +93,14 @@ impl Client {
         Ok(Self { handle })
     }
 
-    /// Makes the socket of a namespace and asks for it. A namespace has one socket per client;
-    /// after [`Socket::disconnect`] it is [`Socket::connect`] that brings it back.
+    /// Creates the socket for a namespace and starts connecting it.
+    ///
+    /// A client has one socket per namespace. After [`Socket::disconnect`], use [`Socket::connect`]
+    /// to connect it again.
     ///
     /// # Errors
-    /// [`ClientError::Namespace`], [`ClientError::NamespaceInUse`],
-    /// [`ClientError::AuthNotObject`], [`ClientError::Closed`].
+    /// [`ClientError::Namespace`], [`ClientError::NamespaceInUse`], [`ClientError::AuthNotObject`],
+    /// [`ClientError::Closed`].
     pub fn socket(
         &self,
         namespace: &str,
@@ -105,8 +109,8 @@ impl Client {
         self.socket_as(Auth::from(Value::Object(Map::new())), namespace, options)
     }
 
-    /// As [`Client::socket`], with a token or whatever else says who this is. It goes before
-    /// members of the same name in [`SocketOptions::auth`].
+    /// Like [`Client::socket`], with a token or other credentials. They override fields of the same
+    /// name in [`SocketOptions::auth`].
     ///
     /// # Errors
     /// See [`Client::socket`].
@@ -159,19 +163,19 @@ impl Client {
         Ok((socket, Inbox::new(core, self.handle.clone())))
     }
 
-    /// Sets a header of the handshake's request, from the next attempt to connect on: for a proxy
-    /// that looks at `authorization` and wants a fresh token there.
+    /// Sets a handshake request header for all later connection attempts, for example a fresh
+    /// `authorization` token for a proxy.
     pub fn set_header(&self, name: HeaderName, value: HeaderValue) {
         self.handle.shared.headers.lock().insert(name, value);
     }
 
-    /// Sends what is queued, leaves every namespace, which ends the sessions, and closes the
-    /// connection; within 2 s. Inboxes end after what they hold.
+    /// Sends queued packets, ends the sessions in all namespaces and closes the connection, within
+    /// 2 s. Each inbox ends after its remaining notices.
     pub async fn close(&self) {
         self.command(Action::Close).await;
     }
 
-    /// Makes `endpoint` the one of the next attempt to connect, once.
+    /// Uses `endpoint` for the next connection attempt only.
     ///
     /// # Errors
     /// [`ClientError::Endpoint`].
@@ -181,7 +185,7 @@ impl Client {
         Ok(())
     }
 
-    /// Why the last attempt to connect failed, if one ever did.
+    /// The error of the most recent failed connection attempt, if any.
     pub fn last_error(&self) -> Option<String> {
         self.handle.shared.last_error.lock().clone()
     }
@@ -189,28 +193,28 @@ impl Client {
     async fn command(&self, action: Action) {
         let (done, is_done) = oneshot::channel();
         let command = Command { action, done };
-        // A task that has ended has nothing left that the command could change.
+        // If the task has ended, the command has nothing left to change.
         if self.handle.commands.send(command).await.is_ok() {
             drop(is_done.await);
         }
     }
 }
 
-/// Breaking the connection on purpose, to test what is built on this client.
+/// Fault injection, for testing applications that use this client.
 impl Client {
-    /// Drops the connection without a goodbye; reconnects as after a loss.
+    /// Drops the connection without a close handshake, and reconnects as after any loss.
     pub async fn cut(&self) {
         self.command(Action::Cut).await;
     }
 
-    /// Neither reads nor writes any more and keeps the TCP connection open: what a network that
-    /// swallows everything looks like to both sides. The client finds out by its ping timeout.
+    /// Stops reading and writing but keeps the TCP connection open. Both sides see a network that
+    /// drops all packets. The client detects this by its ping timeout.
     pub async fn stall(&self) {
         self.command(Action::Stall).await;
     }
 
-    /// As [`Client::stall`], but reconnects at once as after a loss: the server sees the client
-    /// come back while its old connection still looks alive.
+    /// Like [`Client::stall`], but reconnects without waiting for the ping timeout. The server sees
+    /// the client return while its old connection still looks alive.
     pub async fn abandon(&self) {
         self.command(Action::Abandon).await;
     }

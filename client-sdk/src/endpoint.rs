@@ -1,19 +1,19 @@
-//! Where the nodes are: one parsed address, and the list that says which one is tried next.
+//! Parses endpoints and chooses the one for each connection attempt.
 //!
-//! Pure. No node needs stickiness, so any order is right; the list only spreads the load.
+//! Nodes do not need sticky sessions, so any order is correct. The order only spreads the load.
 
 use std::fmt;
 use std::str::FromStr;
 
 use crate::error::ClientError;
 
-/// The path at which a server answers unless the endpoint names another.
+/// The Engine.IO path, unless the endpoint specifies one.
 const DEFAULT_PATH: &str = "/socket.io/";
 
 /// The address of one node or of a load balancer, `ws://host:port[/path/]` or `wss://`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endpoint {
-    /// Whether TLS is spoken.
+    /// Whether the endpoint uses TLS.
     is_secure: bool,
     /// The name or address, IPv6 in brackets.
     host: String,
@@ -24,7 +24,7 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// `host:port`, fit for a TCP connect.
+    /// `host:port`, as needed for a TCP connection.
     pub fn authority(&self) -> &str {
         &self.authority
     }
@@ -35,8 +35,8 @@ impl Endpoint {
         self.is_secure.then_some(host)
     }
 
-    /// The handshake's URL: WebSocket, Engine.IO v4, then `query`. `roomcast=1` says that this
-    /// client uses offsets and wants to hear why a connection ends.
+    /// Builds the handshake URL with the extra `query`. `roomcast=1` opts in to offsets and to
+    /// Roomcast's close codes.
     pub(crate) fn handshake_url(&self, query: &[(String, String)]) -> String {
         let mut url = format!("{self}?EIO=4&transport=websocket&roomcast=1");
         for (key, value) in query {
@@ -64,7 +64,7 @@ impl FromStr for Endpoint {
             endpoint: text.to_owned(),
             reason,
         };
-        let uri: http::Uri = text.parse().map_err(|_| refuse("is not a URL"))?;
+        let uri: http::Uri = text.parse().map_err(|_| refuse("is not a valid URL"))?;
         let is_secure = match uri.scheme_str() {
             Some("ws" | "http") => false,
             Some("wss" | "https") => true,
@@ -76,10 +76,10 @@ impl FromStr for Endpoint {
         };
         if uri.query().is_some() {
             return Err(refuse(
-                "has a query; put it into the options, it is the same for all",
+                "must not have a query; use ClientOptions::query, which applies to all endpoints",
             ));
         }
-        let host = uri.host().ok_or_else(|| refuse("names no host"))?;
+        let host = uri.host().ok_or_else(|| refuse("has no host"))?;
         let port = uri.port_u16().unwrap_or(if is_secure { 443 } else { 80 });
         let path = match uri.path() {
             "" | "/" => DEFAULT_PATH.to_owned(),
@@ -95,31 +95,30 @@ impl FromStr for Endpoint {
     }
 }
 
-/// In which order a client goes through its endpoints.
+/// The order in which a client tries its endpoints.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum EndpointOrder {
     /// One after the other, from the first.
     #[default]
     RoundRobin,
-    /// A random one each time, never the one just left when there are others.
+    /// A random endpoint each time, avoiding the previous one if there are others.
     Random,
 }
 
-/// The endpoints of one client and the place in their order.
+/// A client's endpoints and its position among them.
 #[derive(Debug)]
 pub(crate) struct EndpointList {
     /// Never empty: checked at construction.
     endpoints: Vec<Endpoint>,
-    /// How the next one is chosen.
     order: EndpointOrder,
     /// The index tried last.
     last: Option<usize>,
-    /// Goes before everything else, once.
+    /// Overrides the order for the next attempt only.
     forced: Option<Endpoint>,
 }
 
 impl EndpointList {
-    /// Refuses an empty list.
+    /// Fails if the list is empty.
     pub(crate) fn new(endpoints: Vec<Endpoint>, order: EndpointOrder) -> Result<Self, ClientError> {
         if endpoints.is_empty() {
             return Err(ClientError::NoEndpoint);
@@ -132,7 +131,6 @@ impl EndpointList {
         })
     }
 
-    /// How many addresses there are to choose from.
     pub(crate) fn count(&self) -> usize {
         self.endpoints.len()
     }
@@ -219,7 +217,7 @@ mod tests {
             ("ftp://a", "does not begin"),
             ("a:1", "does not begin"),
             ("ws://a/?x=1", "query"),
-            ("ws://a b", "not a URL"),
+            ("ws://a b", "not a valid URL"),
         ] {
             let error = text.parse::<Endpoint>().unwrap_err().to_string();
             assert!(error.contains(reason), "{text}: {error}");

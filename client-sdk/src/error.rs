@@ -1,4 +1,4 @@
-//! The errors of this crate, one enum for each thing an application asks for.
+//! The crate's errors, with one enum for each kind of operation.
 
 use std::time::Duration;
 
@@ -19,10 +19,10 @@ pub enum ClientError {
     /// The namespace does not begin with `/`, or has a comma or a query.
     #[error("namespace {0:?} must begin with a slash and contain neither comma nor query")]
     Namespace(String),
-    /// This client has a socket in the namespace already; a second one needs a second client.
-    #[error("namespace {0} has a socket on this client already")]
+    /// This client already has a socket in the namespace. A second socket needs a second client.
+    #[error("this client already has a socket in namespace {0}")]
     NamespaceInUse(String),
-    /// The CONNECT payload is a JSON object on the wire.
+    /// The auth value is not a JSON object, which the CONNECT payload must be.
     #[error("auth must be a JSON object")]
     AuthNotObject,
     /// The client was closed.
@@ -30,7 +30,7 @@ pub enum ClientError {
     Closed,
 }
 
-/// An emit was refused; nothing of it was sent.
+/// An emit was rejected locally, and nothing was sent.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EmitError {
     /// `emits_buffered_max` or `emit_bytes_buffered_max` is reached: the connection is down or
@@ -42,7 +42,7 @@ pub enum EmitError {
         /// Their bytes.
         bytes: usize,
     },
-    /// Larger than what the server takes in one message (`maxPayload` of its handshake).
+    /// A message exceeds the `maxPayload` that the server announced in the handshake.
     #[error("a message of {bytes} bytes is larger than the server's limit of {max}")]
     TooLarge {
         /// The largest single message of the emit.
@@ -53,55 +53,55 @@ pub enum EmitError {
     /// Socket.IO reserves this event name.
     #[error("event name {0:?} is reserved")]
     ReservedName(String),
-    /// The socket was disconnected for good, by the server or by the application, and
-    /// `Socket::connect` has not been called since.
+    /// The server or the application disconnected the socket, and `Socket::connect` has not been
+    /// called since.
     #[error("the socket is disconnected")]
     Disconnected,
-    /// The acknowledgement belongs to a connection that is gone: the server no longer waits.
-    #[error("the connection that asked for this acknowledgement is gone")]
+    /// The event arrived on a connection that has closed, so the server no longer waits for it.
+    #[error("the connection that requested this acknowledgement has closed")]
     StaleAck,
 }
 
-/// No acknowledgement came. The variants say whether the server may have acted on the emit.
+/// No acknowledgement was received. The variant says whether the server may have acted on the emit.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AckError {
-    /// The emit was refused at once; surely not sent.
+    /// The emit was rejected locally and was not sent.
     #[error("not sent: {0}")]
     Refused(#[from] EmitError),
-    /// The deadline passed before the emit could be sent; it was taken back.
+    /// The timeout expired before the emit could be sent. It was removed from the queue.
     #[error("not sent within {0:?}")]
     NotSent(Duration),
-    /// Sent, and not answered before the deadline: the server may have acted on it or not.
+    /// The emit was sent but not acknowledged in time. The outcome is unknown.
     #[error("not acknowledged within {0:?}, outcome unknown")]
     Timeout(Duration),
-    /// Sent, and the connection was lost before the answer: the server may have acted or not.
+    /// The emit was sent, and then the connection was lost. The outcome is unknown.
     #[error("the connection was lost before the acknowledgement, outcome unknown")]
     UnknownOutcome,
-    /// The socket was closed before the emit was sent; surely not sent.
+    /// The socket was closed before the emit was sent.
     #[error("not sent: the socket was closed")]
     Closed,
 }
 
-/// [`Socket::renew`](crate::Socket::renew) did not succeed. The connection goes on until the old
-/// token expires.
+/// [`Socket::renew`](crate::Socket::renew) failed. The connection continues until the old token
+/// expires.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RenewError {
-    /// The server did not take the token.
+    /// The server rejected the token.
     #[error("{code}: {message}")]
     Refused {
-        /// What to do about it, for example `token_expired`.
+        /// A machine-readable code, for example `token_expired`.
         code: String,
-        /// For people.
+        /// A human-readable explanation.
         message: String,
     },
-    /// There is no answer to go by.
+    /// The request was not acknowledged.
     #[error(transparent)]
     Unanswered(#[from] AckError),
 }
 
 impl AckError {
-    /// Whether the server has surely not seen the emit, so that sending it again is safe.
+    /// Whether the emit was definitely not sent, so that a retry is safe.
     pub fn is_surely_not_sent(&self) -> bool {
         match self {
             Self::Refused(_) | Self::NotSent(_) | Self::Closed => true,

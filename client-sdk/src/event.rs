@@ -1,4 +1,4 @@
-//! What passes between the application and a socket: arguments, events, and notices of state.
+//! The data that the application exchanges with a socket: arguments, events and state changes.
 
 use std::fmt;
 
@@ -21,7 +21,7 @@ use crate::socket::Responder;
 /// ```
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Args {
-    /// In order; a placeholder stands where an attachment belongs.
+    /// The arguments in order, with a placeholder for each attachment.
     values: Vec<Value>,
     /// In the order of the placeholders' numbers.
     attachments: Vec<Bytes>,
@@ -33,7 +33,7 @@ impl Args {
         Self::default()
     }
 
-    /// From received parts; placeholders are left in `values`.
+    /// Builds arguments from received parts. Placeholders stay in `values`.
     pub(crate) fn from_parts(values: Vec<Value>, attachments: Vec<Bytes>) -> Self {
         Self {
             values,
@@ -74,7 +74,7 @@ impl Args {
         &self.attachments
     }
 
-    /// Both, by value.
+    /// Returns the arguments and the attachments.
     pub fn into_parts(self) -> (Vec<Value>, Vec<Bytes>) {
         (self.values, self.attachments)
     }
@@ -113,35 +113,34 @@ pub struct Event {
     pub args: Vec<Value>,
     /// The binary attachments, by the numbers of the placeholders.
     pub attachments: Vec<Bytes>,
-    /// The position that the server stamped on it; `None` without recovery and on events with
-    /// an acknowledgement, which are not replayed.
+    /// The event's position in the log. `None` without recovery, and for events that request an
+    /// acknowledgement, which are not replayed.
     pub offset: Option<String>,
-    /// Present when the server waits for an answer.
+    /// Present if the server expects an acknowledgement.
     pub ack: Option<Responder>,
 }
 
-/// What an [`Inbox`](crate::Inbox) yields, in the order in which it happened.
+/// An item of an [`Inbox`](crate::Inbox). Notices arrive in the order in which they happened.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum Notice {
-    /// The namespace is connected. With `recovered`, the events missed follow.
+    /// The namespace is connected. If `recovered` is true, the missed events follow.
     Connected(Connected),
     /// An event.
     Event(Event),
     /// The namespace is no longer connected. See [`DisconnectReason::is_final`].
     Disconnected {
-        /// Why.
+        /// The reason for the disconnection.
         reason: DisconnectReason,
     },
-    /// The provider of [`Auth`](crate::Auth) gave nothing to connect with; it is asked again
-    /// after a pause.
+    /// The [`Auth`](crate::Auth) provider failed. It is retried after a backoff.
     AuthFailed {
-        /// What it said, or that it took too long.
+        /// The provider's error, or a note that it timed out.
         error: String,
     },
-    /// The server refused the CONNECT. As in stock clients there is no further attempt before
-    /// [`Socket::connect`](crate::Socket::connect) is called. `token_expired` as `data.code`
-    /// within it means that the token was too old; a provider was asked twice then.
+    /// The server rejected the CONNECT. As with the official clients, there is no further attempt
+    /// until [`Socket::connect`](crate::Socket::connect) is called. If the payload's `data.code` is
+    /// `token_expired`, an auth provider has already been retried once.
     ConnectError {
         /// The server's reason, usually `{"message": ...}`.
         data: Value,
@@ -153,38 +152,39 @@ pub enum Notice {
 pub struct Connected {
     /// The socket's id; also the name of its own room.
     pub id: String,
-    /// The session of before goes on: same id and rooms, and nothing was missed.
+    /// Whether the previous session was recovered, with the same id and rooms and no missed events.
     pub recovered: bool,
-    /// What the server says about the attempt to resume, if there was one.
+    /// The server's report on the attempt to resume, if there was one.
     pub resume: Option<ResumeReport>,
-    /// The endpoint on which it is connected.
+    /// The endpoint that the client is connected to.
     pub endpoint: String,
 }
 
-/// The member `resume` of the server's CONNECT, sent after every attempted resume.
+/// The `resume` field of the server's CONNECT, sent after every attempt to resume.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResumeReport {
     /// Whether the session was resumed.
     pub ok: bool,
     /// The position from which events follow.
     pub from: Option<String>,
-    /// Why not: `unknown`, `expired`, `dropped`, `other_identity`, `invalid` or `limit`.
+    /// Why resuming failed: `unknown`, `expired`, `dropped`, `other_identity`, `invalid` or
+    /// `limit`.
     pub reason: Option<String>,
 }
 
-/// The two values that resume a session, on any connection and from any process. A bearer
-/// secret: whoever has it can take the session over.
+/// The values needed to resume a session on any connection, from any process. This is a bearer
+/// secret: it is enough to take the session over.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ResumeToken {
-    /// The session's private id, from the server's CONNECT. Without it a durable subscriber
-    /// starts from `offset`, and anybody else anew.
+    /// The session's private id, from the server's CONNECT. Without it, a durable subscriber starts
+    /// from `offset`, and any other client starts a new session.
     pub pid: Option<String>,
     /// The offset of the last event that the application has handled, if any.
     pub offset: Option<String>,
 }
 
 impl fmt::Debug for ResumeToken {
-    /// Without the pid, which must not reach a log.
+    /// Omits the pid, which must not be logged.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ResumeToken")
             .field("offset", &self.offset)
@@ -192,15 +192,15 @@ impl fmt::Debug for ResumeToken {
     }
 }
 
-/// Why a namespace is no longer connected; the words are the stock client's where it has one.
+/// Why a namespace was disconnected. The texts match the official client's where it has one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DisconnectReason {
-    /// The server closed the transport; the code and word of its WebSocket close, if it sent one.
+    /// The server closed the transport. The fields come from its WebSocket close frame, if any.
     TransportClose {
-        /// The close code, 4001 to 4006 for Roomcast's own reasons.
+        /// The close code. Roomcast's own codes are 4001 to 4007.
         code: Option<u16>,
-        /// The word that goes with it.
+        /// The close reason.
         word: String,
     },
     /// The transport failed.
@@ -209,11 +209,11 @@ pub enum DisconnectReason {
     PingTimeout,
     /// The server sent something that the protocol does not allow.
     ParseError(String),
-    /// The server disconnected this socket; there is no reconnection by itself.
+    /// The server disconnected this socket. It does not reconnect automatically.
     ServerDisconnect,
     /// The application disconnected this socket or closed the client.
     ClientDisconnect,
-    /// The application cut the connection to see what happens.
+    /// The application broke the connection on purpose, for a test.
     Cut,
 }
 

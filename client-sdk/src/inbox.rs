@@ -1,8 +1,8 @@
-//! The queue between the connection and the application: what arrived and was not taken yet.
+//! The queue of notices that the application has not taken yet.
 //!
-//! Bounded: at `events_max` events the connection stops reading. State changes are always
-//! accepted, because a socket that cannot learn that it is disconnected helps nobody; a run of
-//! them without an event between keeps only the newest, so a socket nobody reads stays small.
+//! At `events_max` events the connection stops reading. State changes are always accepted, so that
+//! the application always learns of a disconnection. Of a long run of consecutive state changes
+//! only the newest are kept, so an unread inbox stays small.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,37 +10,34 @@ use std::sync::Arc;
 use crate::event::{Event, Notice};
 use crate::resume::SessionNumber;
 
-/// State changes kept between two events; older ones of the run are dropped.
+/// Maximum consecutive state changes kept. Older ones in the run are dropped.
 const STATE_RUN_MAX: usize = 16;
 
-/// One entry of the inbox.
 #[derive(Debug)]
 pub(crate) struct Entry {
-    /// What the application gets.
     pub(crate) notice: Notice,
     /// The event's offset and the session in which it arrived.
     pub(crate) mark: Option<(SessionNumber, Arc<str>)>,
 }
 
-/// The queue itself.
+/// A socket's bounded queue of notices.
 #[derive(Debug)]
 pub(crate) struct InboxQueue {
     /// Oldest first.
     entries: VecDeque<Entry>,
     /// Events among the entries.
     event_count: usize,
-    /// State changes at the end of the entries.
+    /// Consecutive state changes at the end of `entries`.
     state_run: usize,
     /// The bound on `event_count`.
     events_max: usize,
-    /// `false` once the application has dropped its end: everything counts as handed over.
+    /// False after the application has dropped its inbox. Events then count as delivered.
     is_open: bool,
     /// `true` once nothing more will be pushed.
     is_ended: bool,
 }
 
 impl InboxQueue {
-    /// An empty queue.
     pub(crate) fn new(events_max: usize) -> Self {
         Self {
             entries: VecDeque::new(),
@@ -62,7 +59,7 @@ impl InboxQueue {
         self.is_open
     }
 
-    /// Appends an event; the caller has seen that there is room.
+    /// Appends an event. The caller has checked that there is room.
     pub(crate) fn push_event(&mut self, event: Event, mark: Option<(SessionNumber, Arc<str>)>) {
         if !self.is_open {
             return;
@@ -99,8 +96,8 @@ impl InboxQueue {
         Some(entry)
     }
 
-    /// The offsets of the events of `session`, oldest first, neighbours of the same offset once
-    /// (a transient event carries the offset of the logged one before it).
+    /// Returns the offsets of the queued events of `session`, oldest first. Consecutive duplicates
+    /// are skipped: a transient event carries the offset of the preceding logged event.
     pub(crate) fn offsets(&self, session: SessionNumber) -> impl Iterator<Item = Arc<str>> + '_ {
         let mut last: Option<Arc<str>> = None;
         self.entries.iter().filter_map(move |entry| {
@@ -113,7 +110,7 @@ impl InboxQueue {
         })
     }
 
-    /// The application dropped its end.
+    /// Closes the queue after the application has dropped its inbox, and returns the entries.
     pub(crate) fn close(&mut self) -> VecDeque<Entry> {
         self.is_open = false;
         self.event_count = 0;
@@ -121,7 +118,7 @@ impl InboxQueue {
         std::mem::take(&mut self.entries)
     }
 
-    /// Nothing more will come: the client is closed.
+    /// Records that the client is closed, so no more notices will arrive.
     pub(crate) fn end(&mut self) {
         self.is_ended = true;
     }

@@ -24,12 +24,15 @@
 //! # }
 //! ```
 //!
-//! The client reconnects by itself, to the next endpoint of its list, and resumes its sessions:
-//! every event that was missed comes in order and once. What it does not do: polling, the msgpack
-//! parser.
+//! The client reconnects automatically, to the next endpoint in its list, and resumes its
+//! sessions. Missed events are delivered once and in order. HTTP long-polling and the msgpack
+//! parser are not supported.
 //!
-//! Reading order: [`Client`], [`Auth`], [`Socket`] and [`Inbox`], [`Notice`], [`Pubsub`]; inside:
-//! `socket_core` (what handles and task share), `connection` (the task), `transport`.
+//! - [`Client`]: the connection to a cluster.
+//! - [`Auth`]: fixed or refreshed credentials.
+//! - [`Socket`] and [`Inbox`]: the sending and receiving sides of a namespace.
+//! - [`Notice`]: an event or a change of the connection state.
+//! - [`Pubsub`]: rooms, publishing and history on the server's built-in handler.
 
 mod auth;
 mod backoff;
@@ -64,7 +67,7 @@ pub use pubsub::{
 pub use socket::{AckPending, Inbox, Responder, Socket};
 pub use tls::{CertificateError, Tls};
 
-/// The example of README.md has to compile.
+/// Compiles the examples in README.md as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

@@ -1,4 +1,4 @@
-//! What an application can choose, each with its default and the reason of the default.
+//! Options for clients and sockets, and their defaults.
 
 use std::fmt;
 use std::time::Duration;
@@ -9,25 +9,25 @@ use crate::backoff::BackoffOptions;
 use crate::endpoint::EndpointOrder;
 use crate::event::ResumeToken;
 
-/// Choices of one client, that is of one connection.
+/// Options for a client and its connection.
 #[derive(Clone)]
 pub struct ClientOptions {
     /// The order of the endpoints.
     pub order: EndpointOrder,
-    /// The delays between attempts to connect.
+    /// The delays between connection attempts.
     pub backoff: BackoffOptions,
-    /// How long TCP, WebSocket and Engine.IO handshake may take together; 20 s as in stock
-    /// clients.
+    /// The total timeout for the TCP, WebSocket and Engine.IO handshakes. The default is 20 s, as
+    /// in the official clients.
     pub connect_timeout: Duration,
-    /// Added to the handshake's URL, for example `recovery=1` for namespaces where that is
-    /// opt-in.
+    /// Extra query parameters for the handshake, for example `recovery=1` for namespaces where
+    /// recovery is opt-in.
     pub query: Vec<(String, String)>,
-    /// Added to the handshake's request, for example `authorization`.
+    /// Extra headers for the handshake request, for example `authorization`.
     pub headers: Vec<(http::HeaderName, http::HeaderValue)>,
-    /// The largest message taken from the server; larger ends the connection. Above the largest
-    /// event a server can be configured to allow (4 MB).
+    /// The maximum size of a message from the server. A larger one closes the connection. The
+    /// default exceeds the largest event that a server can be configured to allow (4 MB).
     pub message_bytes_max: usize,
-    /// The most attachments taken with one event.
+    /// The maximum number of attachments in one incoming event.
     pub attachments_max: usize,
 }
 
@@ -46,7 +46,7 @@ impl Default for ClientOptions {
 }
 
 impl fmt::Debug for ClientOptions {
-    /// Without the values of headers and query, which may be secrets.
+    /// Omits headers and query, which may contain secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ClientOptions")
             .field("order", &self.order)
@@ -58,29 +58,31 @@ impl fmt::Debug for ClientOptions {
     }
 }
 
-/// Choices of one socket, that is of one namespace on the connection.
+/// Options for one socket, which is one namespace on the connection.
 #[derive(Clone)]
 pub struct SocketOptions {
-    /// The application's part of the CONNECT payload, a JSON object; what it contains goes
-    /// before `pid` and `offset` of the same name, as in stock clients.
+    /// The application's part of the CONNECT payload, a JSON object. As in the official clients,
+    /// its fields override the client's own `pid` and `offset`.
     pub auth: Value,
     /// `false` asks the server for a session that cannot be resumed: no pid, no offsets.
     pub recovery: bool,
-    /// The name of a durable subscriber, known to the server across processes: what it is owed is
-    /// kept until it is acknowledged, within the server's limits for subscribers. It starts where
-    /// it connects first; [`Connected::resume`](crate::Connected::resume) says of each connect
-    /// where it goes on, or why it starts anew. `"end": true` in `auth` ends it.
+    /// The name of a durable subscriber, which identifies it across processes.
+    ///
+    /// The server retains its events until they are acknowledged, within the limits for
+    /// subscribers. A subscriber starts at the position of its first connect. After each connect,
+    /// [`Connected::resume`](crate::Connected::resume) reports where it continues or why it
+    /// restarts. `"end": true` in `auth` removes the subscriber.
     pub subscriber: Option<String>,
-    /// Who says that an event was handled.
+    /// When an event counts as handled.
     pub acknowledgement: Acknowledgement,
-    /// A session of an earlier connection or process to go on with.
+    /// A session to resume, from an earlier connection or process.
     pub resume: Option<ResumeToken>,
-    /// Events in the inbox at most. At the limit the client stops reading from the connection,
-    /// for all its namespaces, until the application takes one.
+    /// The maximum number of events in the inbox. At the limit, the client stops reading for all of
+    /// its namespaces until the application takes an event.
     pub inbox_events_max: usize,
-    /// Emits waiting to be sent at most; further ones are refused with `BufferFull`.
+    /// The maximum number of unsent emits. Further emits fail with `BufferFull`.
     pub emits_buffered_max: usize,
-    /// Bytes of emits waiting to be sent at most; further ones are refused with `BufferFull`.
+    /// The maximum total bytes of unsent emits. Further emits fail with `BufferFull`.
     pub emit_bytes_buffered_max: usize,
 }
 
@@ -100,7 +102,7 @@ impl Default for SocketOptions {
 }
 
 impl fmt::Debug for SocketOptions {
-    /// Without auth and pid, which are secrets.
+    /// Omits auth and pid, which are secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SocketOptions")
             .field("recovery", &self.recovery)
@@ -113,16 +115,18 @@ impl fmt::Debug for SocketOptions {
     }
 }
 
-/// Who moves the offset that a reconnection brings.
+/// What advances the offset from which the client resumes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Acknowledgement {
-    /// Taking an event from the inbox. A reconnection loses nothing and repeats nothing.
+    /// Taking an event from the inbox. A reconnect neither loses nor repeats events.
     #[default]
     OnHandOver,
-    /// [`Socket::acknowledge`](crate::Socket::acknowledge) only. After a reconnection, and from
-    /// another process with the resume token, every event behind the last acknowledged one
-    /// comes again: at least once. The server is asked to take nothing but
-    /// [`Pubsub::ack`](crate::Pubsub::ack) for an acknowledgement: after a crash, that is where
-    /// a durable subscriber goes on.
+    /// Only [`Socket::acknowledge`](crate::Socket::acknowledge), which gives at-least-once
+    /// delivery.
+    ///
+    /// Every event after the last acknowledged one is delivered again after a reconnect, or in
+    /// another process that has the resume token. The server counts only
+    /// [`Pubsub::ack`](crate::Pubsub::ack) as an acknowledgement, and a durable subscriber
+    /// continues from there after a crash.
     Manual,
 }

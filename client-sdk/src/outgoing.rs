@@ -1,8 +1,7 @@
-//! What a socket wants to send and what it waits for: the bounded queue of packets, and the
-//! pending acknowledgements. Pure.
+//! A socket's bounded send queue and its pending acknowledgements. Does no I/O.
 //!
-//! A packet leaves the queue at the moment it is handed to the transport, so at a cut it is
-//! known of every emit whether it was surely not sent, or perhaps.
+//! A packet leaves the queue when it is handed to the transport. After a connection loss, every
+//! emit is therefore either known to be unsent or has an unknown outcome.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -12,7 +11,7 @@ use tokio::sync::oneshot;
 use crate::error::{AckError, EmitError};
 use crate::event::Args;
 
-/// The answer to an emit, or why there is none.
+/// The acknowledgement of an emit, or the reason why there is none.
 pub(crate) type AckResult = Result<Args, AckError>;
 
 /// One Socket.IO packet ready for the wire.
@@ -22,23 +21,21 @@ pub(crate) struct Outgoing {
     pub(crate) text: Bytes,
     /// The binary messages that follow it.
     pub(crate) attachments: Vec<Bytes>,
-    /// What becomes of it at a cut.
     pub(crate) kind: OutgoingKind,
 }
 
-/// What becomes of a packet that was not sent when the connection is cut.
+/// The type of a queued packet, which decides its fate when the connection is lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OutgoingKind {
     /// An emit, which waits for the next connection.
     Emit,
-    /// An emit whose acknowledgement is awaited under this id. It waits as well.
+    /// An emit that expects an acknowledgement with this id. It also waits.
     Request(u64),
-    /// An answer to the server's event, which is dropped: it is of no use on another connection.
+    /// An acknowledgement of a server event. It is dropped, being useless on another connection.
     Answer,
 }
 
 impl Outgoing {
-    /// All its bytes.
     fn byte_count(&self) -> usize {
         self.text.len() + self.attachments.iter().map(Bytes::len).sum::<usize>()
     }
@@ -58,14 +55,12 @@ pub(crate) struct SendQueue {
     packets: VecDeque<Outgoing>,
     /// Sum of the packets' bytes.
     bytes: usize,
-    /// The bound on the count.
     count_max: usize,
-    /// The bound on `bytes`; one packet is accepted into an empty queue whatever its size.
+    /// The limit for `bytes`. An empty queue accepts one packet of any size.
     bytes_max: usize,
 }
 
 impl SendQueue {
-    /// An empty queue.
     pub(crate) fn new(count_max: usize, bytes_max: usize) -> Self {
         Self {
             packets: VecDeque::new(),
@@ -75,7 +70,7 @@ impl SendQueue {
         }
     }
 
-    /// Appends a packet or refuses it.
+    /// Appends a packet unless the queue is full.
     pub(crate) fn push(&mut self, packet: Outgoing) -> Result<(), EmitError> {
         let bytes = packet.byte_count();
         let fits = self.packets.is_empty() || self.bytes + bytes <= self.bytes_max;
@@ -97,19 +92,19 @@ impl SendQueue {
         Some(packet)
     }
 
-    /// Takes the emit with ack `id` back; `false` if it was sent already.
+    /// Removes the emit with this ack `id`. Returns false if it was already sent.
     pub(crate) fn take_back(&mut self, id: u64) -> bool {
         let count = self.packets.len();
         self.retain(|kind| kind != OutgoingKind::Request(id));
         self.packets.len() < count
     }
 
-    /// Drops the answers, which belong to the connection that is gone.
+    /// Drops queued acknowledgements, which belong to the lost connection.
     pub(crate) fn drop_answers(&mut self) {
         self.retain(|kind| kind != OutgoingKind::Answer);
     }
 
-    /// Drops everything: the socket is disconnected for good.
+    /// Drops all packets after a final disconnect.
     pub(crate) fn clear(&mut self) {
         self.packets.clear();
         self.bytes = 0;
@@ -127,13 +122,13 @@ impl SendQueue {
     }
 }
 
-/// The acknowledgements that a socket waits for. Bounded by the application: each one is an
-/// `AckPending` that it holds.
+/// The acknowledgements that a socket waits for. The application bounds their number, because it
+/// holds an `AckPending` for each.
 #[derive(Debug, Default)]
 pub(crate) struct PendingAcks {
     /// By ack id.
     pending: HashMap<u64, Pending>,
-    /// The id of the next emit; never reused, so an answer that is late finds nobody.
+    /// The id of the next emit. Ids are never reused, so a late acknowledgement matches nothing.
     next_id: u64,
 }
 
@@ -142,12 +137,11 @@ pub(crate) struct PendingAcks {
 struct Pending {
     /// Whether the emit was handed to a transport.
     is_sent: bool,
-    /// Where the answer goes.
     reply: oneshot::Sender<AckResult>,
 }
 
 impl PendingAcks {
-    /// An id for an emit, and where its answer will come.
+    /// Allocates an ack id and returns it with the receiver for the acknowledgement.
     pub(crate) fn register(&mut self) -> (u64, oneshot::Receiver<AckResult>) {
         let id = self.next_id;
         self.next_id += 1;
@@ -160,27 +154,28 @@ impl PendingAcks {
         (id, answer)
     }
 
-    /// The emit was handed to the transport.
+    /// Records that the emit was handed to the transport.
     pub(crate) fn sent(&mut self, id: u64) {
         if let Some(pending) = self.pending.get_mut(&id) {
             pending.is_sent = true;
         }
     }
 
-    /// Nobody waits any more.
+    /// Stops waiting for this acknowledgement.
     pub(crate) fn forget(&mut self, id: u64) {
         self.pending.remove(&id);
     }
 
-    /// Passes an answer on; one that nobody waits for is dropped.
+    /// Delivers an acknowledgement, or drops it if no caller is waiting.
     pub(crate) fn resolve(&mut self, id: u64, result: AckResult) {
         if let Some(pending) = self.pending.remove(&id) {
-            // The receiver may have gone in this instant; then nobody waits.
+            // The receiver may have just been dropped.
             drop(pending.reply.send(result));
         }
     }
 
-    /// The connection is gone: the outcome of what was sent is unknown, the rest waits.
+    /// Fails all sent emits with an unknown outcome after a connection loss. Unsent ones keep
+    /// waiting.
     pub(crate) fn cut(&mut self) {
         let sent: Vec<u64> = self
             .pending
@@ -192,7 +187,7 @@ impl PendingAcks {
         }
     }
 
-    /// The socket is disconnected for good: nothing waits any more.
+    /// Fails all pending acknowledgements after a final disconnect.
     pub(crate) fn close(&mut self) {
         self.cut();
         for (_, pending) in self.pending.drain() {

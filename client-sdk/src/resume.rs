@@ -1,9 +1,9 @@
-//! What one namespace remembers so that its session can be resumed: pid, offset, and what of
-//! the coming replay is already in the inbox. Pure.
+//! The state that a socket needs to resume its session: the pid, the offset, and the replayed
+//! events that are already in the inbox. Does no I/O.
 //!
-//! The offset that a reconnection brings is that of the last event *handed to the application*,
-//! never of one that only arrived. Events that arrived and still lie in the inbox are therefore
-//! replayed; they are recognised by their offsets and not put there twice.
+//! A reconnect sends the offset of the last event *handed to the application*, not of the last one
+//! received. The server therefore replays events that are still in the inbox. They are recognised
+//! by their offsets and are not queued twice.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,28 +11,28 @@ use std::sync::Arc;
 use crate::event::ResumeToken;
 use crate::options::Acknowledgement;
 
-/// A number for each session that a namespace has had; a late hand-over of an event of an
-/// earlier session must not move the offset of the present one.
+/// Numbers a socket's sessions, so that a late hand-over of an earlier session's event does not
+/// advance the current offset.
 pub(crate) type SessionNumber = u64;
 
-/// The resume state of one namespace. It has no `Debug`: the pid must not reach a log.
+/// The resume state of one socket. It has no `Debug`, because the pid must not be logged.
 pub(crate) struct Progress {
     /// The session's private id; `None` before the first CONNECT and without recovery.
     pid: Option<String>,
-    /// Counts sessions that were not resumed.
+    /// Incremented whenever a session ends or is not recovered.
     session: SessionNumber,
-    /// The offset that the next CONNECT brings.
+    /// The offset to send with the next CONNECT.
     offset: Option<Arc<str>>,
-    /// Offsets in the inbox that a replay will repeat, oldest first. No longer than the inbox.
+    /// Offsets of inbox events that the replay will repeat, oldest first. Bounded by the inbox.
     replayed: VecDeque<Arc<str>>,
-    /// Who moves `offset`.
+    /// What advances `offset`.
     acknowledgement: Acknowledgement,
-    /// A durable subscriber starts from its offset even in a new session, so it is kept.
+    /// A durable subscriber keeps its offset even when it gets a new session.
     is_subscriber: bool,
 }
 
 impl Progress {
-    /// Begins with the token of an earlier process, if there is one.
+    /// Starts from the token of an earlier process, if there is one.
     pub(crate) fn new(
         token: Option<ResumeToken>,
         acknowledgement: Acknowledgement,
@@ -65,8 +65,8 @@ impl Progress {
         (self.pid.as_deref(), self.offset.as_deref())
     }
 
-    /// Takes the server's CONNECT; returns whether the session goes on. That is what `verdict`
-    /// says, and without one the stock client's rule: the pid came back unchanged.
+    /// Handles the server's CONNECT and returns whether the session was recovered. Without a
+    /// `verdict` from the server, applies the official client's rule: the pid is unchanged.
     pub(crate) fn connected(&mut self, pid: Option<&str>, verdict: Option<bool>) -> bool {
         let is_same = pid.is_some() && pid == self.pid.as_deref();
         let recovered = verdict.unwrap_or(is_same);
@@ -86,15 +86,14 @@ impl Progress {
         self.pid.is_some()
     }
 
-    /// The present session.
     pub(crate) fn session(&self) -> SessionNumber {
         self.session
     }
 
-    /// Whether an event that arrives with `offset` is new; `false` if it lies in the inbox.
+    /// Whether an incoming event is new, rather than a replay of one in the inbox.
     ///
-    /// Events arrive in log order, so the first one that is not in the inbox is behind all that
-    /// are, and ends the comparison.
+    /// Events arrive in log order, so the first new event follows all events in the inbox and ends
+    /// the comparison.
     pub(crate) fn is_new(&mut self, offset: &str) -> bool {
         if self.replayed.is_empty() {
             return true;
@@ -107,19 +106,19 @@ impl Progress {
         true
     }
 
-    /// An event was handed to the application.
+    /// Records that an event was handed to the application.
     pub(crate) fn handed_over(&mut self, session: SessionNumber, offset: &Arc<str>) {
         if self.acknowledgement == Acknowledgement::OnHandOver && session == self.session {
             self.offset = Some(offset.clone());
         }
     }
 
-    /// The application says that it has handled everything up to `offset`.
+    /// Records that the application has handled everything up to `offset`.
     pub(crate) fn acknowledge(&mut self, offset: &str) {
         self.offset = Some(offset.into());
     }
 
-    /// The server or the application ended the session: there is nothing to resume.
+    /// Forgets the session after the server or the application has ended it.
     pub(crate) fn end(&mut self) {
         self.pid = None;
         self.session += 1;
@@ -129,7 +128,7 @@ impl Progress {
         }
     }
 
-    /// For an application that wants to resume in another process.
+    /// Returns the token with which another process can resume the session.
     pub(crate) fn token(&self) -> Option<ResumeToken> {
         let pid = Some(self.pid.clone()?);
         Some(ResumeToken {

@@ -15,7 +15,7 @@ use crate::outgoing::AckResult;
 use crate::pubsub::Pubsub;
 use crate::socket_core::SocketCore;
 
-/// How long the server may take to check a token; its provider's keys may have to be fetched.
+/// How long the server may take to verify a token. It may have to fetch the issuer's keys.
 const RENEW_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The sending side of a namespace. Clones are the same socket.
@@ -45,8 +45,8 @@ impl Socket {
         self.core.id()
     }
 
-    /// Queues an event. Order is kept; it is sent at once when connected, else after the next
-    /// CONNECT. At-most-once: of an emit without an ack nobody can say whether it arrived.
+    /// Queues an event. Events are sent in order, immediately if the socket is connected and
+    /// otherwise after the next CONNECT. Delivery is at most once, without confirmation.
     ///
     /// # Errors
     /// See [`EmitError`]; nothing was sent.
@@ -54,7 +54,7 @@ impl Socket {
         self.core.emit(name, args.into())
     }
 
-    /// Queues an event and waits for its acknowledgement, `timeout` from now at most.
+    /// Queues an event and waits up to `timeout` for its acknowledgement.
     ///
     /// # Errors
     /// See [`AckError`], which says whether the server may have acted on it.
@@ -67,7 +67,8 @@ impl Socket {
         self.request(name, args, timeout)?.wait().await
     }
 
-    /// Queues an event and returns at once; many may be outstanding.
+    /// Queues an event that expects an acknowledgement and returns immediately, so that many can be
+    /// in flight.
     ///
     /// # Errors
     /// See [`EmitError`]; nothing was sent.
@@ -92,21 +93,21 @@ impl Socket {
         Pubsub::new(self.clone())
     }
 
-    /// Says that everything up to `offset` was handled, with
-    /// [`Acknowledgement::Manual`](crate::Acknowledgement::Manual): the next resume starts there.
-    /// Local; [`Pubsub::ack`](crate::Pubsub::ack) tells the server.
+    /// Marks everything up to `offset` as handled, so that the next resume starts there. Use it
+    /// with [`Acknowledgement::Manual`](crate::Acknowledgement::Manual). This call is local;
+    /// [`Pubsub::ack`](crate::Pubsub::ack) notifies the server.
     pub fn acknowledge(&self, offset: &str) {
         self.core.acknowledge(offset);
     }
 
-    /// What resumes this session from another connection or process; `None` before the first
-    /// CONNECT and without recovery.
+    /// The token that resumes this session from another connection or process. `None` before the
+    /// first CONNECT and without recovery.
     pub fn resume_token(&self) -> Option<ResumeToken> {
         self.core.resume_token()
     }
 
-    /// Gives the server a new token before the old one expires, so that the connection goes on.
-    /// Without a provider the new one is also what the next connect brings.
+    /// Sends the server a new token before the old one expires, which keeps the connection open.
+    /// Without an auth provider, later connects also use the new token.
     ///
     /// # Errors
     /// See [`RenewError`].
@@ -129,8 +130,8 @@ impl Socket {
         })
     }
 
-    /// Replaces the application's part of the CONNECT payload, a provider included, from the next
-    /// CONNECT on.
+    /// Replaces the application's part of the CONNECT payload for later connects, and removes any
+    /// auth provider.
     ///
     /// # Errors
     /// [`ClientError::AuthNotObject`].
@@ -144,20 +145,21 @@ impl Socket {
         }
     }
 
-    /// Asks for the namespace again after a refusal, a server's disconnect or
-    /// [`Socket::disconnect`]. Does nothing otherwise.
+    /// Connects again after a rejection, a server-side disconnect or [`Socket::disconnect`]. Does
+    /// nothing otherwise.
     pub fn connect(&self) {
         self.core.want();
     }
 
-    /// Leaves the namespace for good: what is queued is sent, then DISCONNECT; the session ends.
+    /// Leaves the namespace and ends the session. Queued packets are sent before the DISCONNECT.
     pub fn disconnect(&self) {
         self.core.leave();
     }
 }
 
-/// The receiving side of a namespace: state changes and events in their order. Read it, or drop
-/// it if nothing is to be received: a full inbox stops the whole client from reading.
+/// The receiving side of a namespace, which yields events and state changes in order.
+///
+/// Either read it or drop it: a full inbox stops the whole client from reading.
 #[derive(Debug)]
 pub struct Inbox {
     /// Shared with the connection task.
@@ -206,23 +208,20 @@ impl Drop for Inbox {
     }
 }
 
-/// An acknowledgement that has not come yet. Dropping it does not take the emit back.
+/// A pending acknowledgement. Dropping it does not cancel the emit.
 #[derive(Debug)]
 pub struct AckPending {
-    /// Where the emit is queued.
     core: Arc<SocketCore>,
     /// The emit's ack id.
     id: u64,
-    /// Where the answer comes.
     answer: oneshot::Receiver<AckResult>,
-    /// As the application gave it, for the error.
+    /// Kept for the error message.
     timeout: Duration,
-    /// When the waiting ends.
     deadline: Instant,
 }
 
 impl AckPending {
-    /// Waits until the answer is here, or it is certain that none comes.
+    /// Waits for the acknowledgement, the timeout or the loss of the connection.
     ///
     /// # Errors
     /// See [`AckError`], which says whether the server may have acted on the emit.
@@ -242,12 +241,12 @@ impl Drop for AckPending {
     }
 }
 
-/// Answers one event of the server. The first answer counts; the server ignores more.
+/// Acknowledges one event from the server. The server ignores all but the first acknowledgement.
 #[derive(Debug, Clone)]
 pub struct Responder {
-    /// Weak, because it lies in the inbox, which the core owns.
+    /// Weak, because a responder is stored in the inbox, which the core owns.
     core: Weak<SocketCore>,
-    /// The connection on which the event came.
+    /// The number of the connection on which the event arrived.
     connection: u64,
     /// The event's ack id.
     id: u64,
@@ -262,11 +261,11 @@ impl Responder {
         }
     }
 
-    /// Queues the answer.
+    /// Queues the acknowledgement.
     ///
     /// # Errors
-    /// [`EmitError::StaleAck`] when the connection on which the event came is gone; otherwise as
-    /// for an emit.
+    /// [`EmitError::StaleAck`] if the connection on which the event arrived has closed. Otherwise
+    /// the same as for an emit.
     pub fn send(&self, args: impl Into<Args>) -> Result<(), EmitError> {
         let core = self.core.upgrade().ok_or(EmitError::StaleAck)?;
         core.answer(self.connection, self.id, args.into())

@@ -1,4 +1,4 @@
-//! [`Tls`]: whose certificates a client accepts on `wss://` and `https://`.
+//! [`Tls`]: the certificate authorities that a client trusts for `wss://` and `https://`.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,30 +8,29 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
 
-/// The authorities that may vouch for a server: those that the system trusts, and the
-/// application's own.
+/// The trusted certificate authorities: the system's, plus any that the application adds.
 #[derive(Clone, Default)]
 pub struct Tls {
-    /// Accepted besides the system's.
+    /// Trusted in addition to the system's.
     authorities: Vec<CertificateDer<'static>>,
 }
 
-/// The text has no certificate that can be used.
+/// The PEM text has no usable certificate.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("not a certificate authority in PEM: {0}")]
+#[error("not a valid PEM certificate authority: {0}")]
 pub struct CertificateError(String);
 
 impl Tls {
-    /// The system's authorities: its usual files, or those that `SSL_CERT_FILE` and
-    /// `SSL_CERT_DIR` name.
+    /// Trusts the system's authorities, from the default locations or from `SSL_CERT_FILE` and
+    /// `SSL_CERT_DIR`.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Accepts the authorities of a PEM file's text as well.
+    /// Also trusts the authorities in this PEM text.
     ///
     /// # Errors
-    /// [`CertificateError`] when there is none in it, or one is broken.
+    /// [`CertificateError`] if the text has no certificate or an invalid one.
     pub fn with_authorities(mut self, pem: impl AsRef<[u8]>) -> Result<Self, CertificateError> {
         let refuse = |error: &dyn fmt::Display| CertificateError(error.to_string());
         let mut own = RootCertStore::empty();
@@ -42,16 +41,16 @@ impl Tls {
             self.authorities.push(certificate);
         }
         if own.is_empty() {
-            return Err(refuse(&"it has no certificate"));
+            return Err(refuse(&"no certificate found"));
         }
         Ok(self)
     }
 
-    /// Reads the system's authorities.
+    /// Builds a TLS connector, which loads the system's authorities.
     pub(crate) fn connector(&self) -> Result<TlsConnector, String> {
         let system = rustls_native_certs::load_native_certs();
         let mut roots = RootCertStore::empty();
-        // Systems carry some certificates that no library reads.
+        // System stores contain some certificates that cannot be parsed.
         roots.add_parsable_certificates(system.certs);
         roots.add_parsable_certificates(self.authorities.iter().cloned());
         if roots.is_empty() {

@@ -1,4 +1,4 @@
-//! Between this crate's types and the shared codecs: the only module that knows the wire.
+//! Converts between this crate's types and the Socket.IO wire format, using the shared codecs.
 
 use bytes::Bytes;
 use roomcast_proto::socketio::args::RESERVED_EVENT_NAMES;
@@ -18,7 +18,7 @@ pub(crate) fn limits(attachments_max: usize) -> Limits {
     }
 }
 
-/// An event, with ack id for a request.
+/// Encodes an EVENT, with an ack id if it is a request.
 pub(crate) fn event(
     namespace: &Namespace,
     name: &str,
@@ -44,7 +44,7 @@ pub(crate) fn event(
     })
 }
 
-/// The answer to the server's event `id`.
+/// Encodes the ACK for the server's event `id`.
 pub(crate) fn answer(namespace: &Namespace, id: u64, args: Args) -> Outgoing {
     let (values, attachments) = args.into_parts();
     let json = Value::Array(values).to_string();
@@ -55,7 +55,7 @@ pub(crate) fn answer(namespace: &Namespace, id: u64, args: Args) -> Outgoing {
     }
 }
 
-/// CONNECT: pid and offset under the application's auth, as stock clients merge them.
+/// Encodes a CONNECT. As in the official clients, fields of `auth` override pid and offset.
 pub(crate) fn connect(
     namespace: &Namespace,
     auth: &Map<String, Value>,
@@ -76,12 +76,12 @@ pub(crate) fn connect(
     encode::connect_request(namespace, Some(json.as_bytes()))
 }
 
-/// DISCONNECT.
+/// Encodes a DISCONNECT.
 pub(crate) fn disconnect(namespace: &Namespace) -> Bytes {
     encode::disconnect(namespace)
 }
 
-/// The server's answer to CONNECT.
+/// The payload of the server's CONNECT.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct ConnectReply {
     /// The socket's id.
@@ -108,7 +108,7 @@ pub(crate) fn connect_reply(payload: Option<&[u8]>) -> Option<ConnectReply> {
     })
 }
 
-/// The name and the arguments of a checked event.
+/// Splits an EVENT payload into its name and its arguments.
 pub(crate) fn event_parts(data: &[u8]) -> Option<(String, Vec<Value>)> {
     let mut values: Vec<Value> = read(data).ok()?;
     if values.is_empty() {

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 const REPLY: &str = r#"40{"sid":"s"}"#;
 const EXPIRED: &str = r#"44{"message":"too old","data":{"code":"token_expired"}}"#;
 
-/// Gives `t1`, `t2` and so on.
+/// A provider that returns `t1`, `t2` and so on.
 fn counting() -> Auth {
     let count = Arc::new(AtomicU32::new(0));
     Auth::fresh_token(move || {
@@ -105,15 +105,15 @@ async fn a_provider_that_fails_in_any_way_is_asked_again_and_the_application_see
     let (_socket, mut inbox) = client
         .socket_as(auth, "/", SocketOptions::default())
         .unwrap();
-    // Another namespace does not wait for it.
+    // Another namespace does not wait for the provider.
     let (_other, mut others) = client.socket("/n", SocketOptions::default()).unwrap();
     let mut peer = server.accept_connect("40/n,", r#"40/n,{"sid":"n"}"#).await;
     connected(&mut others).await;
     for reason in [
         "no login",
         "panicked",
-        "nothing within 300ms",
-        "no JSON object",
+        "did not return within 300ms",
+        "did not return a JSON object",
     ] {
         let error = failure(&mut inbox).await;
         assert!(error.contains(reason), "{error}");
@@ -145,7 +145,7 @@ async fn an_expired_token_is_replaced_once_when_there_is_a_provider() {
     refusal(&mut fixed_inbox).await;
     server.expect_no_connection().await;
 
-    // Whoever asks for the namespace again gets both attempts again.
+    // Calling `connect` again allows two more attempts.
     socket.connect();
     let mut peer = server.accept().await;
     peer.expect(r#"40{"token":"t3"}"#).await;

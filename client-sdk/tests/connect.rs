@@ -1,5 +1,5 @@
-//! CONNECT and its refusals, events and binary both ways, acknowledgements, leaving: on literal
-//! wire against a scripted server.
+//! Tests CONNECT and its errors, events, binary data, acknowledgements and leaving, with literal
+//! packets against a scripted server.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod fake;
@@ -264,7 +264,7 @@ async fn after_a_servers_disconnect_there_is_no_reconnection_and_nothing_to_resu
         DisconnectReason::ServerDisconnect
     );
     assert_eq!(pending.wait().await, Err(AckError::UnknownOutcome));
-    // The last namespace is gone, and with it the need for a connection.
+    // After the last namespace is left, the connection closes.
     peer.expect_close().await;
     server.expect_no_connection().await;
     socket.connect();
@@ -292,7 +292,7 @@ async fn disconnect_sends_what_is_queued_and_then_leaves_one_namespace() {
     peer.expect(r#"42/n,["last","words"]"#).await;
     peer.expect("41/n,").await;
     peer.expect("40/n,").await;
-    // Sent by the server before it heard of the leave.
+    // The server sent this before it received the leave.
     peer.send(r#"42/n,["late"]"#).await;
     peer.send(r#"40/n,{"sid":"t","pid":"q"}"#).await;
     assert_eq!(

@@ -1,4 +1,4 @@
-//! The pubsub operations on literal wire.
+//! Tests the pubsub operations with literal packets.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod fake;

@@ -1,4 +1,4 @@
-//! Losing connections in every way, and what becomes of what was under way.
+//! Tests each kind of connection loss and its effect on emits in flight.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod fake;
@@ -70,7 +70,7 @@ async fn pings_are_answered_and_their_absence_ends_the_connection() {
     peer.expect("40").await;
     peer.send(REPLY).await;
     connected(&mut inbox).await;
-    // For twice its patience, which begins anew when it reads a ping.
+    // Ping for twice the timeout, which restarts with each ping that the client reads.
     let mut silent_since = Instant::now();
     for _ in 0..20 {
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -107,7 +107,7 @@ async fn a_stalled_connection_is_silent_until_its_ping_timeout() {
         disconnected(&mut inbox).await,
         DisconnectReason::PingTimeout
     );
-    // Neither was the event read nor the emit written on the stalled connection.
+    // The stalled connection neither read the event nor wrote the emit.
     let mut peer = server.accept_connect(RESUME, REPLY).await;
     peer.expect(r#"42["kept","back"]"#).await;
 }
@@ -149,7 +149,7 @@ async fn a_cut_reports_what_was_sent_and_keeps_what_was_not() {
     let kept = socket.request("kept", Args::new(), SECOND * 5).unwrap();
     socket.emit("kept", "too").unwrap();
 
-    // It is still unsent after a connection that did not get as far as CONNECT.
+    // The emit is still unsent after a connection that did not reach CONNECT.
     let mut peer = server.accept().await;
     peer.expect(RESUME).await;
     drop(peer);
@@ -233,8 +233,8 @@ async fn what_the_protocol_forbids_ends_the_connection() {
         peer.answer_connect(REPLY).await;
         connected(&mut inbox).await;
         peer.send(garbage).await;
-        // Of a packet with an attachment the next text is the mistake; after CONNECT a second
-        // one is ignored, as it changes nothing.
+        // For a packet with an attachment, the violation is the text that follows. A second CONNECT
+        // is ignored, because it changes nothing.
         peer.send("4x").await;
         let reason = disconnected(&mut inbox).await;
         assert!(
@@ -254,7 +254,7 @@ async fn a_socket_that_left_while_disconnected_needs_no_further_connection() {
     connected(&mut inbox).await;
     disconnected(&mut inbox).await;
     socket.disconnect();
-    // An attempt that was under way at that moment may still arrive, once.
+    // One attempt that was already in flight may still arrive.
     let url = server.url();
     drop(server);
     tokio::time::sleep(Duration::from_millis(100)).await;
@@ -277,7 +277,7 @@ async fn a_server_that_pings_and_does_not_read_gets_every_pong_when_it_does() {
     let (socket, mut inbox) = client.socket("/", large).unwrap();
     let mut peer = server.accept_connect("40", REPLY).await;
     connected(&mut inbox).await;
-    // More than the network takes while nobody reads.
+    // More than the socket buffers hold while the server does not read.
     let line = "x".repeat(90_000);
     for _ in 0..300 {
         socket.emit("line", line.as_str()).unwrap();

@@ -1,4 +1,4 @@
-//! What a reconnection brings, and that nothing is lost or handed over twice by it.
+//! Tests what a reconnect sends, and that no event is lost or delivered twice.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod fake;
@@ -32,7 +32,7 @@ async fn the_offset_is_that_of_the_last_event_handed_over_and_nothing_comes_twic
     client.cut().await;
     let mut peer = server.accept().await;
     peer.expect(r#"40{"offset":"e.1.0","pid":"p"}"#).await;
-    // Taken between CONNECT and its answer.
+    // Taken between the CONNECT and the server's reply.
     assert_eq!(event(&mut inbox).await.offset.as_deref(), Some("e.2.0"));
     peer.send(REPLY).await;
     for number in 2..=6 {
@@ -85,7 +85,7 @@ async fn a_refused_resume_starts_anew_without_the_old_offset() {
     let reply = r#"40{"sid":"t","pid":"q","resume":{"ok":false,"reason":"dropped"}}"#;
     let connect = r#"40{"offset":"e.1.0","pid":"p"}"#;
     server.accept_connect(connect, reply).await;
-    // The event of the old session that lay in the inbox moves no offset of the new one.
+    // The old session's event, which was still in the inbox, does not advance the new offset.
     assert_eq!(event(&mut inbox).await.offset.as_deref(), Some("e.2.0"));
     disconnected(&mut inbox).await;
     let now = connected(&mut inbox).await;

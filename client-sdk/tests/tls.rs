@@ -1,4 +1,4 @@
-//! TLS with certificates of the tests' own.
+//! Tests TLS with the test certificates.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod fake;
@@ -29,7 +29,7 @@ async fn events_go_both_ways_and_a_lost_connection_resumes() {
     assert_eq!(peer.count_texts("3", 1).await, 0);
     peer.send(r#"42["back","e.1.0"]"#).await;
     assert_eq!(event(&mut inbox).await.name, "back");
-    // Without the goodbye of TLS it is still no more than an end.
+    // A connection that ends without `close_notify` is a normal transport close.
     drop(peer);
     let reason = disconnected(&mut inbox).await;
     assert_eq!(reason.to_string(), "transport close");
@@ -57,7 +57,7 @@ async fn a_certificate_of_a_stranger_or_for_another_host_is_refused_with_the_rea
         let server = FakeServer::start_secure(certificate).await;
         let (client, _socket, mut inbox) = start(&server.url(), tls);
         server.expect_distrust().await;
-        // The next attempt comes after the last one's error was noted.
+        // The next attempt starts after the previous error was recorded.
         server.expect_distrust().await;
         let error = client.last_error().unwrap();
         assert!(error.contains(reason), "{error}");

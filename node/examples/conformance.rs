@@ -1,5 +1,5 @@
-//! The server that the official suites of Engine.IO v4 and Socket.IO v5 expect, on one node with a
-//! log of its own in a temporary directory:
+//! The server that the official Engine.IO v4 and Socket.IO v5 test suites expect. It runs a single
+//! node with its data in a temporary directory.
 //!
 //! ```text
 //! cargo run --example conformance -- --port 3000                                  # Socket.IO v5
@@ -30,16 +30,16 @@ use roomcast::socketio::{
 };
 use roomcast::state::Settings;
 
-/// Sessions at once, and connections without one.
+/// The limit for both sessions and HTTP connections.
 const CONNECTIONS_MAX: usize = 1000;
 
-/// A server for the official protocol suites; their timings are the defaults.
+/// A server for the official protocol test suites. The defaults are the timings they expect.
 #[derive(Debug, Parser)]
 pub(crate) struct Flags {
     /// Port on 127.0.0.1.
     #[arg(long, default_value_t = 3000)]
     port: u16,
-    /// Path of Engine.IO, with both slashes.
+    /// The Engine.IO path, with leading and trailing slashes.
     #[arg(long, default_value = "/socket.io/")]
     path: String,
     /// Milliseconds from a pong to the next ping.
@@ -54,7 +54,7 @@ pub(crate) struct Flags {
     /// Largest message of a client, in bytes.
     #[arg(long, default_value_t = 1_000_000)]
     max_payload: usize,
-    /// Bare Engine.IO: every message is sent back, there is no Socket.IO.
+    /// Serve plain Engine.IO without Socket.IO, and echo every message.
     #[arg(long)]
     echo: bool,
 }
@@ -70,7 +70,7 @@ impl Flags {
     }
 }
 
-/// The server, and what lives as long as it does.
+/// The running server and its temporary data directory.
 pub(crate) struct Server {
     pub(crate) port: ClientPort,
     _data_dir: tempfile::TempDir,
@@ -85,7 +85,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Starts the server that `flags` ask for.
+/// Starts a server with these flags.
 pub(crate) async fn start(flags: &Flags) -> Result<Server, Box<dyn Error>> {
     let data_dir = tempfile::tempdir()?;
     let acceptor: Arc<dyn Acceptor> = if flags.echo {
@@ -120,7 +120,7 @@ pub(crate) async fn start(flags: &Flags) -> Result<Server, Box<dyn Error>> {
     })
 }
 
-/// A cluster of one; returns once it can take sockets.
+/// Starts a single-node cluster and waits until it accepts sockets.
 async fn adapter(data_dir: &Path) -> Result<Arc<Adapter>, Box<dyn Error>> {
     let peer = listener::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))?;
     let mut start = Start::single_node(data_dir, peer);
@@ -140,14 +140,14 @@ impl Readiness for AlwaysReady {
     }
 }
 
-/// What the Socket.IO suite asks of `/` and `/custom`.
+/// The handler that the Socket.IO suite expects on `/` and `/custom`.
 struct Suite;
 
 #[async_trait]
 impl Handler for Suite {
     async fn admit(&self, request: &ConnectRequest<'_>) -> Result<Admission, Rejection> {
         Ok(Admission {
-            // The suite wants its auth back; an identity is what a socket keeps of it.
+            // The suite expects its auth payload back, so store it as the socket's identity.
             identity: Some(request.auth.to_string()),
             recovery: Recovery::Off,
             ..Admission::default()

@@ -1,4 +1,4 @@
-//! When a server that should have sent a ping counts as gone. (Engine.IO v4, "Heartbeat".) Pure.
+//! The deadline for the server's next ping (Engine.IO v4, "Heartbeat"). Reads no clock.
 
 use std::time::Duration;
 
@@ -10,15 +10,14 @@ use tokio::time::Instant;
 pub(crate) struct Heartbeat {
     /// Ping interval + ping timeout, as the server announced them.
     patience: Duration,
-    /// The next ping has to be here by then.
     deadline: Instant,
 }
 
 impl Heartbeat {
-    /// Starts at the server's open packet.
+    /// Starts the deadline when the server's open packet arrives.
     pub(crate) fn new(open: &OpenPacket, now: Instant) -> Self {
         let patience_ms = open.ping_interval_ms.saturating_add(open.ping_timeout_ms);
-        // A day bounds what a hostile open packet can do to the clock's arithmetic.
+        // Cap at one day, so that a hostile open packet cannot overflow the deadline.
         let patience = Duration::from_millis(patience_ms).min(Duration::from_secs(86_400));
         Self {
             patience,
@@ -26,12 +25,12 @@ impl Heartbeat {
         }
     }
 
-    /// A ping came.
+    /// Records a ping and extends the deadline.
     pub(crate) fn ping(&mut self, now: Instant) {
         self.deadline = now + self.patience;
     }
 
-    /// When the server counts as gone.
+    /// The time after which the server is considered unreachable.
     pub(crate) fn deadline(&self) -> Instant {
         self.deadline
     }

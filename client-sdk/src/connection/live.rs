@@ -1,4 +1,4 @@
-//! One open transport: which packets go out, and what each packet that comes in means.
+//! Runs one open transport: sends queued packets and dispatches incoming ones.
 
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -13,28 +13,24 @@ use crate::options::ClientOptions;
 use crate::transport::{Message, Reader, TransportError, Writer};
 use crate::wire;
 
-/// An open transport and what is on its way through it.
+/// An open transport with its protocol state.
 pub(crate) struct Live {
-    /// What comes in.
     pub(crate) reader: Reader,
-    /// What goes out.
     pub(crate) writing: Writing,
-    /// When the server counts as gone.
     pub(crate) heartbeat: Heartbeat,
-    /// Frozen by the application: neither read nor written any more.
+    /// Set by `Client::stall`: the transport is neither read nor written.
     pub(crate) is_stalled: bool,
-    /// Where this transport leads to.
     pub(crate) endpoint: String,
-    /// A namespace was granted on it.
+    /// Whether any namespace has connected on this transport.
     pub(crate) has_connected: bool,
-    /// Puts packets and their attachments together.
+    /// Joins packets with their attachments.
     assembler: Assembler,
-    /// What is taken from the server.
+    /// Limits for packets from the server.
     limits: Limits,
 }
 
 impl Live {
-    /// Takes over a transport whose open packet was read.
+    /// Wraps a transport whose open packet has been read.
     pub(crate) fn new(
         transport: (Reader, Writer),
         open: &engineio::OpenPacket,
@@ -63,28 +59,27 @@ impl Live {
         }
     }
 
-    /// Writes all that is queued.
+    /// Writes all queued packets.
     pub(crate) async fn flush(&mut self, sockets: &Sockets) -> Result<(), TransportError> {
         self.writing.flush(sockets).await
     }
 
-    /// Says goodbye on the transport and waits for the server's. Closing a TCP connection with
-    /// unread bytes would reset it, and the server might lose our last packets.
+    /// Sends a close frame and waits for the server's. Closing a TCP connection with unread bytes
+    /// would reset it, and the server might lose the last packets.
     pub(crate) async fn close(&mut self) -> Result<(), TransportError> {
         self.writing.close().await?;
         while let Some(Ok(_)) = self.reader.next().await {}
         Ok(())
     }
 
-    /// Writes what there is to write, waits for the transport, or for the next message.
-    /// Completes when the transport failed or the server sent or did something that matters.
+    /// Writes queued packets while waiting for the next message, a failure or the ping timeout.
     pub(crate) async fn next(&mut self, sockets: &Sockets) -> Incoming {
         let is_behind = self.writing.is_behind();
         let is_inbox_full = sockets.iter().any(|core| core.is_inbox_full());
         let may_read = !self.is_stalled && !is_behind && !is_inbox_full;
         let may_write = !self.is_stalled;
-        // A ping may be unread while reading is stopped, so the silence proves nothing then. A
-        // stalled transport on the other hand is to be found dead, that is its purpose.
+        // While reading is paused, a ping may be waiting unread, so the timeout does not apply. A
+        // stalled transport is the exception, because its purpose is to time out.
         let may_expire = may_read || self.is_stalled;
         let deadline = self.heartbeat.deadline();
         let write = async {
@@ -105,7 +100,7 @@ impl Live {
         }
     }
 
-    /// Takes one message. An error ends the transport.
+    /// Handles one message. An error closes the transport.
     pub(crate) fn receive(
         &mut self,
         message: Message,
@@ -135,7 +130,7 @@ impl Live {
                     engineio::Packet::Open(_)
                     | engineio::Packet::Pong(_)
                     | engineio::Packet::Upgrade => {
-                        return Err(parse_error("packet that a server does not send here"));
+                        return Err(parse_error("unexpected Engine.IO packet from the server"));
                     }
                 }
             }
@@ -147,7 +142,7 @@ impl Live {
                 attachments,
             }) => self.route(packet, attachments, sockets),
             Some(Assembled::TooLarge { bytes, .. }) => {
-                Err(parse_error(format!("packet of {bytes} bytes")))
+                Err(parse_error(format!("packet of {bytes} bytes is too large")))
             }
             Some(Assembled::Refused { error, .. }) => Err(parse_error(error)),
         }
@@ -158,7 +153,7 @@ impl Live {
         self.assembler.text(packet).map_err(parse_error)
     }
 
-    /// Gives a whole packet to its socket; one for a namespace without a socket is of no concern.
+    /// Passes a complete packet to its socket. Ignores packets for namespaces without a socket.
     fn route(
         &mut self,
         packet: Packet,
@@ -187,20 +182,19 @@ impl Live {
     }
 }
 
-/// What ended a wait on a transport.
+/// The result of waiting on a transport.
 #[derive(Debug)]
 pub(crate) enum Incoming {
-    /// A message.
     Message(Message),
-    /// Everything was written, while reading had stopped for that.
+    /// The write backlog that had paused reading is flushed.
     Written,
     /// The transport ended.
     Failed(TransportError),
-    /// No ping came in time.
+    /// No ping arrived in time.
     Silence,
 }
 
-/// The one place where a peer's mistake becomes a reason.
+/// Converts a protocol violation by the server into a disconnect reason.
 fn parse_error(error: impl ToString) -> DisconnectReason {
     DisconnectReason::ParseError(error.to_string())
 }

@@ -1,9 +1,12 @@
-//! The one task of a client: opens transports, keeps the heartbeat, moves packets between the
-//! transport and the sockets, and opens the next transport when one is lost.
+//! The client's single background task. It opens transports, checks the heartbeat, moves packets
+//! between the transport and the sockets, and reconnects.
 //!
-//! Reading order: [`run`] (between transports), [`live`] (on one transport),
-//! [`writing`] (its sending half), [`heartbeat`].
-//! The task never waits for the application: a full inbox only stops the reading.
+//! - [`run`]: the reconnect loop and the application's commands.
+//! - [`live`]: one open transport.
+//! - [`writing`]: the transport's write half.
+//! - [`heartbeat`]: the ping deadline.
+//!
+//! The task never waits for the application. A full inbox only pauses reading.
 
 mod heartbeat;
 mod live;

@@ -1,4 +1,5 @@
-//! The task's life: wait until a transport is wanted, open one, serve it, and again.
+//! The connection task's main loop: wait until a socket needs a transport, open one, serve it, and
+//! repeat.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -21,43 +22,41 @@ use crate::options::ClientOptions;
 use crate::socket_core::SocketCore;
 use crate::transport::{Connector, Message, Reader, TransportError, Writer};
 
-/// How long a closing client goes on writing what is queued.
+/// How long a closing client keeps writing queued packets.
 const FAREWELL: Duration = Duration::from_secs(2);
-/// Half-open transports kept open at most; the oldest is dropped for a further one.
+/// Maximum number of abandoned transports kept open. The oldest is dropped first.
 const ABANDONED_MAX: usize = 64;
 
-/// What client and task share.
+/// State shared by the client and its connection task.
 #[derive(Debug, Default)]
 pub(crate) struct Shared {
-    /// The sockets, in the order in which they were made; never removed.
+    /// The sockets in creation order. They are never removed.
     pub(crate) sockets: Mutex<Vec<Arc<SocketCore>>>,
-    /// Tells the task that a socket has something to do.
+    /// Wakes the task when a socket has work to do.
     pub(crate) wake: Arc<Notify>,
     /// The server's `maxPayload`, 0 before the first handshake.
     pub(crate) max_payload: Arc<AtomicUsize>,
-    /// Added to the handshake's request.
+    /// Extra headers for the handshake request.
     pub(crate) headers: Arc<Mutex<HeaderMap>>,
-    /// Why the last attempt to connect failed, for diagnosis.
+    /// The error of the most recent failed connection attempt.
     pub(crate) last_error: Mutex<Option<String>>,
 }
 
-/// Something the application wants of the connection itself.
+/// A request from the application to the connection task.
 #[derive(Debug)]
 pub(crate) struct Command {
-    /// What.
     pub(crate) action: Action,
-    /// Told when it was done.
+    /// Notified when the action has been applied.
     pub(crate) done: oneshot::Sender<()>,
 }
 
-/// What an application can want of the connection.
 #[derive(Debug)]
 pub(crate) enum Action {
-    /// Drop the transport without a goodbye.
+    /// Drop the transport without a close handshake.
     Cut,
     /// Stop reading and writing, keep the transport open.
     Stall,
-    /// Keep the transport open, unread, and go on with another one.
+    /// Keep the transport open but unread, and continue with a new one.
     Abandon,
     /// Try this endpoint next.
     ConnectNext(Endpoint),
@@ -74,43 +73,37 @@ enum Farewell {
     Dropped,
 }
 
-/// What ended the service of one transport.
+/// Why the task stopped serving a transport.
 #[derive(Debug)]
 enum Ended {
     /// The transport was lost.
     Lost(DisconnectReason),
-    /// The application gave the transport up but wants it to stay open.
+    /// The application abandoned the transport, which must stay open.
     Abandoned,
     /// No socket needs the transport any more.
     Unused,
-    /// The connection's task ends.
+    /// The connection task is ending.
     Farewell(Farewell),
 }
 
-/// The task's state between transports.
+/// The connection task's state, which outlives each transport.
 pub(crate) struct Connection<C> {
-    /// Opens transports.
     connector: C,
-    /// The client's choices.
     options: ClientOptions,
-    /// Where to.
     endpoints: EndpointList,
-    /// Shared with the client.
     shared: Arc<Shared>,
-    /// From the client; ends when all handles are dropped.
+    /// Closed when all of the client's handles are dropped.
     commands: mpsc::Receiver<Command>,
-    /// The delays between attempts.
     backoff: Backoff,
-    /// The next attempt waits for the backoff.
+    /// Whether the next attempt waits for the backoff.
     is_delayed: bool,
-    /// A server asked for this delay before the next attempt.
+    /// The `Retry-After` of the last rejected attempt.
     retry_after: Option<Duration>,
     /// Half-open transports.
     abandoned: VecDeque<(Reader, Writing)>,
 }
 
 impl<C: Connector> Connection<C> {
-    /// A connection that is not open yet.
     pub(crate) fn new(
         connector: C,
         options: ClientOptions,
@@ -184,7 +177,7 @@ impl<C: Connector> Connection<C> {
         }
     }
 
-    /// Tries the next endpoint; `None` if it does not answer with an open packet.
+    /// Tries the next endpoint. Returns `None` if it does not respond with an open packet.
     async fn establish(&mut self) -> Result<Option<Live>, Farewell> {
         self.wait_before_attempt().await?;
         self.is_delayed = true;
@@ -200,12 +193,12 @@ impl<C: Connector> Connection<C> {
         self.shared
             .max_payload
             .store(max_payload, Ordering::Relaxed);
-        tracing::debug!(%endpoint, "transport open");
+        tracing::debug!(%endpoint, "transport opened");
         let endpoint = endpoint.to_string();
         Ok(Some(Live::new(transport, &open, endpoint, &self.options)))
     }
 
-    /// One attempt, which the application can cut or end.
+    /// Makes one connection attempt, which a command from the application can abort.
     async fn attempt(&mut self, endpoint: &Endpoint) -> Result<Opened, Farewell> {
         let opening = timeout(
             self.options.connect_timeout,
@@ -231,14 +224,14 @@ impl<C: Connector> Connection<C> {
     }
 
     fn note_failure(&mut self, endpoint: &Endpoint, error: &TransportError) {
-        tracing::debug!(%endpoint, %error, "no connection");
+        tracing::debug!(%endpoint, %error, "connection attempt failed");
         *self.shared.last_error.lock() = Some(format!("{endpoint}: {error}"));
         if let TransportError::Refused { retry_after, .. } = error {
             self.retry_after = *retry_after;
         }
     }
 
-    /// The backoff; a server's `Retry-After` counts when there is no other endpoint to go to.
+    /// Waits for the backoff. `Retry-After` is honoured only if there is no other endpoint.
     async fn wait_before_attempt(&mut self) -> Result<(), Farewell> {
         let retry_after = self.retry_after.take();
         if !self.is_delayed {
@@ -317,8 +310,8 @@ impl<C: Connector> Connection<C> {
             };
             match timeout(FAREWELL, goodbye).await {
                 Ok(Ok(())) => {}
-                Ok(Err(error)) => tracing::debug!(%error, "closed without a goodbye"),
-                Err(_elapsed) => tracing::debug!("closed before everything was written"),
+                Ok(Err(error)) => tracing::debug!(%error, "close handshake failed"),
+                Err(_elapsed) => tracing::debug!("closed before all queued packets were written"),
             }
         }
         self.is_delayed = false;
@@ -339,23 +332,24 @@ impl<C: Connector> Connection<C> {
     }
 }
 
-/// Whether any socket has a reason to have a transport.
+/// Whether any socket needs a transport.
 fn is_wanted(sockets: &Sockets) -> bool {
     sockets.iter().any(|socket| socket.is_active())
 }
 
-/// What a command means for a transport that is open.
+/// The effect of a command on the open transport.
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
     /// The transport is dropped.
     Lose,
     /// The transport stays open, and nothing is read or written.
     Stall,
-    /// The transport is given up and stays open.
+    /// The transport is abandoned but stays open.
     Keep,
 }
 
-/// Carries out what concerns no transport. Without a transport the rest is nothing to do.
+/// Applies a command and returns its effect on the transport. The caller ignores that effect if no
+/// transport is open.
 fn obey(endpoints: &mut EndpointList, command: Option<Command>) -> Result<Option<Step>, Farewell> {
     let Some(Command { action, done }) = command else {
         return Err(Farewell::Dropped);
@@ -375,7 +369,7 @@ fn obey(endpoints: &mut EndpointList, command: Option<Command>) -> Result<Option
     Ok(step)
 }
 
-/// A transport with its open packet read, or why there is none.
+/// A transport with its open packet, or the error from opening it.
 type Opened = Result<((Reader, Writer), engineio::OpenPacket), TransportError>;
 
 async fn open(connector: &impl Connector, endpoint: &Endpoint) -> Opened {
@@ -383,16 +377,18 @@ async fn open(connector: &impl Connector, endpoint: &Endpoint) -> Opened {
     let failed = |reason: &str| TransportError::Failed(reason.to_owned());
     let text = match reader.next().await {
         Some(Ok(Message::Text(text))) => text,
-        Some(Ok(Message::Binary(_))) => return Err(failed("binary before the open packet")),
+        Some(Ok(Message::Binary(_))) => {
+            return Err(failed("received a binary message before the open packet"));
+        }
         Some(Err(error)) => return Err(error),
-        None => return Err(failed("closed before the open packet")),
+        None => return Err(failed("connection closed before the open packet")),
     };
     match engineio::Packet::decode_text(text) {
         Ok(engineio::Packet::Open(data)) => match engineio::OpenPacket::decode(&data) {
             Ok(open) => Ok(((reader, writer), open)),
             Err(error) => Err(failed(&error.to_string())),
         },
-        Ok(_) => Err(failed("no open packet")),
+        Ok(_) => Err(failed("the first packet is not an open packet")),
         Err(error) => Err(failed(&error.to_string())),
     }
 }

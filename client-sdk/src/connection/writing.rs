@@ -1,7 +1,8 @@
-//! The sending half of an open transport: control packets first, then the sockets in turn.
+//! The write half of an open transport. It sends control packets first, then the sockets' packets
+//! in round-robin order.
 //!
-//! A packet leaves its socket's queue only when the transport is ready for it, so that at a cut
-//! what is still queued was surely not sent.
+//! A packet leaves its socket's queue only when the transport is ready for it. After a connection
+//! loss, any packet that is still queued is therefore known to be unsent.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -14,26 +15,22 @@ use futures_util::SinkExt;
 use crate::socket_core::SocketCore;
 use crate::transport::{Message, TransportError, Writer};
 
-/// Messages in front of the sockets' packets at which reading stops, since what is read (pings)
-/// is what makes them more.
+/// Reading pauses when this many messages are pending, because each ping that is read adds a pong.
 const MESSAGES_MAX: usize = 64;
 
-/// The sockets of a client, in the order in which they were made.
+/// A client's sockets in creation order.
 pub(crate) type Sockets = [Arc<SocketCore>];
 
-/// The writer and what goes through it next.
+/// A transport's writer with its pending messages.
 pub(crate) struct Writing {
-    /// The transport's half.
     writer: Writer,
-    /// To be written before the next packet of a socket: control packets, and the attachments
-    /// of the packet before.
+    /// Control packets and the previous packet's attachments, which precede the next socket packet.
     messages: VecDeque<Message>,
-    /// The socket whose turn it is.
+    /// The index of the next socket in the round robin.
     turn: usize,
 }
 
 impl Writing {
-    /// Nothing to write yet.
     pub(crate) fn new(writer: Writer) -> Self {
         Self {
             writer,
@@ -47,12 +44,12 @@ impl Writing {
         self.messages.push_back(Message::Text(text));
     }
 
-    /// Whether so much waits that nothing more should be read.
+    /// Whether the backlog is large enough to pause reading.
     pub(crate) fn is_behind(&self) -> bool {
         self.messages.len() >= MESSAGES_MAX
     }
 
-    /// Writes and flushes all that there is now. Cancel safe.
+    /// Writes and flushes everything that is queued. Cancel safe.
     pub(crate) async fn flush(&mut self, sockets: &Sockets) -> Result<(), TransportError> {
         poll_fn(|cx| self.poll(sockets, cx)).await
     }
@@ -88,7 +85,7 @@ impl Writing {
         None
     }
 
-    /// Says goodbye.
+    /// Sends a close frame.
     pub(crate) async fn close(&mut self) -> Result<(), TransportError> {
         self.writer.close().await
     }

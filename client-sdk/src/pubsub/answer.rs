@@ -1,4 +1,4 @@
-//! What the server answers, from `{"ok":true,…}` or `{"ok":false,"error":…}`.
+//! Parses the server's responses: `{"ok":true,…}` or `{"ok":false,"error":…}`.
 
 use bytes::Bytes;
 use serde_json::Value;
@@ -6,12 +6,12 @@ use serde_json::Value;
 use crate::event::Args;
 use crate::pubsub::error::{ErrorCode, PubsubError};
 
-/// A publish is in the log.
+/// The result of a successful publish.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Published {
-    /// Its position; `None` for a volatile one, which is not logged.
+    /// The event's position in the log. `None` for a volatile event, which is not logged.
     pub offset: Option<String>,
-    /// The idempotency key was seen before; the offset is the first one's.
+    /// Whether the idempotency key was seen before. If so, `offset` is that of the first publish.
     pub is_duplicate: bool,
 }
 
@@ -20,7 +20,7 @@ pub struct Published {
 pub struct Members {
     /// The position for which the list is exact.
     pub offset: String,
-    /// All members of the kind asked for, not only this page's.
+    /// The total number of matching members, on all pages.
     pub count: u64,
     /// The page.
     pub members: Vec<Member>,
@@ -33,13 +33,13 @@ pub struct Members {
 pub struct Member {
     /// The socket's id.
     pub id: String,
-    /// `connected`, or `away` while its resume window runs.
+    /// `connected`, or `away` while the session is disconnected but recoverable.
     pub state: String,
-    /// Since when, as the server writes it.
+    /// When the member entered this state, in the server's format.
     pub since: Value,
-    /// Who it is, if it said so.
+    /// The member's identity, if it has one.
     pub identity: Value,
-    /// What its handlers attached to it.
+    /// Data that server-side handlers attached to the socket.
     pub data: Value,
 }
 
@@ -48,9 +48,9 @@ pub struct Member {
 pub struct History {
     /// The events.
     pub events: Vec<LoggedEvent>,
-    /// No event of the room after the start was dropped.
+    /// Whether all of the room's events after the requested start are still retained.
     pub complete: bool,
-    /// The limit cut the page.
+    /// Whether the limit truncated the page.
     pub more: bool,
     /// Where the next page or a live view starts.
     pub offset: String,
@@ -61,27 +61,25 @@ pub struct History {
 /// One event of a room's history.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LoggedEvent {
-    /// Its position.
+    /// The event's position in the log.
     pub offset: String,
-    /// Its name.
+    /// The event's name.
     pub event: String,
-    /// Its arguments.
+    /// The event's arguments.
     pub args: Vec<Value>,
-    /// When it was logged, as the server writes it.
+    /// When the event was logged, in the server's format.
     pub at: Value,
 }
 
-/// An answer with `ok`.
+/// A successful response.
 #[derive(Debug)]
 pub(crate) struct Answer {
-    /// The object.
     fields: Value,
-    /// Its attachments.
     attachments: Vec<Bytes>,
 }
 
 impl Answer {
-    /// Reads an acknowledgement.
+    /// Parses an acknowledgement, and converts an error response to `Err`.
     pub(crate) fn read(args: Args) -> Result<Self, PubsubError> {
         let (values, attachments) = args.into_parts();
         let fields = values.into_iter().next().unwrap_or_default();
@@ -99,7 +97,6 @@ impl Answer {
         }
     }
 
-    /// The position.
     pub(crate) fn offset(&self) -> Result<String, PubsubError> {
         text(&self.fields, "offset").ok_or_else(|| malformed("offset"))
     }
@@ -159,9 +156,9 @@ impl Answer {
     }
 }
 
-/// The server answered, but not in a form that says what became of the request.
+/// The error for a response that does not say whether the request succeeded.
 fn malformed(member: &str) -> PubsubError {
-    let message = format!("the answer's member {member:?} is missing or wrong");
+    let message = format!("field {member:?} of the server's response is missing or invalid");
     PubsubError::new(ErrorCode::UnknownOutcome, message)
 }
 

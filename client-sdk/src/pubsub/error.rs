@@ -1,39 +1,39 @@
-//! Why an operation was refused: the codes of the wire, which are fixed.
+//! Errors of pubsub operations and their stable wire codes.
 
 use std::fmt;
 
 use crate::error::{AckError, EmitError};
 
-/// The code of a refusal. The server's codes are fixed; one of a later server is kept as text.
+/// The code of a failed operation. Codes are stable, and unknown ones are kept as text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ErrorCode {
-    /// The request has a wrong form.
+    /// The request is malformed.
     Invalid,
     /// No handler knows the event.
     UnknownEvent,
-    /// Policy does not allow it.
+    /// The permission policy does not allow the operation.
     Forbidden,
     /// The event with its attachments is larger than the limit.
     TooLarge,
     /// Too many requests.
     RateLimited,
-    /// The server has too much to do.
+    /// The server is overloaded.
     Overloaded,
-    /// There is no leader, or no connection: the request was surely not written.
+    /// There is no leader or no connection. The request was not applied.
     Unavailable,
-    /// The request may have been written: try again with the same idempotency key.
+    /// The request may have been applied. Retry with the same idempotency key.
     UnknownOutcome,
-    /// The idempotency key was used for another body.
+    /// The idempotency key was already used with a different body.
     KeyReused,
-    /// No answer came in time.
+    /// No response arrived in time.
     Timeout,
     /// A code that this client does not know.
     Other(String),
 }
 
 impl ErrorCode {
-    /// The code as the wire has it.
+    /// The code as it appears on the wire.
     pub fn as_str(&self) -> &str {
         match self {
             Self::Invalid => "invalid",
@@ -75,13 +75,13 @@ impl fmt::Display for ErrorCode {
     }
 }
 
-/// An operation was refused, by the server or on the way to it.
+/// An operation failed, on the server or before reaching it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{code}: {message}")]
 pub struct PubsubError {
-    /// What to do about it.
+    /// A machine-readable code.
     pub code: ErrorCode,
-    /// For people.
+    /// A human-readable explanation.
     pub message: String,
 }
 
@@ -91,8 +91,8 @@ impl PubsubError {
         Self { code, message }
     }
 
-    /// Whether trying again can succeed. After [`ErrorCode::UnknownOutcome`] only a publish with
-    /// an idempotency key may be tried again without the risk of a second copy.
+    /// Whether a retry can succeed. After [`ErrorCode::UnknownOutcome`], a publish without an
+    /// idempotency key may be duplicated by a retry.
     pub fn is_temporary(&self) -> bool {
         matches!(
             self.code,

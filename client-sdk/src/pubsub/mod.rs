@@ -1,6 +1,8 @@
-//! The server's built-in `pubsub` handler: rooms that need no backend. (Design, section 7.)
+//! The client for the server's built-in `pubsub` handler, which provides rooms without a backend.
 //!
-//! Reading order: [`operations`] (what can be asked), [`answer`] (what comes back), [`error`].
+//! - [`operations`]: the requests.
+//! - [`answer`]: the responses.
+//! - [`error`]: the errors and their codes.
 
 mod answer;
 mod error;

@@ -1,4 +1,4 @@
-//! The operations: each is one event with an acknowledgement.
+//! The pubsub operations. Each is one event with an acknowledgement.
 
 use std::time::Duration;
 
@@ -9,15 +9,13 @@ use crate::pubsub::answer::{Answer, History, Members, Published};
 use crate::pubsub::error::PubsubError;
 use crate::socket::{AckPending, Socket};
 
-/// Longer than the 5 s that a server waits for a leader before it refuses.
+/// Longer than the 5 s that a server waits for a leader before it rejects a request.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The `pubsub` operations of one namespace.
 #[derive(Debug, Clone)]
 pub struct Pubsub {
-    /// What carries them.
     socket: Socket,
-    /// How long an answer may take.
     timeout: Duration,
 }
 
@@ -29,22 +27,24 @@ impl Pubsub {
         }
     }
 
-    /// Changes how long an answer may take, 10 s unless told.
+    /// Sets the timeout for each operation. The default is 10 s.
     #[must_use]
     pub fn with_timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
     }
 
-    /// Joins a room; returns the position of the join. Every event of the room behind it comes.
+    /// Joins a room and returns the offset of the join. The socket receives all of the room's
+    /// events after that offset.
     ///
     /// # Errors
-    /// [`PubsubError`], as do all operations here.
+    /// [`PubsubError`], like all operations here.
     pub async fn join(&self, room: &str) -> Result<String, PubsubError> {
         self.ask("join", Args::from(room)).await?.offset()
     }
 
-    /// Leaves a room; returns the position of the leave. No event of the room behind it comes.
+    /// Leaves a room and returns the offset of the leave. The socket receives none of the room's
+    /// events after that offset.
     ///
     /// # Errors
     /// See [`Pubsub::join`].
@@ -52,11 +52,11 @@ impl Pubsub {
         self.ask("leave", Args::from(room)).await?.offset()
     }
 
-    /// Publishes an event to a room, or to what a [`Publish`] says. Once this returns, the event
-    /// is durable.
+    /// Publishes an event to a room or to a [`Publish`] target. When this returns, the event is
+    /// durable unless it is volatile.
     ///
     /// # Errors
-    /// See [`Pubsub::join`]; after `unknown_outcome` try again with the same key.
+    /// See [`Pubsub::join`]. After `unknown_outcome`, retry with the same key.
     pub async fn publish(
         &self,
         target: impl Into<Publish>,
@@ -67,11 +67,11 @@ impl Pubsub {
         Ok(Answer::read(answer)?.published())
     }
 
-    /// As [`Pubsub::publish`], but returns as soon as it is queued, so that many can be
-    /// outstanding. [`Pubsub::published`] reads the answer.
+    /// Like [`Pubsub::publish`], but returns as soon as the event is queued, so that many can be in
+    /// flight. Use [`Pubsub::published`] to wait for the result.
     ///
     /// # Errors
-    /// See [`Pubsub::join`]; nothing was sent.
+    /// See [`Pubsub::join`]. Nothing was sent.
     pub fn start_publish(
         &self,
         target: impl Into<Publish>,
@@ -85,7 +85,7 @@ impl Pubsub {
         pending.map_err(|error| crate::error::AckError::from(error).into())
     }
 
-    /// Waits for the answer to [`Pubsub::start_publish`].
+    /// Waits for the result of [`Pubsub::start_publish`].
     ///
     /// # Errors
     /// See [`Pubsub::publish`].
@@ -127,21 +127,21 @@ impl Pubsub {
     }
 }
 
-/// Whom a publish reaches, and how. A plain room name converts into it.
+/// The recipients and options of a publish. A room name converts into it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Publish {
-    /// The rooms whose members get it, each once.
+    /// Members of these rooms receive the event once each.
     rooms: Vec<String>,
-    /// Rooms whose members do not.
+    /// Members of these rooms are excluded.
     except: Vec<String>,
     /// The idempotency key.
     key: Option<String>,
-    /// Not logged: only who is connected and can take it now.
+    /// Not logged, and delivered only to clients that can receive it immediately.
     is_volatile: bool,
 }
 
 impl Publish {
-    /// To the members of `room`.
+    /// Targets the members of `room`.
     pub fn to(room: impl Into<String>) -> Self {
         Self {
             rooms: vec![room.into()],
@@ -149,28 +149,29 @@ impl Publish {
         }
     }
 
-    /// Also to the members of `room`.
+    /// Also targets the members of `room`.
     #[must_use]
     pub fn and_to(mut self, room: impl Into<String>) -> Self {
         self.rooms.push(room.into());
         self
     }
 
-    /// But not to the members of `room`.
+    /// Excludes the members of `room`.
     #[must_use]
     pub fn except(mut self, room: impl Into<String>) -> Self {
         self.except.push(room.into());
         self
     }
 
-    /// With an idempotency key: tried again with it, the event is logged once.
+    /// Sets an idempotency key. Retries with the same key log the event only once.
     #[must_use]
     pub fn key(mut self, key: impl Into<String>) -> Self {
         self.key = Some(key.into());
         self
     }
 
-    /// Not logged, not replayed, dropped for who cannot take it now.
+    /// Makes the event volatile: it is not logged or replayed, and it is dropped for clients that
+    /// cannot receive it immediately.
     #[must_use]
     pub fn volatile(mut self) -> Self {
         self.is_volatile = true;
@@ -203,14 +204,14 @@ impl<S: Into<String>> From<S> for Publish {
     }
 }
 
-/// Which page of a member list.
+/// Selects a page of a room's members.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MembersQuery {
-    /// Also those whose connection is gone and whose resume window runs.
+    /// Also list members that are disconnected but recoverable.
     pub away: bool,
-    /// Behind this id, the `next` of the page before.
+    /// Start after this id, which is the `next` of the previous page.
     pub after: Option<String>,
-    /// Members of the page at most, 1,000 unless told; 0 is the count alone.
+    /// The maximum page size, by default 1,000. 0 returns only the count.
     pub limit: Option<u32>,
 }
 
@@ -228,28 +229,24 @@ impl MembersQuery {
     }
 }
 
-/// Which page of a history.
+/// Selects a page of a room's history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HistoryQuery {
-    /// Where the page starts.
     start: HistoryStart,
-    /// Events of the page at most.
     limit: Option<u32>,
 }
 
 /// Where a page of history starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum HistoryStart {
-    /// With the oldest event.
     Oldest,
-    /// With the first event after this offset.
     After(String),
-    /// With the last so many events.
+    /// With the newest n events.
     Last(u32),
 }
 
 impl HistoryQuery {
-    /// From the oldest event that is kept.
+    /// Starts with the oldest retained event.
     pub fn oldest() -> Self {
         Self {
             start: HistoryStart::Oldest,
@@ -257,7 +254,7 @@ impl HistoryQuery {
         }
     }
 
-    /// Behind `offset`.
+    /// Starts with the first event after `offset`.
     pub fn after(offset: impl Into<String>) -> Self {
         Self {
             start: HistoryStart::After(offset.into()),
@@ -273,7 +270,7 @@ impl HistoryQuery {
         }
     }
 
-    /// Events of the page at most, up to 500.
+    /// Sets the maximum page size, up to 500.
     #[must_use]
     pub fn limit(mut self, limit: u32) -> Self {
         self.limit = Some(limit);

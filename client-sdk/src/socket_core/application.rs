@@ -1,4 +1,4 @@
-//! What the application's handles do to a socket; each call returns at once.
+//! The socket operations that the application's handles call. Only `readable` waits.
 
 use roomcast_proto::socketio::Namespace;
 use serde_json::{Map, Value};
@@ -28,14 +28,14 @@ impl SocketCore {
         self.lock().progress.acknowledge(offset);
     }
 
-    /// Replaces the application's members of the CONNECT payload, from the next CONNECT on.
+    /// Replaces the application's fields of the CONNECT payload for later connects.
     pub(crate) fn set_auth(&self, auth: Map<String, Value>) {
         self.lock().set_auth(auth);
-        // The task may be waiting for a provider that nobody needs any more.
+        // The task may be waiting for the provider that was just removed.
         self.wake.notify_one();
     }
 
-    /// The server has taken `token`: without a provider the next CONNECT brings it.
+    /// Records a token that the server accepted. Without a provider, the next CONNECT sends it.
     pub(crate) fn renewed(&self, token: Value) {
         let mut state = self.lock();
         if state.provider.is_none() {
@@ -43,7 +43,7 @@ impl SocketCore {
         }
     }
 
-    /// Asks for the namespace again.
+    /// Requests a new connect to the namespace.
     pub(crate) fn want(&self) {
         let mut state = self.lock();
         state.has_asked_again = false;
@@ -122,7 +122,7 @@ impl SocketCore {
         Ok(())
     }
 
-    /// Queues the answer to an event that came on connection `connection`.
+    /// Queues the acknowledgement of an event that arrived on connection number `connection`.
     pub(crate) fn answer(&self, connection: u64, id: u64, args: Args) -> Result<(), EmitError> {
         let packet = wire::answer(&self.namespace, id, args);
         self.check_size(&packet)?;
@@ -136,17 +136,17 @@ impl SocketCore {
         Ok(())
     }
 
-    /// Nobody waits for ack `id` any more.
+    /// Stops waiting for the acknowledgement with this `id`.
     pub(crate) fn forget(&self, id: u64) {
         self.lock().acks.forget(id);
     }
 
-    /// Takes an emit back whose deadline has passed; `false` if it was sent.
+    /// Removes a timed-out emit from the queue. Returns false if it was already sent.
     pub(crate) fn take_back(&self, id: u64) -> bool {
         self.lock().outgoing.take_back(id)
     }
 
-    /// The next entry of the inbox. `Ok(None)`: nothing now. `Err`: nothing more ever.
+    /// Takes the next notice. Returns `Ok(None)` if the inbox is empty and `Err` if it has ended.
     pub(crate) fn take_notice(&self) -> Result<Option<Notice>, Ended> {
         let mut state = self.lock();
         let was_full = state.inbox.is_full();
@@ -172,7 +172,7 @@ impl SocketCore {
         self.readable.notified().await;
     }
 
-    /// The application dropped its inbox: all counts as handed over from now on.
+    /// Closes the dropped inbox. All current and future events count as handed over.
     pub(crate) fn close_inbox(&self) {
         let mut state = self.lock();
         for entry in state.inbox.close() {
@@ -185,6 +185,6 @@ impl SocketCore {
     }
 }
 
-/// The inbox will not have anything more.
+/// The inbox is empty and will receive no more notices.
 #[derive(Debug)]
 pub(crate) struct Ended;

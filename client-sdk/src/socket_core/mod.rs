@@ -1,8 +1,10 @@
-//! One socket as its two sides share it: the application's handles and the connection task.
+//! The socket state that the application's handles share with the connection task.
 //!
-//! Reading order: [`state`] (what there is, behind one short lock), [`application`] (what
-//! handles do to it), [`task`] (what the connection task does to it). Every change of phase is
-//! a method here; the task decides when, never how.
+//! - [`state`]: the state, protected by one briefly held lock.
+//! - [`application`]: the operations that the handles call.
+//! - [`task`]: the operations that the connection task calls.
+//!
+//! Every phase change is a method here. The task only decides when to call it.
 
 mod application;
 mod state;

@@ -17,76 +17,68 @@ use crate::options::{Acknowledgement, SocketOptions};
 use crate::outgoing::{Outgoing, PendingAcks, SendQueue};
 use crate::resume::Progress;
 
-/// Where a socket stands on its way into its namespace.
+/// A socket's connection phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// The socket is not to be connected until the application asks for it.
+    /// Disconnected until the application calls `connect`.
     Idle,
-    /// The socket is to be connected as soon as there is a transport.
+    /// Waiting for a transport on which to send CONNECT.
     Wanted,
-    /// CONNECT was sent. After a leave on the same transport, events may still come that the
-    /// server sent before it heard of the leave.
+    /// CONNECT was sent. After a leave on the same transport, events may still arrive that the
+    /// server sent before it received the leave.
     Connecting { after_leave: bool },
-    /// The server granted the namespace.
+    /// The server accepted the CONNECT.
     Connected,
-    /// The application wants to leave: what is queued goes out first, then DISCONNECT.
+    /// The application is leaving. Queued packets are sent first, then DISCONNECT.
     Leaving { then_connect: bool },
 }
 
-/// What handles and task share of one socket.
+/// The socket state that the application's handles share with the connection task.
 pub(crate) struct SocketCore {
-    /// The namespace; never changes.
     pub(super) namespace: Namespace,
-    /// Everything that changes.
     pub(super) state: Mutex<State>,
-    /// Told when the inbox has something, or will have nothing more.
+    /// Notified when the inbox receives a notice or ends.
     pub(super) readable: Notify,
-    /// Tells the task that there is something to do.
+    /// Wakes the connection task.
     pub(super) wake: Arc<Notify>,
-    /// The server's `maxPayload`; 0 while it is unknown. One for all sockets of a client.
+    /// The server's `maxPayload`, or 0 while it is unknown. Shared by all sockets of a client.
     pub(super) max_payload: Arc<AtomicUsize>,
-    /// With the provider.
     pub(super) patience: Patience,
 }
 
-/// What a socket is made of.
+/// The arguments of [`SocketCore::new`].
 pub(crate) struct SocketParts {
-    /// Where it belongs.
     pub(crate) namespace: Namespace,
-    /// The CONNECT payload, as far as it is always the same.
+    /// The fixed fields of the CONNECT payload.
     pub(crate) auth: Map<String, Value>,
-    /// Asked for the rest at each connect.
+    /// Supplies the other fields for each connect.
     pub(crate) provider: Option<Provider>,
-    /// With the provider.
     pub(crate) patience: Patience,
-    /// The application's choices; `auth` was taken out.
+    /// The application's options, whose `auth` has been moved to the field above.
     pub(crate) options: SocketOptions,
-    /// Of the client.
     pub(crate) wake: Arc<Notify>,
-    /// Of the client.
     pub(crate) max_payload: Arc<AtomicUsize>,
 }
 
-/// Members of the CONNECT payload that the options say; they outlive a change of auth.
+/// CONNECT payload fields that come from the options and survive a change of auth.
 const OPTION_MEMBERS: [&str; 3] = ["recovery", "ack", "subscriber"];
 
-/// The state behind the lock.
+/// The mutable state of a socket.
 pub(super) struct State {
-    /// Where the socket stands.
     pub(super) phase: Phase,
     /// The id while connected.
     pub(super) id: Option<String>,
-    /// The CONNECT payload but for pid, offset, and what the provider gives.
+    /// The CONNECT payload without pid, offset and the provider's fields.
     pub(super) auth: Map<String, Value>,
-    /// Asked for the rest at each connect.
+    /// Supplies credentials for each connect.
     pub(super) provider: Option<Provider>,
-    /// What it said for the next connect.
+    /// The provider's credentials for the next connect.
     pub(super) fresh: Fresh,
-    /// The server called the provider's last token expired, and it was asked once more.
+    /// Whether the provider was already retried because the server reported an expired token.
     pub(super) has_asked_again: bool,
-    /// Counts connections, to recognise an answer that belongs to an earlier one.
+    /// Counts connections, to detect an acknowledgement that belongs to an earlier one.
     pub(super) connection: u64,
-    /// A DISCONNECT was sent on the present transport.
+    /// Whether a DISCONNECT was sent on the current transport.
     pub(super) has_left: bool,
     /// Packets to send.
     pub(super) outgoing: SendQueue,
@@ -99,7 +91,7 @@ pub(super) struct State {
 }
 
 impl SocketCore {
-    /// A socket that wants to be connected.
+    /// Creates a socket that connects as soon as there is a transport.
     pub(crate) fn new(parts: SocketParts) -> Self {
         let SocketParts {
             mut auth, options, ..
@@ -138,7 +130,7 @@ impl SocketCore {
         }
     }
 
-    /// Refuses a packet with a message that the server would not take.
+    /// Rejects a packet with a message larger than the server's `maxPayload`.
     pub(super) fn check_size(&self, packet: &Outgoing) -> Result<(), EmitError> {
         let bytes = packet.message_bytes_max();
         let max = self.max_payload.load(Ordering::Relaxed);
@@ -154,7 +146,7 @@ impl SocketCore {
 }
 
 impl fmt::Debug for SocketCore {
-    /// Without the state: auth and pid must not reach a log.
+    /// Omits the state, because auth and pid must not be logged.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SocketCore")
             .field("namespace", &self.namespace)
@@ -163,7 +155,7 @@ impl fmt::Debug for SocketCore {
 }
 
 impl State {
-    /// Takes other words of the application for the next CONNECT.
+    /// Replaces the application's credentials for the next CONNECT.
     pub(super) fn set_auth(&mut self, auth: Map<String, Value>) {
         self.auth
             .retain(|key, _| OPTION_MEMBERS.contains(&key.as_str()));
@@ -172,7 +164,7 @@ impl State {
         self.fresh = Fresh::Unasked;
     }
 
-    /// A connected socket lost its connection; what was not sent waits.
+    /// Handles the disconnection of a connected socket. Unsent emits stay queued.
     pub(super) fn lose(&mut self, phase: Phase, reason: DisconnectReason) {
         self.phase = phase;
         self.id = None;
@@ -181,7 +173,7 @@ impl State {
         self.inbox.push_state(Notice::Disconnected { reason });
     }
 
-    /// The socket is done with its namespace; nothing waits any more.
+    /// Finishes a leave: drops queued packets and fails pending acknowledgements.
     pub(super) fn settle(&mut self, phase: Phase) {
         self.phase = phase;
         self.fresh = Fresh::Unasked;

@@ -1,4 +1,5 @@
-//! What the connection task does to a socket: what to send, and what a packet changes.
+//! The socket operations that the connection task calls to get outgoing packets and to apply
+//! incoming ones.
 
 use std::sync::Arc;
 
@@ -15,18 +16,17 @@ use crate::wire;
 
 /// The connection task's side.
 impl SocketCore {
-    /// Whether there is a reason to have a transport.
+    /// Whether the socket needs a transport.
     pub(crate) fn is_active(&self) -> bool {
         self.lock().phase != Phase::Idle
     }
 
-    /// Whether a further event would be too many.
     pub(crate) fn is_inbox_full(&self) -> bool {
         self.lock().inbox.is_full()
     }
 
-    /// The CONNECT packet, if this socket is to be connected now. With a provider that has not
-    /// answered yet there is none before it has.
+    /// Returns the CONNECT packet if the socket should connect now. With an auth provider, returns
+    /// `None` until the provider has supplied credentials.
     pub(crate) fn take_connect(self: &Arc<Self>) -> Option<Bytes> {
         let state = &mut *self.lock();
         if state.phase != Phase::Wanted {
@@ -56,7 +56,7 @@ impl SocketCore {
         Some(wire::connect(&self.namespace, &auth, pid, offset))
     }
 
-    /// The provider answered.
+    /// Stores the provider's credentials.
     pub(crate) fn on_auth(&self, auth: Map<String, Value>) {
         let mut state = self.lock();
         if matches!(state.fresh, Fresh::Asked(_)) {
@@ -66,9 +66,9 @@ impl SocketCore {
         self.wake.notify_one();
     }
 
-    /// The provider failed; it is asked again.
+    /// Reports a failure of the provider, which is then retried.
     pub(crate) fn on_auth_failure(&self, error: String) {
-        tracing::debug!(namespace = %self.namespace, %error, "no auth to connect with");
+        tracing::debug!(namespace = %self.namespace, %error, "auth provider failed");
         self.lock().inbox.push_state(Notice::AuthFailed { error });
         self.readable.notify_one();
     }
@@ -100,7 +100,7 @@ impl SocketCore {
         };
         state.has_left = true;
         state.settle(after_leave(then_connect));
-        // Perhaps nobody needs the transport now, perhaps this socket needs a CONNECT.
+        // Wake the task: the transport may now be unused, or this socket may need a CONNECT.
         self.wake.notify_one();
         Some(Outgoing {
             text: wire::disconnect(&self.namespace),
@@ -109,7 +109,7 @@ impl SocketCore {
         })
     }
 
-    /// The server answered CONNECT; an answer that nothing asked for changes nothing.
+    /// Handles the server's CONNECT. An unsolicited one is ignored.
     pub(crate) fn on_connect(&self, payload: Option<&[u8]>, endpoint: &str) -> Result<(), String> {
         let mut state = self.lock();
         if !matches!(state.phase, Phase::Connecting { .. }) {
@@ -133,7 +133,7 @@ impl SocketCore {
         Ok(())
     }
 
-    /// An event came.
+    /// Handles an EVENT.
     pub(crate) fn on_event(
         self: &Arc<Self>,
         id: Option<u64>,
@@ -176,7 +176,7 @@ impl SocketCore {
         Ok(())
     }
 
-    /// An acknowledgement came.
+    /// Handles an ACK.
     pub(crate) fn on_ack(
         &self,
         id: u64,
@@ -189,8 +189,8 @@ impl SocketCore {
         Ok(())
     }
 
-    /// The server refused the namespace: no further attempt by itself, but for one with another
-    /// token when the provider's last one was too old.
+    /// Handles a connect error. The socket does not retry automatically, except once with a new
+    /// token if the provider's last token had expired.
     pub(crate) fn on_connect_error(&self, data: &[u8]) -> Result<(), String> {
         let data: Value = wire::read(data).map_err(|error| format!("error: {error}"))?;
         let mut state = self.lock();
@@ -199,7 +199,7 @@ impl SocketCore {
             if is_expired && state.provider.is_some() && !state.has_asked_again {
                 state.has_asked_again = true;
                 state.phase = Phase::Wanted;
-                // The task looks at every socket after each message.
+                // No wake-up is needed: the task checks every socket after each message.
                 return Ok(());
             }
             state.phase = Phase::Idle;
@@ -210,7 +210,7 @@ impl SocketCore {
         Ok(())
     }
 
-    /// The server disconnected the socket: the session is over, and no attempt by itself.
+    /// Handles the server's DISCONNECT. The session ends, and the socket does not reconnect.
     pub(crate) fn on_server_disconnect(&self) {
         let mut state = self.lock();
         match state.phase {
@@ -225,7 +225,7 @@ impl SocketCore {
         self.readable.notify_one();
     }
 
-    /// The transport is gone.
+    /// Handles the loss of the transport.
     pub(crate) fn on_cut(&self, reason: &DisconnectReason) {
         let mut state = self.lock();
         state.has_left = false;
@@ -240,7 +240,7 @@ impl SocketCore {
         self.readable.notify_one();
     }
 
-    /// The client is gone; the session stays where it is and can be resumed by its token.
+    /// Shuts the socket down with its client. The session can still be resumed with its token.
     pub(crate) fn end(&self) {
         let mut state = self.lock();
         if state.phase == Phase::Connected {

@@ -1,7 +1,7 @@
-//! What carries Engine.IO packets: two halves of messages, whatever is underneath.
+//! The transport interface: a reader and a writer of Engine.IO messages.
 //!
-//! The connection task knows this trait only, so polling or a simulated network can take the
-//! place of [`websocket`]. A transport never reconnects and knows nothing of Socket.IO.
+//! The connection task depends only on [`Connector`], so polling or a simulated network could
+//! replace [`websocket`]. A transport never reconnects and knows nothing about Socket.IO.
 
 pub(crate) mod websocket;
 
@@ -25,20 +25,19 @@ pub(crate) enum Message {
 /// Why a transport could not be opened, or ended.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum TransportError {
-    /// The server closed it.
+    /// The server closed the transport.
     #[error("closed by the server ({code:?} {word})")]
     Closed {
         /// The close code, if a close frame was received.
         code: Option<u16>,
-        /// Its reason.
+        /// The close reason.
         word: String,
     },
-    /// The server answered the handshake with an HTTP error.
-    #[error("refused with http status {status}")]
+    /// The server responded to the handshake with an HTTP error.
+    #[error("handshake rejected with HTTP status {status}")]
     Refused {
-        /// The status.
         status: u16,
-        /// Its `Retry-After`, if in seconds.
+        /// The `Retry-After` header, if it is given in seconds.
         retry_after: Option<Duration>,
     },
     /// The network or the peer's framing failed.
@@ -47,7 +46,7 @@ pub(crate) enum TransportError {
 }
 
 impl TransportError {
-    /// The end without a close frame.
+    /// The error for a connection that ended without a close frame.
     pub(crate) fn end() -> Self {
         Self::Closed {
             code: None,
@@ -56,14 +55,14 @@ impl TransportError {
     }
 }
 
-/// The receiving half. Its end is a close without a close frame.
+/// The read half. The end of the stream is a close without a close frame.
 pub(crate) type Reader = Pin<Box<dyn Stream<Item = Result<Message, TransportError>> + Send>>;
-/// The sending half. Closing it says goodbye; dropping both halves does not.
+/// The write half. Closing it sends a close frame, but dropping both halves does not.
 pub(crate) type Writer = Pin<Box<dyn Sink<Message, Error = TransportError> + Send>>;
 
 /// Opens transports.
 pub(crate) trait Connector: Send + Sync + 'static {
-    /// Opens one to `endpoint`, up to and without the Engine.IO open packet.
+    /// Opens a transport to `endpoint`, without reading the Engine.IO open packet.
     fn connect(
         &self,
         endpoint: &Endpoint,

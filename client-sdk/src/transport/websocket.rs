@@ -24,7 +24,7 @@ use crate::options::ClientOptions;
 use crate::tls::Tls;
 use crate::transport::{Connector, Message, Reader, TransportError, Writer};
 
-/// The read buffer; the library's default of 128 KiB is zeroed before every read.
+/// A small read buffer, because tungstenite zeroes its default 128 KiB before every read.
 const READ_BUFFER_BYTES: usize = 8 << 10;
 
 /// Opens WebSockets.
@@ -33,16 +33,14 @@ pub(crate) struct WebSocketConnector {
     query: Vec<(String, String)>,
     /// Added to the request. The application may change them.
     headers: Arc<Mutex<HeaderMap>>,
-    /// The largest message taken.
+    /// The maximum size of an incoming message.
     message_bytes_max: usize,
-    /// Whose certificates are accepted.
     tls: Tls,
-    /// Made of `tls` when an endpoint needs it first.
+    /// Built from `tls` on first use.
     secure: OnceLock<TlsConnector>,
 }
 
 impl WebSocketConnector {
-    /// Takes what concerns the handshake from the options.
     pub(crate) fn new(options: &ClientOptions, headers: Arc<Mutex<HeaderMap>>, tls: Tls) -> Self {
         Self {
             query: options.query.clone(),
@@ -53,7 +51,7 @@ impl WebSocketConnector {
         }
     }
 
-    /// Checks the server's certificate for `host`.
+    /// Performs the TLS handshake and verifies the certificate for `host`.
     async fn secure(
         &self,
         host: &str,
@@ -72,7 +70,7 @@ impl WebSocketConnector {
         connector.connect(name, stream).await.map_err(failed)
     }
 
-    /// The WebSocket's handshake.
+    /// Performs the WebSocket handshake.
     async fn upgrade<S>(
         &self,
         request: Request<()>,
@@ -107,9 +105,10 @@ impl Connector for WebSocketConnector {
         let stream = TcpStream::connect(endpoint.authority())
             .await
             .map_err(|error| TransportError::Failed(error.to_string()))?;
-        // Events are small and awaited; a stack without the option is slower, not wrong.
+        // Events are small and latency matters. Without the option the client still works, only
+        // slower.
         if let Err(error) = stream.set_nodelay(true) {
-            tracing::debug!(%error, "no TCP_NODELAY");
+            tracing::debug!(%error, "failed to set TCP_NODELAY");
         }
         match endpoint.secure_host() {
             Some(host) => {
@@ -121,7 +120,7 @@ impl Connector for WebSocketConnector {
     }
 }
 
-/// What a received frame is to us; WebSocket's own pings and pongs are nothing.
+/// Converts a received frame to a message. WebSocket pings and pongs are skipped.
 fn received(frame: Result<Frame, Error>) -> Option<Result<Message, TransportError>> {
     match frame {
         Ok(Frame::Text(text)) => Some(Ok(Message::Text(text.into()))),
@@ -156,13 +155,13 @@ fn transport_error(error: Error) -> TransportError {
         Error::ConnectionClosed
         | Error::AlreadyClosed
         | Error::Protocol(ProtocolError::ResetWithoutClosingHandshake) => TransportError::end(),
-        // How TLS sees a connection that just ends.
+        // TLS reports a connection that ends without `close_notify` this way.
         Error::Io(error) if error.kind() == ErrorKind::UnexpectedEof => TransportError::end(),
         error => TransportError::Failed(error.to_string()),
     }
 }
 
-/// `Retry-After` in seconds; the form with a date is not ours.
+/// Parses `Retry-After` in seconds. Roomcast never sends the date form.
 fn retry_after(headers: &HeaderMap<http::HeaderValue>) -> Option<Duration> {
     let seconds = headers.get(RETRY_AFTER)?.to_str().ok()?.parse().ok()?;
     Some(Duration::from_secs(seconds))

@@ -26,9 +26,9 @@ use tokio_tungstenite::tungstenite::handshake::server::{ErrorResponse, Request, 
 use tokio_tungstenite::tungstenite::protocol::CloseFrame;
 use tokio_tungstenite::{WebSocketStream, accept_hdr_async};
 
-/// Nothing in a test takes longer.
+/// The timeout for every wait in a test.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// How long "nothing comes" is observed.
+/// How long a test waits to conclude that nothing arrives.
 const SILENCE: Duration = Duration::from_millis(150);
 
 /// An open packet with long intervals.
@@ -42,16 +42,16 @@ pub async fn soon<F: Future>(what: &str, future: F) -> F::Output {
     }
 }
 
-/// What signed the certificates.
+/// The authority that signed the test certificates.
 pub const AUTHORITY: &str = include_str!("../certificates/authority.pem");
 /// For `localhost` and `127.0.0.1`.
 pub const LOCAL: &str = include_str!("../certificates/local.pem");
 /// For another host.
 pub const OTHER: &str = include_str!("../certificates/other.pem");
-/// Of both certificates. It protects nothing.
+/// The private key of both certificates. It is not a secret.
 const KEY: &str = include_str!("../certificates/server.key");
 
-/// TCP, or TLS on it.
+/// A TCP or TLS stream.
 pub trait Transport: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Transport for T {}
 
@@ -74,7 +74,7 @@ impl FakeServer {
         }
     }
 
-    /// One that speaks TLS with this certificate.
+    /// Starts a server that uses TLS with this certificate.
     pub async fn start_secure(certificate: &str) -> Self {
         let chain = CertificateDer::pem_slice_iter(certificate.as_bytes());
         let chain = chain.collect::<Result<_, _>>().unwrap();
@@ -143,14 +143,14 @@ impl FakeServer {
         peer
     }
 
-    /// The next connection, whose client does not like the certificate.
+    /// Accepts a connection whose client rejects the certificate.
     pub async fn expect_distrust(&self) {
         let stream = self.accept_tcp().await;
         let accepting = self.tls.as_ref().unwrap().accept(stream);
         assert!(soon("tls", accepting).await.is_err());
     }
 
-    /// No further connection comes.
+    /// Asserts that no further connection arrives.
     pub async fn expect_no_connection(&self) {
         assert!(timeout(SILENCE, self.listener.accept()).await.is_err());
     }
@@ -159,9 +159,9 @@ impl FakeServer {
 /// The server's end of one connection.
 pub struct Peer {
     socket: WebSocketStream<Box<dyn Transport>>,
-    /// Of the handshake.
+    /// From the handshake request.
     pub uri: String,
-    /// Of the handshake.
+    /// From the handshake request.
     pub headers: HeaderMap,
 }
 
@@ -187,7 +187,7 @@ impl Peer {
         assert_eq!(message.unwrap().unwrap(), expected);
     }
 
-    /// Takes any CONNECT and answers it with `reply`.
+    /// Accepts any CONNECT and responds with `reply`.
     pub async fn answer_connect(&mut self, reply: &str) {
         let message = soon("a connect", self.socket.next())
             .await
@@ -210,20 +210,20 @@ impl Peer {
         count
     }
 
-    /// The client sends nothing now.
+    /// Asserts that the client sends nothing.
     pub async fn expect_silence(&mut self) {
         let message = timeout(SILENCE, self.socket.next()).await;
         assert!(message.is_err(), "{message:?}");
     }
 
-    /// The client closes with a close frame.
+    /// Asserts that the client closes with a close frame.
     pub async fn expect_close(&mut self) {
         let message = soon("a close frame", self.socket.next()).await;
         assert!(
             matches!(message, Some(Ok(Message::Close(_)))),
             "{message:?}"
         );
-        // Sends the answer; its end is the end of the stream.
+        // Reading on sends the close reply, and then the stream ends.
         while let Some(Ok(_)) = soon("the end", self.socket.next()).await {}
     }
 
@@ -244,7 +244,7 @@ impl Peer {
     }
 }
 
-/// Options with which a reconnection takes some milliseconds.
+/// Options with which a reconnect takes a few milliseconds.
 pub fn hasty() -> ClientOptions {
     ClientOptions {
         backoff: BackoffOptions {
@@ -282,7 +282,7 @@ pub async fn event(inbox: &mut Inbox) -> Event {
     }
 }
 
-/// The inbox has nothing now.
+/// Asserts that the inbox is empty.
 pub async fn expect_no_notice(inbox: &mut Inbox) {
     let notice = timeout(SILENCE, inbox.recv()).await;
     assert!(notice.is_err(), "{notice:?}");
