@@ -1,6 +1,6 @@
 // @ts-check
-// The form that asks for a token when a node wants one, and the button beside the node's name that
-// forgets it, or asks for one after all.
+// The API token form, shown when a node requires a token, and the header button that forgets the
+// token or reopens the form.
 
 import { access, setToken, token } from "./api.js";
 import { byId } from "./dom.js";
@@ -13,7 +13,7 @@ export function beginAccess() {
 
   const show = () => {
     button.hidden = !token() && !declined;
-    button.textContent = token() ? "Forget token" : "Give a token";
+    button.textContent = token() ? "Forget token" : "Enter token";
   };
   const use = (/** @type {string | null} */ text) => {
     declined = false;
@@ -38,7 +38,7 @@ export function beginAccess() {
     form.hidden = true;
     show();
   };
-  // Without a token everything is tried once more, and the form comes back if one is needed.
+  // Clearing the token retries all requests. The form reappears if a token is required.
   button.onclick = () => use(null);
   show();
 }

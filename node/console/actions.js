@@ -1,6 +1,6 @@
 // @ts-check
-// What changes something. Each is asked for again, in a dialog that says what will happen and whose
-// harmless button has the focus; its outcome or refusal is shown in the same place.
+// Actions that change the cluster. Each opens a confirmation dialog that describes the effect,
+// focuses the Cancel button, and then shows the result or the error.
 
 import { act } from "./api.js";
 import { cluster } from "./cluster.js";
@@ -11,9 +11,9 @@ import { several } from "./words.js";
 /**
  * @typedef {object} Question
  * @property {string} title
- * @property {import("./dom.js").Child[]} says what will happen
+ * @property {import("./dom.js").Child[]} says the description of the effect
  * @property {string} button
- * @property {() => Promise<string>} act what it did, in words
+ * @property {() => Promise<string>} act runs the action and returns a success message
  */
 
 /** @param {Question} question */
@@ -29,13 +29,13 @@ function ask({ title, says, button, act: carryOut }) {
   close.textContent = "Cancel";
   go.onclick = async () => {
     go.disabled = true;
-    patch(outcome, [note("soft", "Asking…")]);
+    patch(outcome, [note("soft", "Sending request…")]);
     try {
       patch(outcome, [note("good", await carryOut())]);
       go.remove();
       wake();
     } catch (error) {
-      patch(outcome, [note("bad", `Refused: ${/** @type {Error} */ (error).message}`)]);
+      patch(outcome, [note("bad", `Failed: ${/** @type {Error} */ (error).message}`)]);
       go.disabled = false;
     }
     close.textContent = "Close";
@@ -50,7 +50,7 @@ function ask({ title, says, button, act: carryOut }) {
 /** @param {import("./dom.js").Child[]} words */
 const paragraph = (...words) => element("p", {}, ...words);
 
-/** @param {number} id what goes wrong if this node goes, or nothing */
+/** @param {number} id the node to stop; returns a warning if the cluster would lose its quorum */
 function warning(id) {
   const voters = (cluster.status?.nodes ?? []).filter(({ votes }) => votes);
   const left = voters.filter((node) => node.up && node.id !== id).length;
@@ -58,8 +58,8 @@ function warning(id) {
   if (left >= needed || !voters.some((node) => node.id === id)) return null;
   return note(
     "bad",
-    `Only ${left} of ${voters.length} voting nodes would be left, and ${needed} are needed: ` +
-      "until one is back, nothing that is published would be acknowledged.",
+    `Only ${left} of ${voters.length} voters would remain, but a quorum needs ${needed}. ` +
+      "No publish would be acknowledged until another voter is back.",
   );
 }
 
@@ -71,39 +71,39 @@ export function drain(id) {
     title: `Drain node ${id}?`,
     says: [
       paragraph(
-        `${clients} are sent to other nodes, where they resume and miss nothing. ` +
-          "Then the node ends. It comes back when you or its supervisor start it again.",
+        `${clients} will reconnect to other nodes and recover without missing events. ` +
+          "The node then exits and stays down until you or its supervisor restart it.",
       ),
       warning(id),
     ],
     button: `Drain node ${id}`,
     act: async () => {
       await act("/v1/drain", {}, { node: id });
-      return `Node ${id} has begun to drain.`;
+      return `Node ${id} is draining.`;
     },
   });
 }
 
 /**
  * @param {import("./answers.js").Group} group
- * @param {number[]} able who could lead it
+ * @param {number[]} able the nodes that can become its leader
  */
 export function handOver({ group, leader }, able) {
   const options = able.map((id) => element("option", { value: id }, `node ${id}`));
   const choice = element("select", {}, ...options);
   ask({
-    title: `Hand group ${group} over?`,
+    title: `Transfer leadership of group ${group}?`,
     says: [
       paragraph(
-        `Node ${leader} leads group ${group}. The node that you choose takes over within a ` +
-          "moment; clients stay where they are, and what they publish waits that long.",
+        `Node ${leader} leads group ${group}. The node that you select takes over shortly. ` +
+          "Clients stay connected, and their publishes wait until the transfer is complete.",
       ),
       element("label", {}, "New leader ", choice),
     ],
-    button: "Hand over",
+    button: "Transfer",
     act: async () => {
       await act("/v1/transfer-leader", { group, to: Number(choice.value) }, { node: leader });
-      return `Node ${choice.value} was asked to lead group ${group}.`;
+      return `Requested the transfer of group ${group} to node ${choice.value}.`;
     },
   });
 }
@@ -120,19 +120,19 @@ export function disconnect(namespace, { id, identity, rooms }) {
       paragraph(
         "Socket ",
         element("code", {}, id),
-        ` in ${namespace} ends for good`,
-        others > 0 && `, and leaves ${several(others, "room")}`,
+        ` in ${namespace} is disconnected permanently`,
+        others > 0 && ` and leaves ${several(others, "room")}`,
         ".",
       ),
       paragraph(
-        "The client's connection is closed, with its sockets in other namespaces. " +
-          "Stock clients do not come back from that by themselves.",
+        "The client's connection is closed, including its sockets in other namespaces. " +
+          "Official Socket.IO clients do not reconnect automatically after this.",
       ),
     ],
     button: "Disconnect",
     act: async () => {
       await act("/v1/disconnect-sockets", { namespace, rooms: [id], close: true });
-      return "It is disconnected.";
+      return "The socket is disconnected.";
     },
   });
 }

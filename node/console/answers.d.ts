@@ -1,4 +1,4 @@
-// What the API port answers, as far as the console reads it. Only for the type checker: not served.
+// The API response fields that the console reads. Used only by the type checker, and not served.
 
 export interface Member {
   id: number;

@@ -1,10 +1,10 @@
 // @ts-check
-// Asks the node that served this page, with the token if the person has given one.
+// Sends API requests to the node that served this page, with the user's token if there is one.
 
 import { known } from "./words.js";
 
 const KEPT_AS = "roomcast-token";
-// A node that hangs counts as one that does not answer.
+// After this timeout, a hung node counts as unreachable.
 const ANSWER_MS = 8000;
 const [UNKNOWN, FORBIDDEN] = [401, 403];
 
@@ -12,8 +12,8 @@ const [UNKNOWN, FORBIDDEN] = [401, 403];
 
 export class Refusal extends Error {
   /**
-   * @param {number} status 0 when nothing answered
-   * @param {string} message for people
+   * @param {number} status 0 if there was no response
+   * @param {string} message a human-readable explanation
    */
   constructor(status, message) {
     super(message);
@@ -29,12 +29,12 @@ export class Refusal extends Error {
   }
 }
 
-/** Tells of `denied`, with the refusal as its detail, and of `token`: it is another, or gone. */
+/** Emits `denied`, with the Refusal as its detail, and `token` when the token changes. */
 export const access = new EventTarget();
 
 /**
- * What the token did not open, by path, and where it did. It is not tried again, nor elsewhere when
- * it is unknown: refusals are counted, and alert people.
+ * Denied requests by path; `opened` lists the paths that succeeded. A denied path is not retried,
+ * and after a 401 no new path is tried, because nodes count denials and raise alerts.
  *
  * @type {Map<string, Refusal>}
  */
@@ -45,7 +45,7 @@ const EVERYWHERE = "*";
 
 export const token = () => sessionStorage.getItem(KEPT_AS);
 
-/** @param {string | null} text null: forget it */
+/** @param {string | null} text the token, or null to forget it */
 export function setToken(text) {
   if (text) sessionStorage.setItem(KEPT_AS, text);
   else sessionStorage.removeItem(KEPT_AS);
@@ -56,7 +56,7 @@ export function setToken(text) {
 
 /**
  * @param {string} path
- * @param {Query} query what is null or undefined is left out
+ * @param {Query} query null and undefined values are omitted
  */
 export function address(path, query) {
   const given = Object.entries(query).filter(([, value]) => known(value));
@@ -73,7 +73,7 @@ async function refusal(response) {
 /**
  * @param {string} url
  * @param {RequestInit} request
- * @returns {Promise<Response>} throws a Refusal for every other answer than a good one
+ * @returns {Promise<Response>} throws a Refusal unless the response is successful
  */
 async function send(url, request) {
   const used = token();
@@ -84,11 +84,11 @@ async function send(url, request) {
   try {
     response = await fetch(url, { ...request, headers, cache: "no-store" });
   } catch {
-    throw new Refusal(0, "no answer");
+    throw new Refusal(0, "no response");
   }
   if (response.ok) return response;
   const why = await refusal(response);
-  // Somebody may have given another token in the meantime.
+  // The user may have entered another token meanwhile.
   if (why.denied && used === token()) {
     access.dispatchEvent(new CustomEvent("denied", { detail: why }));
   }
@@ -110,7 +110,7 @@ export async function read(path, query = {}) {
     opened.add(path);
     return answer;
   } catch (error) {
-    const why = error instanceof Refusal ? error : new Refusal(0, "the answer broke off");
+    const why = error instanceof Refusal ? error : new Refusal(0, "incomplete response");
     if (why.denied && used === token()) {
       shut.set(path, why);
       if (why.status === UNKNOWN) shut.set(EVERYWHERE, why);
@@ -134,11 +134,11 @@ export async function act(path, body, query = {}) {
 /**
  * @param {string} path
  * @param {Query} query
- * @param {AbortSignal} signal ends it
+ * @param {AbortSignal} signal aborts the stream
  * @returns {Promise<ReadableStream<Uint8Array>>}
  */
 export async function stream(path, query, signal) {
   const { body } = await send(address(path, query), { signal });
-  if (!body) throw new Refusal(0, "no answer");
+  if (!body) throw new Refusal(0, "no response");
   return body;
 }

@@ -1,5 +1,5 @@
 // @ts-check
-// The console: which of its views is open, and who answers.
+// The console's entry point: routes to the selected view and shows which node serves the page.
 
 import { beginAccess } from "./access.js";
 import { showClients } from "./clients.js";

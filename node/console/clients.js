@@ -1,5 +1,5 @@
 // @ts-check
-// Clients in trouble: who does not keep up, and who was refused. Each node knows its own.
+// The Clients view: slow consumers and recent rejections, collected from every node.
 
 import { read } from "./api.js";
 import { cluster } from "./cluster.js";
@@ -16,10 +16,10 @@ const REFUSED_SHOWN = 100;
 /** @typedef {import("./answers.js").Slow & {node: number}} Slow */
 
 /**
- * Asks every node that is there. One that cannot answer is named, and the others are shown.
+ * Queries every reachable node. Returns the merged items and a message for each failed node.
  *
  * @param {string} path
- * @param {string} key of the list in the answer
+ * @param {string} key the name of the list in the response
  * @param {import("./api.js").Query} [query]
  */
 async function everywhere(path, key, query = {}) {
@@ -47,8 +47,8 @@ async function everywhere(path, key, query = {}) {
 const SLOW = [
   ["Socket", ({ namespace, socket, identity }) => socketLink(namespace, socket, identity), "name"],
   ["Namespace", ({ namespace }) => namespaceLink(namespace)],
-  ["At node", ({ node }) => node],
-  ["Has everything up to", ({ delivered }) => element("code", {}, delivered)],
+  ["Node", ({ node }) => node],
+  ["Delivered up to", ({ delivered }) => element("code", {}, delivered)],
 ];
 
 /** @param {Refused} refused */
@@ -58,14 +58,17 @@ function who({ namespace, identity, socket }) {
   return element("a", { href: address("explain", { namespace, identity }) }, identity);
 }
 
+/** @param {string} text */
+const small = (text) => element("small", {}, text);
+
 /** @type {import("./table.js").Column<Refused>[]} */
 const REFUSED = [
   ["Time", ({ at_ms: at }) => time(at), "name"],
-  ["What", ({ kind, event }) => (event ? `${kind} ${event}` : kind)],
-  ["Who", who],
+  ["Type", ({ kind, event }) => (event ? `${kind} ${event}` : kind)],
+  ["Client", who],
   ["Namespace", ({ namespace }) => (namespace === null ? "–" : namespaceLink(namespace))],
-  ["At node", ({ node }) => node],
-  ["Why", ({ code, message }) => element("span", {}, message, element("small", {}, code)), "wide"],
+  ["Node", ({ node }) => node],
+  ["Reason", ({ code, message }) => element("span", {}, message, small(code)), "wide"],
 ];
 
 /**
@@ -80,7 +83,7 @@ const REFUSED = [
 function listing(title, empty, ask, key, columns, signal) {
   const place = element("div", {});
   const show = (/** @type {{items: T[], failures: string[]}} */ { items, failures }) => [
-    ...failures.map((failure) => note("away", `Not heard: ${failure}`)),
+    ...failures.map((failure) => note("away", `No data from ${failure}`)),
     items.length > 0 ? table(title, items, key, columns) : note("soft", empty),
   ];
   keep(place, EVERY_MS, ask, show, signal);
@@ -106,13 +109,13 @@ async function refused() {
 export function showClients(place, _parameters, signal) {
   place.append(
     listing(
-      "Too slow",
-      "Every client keeps up.",
+      "Slow clients",
+      "No slow clients.",
       () => everywhere("/v1/slow", "slow"),
       ({ namespace, socket }) => `${namespace} ${socket}`,
       /** @type {import("./table.js").Column<Slow>[]} */ (SLOW),
       signal,
     ),
-    listing("Refused lately", "Nobody was refused.", refused, keyOfRefused, REFUSED, signal),
+    listing("Recent rejections", "No rejections.", refused, keyOfRefused, REFUSED, signal),
   );
 }

@@ -1,5 +1,5 @@
 // @ts-check
-// What this page knows of the cluster, and keeps up to date whatever else is shown.
+// The page's copy of the cluster state, which is refreshed regardless of the open view.
 
 import { Refusal, read } from "./api.js";
 import { poll } from "./poll.js";
@@ -9,23 +9,23 @@ const STATUS_MS = 2000;
 const NODES_MS = 10000;
 
 /**
- * @typedef {object} About what one node says of itself; the last it said, when it is silent
+ * @typedef {object} About a node's own report, or its last one if it is unreachable
  * @property {import("./answers.js").Status} [status]
  * @property {import("./answers.js").Series} [series]
  * @property {import("./series.js").History} [history]
- * @property {string} [error] why it cannot be asked now
+ * @property {string} [error] why the node cannot be queried now
  */
 
 export const cluster = {
-  /** @type {import("./answers.js").Status | null} by the node that served this page */
+  /** @type {import("./answers.js").Status | null} from the node that served this page */
   status: null,
   /** @type {import("./answers.js").Problems | null} */
   problems: null,
   /** @type {Refusal | null} why the problems cannot be read */
   problemsFailure: null,
-  /** When the node that served this page last answered. */
+  /** When the node that served this page last responded. */
   heardAt: Date.now(),
-  /** @type {Refusal | null} why it says nothing now */
+  /** @type {Refusal | null} why the status cannot be read */
   failure: null,
   /** @type {Map<number, About>} every member, by id */
   nodes: new Map(),
@@ -35,8 +35,8 @@ export const cluster = {
 const watchers = new Set();
 
 /**
- * @param {() => void} show called now, and whenever something is new
- * @param {AbortSignal} signal ends it
+ * @param {() => void} show called now, and whenever the state changes
+ * @param {AbortSignal} signal unsubscribes
  */
 export function watch(show, signal) {
   watchers.add(show);
@@ -82,7 +82,7 @@ async function readNode(id) {
     about.history = merged(about.history, series);
   } catch (error) {
     const why = refusal(error);
-    // A token may open less than everything; the node is as well as before.
+    // A token may lack some permissions, which says nothing about the node's health.
     if (!why.denied) about.error = why.message;
   }
 }
@@ -100,8 +100,8 @@ async function readNodes() {
   tell();
 }
 
-/** @param {AbortSignal} signal ends it: the nodes are asked only while somebody looks at them */
+/** @param {AbortSignal} signal stops the polling, which runs only while a view needs it */
 export const watchNodes = (signal) => poll(NODES_MS, readNodes, signal);
 
-/** Begins, and never ends. */
+/** Starts polling the cluster status for the lifetime of the page. */
 export const begin = () => poll(STATUS_MS, readStatus, new AbortController().signal);

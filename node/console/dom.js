@@ -1,6 +1,6 @@
 // @ts-check
-// Makes elements, and brings those on the page up to date: the focus and a half-typed word stay.
-// Texts of users only ever become text.
+// Creates elements and patches the page in place, which preserves focus and typed input.
+// User-supplied strings only ever become text nodes.
 
 import { known } from "./words.js";
 
@@ -72,7 +72,7 @@ export function byId(id) {
   return found;
 }
 
-/** @param {Node} node rows have a key, and keep their element when others come or go */
+/** @param {Node} node rows have a key, and keep their element when other rows change */
 const keyOf = (node) => (node instanceof HTMLElement ? node.dataset.key : undefined);
 
 /**
@@ -80,7 +80,7 @@ const keyOf = (node) => (node instanceof HTMLElement ? node.dataset.key : undefi
  * @param {Element} next
  */
 function update(old, next) {
-  // A fold that the operator has opened stays open.
+  // A details element that the operator has opened stays open.
   if (old instanceof HTMLDetailsElement) next.toggleAttribute("open", old.open);
   for (const name of old.getAttributeNames()) {
     if (!next.hasAttribute(name)) old.removeAttribute(name);
@@ -93,8 +93,8 @@ function update(old, next) {
 }
 
 /**
- * Makes these the children of `parent`, and changes only what is different. Of the handlers, it
- * knows `onclick`.
+ * Updates the children of `parent` to match `children`, changing only the differences. The only
+ * handler that it updates is `onclick`.
  *
  * @param {Element} parent
  * @param {Child[]} children

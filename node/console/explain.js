@@ -1,5 +1,5 @@
 // @ts-check
-// Why did it not arrive? Asked by socket, identity, offset or key, and told in the order of time.
+// The Explain view: a timeline for a socket, identity, offset or key that shows what was delivered.
 
 import { disconnect } from "./actions.js";
 import { read } from "./api.js";
@@ -9,16 +9,16 @@ import { keep, wake } from "./poll.js";
 import { shortened, time } from "./words.js";
 
 const SOCKET_MS = 5000;
-// An explanation is work for all nodes; the button asks again at once.
+// An explanation queries all nodes, so refresh rarely. The button refreshes immediately.
 const EXPLAIN_MS = 60000;
 const DATA_SHOWN = 400;
 
-/** What can be asked for: its name in the address, and in words. */
+/** The query fields: URL parameter, label and placeholder. */
 const FIELDS = [
-  ["socket", "Socket", "its id"],
-  ["identity", "Identity", "who the client is"],
-  ["offset", "Offset", "of one event"],
-  ["key", "Key", "with which it was published"],
+  ["socket", "Socket", "socket ID"],
+  ["identity", "Identity", "client identity"],
+  ["offset", "Offset", "event offset"],
+  ["key", "Key", "idempotency key"],
 ];
 
 /** @param {import("./links.js").Parameters} parameters */
@@ -58,7 +58,7 @@ function form(parameters) {
 /** @param {import("./answers.js").Explained} explained */
 function told({ lines, verdict }) {
   if (lines.length === 0 && !verdict) {
-    return [note("soft", "Nothing is known of it: perhaps it was too long ago, or never was.")];
+    return [note("soft", "No records found. They may have expired, or the query matches nothing.")];
   }
   const line = (/** @type {import("./answers.js").Explained["lines"][number]} */ one) =>
     element(
@@ -78,7 +78,7 @@ function told({ lines, verdict }) {
  * @param {import("./answers.js").Socket | undefined} socket
  */
 function facts(namespace, socket) {
-  if (!socket) return [note("soft", "This socket's session has ended, or there was none.")];
+  if (!socket) return [note("soft", "This socket's session has ended or never existed.")];
   const { id, identity, connected, rooms, data } = socket;
   const others = rooms.filter((room) => room !== id);
   const fact = (/** @type {string} */ name, /** @type {import("./dom.js").Child[]} */ ...values) =>
@@ -86,7 +86,7 @@ function facts(namespace, socket) {
   const state = element(
     "b",
     { class: connected ? "state good" : "state away" },
-    connected ? "connected" : "away: its connection is gone, and it may resume",
+    connected ? "connected" : "away: disconnected but recoverable",
   );
   return [
     element(
@@ -99,7 +99,7 @@ function facts(namespace, socket) {
       fact(
         "Rooms",
         element("span", { class: "links" }, ...others.map((room) => roomLink(namespace, room))),
-        others.length === 0 && "none but its own",
+        others.length === 0 && "only its own room",
       ),
       fact("Data", element("code", {}, shortened(JSON.stringify(data), DATA_SHOWN))),
     ),
@@ -118,11 +118,11 @@ function facts(namespace, socket) {
  */
 export function showExplain(place, parameters, signal) {
   const { namespace = "/", socket } = parameters;
-  place.append(section("Why did it not arrive?", form(parameters)));
+  place.append(section("Why did an event not arrive?", form(parameters)));
   if (!FIELDS.some(([name]) => parameters[name])) {
     const hint =
-      "Say whom or what you ask about. An offset or a key together with a socket or an identity: " +
-      "what became of this event for them.";
+      "Enter a socket, identity, offset or key. Combine an offset or key with a socket or " +
+      "identity to see whether that client received that event.";
     place.append(note("soft", hint));
     return;
   }
@@ -130,13 +130,13 @@ export function showExplain(place, parameters, signal) {
   const explain = () => read("/v1/explain", { namespace, ...parameters });
   keep(answer, EXPLAIN_MS, explain, told, signal);
   if (!socket) {
-    place.append(section("What happened", answer));
+    place.append(section("Timeline", answer));
     return;
   }
   const card = element("div", {});
   const find = async () => (await read("/v1/sockets", { namespace, room: socket })).sockets[0];
   keep(card, SOCKET_MS, find, (found) => facts(namespace, found), signal);
-  const halves = element("div", { class: "halves" }, section("What happened", answer));
-  halves.append(section("The socket", card));
+  const halves = element("div", { class: "halves" }, section("Timeline", answer));
+  halves.append(section("Socket", card));
   place.append(halves);
 }

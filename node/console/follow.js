@@ -1,11 +1,11 @@
 // @ts-check
-// Follows a room: its last events, then whatever happens, each exactly once.
+// Streams a room: its recent history, then every new event exactly once.
 
 import { Refusal, read, stream } from "./api.js";
 import { rest } from "./poll.js";
 
 const RETRY_MS = 2000;
-// A node sends something every 15 seconds; one that does not is gone, whatever the connection says.
+// A node sends a keep-alive every 15 seconds. A stream that is silent for this long is dead.
 const SILENCE_MS = 40000;
 
 /** @typedef {import("./answers.js").Logged} Logged */
@@ -13,15 +13,15 @@ const SILENCE_MS = 40000;
 
 /**
  * @typedef {object} Follower
- * @property {(events: Logged[]) => void} begun the last events, before anything else
+ * @property {(events: Logged[]) => void} begun receives the recent history, before any other call
  * @property {(event: Logged) => void} event
  * @property {(record: Lifecycle) => void} lifecycle
- * @property {() => void} gap something in between is not kept any more
- * @property {(why: string | null) => void} broken null: it goes on
+ * @property {() => void} gap some events are no longer retained
+ * @property {(why: string | null) => void} broken the stream's error, or null while it works
  */
 
 /**
- * Server-sent events, without `retry` and comments.
+ * Parses server-sent events. `retry` fields and comments are not interpreted.
  *
  * @param {ReadableStream<Uint8Array>} body
  * @returns {AsyncGenerator<{id?: string, event?: string, data?: string}>}
@@ -46,9 +46,9 @@ async function* parsed(body) {
 /**
  * @param {string} namespace
  * @param {string} room
- * @param {number} last so many events from before
+ * @param {number} last the number of past events to load
  * @param {Follower} follower
- * @param {AbortSignal} signal ends it
+ * @param {AbortSignal} signal stops following
  */
 export async function follow(namespace, room, last, follower, signal) {
   /** @type {string | null} */
@@ -73,7 +73,7 @@ export async function follow(namespace, room, last, follower, signal) {
       follower.broken("the node ended the stream");
     } catch (error) {
       if (signal.aborted) return;
-      follower.broken(error instanceof Refusal ? error.message : "the stream broke off");
+      follower.broken(error instanceof Refusal ? error.message : "the connection was lost");
     }
     await rest(RETRY_MS, signal);
   }

@@ -1,5 +1,5 @@
 // @ts-check
-// The groups that share the namespaces among them, who leads each, and the backends.
+// The tables of Raft groups, with their leaders, and of connected backends.
 
 import { handOver } from "./actions.js";
 import { cluster } from "./cluster.js";
@@ -16,9 +16,9 @@ function handOverButton(group) {
   const voters = (cluster.status?.nodes ?? []).filter(({ up, votes }) => up && votes);
   const able = voters.map(({ id }) => id).filter((id) => id !== group.leader);
   if (group.leader === null || able.length === 0) return null;
-  const name = `Hand group ${group.group} over…`;
+  const name = `Transfer leadership of group ${group.group}…`;
   const attributes = { type: "button", "aria-label": name, onclick: () => handOver(group, able) };
-  return element("button", attributes, "Hand over…");
+  return element("button", attributes, "Transfer…");
 }
 
 /** @type {import("./table.js").Column<Group>[]} */
@@ -38,10 +38,10 @@ const GROUP = [
 /** @type {import("./table.js").Column<Backend>[]} */
 const BACKEND = [
   ["Backend", ({ name }) => name],
-  ["At node", ({ node }) => node, "figure"],
+  ["Node", ({ node }) => node, "figure"],
   ["Open calls", ({ open_calls: calls }) => count(calls), "figure"],
   [
-    "Serves",
+    "Namespaces",
     ({ namespaces }) => element("span", { class: "links" }, ...namespaces.map(namespaceLink)),
     "wide",
   ],
@@ -54,6 +54,6 @@ export const groups = ({ groups: all, backends }) => [
     "Backends",
     backends.length > 0
       ? table("Backends", backends, ({ id }) => id, BACKEND)
-      : note("soft", "None is connected."),
+      : note("soft", "No backend is connected."),
   ),
 ];

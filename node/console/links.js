@@ -1,5 +1,5 @@
 // @ts-check
-// Where things are in this page. An address can be sent to a colleague.
+// Builds and parses the URLs of the console's views, which users can share.
 
 import * as api from "./api.js";
 import { element } from "./dom.js";
@@ -12,7 +12,7 @@ export const address = (view, parameters = {}) => api.address(`#${view}`, parame
 
 /** @typedef {Record<string, string | undefined>} Parameters */
 
-/** The view that the address names, and what it is to show. */
+/** Returns the view and its parameters from the current URL. */
 export function wanted() {
   const [view, text = ""] = location.hash.slice(1).split(/\?(.*)/s);
   /** @type {Parameters} */

@@ -1,5 +1,5 @@
 // @ts-check
-// A room's events as they come. What is shown is bounded, however many there are.
+// The live list of a room's events. It shows a bounded number of lines.
 
 import { element, note, patch } from "./dom.js";
 import { follow } from "./follow.js";
@@ -9,19 +9,19 @@ import { count, shortened, time } from "./words.js";
 const BEFORE = 30;
 const SHOWN = 200;
 const ARGUMENTS_SHOWN = 600;
-// Nobody reads faster than this, and drawing costs.
+// Rendering is expensive, and users cannot read faster than this.
 const DRAW_MS = 250;
 
-/** What became of a socket, behind its name. @type {Record<string, string>} */
+/** The text after a socket's name, by lifecycle event. @type {Record<string, string>} */
 const BECAME = {
   connected: "connected",
   joined: "joined",
   left: "left",
   away: "lost its connection",
-  back: "is back",
+  back: "reconnected",
   disconnected: "was disconnected",
-  expired: "did not come back in time",
-  updated: "has other data",
+  expired: "did not reconnect in time",
+  updated: "changed its data",
 };
 
 /**
@@ -33,7 +33,7 @@ function eventLine(namespace, { offset, event, args, attachments, at }) {
   const binary = attachments.length > 0 ? ` + ${count(attachments.length)} binary` : "";
   const why = {
     href: address("explain", { namespace, offset }),
-    title: "Who got it, and why not?",
+    title: "Explain the delivery of this event",
   };
   return element(
     "li",
@@ -57,7 +57,7 @@ function lifecycleLine(namespace, { kind, socket, identity, reason }) {
 /**
  * @param {string} namespace
  * @param {string} room
- * @param {AbortSignal} signal ends it
+ * @param {AbortSignal} signal stops the stream
  */
 export function live(namespace, room, signal) {
   const lines = element("ol", {
@@ -67,7 +67,7 @@ export function live(namespace, room, signal) {
   });
   const state = element("div", { role: "status" });
   const button = element("button", { type: "button" });
-  // Made into lines only when they are drawn: most of a flood never are.
+  // Lines are created only when they are rendered, because most events of a burst never are.
   /** @type {(() => HTMLElement)[]} */
   let waiting = [];
   /** @type {ReturnType<typeof setTimeout> | null} */
@@ -79,7 +79,7 @@ export function live(namespace, room, signal) {
     drawing = null;
     const [missed, made] = [waiting.length - SHOWN, waiting.slice(-SHOWN)];
     waiting = [];
-    const more = `${count(missed)} more, too fast to be shown`;
+    const more = `${count(missed)} more events arrived too fast to be shown`;
     if (missed > 0) lines.prepend(element("li", { class: "became" }, more));
     lines.prepend(...made.reverse().map((make) => make()));
     while (lines.childElementCount > SHOWN) lines.lastElementChild?.remove();
@@ -99,23 +99,23 @@ export function live(namespace, room, signal) {
     begun(events) {
       lines.replaceChildren();
       events.forEach((event) => follower.event(event));
-      remark("Live from here, with who comes and goes");
+      remark("Live from here, including joins and leaves");
     },
     event: (event) => add(() => eventLine(namespace, event)),
     lifecycle: (record) => add(() => lifecycleLine(namespace, record)),
-    gap: () => remark("Something here is not kept any more"),
+    gap: () => remark("Some events at this point are no longer retained"),
     broken: (why) =>
       patch(state, [
         why === null
           ? element("b", { class: "state good" }, "live")
-          : note("away", `Interrupted: ${why}. Trying again.`),
+          : note("away", `Interrupted: ${why}. Retrying.`),
       ]),
   };
 
-  // A pause stops the stream, too: whoever goes on begins with the last events.
+  // Pausing closes the stream. Resuming starts again with the recent history.
   const run = () => {
     following.abort();
-    button.textContent = paused ? "Go on" : "Pause";
+    button.textContent = paused ? "Resume" : "Pause";
     if (paused) patch(state, [element("b", { class: "state away" }, "paused")]);
     if (paused || document.hidden || signal.aborted) return;
     following = new AbortController();

@@ -1,5 +1,5 @@
 // @ts-check
-// The nodes that store and vote, and the gateways that only serve clients.
+// The tables of cluster members and of gateways, which only serve clients.
 
 import { drain } from "./actions.js";
 import { cluster } from "./cluster.js";
@@ -7,9 +7,9 @@ import { drawn, element, note, section } from "./dom.js";
 import { table } from "./table.js";
 import { bytes, count, known, lasted, milliseconds, percent } from "./words.js";
 
-// From here on a bar warns, as the node itself does.
+// The memory bar warns from this fraction, the same threshold that the node uses.
 const NEARLY_FULL = 0.9;
-// A disk that has so many times what must stay free is roomy.
+// Free disk space below this multiple of the reserve is highlighted.
 const ROOMY = 2;
 
 /**
@@ -37,9 +37,9 @@ function standing({ member, about }) {
     const silence = member.last_contact_ms;
     return state("bad", silence === null ? "down" : `down for ${lasted(silence)}`, member.error);
   }
-  if (about.error) return state("away", "not heard", about.error);
+  if (about.error) return state("away", "no data", about.error);
   if (about.status && !about.status.ready) return state("away", "not ready", about.status.reason);
-  return state("good", "up", member?.votes === false ? "in reserve, without a vote" : null);
+  return state("good", "up", member?.votes === false ? "learner (no vote)" : null);
 }
 
 /** @param {Node} node */
@@ -83,7 +83,7 @@ function processor({ about }) {
   return known(used) ? element("span", {}, percent(used), small("of a core")) : "–";
 }
 
-/** @param {Node} node its longest round trip to a member */
+/** @param {Node} node shows its longest round trip to a member */
 function roundTrip({ id }) {
   const trips = cluster.problems?.round_trips.filter(({ from }) => from === id) ?? [];
   const longest = trips.sort((a, b) => b.ms - a.ms).at(0);
@@ -113,7 +113,7 @@ const FIGURES = [
   ["State", standing, "two"],
   ["Connections", connections, "figure"],
   ["Memory", memory, "figure"],
-  ["Processor", processor, "figure"],
+  ["CPU", processor, "figure"],
   ["Round trip", roundTrip, "figure"],
 ];
 
@@ -131,12 +131,12 @@ const name = (head) => [head, ({ id }) => id, "numbered"];
 /** @param {import("./answers.js").Status} status */
 export function nodes(status) {
   const { nodes: members, gateways } = status;
-  // What the answering node says of itself is newer here.
+  // For the node that serves the page, this status is newer than the polled one.
   const about = (/** @type {number} */ id) => ({
     ...cluster.nodes.get(id),
     ...(id === status.node_id && { status }),
   });
-  // Figures of a node that is down are no figures of now.
+  // The metrics of a node that is down are stale, so omit them.
   const core = members.map((member) => ({
     ...member,
     member,
@@ -149,7 +149,7 @@ export function nodes(status) {
       "Nodes",
       core.length > 0
         ? table("Nodes", core, key, [name("Node"), ...FIGURES, ["Disk", disk], ...PLACE])
-        : note("soft", "Not founded yet: a cluster begins when all its first nodes run."),
+        : note("soft", "The cluster is not bootstrapped yet. Start all of its initial nodes."),
     ),
     edge.length > 0 &&
       section("Gateways", table("Gateways", edge, key, [name("Gateway"), ...FIGURES, ...PLACE])),

@@ -1,5 +1,5 @@
 // @ts-check
-// A list that may be long: one page of it at a time, searched by the server.
+// A paginated list with server-side search.
 
 import { element, note } from "./dom.js";
 import { keep, wake } from "./poll.js";
@@ -20,21 +20,21 @@ const TYPING_MS = 300;
  * @template T
  * @typedef {object} Listing
  * @property {string} name
- * @property {string} [hint] in the search field; without it there is none
+ * @property {string} [hint] the search placeholder; without it there is no search field
  * @property {(query: Query) => Promise<{items: T[], next: string | null, total?: string}>} read
  * @property {(item: T) => string} key
  * @property {import("./table.js").Column<T>[]} columns
- * @property {string} empty what is said when there is nothing
+ * @property {string} empty the text for an empty list
  */
 
 /**
  * @template T
  * @param {Listing<T>} listing
- * @param {AbortSignal} signal ends it
+ * @param {AbortSignal} signal stops refreshing
  */
 export function pages({ name, hint, read, key, columns, empty }, signal) {
   let search = "";
-  // The ends of the pages before this one: the way back.
+  // The cursors of the previous pages, for the Back button.
   /** @type {string[]} */
   let passed = [];
   const place = element("div", {});
@@ -64,7 +64,7 @@ export function pages({ name, hint, read, key, columns, empty }, signal) {
       ),
     );
 
-  const nothing = () => note("soft", search ? `Nothing has “${search}” in it.` : empty);
+  const nothing = () => note("soft", search ? `No results for “${search}”.` : empty);
 
   keep(
     place,

@@ -1,6 +1,6 @@
 // @ts-check
-// One plot: a line for each node over the last hour, and the values under the pointer. With the
-// keyboard it is a slider through time.
+// A plot with one line per node over the last hour. It shows the values under the pointer, and
+// acts as a time slider for keyboard users.
 
 import { drawn, element, patch } from "./dom.js";
 import { count, lasted, time } from "./words.js";
@@ -8,7 +8,7 @@ import { count, lasted, time } from "./words.js";
 const [WIDTH, HEIGHT] = [360, 100];
 // The lines do not touch the edges, where half of their width would be cut off.
 const MARGIN = 3;
-// How far the keys for whole pages go.
+// The number of samples that Page Up and Page Down move.
 const PAGE = 30;
 
 /** @typedef {import("./answers.js").Values} Values */
@@ -16,7 +16,7 @@ const PAGE = 30;
 /**
  * @typedef {object} Line
  * @property {string} name
- * @property {string} colour a class
+ * @property {string} colour a CSS class
  * @property {Values} values one for each time
  * @property {Values} [lower] drawn thin in the same colour
  */
@@ -33,8 +33,8 @@ const PAGE = 30;
  * @property {string} title
  * @property {string} [hint]
  * @property {(value: number | null) => string} write
- * @property {boolean} [binary] it counts bytes
- * @property {(values: number[]) => number} sum what stands for all nodes
+ * @property {boolean} [binary] the values are bytes
+ * @property {(values: number[]) => number} sum aggregates the values of all nodes
  */
 
 /**
@@ -59,7 +59,7 @@ function path(values, top) {
   let drawing = false;
   let text = "";
   values.forEach((value, index) => {
-    // `h0` makes a dot of a value that stands alone.
+    // `h0` draws an isolated value as a dot.
     if (value !== null) {
       const place = `${(index * step).toFixed(1)} ${y(value).toFixed(1)}`;
       text += drawing ? `L${place}` : `M${place}h0`;
@@ -74,7 +74,7 @@ const numbers = (values) => /** @type {number[]} */ (values.filter((value) => va
 
 /**
  * @param {Kind} kind
- * @param {(index: number | null) => void} onPoint the person wants to see this time, in all plots
+ * @param {(index: number | null) => void} onPoint selects this time in all plots
  * @returns {Plot}
  */
 export function plot({ title, hint, write, binary = false, sum }, onPoint) {
@@ -131,7 +131,7 @@ export function plot({ title, hint, write, binary = false, sum }, onPoint) {
     go(goal);
   };
 
-  // A node that was not asked yet for the newest time has its latest value there.
+  // If a node has no sample for the newest time yet, use its previous one.
   const valueOf = (/** @type {Values} */ all) =>
     pointed === null ? (all.at(-1) ?? all.at(-2) ?? null) : all[pointed];
 

@@ -1,5 +1,5 @@
 // @ts-check
-// Which figures are drawn, all over the same hour.
+// The metrics that are plotted, all on the same time axis.
 
 import { cluster } from "./cluster.js";
 import { element } from "./dom.js";
@@ -18,7 +18,7 @@ const KINDS = [
   { title: "Sockets", of: "sockets", write: count, sum: total },
   { title: "Publishes/s", of: "publishes", write: count, sum: total },
   { title: "Deliveries/s", of: "deliveries", write: count, sum: total },
-  { title: "Refusals/s", of: "refusals", write: count, sum: total },
+  { title: "Rejections/s", of: "refusals", write: count, sum: total },
   {
     title: "Commit",
     hint: "p50 / p99",
@@ -38,7 +38,7 @@ export function plots() {
   const place = element("section", {}, element("h2", {}, "Activity"), all);
 
   const draw = () => {
-    // The colour of a node stays when others are not known.
+    // A node keeps its colour even when other nodes have no history.
     const known = [...cluster.nodes].flatMap(([id, { history }], rank) =>
       history ? [{ name: String(id), colour: `line-${rank % COLOURS}`, history }] : [],
     );
@@ -50,7 +50,7 @@ export function plots() {
       { length: Math.round(SHOWN_MS / everyMs) },
       (_, index) => last - index,
     ).reverse();
-    // A young cluster fills the plots all the same.
+    // With less than an hour of data, stretch it over the plot's width.
     const least = Math.round(SHOWN_LEAST_MS / everyMs);
     const first = hour.findIndex((one) =>
       known.some(({ history }) => at(history, "sockets", one) !== null),

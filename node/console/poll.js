@@ -1,19 +1,19 @@
 // @ts-check
-// Asks again and again, gently: one question at a time, none while nobody sees the page.
+// Polls the API with one request at a time, and pauses while the page is hidden.
 
 import { Refusal, access } from "./api.js";
 import { note, patch } from "./dom.js";
 
-// A slow answer means a busy node: it is left alone for so many times as long as it took, within
-// so many times the usual pause.
+// A slow response means a busy node. Pause for REST times the response time, but at most
+// REST_MOST times the usual interval.
 const [REST, REST_MOST] = [4, 3];
-// The longest that a browser's timer can take.
+// The longest delay that a browser timer supports.
 const FOREVER_MS = 2 ** 31 - 1;
 
 const waking = new EventTarget();
 let wakes = 0;
 
-/** Lets everything be asked at once, because something was changed. */
+/** Refreshes all polls immediately, after a change. */
 export function wake() {
   wakes += 1;
   waking.dispatchEvent(new Event("wake"));
@@ -25,7 +25,7 @@ access.addEventListener("token", wake);
 /**
  * @param {number} ms
  * @param {AbortSignal} signal
- * @returns {Promise<void>} after this time; earlier when woken or ended
+ * @returns {Promise<void>} resolves after `ms`, or earlier when woken or aborted
  */
 export function rest(ms, signal) {
   return new Promise((done) => {
@@ -43,13 +43,13 @@ export function rest(ms, signal) {
 
 /**
  * @param {number} everyMs
- * @param {() => Promise<void>} task tells of its failures by itself
- * @param {AbortSignal} signal ends it
+ * @param {() => Promise<void>} task displays its own failures
+ * @param {AbortSignal} signal stops polling
  */
 export async function poll(everyMs, task, signal) {
   while (!signal.aborted) {
     const [began, before] = [performance.now(), wakes];
-    // What is wrong with one answer may be right in the next.
+    // Keep polling after an error, because the next response may be valid.
     if (!document.hidden) await task().catch(reportError);
     const took = performance.now() - began;
     if (signal.aborted) return;
@@ -60,14 +60,14 @@ export async function poll(everyMs, task, signal) {
 }
 
 /**
- * Keeps a part of the page up to date. When it cannot be read, it says why, above what was there.
+ * Keeps a part of the page up to date. After an error, shows the message above the last result.
  *
  * @template T
  * @param {Element} place
  * @param {number} everyMs
  * @param {() => Promise<T>} read
  * @param {(answer: T) => import("./dom.js").Child[]} show
- * @param {AbortSignal} signal ends it
+ * @param {AbortSignal} signal stops polling
  */
 export function keep(place, everyMs, read, show, signal) {
   /** @type {{answer: T} | null} */
@@ -82,7 +82,7 @@ export function keep(place, everyMs, read, show, signal) {
       failure = error;
     }
     if (signal.aborted) return;
-    // That the node is silent stands above everything.
+    // An unreachable node is already reported at the top of the page.
     const why = failure && !failure.silent && note("bad", failure.message);
     patch(place, [why, ...(last ? show(last.answer) : [])]);
   };

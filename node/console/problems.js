@@ -1,5 +1,5 @@
 // @ts-check
-// What is wrong in the cluster, in words, with what helps; or that all is well.
+// The banner that lists the cluster's problems and their remedies.
 
 import { cluster } from "./cluster.js";
 import { byId, element, patch } from "./dom.js";
@@ -9,7 +9,7 @@ const TITLE = "Roomcast console";
 
 /** @typedef {import("./answers.js").Problem} Problem */
 
-/** @returns {Problem[]} what this page itself cannot read; for a token there is a form */
+/** @returns {Problem[]} the page's own read errors; denials show the token form instead */
 function unreadable() {
   const { failure, status, heardAt, problemsFailure } = cluster;
   const problem = (/** @type {string} */ what, /** @type {string} */ help) => [
@@ -17,15 +17,15 @@ function unreadable() {
   ];
   if (failure?.silent) {
     const name = status ? `node ${status.node_id}` : "the node";
-    const past = status ? `What is shown is from ${time(heardAt)}. ` : "";
+    const past = status ? `The data shown is from ${time(heardAt)}. ` : "";
     return problem(
-      `${name}, which serves this page, does not answer`,
-      `${past}The page goes on by itself when the node is back. ` +
-        "Until then, open the console of another node: /console at its API port.",
+      `${name}, which serves this page, does not respond`,
+      `${past}The page resumes automatically when the node is back. ` +
+        "Until then, open the console of another node: /console on its API port.",
     );
   }
   const other = [failure, problemsFailure].find((refusal) => refusal && !refusal.denied);
-  return other ? problem("this node cannot tell what is wrong", other.message) : [];
+  return other ? problem("this node cannot list the cluster's problems", other.message) : [];
 }
 
 /** @param {number[]} nodes */
@@ -89,9 +89,9 @@ export function showProblems() {
   const calm = !all.length && cluster.problems && !cluster.problemsFailure && !cluster.failure;
   document.title = all.length > 0 ? `(${all.length}) ${all[0].what}` : TITLE;
   patch(byId("problems"), [
-    calm && element("p", { class: "calm" }, "All is well"),
+    calm && element("p", { class: "calm" }, "No problems found"),
     all.length > 0 && element("ul", {}, ...all.map(item)),
   ]);
-  // It changes whenever a client comes, and is not read aloud each time.
+  // The summary changes with every connect, so screen readers do not announce it.
   byId("summary").textContent = summary();
 }

@@ -1,5 +1,5 @@
 // @ts-check
-// Namespaces; in one of them its rooms and sockets; in a room its members and what happens there.
+// The Rooms view: namespaces, their rooms and sockets, and each room's members and events.
 
 import { read } from "./api.js";
 import { element, section } from "./dom.js";
@@ -20,11 +20,11 @@ const NAMESPACE = [
   ["Sockets", ({ connected }) => count(connected), "figure"],
   ["Away", ({ away }) => count(away), "figure"],
   ["Rooms", ({ rooms }) => count(rooms), "figure"],
-  ["Events kept", ({ events }) => count(events), "figure"],
-  ["Their size", ({ event_bytes: size }) => bytes(size), "figure"],
+  ["Retained events", ({ events }) => count(events), "figure"],
+  ["Retained size", ({ event_bytes: size }) => bytes(size), "figure"],
   [
     "Group",
-    ({ group, leader }) => `${group}, led by ${leader === null ? "nobody" : `node ${leader}`}`,
+    ({ group, leader }) => `${group}, ${leader === null ? "no leader" : `led by node ${leader}`}`,
   ],
 ];
 
@@ -44,7 +44,7 @@ const namespaces = (signal) =>
       },
       key: ({ name }) => name,
       columns: NAMESPACE,
-      empty: "No client has connected yet. A namespace is here from its first socket on.",
+      empty: "No client has connected yet. A namespace appears when its first socket connects.",
     },
     signal,
   );
@@ -77,7 +77,7 @@ const rooms = (namespace, signal) =>
 
 /**
  * @param {string} namespace
- * @param {string} socket its own room is not named
+ * @param {string} socket its own room is omitted
  * @param {string[]} rooms
  */
 function named(namespace, socket, rooms) {
@@ -106,7 +106,7 @@ const sockets = (namespace, signal) =>
         ["State", ({ connected }) => state(!connected)],
         ["Rooms", ({ id, rooms: all }) => named(namespace, id, all)],
       ],
-      empty: "Nobody is connected to this namespace.",
+      empty: "No socket is connected to this namespace.",
     },
     signal,
   );
@@ -131,13 +131,13 @@ const members = (namespace, room, signal) =>
         ["State", ({ away }) => state(away)],
         ["Since", ({ since }) => time(since)],
       ],
-      empty: "Nobody is in this room.",
+      empty: "This room has no members.",
     },
     signal,
   );
 
-/** @param {import("./dom.js").Child[]} steps the way here, for the way back */
-const way = (...steps) => element("nav", { class: "way", "aria-label": "Where you are" }, ...steps);
+/** @param {import("./dom.js").Child[]} steps the breadcrumb trail */
+const way = (...steps) => element("nav", { class: "way", "aria-label": "Breadcrumb" }, ...steps);
 
 /**
  * @param {Element} place

@@ -1,11 +1,11 @@
 // @ts-check
-// An hour of a node's figures, by the clock: so that those of several nodes lie below each other,
-// and what a node said before it was started anew is not forgotten.
+// An hour of a node's metrics, indexed by wall-clock time. This aligns the samples of different
+// nodes and preserves those from before a node's restart.
 
 /**
  * @typedef {object} History
  * @property {number} everyMs
- * @property {number} last the newest value's place: its Unix time in steps of `everyMs`
+ * @property {number} last the newest value's index: its Unix time in steps of `everyMs`
  * @property {Record<string, import("./answers.js").Values>} values oldest first
  */
 

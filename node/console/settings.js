@@ -1,5 +1,5 @@
 // @ts-check
-// The cluster's settings in force, and nodes whose own configuration says something else.
+// The Settings view: the cluster settings in effect, and nodes whose configuration differs.
 
 import { cluster, watch, watchNodes } from "./cluster.js";
 import { element, note, patch } from "./dom.js";
@@ -8,13 +8,13 @@ import { listed, time } from "./words.js";
 
 /** @typedef {import("./answers.js").Setting & {differs: string[]}} Setting */
 
-/** @returns {Setting[]} those that differ somewhere first */
+/** @returns {Setting[]} settings that differ on any node come first */
 function settings() {
   const nodes = [...cluster.nodes].sort(([a], [b]) => a - b);
   const differing = (/** @type {string} */ key) =>
     nodes.flatMap(([id, { status }]) => {
       const here = status?.settings.find((setting) => setting.key === key)?.here ?? null;
-      return here === null ? [] : [`node ${id} has ${here || "nothing"}`];
+      return here === null ? [] : [`node ${id} has ${here || "no value"}`];
     });
   const all = (cluster.status?.settings ?? []).map((one) => ({
     ...one,
@@ -32,10 +32,10 @@ function changed({ node, since_ms: since }) {
 /** @type {import("./table.js").Column<Setting>[]} */
 const SETTING = [
   ["Setting", ({ key }) => element("code", {}, key), "name"],
-  ["In force", ({ value }) => element("b", {}, value || "–")],
+  ["In effect", ({ value }) => element("b", {}, value || "–")],
   ["Changed", changed],
   [
-    "In a node's own configuration",
+    "Differing node configuration",
     ({ differs }) => differs.length > 0 && element("b", { class: "state away" }, listed(differs)),
     "wide",
   ],
@@ -52,10 +52,10 @@ export function showSettings(place, _parameters, signal) {
   const show = () => {
     const all = settings();
     patch(content, [
-      element("h2", {}, "Settings of the cluster"),
+      element("h2", {}, "Cluster settings"),
       all.length > 0
         ? table("Settings", all, ({ key }) => key, SETTING)
-        : note("soft", "This node has not joined yet."),
+        : note("soft", "This node has not joined the cluster yet."),
     ]);
   };
   watch(show, signal);

@@ -1,23 +1,23 @@
 // @ts-check
-// A table that a phone shows as one card for each row.
+// A table that is shown as one card per row on narrow screens.
 
 import { element } from "./dom.js";
 
 /**
  * @template T
  * @typedef {[head: string, cell: (item: T) => import("./dom.js").Child, kind?: string]} Column
- *   `kind` is a class: "figure" for numbers, "wide" for what needs a line of its own on a phone
+ *   `kind` is a CSS class: "figure" for numbers, "wide" for a cell with its own line on a phone
  */
 
 /**
  * @template T
- * @param {string} name for those who do not see it
+ * @param {string} name the label for screen readers
  * @param {T[]} items
- * @param {(item: T) => string | number} key tells one row from all others
+ * @param {(item: T) => string | number} key identifies a row
  * @param {Column<T>[]} columns the first one names the row
  */
 export function table(name, items, key, columns) {
-  // A card is no table to a browser: the roles say that it still is one.
+  // The card layout removes the table semantics, so explicit ARIA roles restore them.
   const head = columns.map(([title, , kind]) =>
     element("th", { role: "columnheader", scope: "col", class: kind }, title),
   );

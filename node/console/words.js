@@ -1,5 +1,5 @@
 // @ts-check
-// Numbers, sizes and times as people read them.
+// Formats numbers, sizes and times for display.
 
 const UNITS = ["B", "KiB", "MiB", "GiB", "TiB"];
 const STEP = 1024;
@@ -10,10 +10,10 @@ const NOTHING = "–";
 /** @param {unknown} value */
 export const known = (value) => (value ?? null) !== null;
 
-/** @param {Figure} value with no more decimals than people need */
+/** @param {Figure} value formatted with fewer decimals the larger it is */
 export function count(value) {
   if (!known(value)) return NOTHING;
-  // Adding 0 makes 0 of -0.
+  // Adding 0 turns -0 into 0.
   const number = Number(value) + 0;
   const size = Math.abs(number);
   const decimals = size >= 100 ? 0 : size >= 1 ? 1 : 2;
@@ -38,7 +38,7 @@ export const milliseconds = (value) => (!known(value) ? NOTHING : `${count(value
 /** @param {Figure} value */
 export const percent = (value) => (!known(value) ? NOTHING : `${Math.round(Number(value))} %`);
 
-/** @param {number} ms how long something has lasted */
+/** @param {number} ms a duration */
 export function lasted(ms) {
   const seconds = Math.round(ms / 1000);
   if (seconds < 100) return `${seconds} s`;
@@ -46,7 +46,7 @@ export function lasted(ms) {
   return `${Math.round(seconds / 3600)} h`;
 }
 
-/** @param {number} ms Unix time; the day too, if it is another one */
+/** @param {number} ms Unix time; the date is included unless it is today */
 export function time(ms) {
   const [at, now] = [new Date(ms), new Date()];
   const clock = at.toLocaleTimeString("en-GB");

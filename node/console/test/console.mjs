@@ -1,10 +1,10 @@
-// Plays an operator at the console in headless Chromium, and checks what it shows.
+// Drives the console in headless Chromium as an operator would, and checks what it shows.
 //
 //   node console.mjs --bin PATH [--out DIR]
 //
-// It starts `roomcast dev` by itself on free ports, with data of its own, and lets stock clients
-// talk. With --out it writes pictures, at the width of a desk and of a phone, light and dark. It
-// needs what ../../demo needs: `npm ci` there, and Debian's package chromium.
+// Starts `roomcast dev` on free ports with its own data, and connects official Socket.IO clients.
+// With --out it writes screenshots for desktop and phone, light and dark. It has the same
+// requirements as ../../demo: `npm ci` there, and Debian's chromium package.
 
 import { writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -36,7 +36,7 @@ const HOSTILE = "<img src=x onerror=document.title='taken'>";
 const VICTIM = `ada ${HOSTILE}`;
 const LONG = "a-room-with-a-long-name-".repeat(8);
 const NAMESPACE = `/${HOSTILE}`;
-// A killed node is named within this time, and everything else is shown.
+// The console must show a change, such as a killed node, within this time.
 const SHOWN_MS = 10000;
 // A killed node is started again after this time.
 const RESTART_S = 12;
@@ -58,7 +58,7 @@ function claim(words, holds) {
   console.log(`console: ${holds ? "ok    " : "FAILED"}  ${words}`);
 }
 
-// The same, for what becomes true after a while.
+// Like `claim`, but waits for the condition.
 async function soon(words, probe, limitMs = SHOWN_MS) {
   const began = Date.now();
   const holds = await until(words, probe, limitMs).catch(() => false);
@@ -85,7 +85,7 @@ const press = (window, words) =>
 async function checkNumbers(window, clients) {
   const count = clients.length.toLocaleString("en");
   await soon("the page says that all is well", async () =>
-    (await shown(window, "#problems")).includes("All is well"),
+    (await shown(window, "#problems")).includes("No problems found"),
   );
   await soon(
     "it shows round trips between nodes",
@@ -118,7 +118,7 @@ async function checkEvents(window, clients) {
   await clients[0].emitWithAck("publish", HOSTILE, "chat", "four");
   await pause(1000);
   claim("a paused list stands still", !(await shown(window, ".events")).includes("four"));
-  await press(window, "Go on");
+  await press(window, "Resume");
   await soon("then it goes on, and nothing is missing", async () =>
     (await shown(window, ".events")).includes("four"),
   );
@@ -152,7 +152,7 @@ async function checkDisconnect(window, [victim]) {
   await press(window, "Disconnect");
   await soon("the second yes disconnects the client", () => !victim.connected);
   await soon("the outcome is shown", async () =>
-    (await shown(window, "#dialog")).includes("It is disconnected"),
+    (await shown(window, "#dialog")).includes("The socket is disconnected"),
   );
   await press(window, "Close");
 }
@@ -193,7 +193,7 @@ async function checkRootCause(window, clients) {
   } finally {
     for (const pid of pids) process.kill(pid, "SIGCONT");
   }
-  const isWell = async () => (await problems()).includes("All is well");
+  const isWell = async () => (await problems()).includes("No problems found");
   const areBack = () => clients.slice(1).every((one) => one.connected);
   await soon("all is well when the nodes respond again", isWell, BACK_MS);
   await soon("and the clients are back", areBack, BACK_MS);
@@ -223,7 +223,7 @@ async function picture(window, name) {
   writeFileSync(join(options.out, `${name}.png`), await window.shoot());
 }
 
-// Everything at the width of a phone: no page scrolls sideways.
+// Checks that no view scrolls horizontally at the width of a phone.
 async function checkPhone(chromium, url) {
   for (const [size, dark] of [
     [PHONE, false],
