@@ -166,7 +166,7 @@ mod tests {
 
     use super::*;
 
-    /// Each as the reference answered it (4.8.4).
+    /// The expected values were recorded from the Node.js server (4.8.4).
     #[test]
     fn the_coding_is_what_the_client_wants_most() {
         for (accept, coding) in [

@@ -1,4 +1,4 @@
-//! An outbox alone: its limits, its order, and who waits for it.
+//! Tests the outbox in isolation: limits, order and waiting for space.
 
 use super::*;
 use bytes::Bytes;
@@ -55,7 +55,7 @@ fn a_connection_takes_volatile_events_until_it_is_blocked() {
         outbox.try_push(&frame(8)).unwrap();
     }
     assert_eq!(outbox.depth().0, 1 + limits::VOLATILE_BEHIND_MAX);
-    // A GET takes one payload, and what comes later waits for the next.
+    // A GET takes one payload, and later frames wait for the next GET.
     outbox.try_take(&mut Batch::new(), 0);
     outbox.set_carrier(Carrier::Get);
     assert!(!outbox.is_writable());

@@ -1,4 +1,4 @@
-//! What it costs to read what clients send, and to write what they get.
+//! Measures the cost of reading and writing messages.
 
 use std::hint::black_box;
 
@@ -12,13 +12,13 @@ use super::masked;
 use roomcast_core::costs::{OPERATIONS, counted};
 use roomcast_core::limits;
 
-/// The arguments of an event of 150 bytes or so, as chats have them.
+/// The arguments of a typical chat event of about 150 bytes.
 const MESSAGE: &str = concat!(
     r#"["message","lobby",{"from":"ada","text":"It\u2019s not that late \ud83d\ude00, is it?","#,
     r#""tags":["a","b"],"at":1700000000123,"urgent":false}]"#
 );
 
-/// Reads one WebSocket frame after the other, up to the Socket.IO packet.
+/// Decodes WebSocket frames one by one into Socket.IO packets.
 fn read(text: &str) {
     let received = masked(0x81, text.as_bytes()).repeat(OPERATIONS);
     let limits = websocket::Limits {

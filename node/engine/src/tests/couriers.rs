@@ -1,4 +1,4 @@
-//! Writes from outside the session's task, and where that takes over.
+//! Tests batch writers and the hand-back of unfinished writes to the session task.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -15,7 +15,7 @@ use crate::websocket::WebSocketSink;
 use crate::{CloseReason, EngineConfig, Gathering, SessionHandle};
 use roomcast_core::limits;
 
-/// Lets every task do what it can.
+/// Runs all tasks until they are idle.
 async fn settle() {
     sleep(Duration::from_millis(1)).await;
 }
@@ -76,7 +76,7 @@ async fn a_frame_that_a_courier_has_begun_is_finished_before_anything_else() {
         let mut rig = idle_rig().await;
         gather(&rig.session, &["a", &large, "b"]);
         if pings_first {
-            // Its pong is there when the task takes over.
+            // A pong is already queued when the task takes over.
             rig.session.outbox().write_lent().unwrap();
             let pong = crate::Frames::websocket_pong(b"p");
             rig.session.outbox().push_pong(pong);
@@ -139,7 +139,7 @@ async fn a_long_queue_does_not_wait_for_the_end_of_its_gathering() {
     }
 }
 
-/// As TLS does: it takes a frame, and keeps what its connection does not.
+/// Like TLS, this accepts a frame and buffers whatever the connection does not take.
 #[tokio::test(start_paused = true)]
 async fn bytes_that_stay_in_a_connections_buffer_are_left_to_the_task() {
     let (mut client, server) = tokio::io::duplex(4);

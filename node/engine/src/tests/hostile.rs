@@ -1,5 +1,5 @@
-//! Frames that no honest client sends, beyond those of `wire`: floods, trickles, and lengths that
-//! promise what never comes. Each ends with a documented code and leaves nothing behind.
+//! Tests malicious frames beyond those in `wire`: floods, trickles and false lengths. Each must end
+//! with a documented close code and leak nothing.
 
 use tokio::time::{Instant, sleep};
 
@@ -41,7 +41,7 @@ async fn control_frames_are_whole_short_and_masked() {
 
 #[tokio::test(start_paused = true)]
 async fn an_unmasked_frame_is_judged_by_its_header() {
-    // The mask bit is missed before a byte of the payload has come.
+    // The missing mask bit is detected before any payload arrives.
     let mut rig = rig().await;
     rig.send(&[0x82, 127, 0, 0, 0, 0, 0, 1, 0, 0]).await;
     rig.expect_close(1002, "parse error").await;
@@ -79,7 +79,7 @@ async fn fragments_without_content_are_counted() {
 #[tokio::test(start_paused = true)]
 async fn text_is_utf8_as_a_whole() {
     let mut rig = rig().await;
-    // The euro sign, cut between two frames.
+    // The euro sign, split across two frames.
     rig.send(&masked(0x01, b"4\xe2\x82")).await;
     rig.send(&masked(0x80, b"\xac")).await;
     assert_eq!(rig.seen.recv().await, Some(Seen::Text("\u{20ac}".into())));
@@ -102,7 +102,7 @@ async fn a_frame_that_trickles_lives_as_long_as_the_heartbeat_allows() {
     let mut rig = rig().await;
     rig.session.mark_in_namespace();
     let start = Instant::now();
-    // The largest message, promised; a byte of it every five seconds, and never a pong.
+    // Announce the largest message, send one byte every five seconds, and never send a pong.
     rig.send(&masked(0x82, &vec![5; small().max_payload])[..14])
         .await;
     while !rig.session.is_closed() {
@@ -118,14 +118,14 @@ async fn a_frame_that_trickles_lives_as_long_as_the_heartbeat_allows() {
 #[tokio::test(start_paused = true)]
 async fn floods_of_empty_packets_leave_nothing_behind() {
     let mut rig = rig().await;
-    // Pongs that nobody asked for, noops, and pings of WebSocket's own.
+    // Unsolicited pongs, noops and WebSocket pings.
     for _ in 0..5_000 {
         let mut bytes = masked(0x81, b"3");
         bytes.extend(masked(0x81, b"6"));
         bytes.extend(masked(0x89, b"x"));
         bytes.extend(masked(0x8a, b"x"));
         rig.send(&bytes).await;
-        // Read as they come: the answers to pings are as many as fit.
+        // Read the replies as they arrive. The server sends as many pongs as fit.
         let mut pongs = [0; 64];
         let reading = tokio::time::timeout(Duration::ZERO, rig.client.read(&mut pongs));
         reading.await.ok();

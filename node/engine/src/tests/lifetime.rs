@@ -1,4 +1,4 @@
-//! How long a session lives: heartbeats, deadlines, a full outbox, a busy handler.
+//! Tests a session's lifetime: heartbeats, deadlines, a full outbox and a busy handler.
 
 use tokio::time::{Instant, sleep, timeout};
 
@@ -102,14 +102,14 @@ async fn a_blocked_handler_gets_pings_and_is_not_the_clients_fault() {
         b"4out",
         "written while the handler blocks"
     );
-    // The pong lies unread far beyond the ping timeout.
+    // The pong stays unread far beyond the ping timeout.
     sleep(seconds(200)).await;
     assert!(!rig.session.is_closed());
     rig.release.notify_one();
     assert_eq!(rig.seen.recv().await, Some(Seen::Text("block".into())));
     assert_eq!(rig.seen.recv().await, Some(Seen::Arrived(1)));
     answer_ping(&mut rig).await;
-    // A client that is gone while the handler blocks is still found out, once the handler is done.
+    // A client that vanishes while the handler blocks is detected after the handler returns.
     rig.send_text("4block").await;
     assert_eq!(rig.frame().await.1, b"2");
     sleep(seconds(100)).await;

@@ -1,5 +1,4 @@
-//! Sessions over an in-memory connection, byte by byte, with time standing still unless a test
-//! moves it.
+//! Helpers that test sessions with raw bytes over an in-memory connection, with paused time.
 
 mod costs;
 mod couriers;
@@ -29,7 +28,7 @@ use super::{
 };
 use roomcast_core::ids::Entropy;
 
-/// What the upper floor saw.
+/// A call that the handler received.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Seen {
     Text(String),
@@ -38,13 +37,13 @@ pub(super) enum Seen {
     Closed(CloseReason),
 }
 
-/// An upper floor that notes what it sees. `block` waits until released, `fail` ends the session,
-/// `echo…` is sent back, `ask` waits for one more message to the client.
+/// A handler that records its calls. The message `block` waits until released, `fail` closes the
+/// session, `echo…` is sent back, and `ask` waits for one more message to the client.
 struct Upper {
     seen: mpsc::Sender<Seen>,
     release: Arc<Notify>,
     session: SessionHandle,
-    /// Messages to the client after which it waits for none.
+    /// The handler is quiet once this many messages have been pushed to the client.
     owed: u64,
 }
 
@@ -129,12 +128,12 @@ pub(super) fn small() -> EngineConfig {
     config
 }
 
-/// A session whose OPEN packet was read; its client asks for the codes of closes.
+/// Opens a session whose client opts in to close codes, and reads its OPEN packet.
 pub(super) async fn rig() -> Rig {
     opened(rig_with(small(), b"").await).await
 }
 
-/// The same with a client that asks for nothing.
+/// Opens a session whose client does not opt in.
 pub(super) async fn stock_rig() -> Rig {
     opened(rig_of("t=1", small(), b"").await).await
 }
@@ -227,7 +226,8 @@ impl Rig {
         self.expect_end().await;
     }
 
-    /// Leaves and waits for the session's end: one `on_close`, the last call; not in the registry.
+    /// Disconnects and waits for the session to end. Asserts that `on_close` was the last call, was
+    /// made once, and that the session left the registry.
     pub(super) async fn expect_end(self) -> CloseReason {
         let Self {
             client,

@@ -1,4 +1,4 @@
-//! What goes over the wire: the handshake's packet, frames, violations, close codes.
+//! Tests the bytes on the wire: the OPEN packet, frames, protocol violations and close codes.
 
 use tokio::io::AsyncReadExt;
 
@@ -146,14 +146,14 @@ async fn packets_that_mean_nothing_are_passed_over() {
         rig.send_text(packet).await;
     }
     assert_eq!(rig.seen.recv().await, Some(Seen::Text("after".into())));
-    // As far as it goes, and in lines as Java's library writes it.
+    // Base64 is decoded as far as possible, also with the line breaks that Java writes.
     for (text, bytes) in [("b!!!!", &[][..]), ("bAAcO\n", &[0, 7, 14])] {
         rig.send_text(text).await;
         assert_eq!(rig.seen.recv().await, Some(Seen::Binary(bytes.to_vec())));
     }
 }
 
-/// Java's client waits for both sides after a close frame, .NET's for ever.
+/// After a close frame, the Java client waits for both sides, and the .NET client waits forever.
 #[tokio::test(start_paused = true)]
 async fn what_passes_by_itself_ends_without_a_close_frame() {
     let passing = CloseReason::ALL
@@ -173,7 +173,7 @@ async fn what_passes_by_itself_ends_without_a_close_frame() {
         assert_eq!(rest, expected, "{reason:?}");
         assert_eq!(rig.expect_end().await, reason);
     }
-    // What is meant is said.
+    // Deliberate closes still send a close frame.
     let rig = stock_rig().await;
     rig.session.close(CloseReason::ServerClosed);
     rig.expect_close(1000, "").await;

@@ -1,4 +1,4 @@
-//! Compressed answers to polling GETs, against what the reference answers.
+//! Compares compressed polling responses with those of the Node.js server.
 
 use std::io::Read;
 
@@ -14,7 +14,7 @@ fn session(port: &ClientPort, sid: &str) -> SessionHandle {
     port.engine().registry().get(&sid).unwrap()
 }
 
-/// Head and body of a GET that brings `message`.
+/// The head and body of a GET response that carries `message`.
 async fn fetch(port: &ClientPort, sid: &str, message: &str, headers: &str) -> (String, Vec<u8>) {
     let frames = Frames::text(message.to_owned().into());
     session(port, sid).try_push(&frames).unwrap();
@@ -59,7 +59,7 @@ async fn large_answers_are_compressed_as_the_client_likes() {
         ] {
             assert!(head.contains(&line), "{line} in {head}");
         }
-        // Nothing keeps the answer, so nothing has to know what it varies by.
+        // The response is never cached, so it needs no `Vary` header.
         assert!(!head.contains("vary: accept-encoding"), "{head}");
         assert!(body.len() < 100);
         assert_eq!(inflated(&head, &body), large);
@@ -90,7 +90,7 @@ async fn compression_can_be_off_or_begin_elsewhere() {
         };
         let port = port_speaking(http, Arc::new(engine), upper, (10, 10), None);
         let accept = "Accept-Encoding: gzip\r\n";
-        // The answer to the handshake, too.
+        // The handshake response is compressed too.
         let request = format!("GET {POLLING} HTTP/1.1\r\nHost: a\r\n{accept}");
         let opened = head(&mut connect(&port, &request).await).await;
         assert_eq!(opened.contains("content-encoding: gzip\r\n"), compressed);

@@ -1,5 +1,5 @@
-//! Requests that arrive at a node which does not own their session. The way between the nodes is a
-//! call here; that it is one over the network is tested with real nodes.
+//! Tests requests that reach a node that does not own their session. Forwarding is a direct call
+//! here. Cluster tests cover it over the network.
 
 use super::moving::Way;
 use super::polling::{POLLING, answer, begin, begin_get, get, post, reply};
@@ -7,7 +7,7 @@ use super::*;
 use roomcast_engine::moving::RemoteSession;
 use roomcast_engine::{Forwarded, RequestError, Sid};
 
-/// The one other node, while it is there.
+/// The other node, until it is stopped.
 pub(super) struct Other(pub(super) Mutex<Option<Arc<Engine>>>);
 
 impl Other {
@@ -74,8 +74,8 @@ async fn any_node_answers_for_the_owner() {
     assert_eq!(elsewhere.engine().registry().count(), 0);
 }
 
-/// HTTP clients repeat a GET by themselves when its connection ends before the answer has come: the
-/// node between may have died with what the owner had given it.
+/// HTTP clients retry a GET whose connection ends before the response. The forwarding node may have
+/// died with the owner's payload.
 #[tokio::test]
 async fn a_repeated_get_ends_the_session_instead_of_hiding_a_hole() {
     let (owner, elsewhere, _other) = two();
@@ -92,7 +92,7 @@ async fn a_repeated_get_ends_the_session_instead_of_hiding_a_hole() {
         let second = fetch(&owner, stamps[1], "4next").await;
         let expected = match stamps[0] {
             "a1.5" => ("400".into(), UNKNOWN.into()),
-            // The clock of some clients has only seconds.
+            // Some clients use a clock with a resolution of one second.
             _ => ("200".into(), "4next".into()),
         };
         assert_eq!(second, expected, "{stamps:?}");
@@ -111,7 +111,7 @@ async fn the_rules_hold_across_nodes() {
         })
         .await;
     };
-    // Two GETs, one at each.
+    // Two GETs, one on each node.
     let sid = begin(&owner).await;
     let session = owner.engine().registry().sessions().remove(0);
     let first = begin_get(&elsewhere, &sid).await;
@@ -121,7 +121,7 @@ async fn the_rules_hold_across_nodes() {
     assert_eq!(get(&owner, &sid).await, answer(400, ""));
     assert_eq!(reply(first).await.1, "1");
     gone(&sid).await;
-    // A GET that is cut off.
+    // A GET that is aborted.
     let sid = begin(&owner).await;
     let session = owner.engine().registry().sessions().remove(0);
     let waits = begin_get(&elsewhere, &sid).await;

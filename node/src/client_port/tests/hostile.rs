@@ -1,12 +1,12 @@
-//! Requests that no honest client sends. Each ends in a documented status or close, within a
-//! bounded time, and leaves no session and no connection behind.
+//! Tests malicious requests. Each must end with a documented status or close within a bounded time,
+//! and must leak no session or connection.
 
 use super::polling::{POLLING, answer, begin, begin_get, begin_post, get, post, quick, reply};
 use super::*;
 
 const UNKNOWN: &str = r#"{"code":1,"message":"Session ID unknown"}"#;
 
-/// Nothing is left: no session, and every place for one is free again.
+/// Asserts that no session is left and that all session permits are free.
 async fn expect_empty(port: ClientPort) {
     soon(async {
         while port.engine().registry().count() > 0 {
@@ -18,7 +18,7 @@ async fn expect_empty(port: ClientPort) {
     soon(port.stop()).await;
 }
 
-/// What comes until the connection ends, however that is.
+/// Reads until the connection closes or is reset.
 async fn rest_of(mut stream: TcpStream) -> String {
     let mut bytes = Vec::new();
     soon(stream.read_to_end(&mut bytes)).await.ok();
@@ -71,7 +71,7 @@ async fn a_body_that_trickles_ends_with_its_session() {
     let mut bytes = Vec::new();
     tokio::select! {
         () = trickle => {}
-        // An answer can be reset away by bytes that nobody reads.
+        // Unread bytes can cause a TCP reset that destroys the response.
         _ = soon(read.read_to_end(&mut bytes)) => {}
     }
     // One ping interval and one timeout, as for any client that is silent.
@@ -121,7 +121,7 @@ async fn floods_of_headers_are_refused_unread() {
         long,
     ] {
         let answered = answer_to(&port, request.as_bytes()).await;
-        // Unread bytes can reset the answer away; what may not be is a session.
+        // A TCP reset may destroy the response, but no session may be opened.
         let refused = answered.is_empty() || answered.starts_with("HTTP/1.1 431 ");
         assert!(
             refused || answered.starts_with("HTTP/1.1 414 "),
@@ -136,7 +136,7 @@ async fn floods_of_headers_are_refused_unread() {
     expect_empty(port).await;
 }
 
-/// Without these headers a page is told of another trouble than it has.
+/// Without these headers, the browser would report a CORS error instead.
 #[tokio::test]
 async fn a_page_may_read_that_its_cookies_are_too_large() {
     let (port, _) = port();
@@ -201,7 +201,7 @@ async fn bodies_that_are_no_text_or_no_payload_end_their_session() {
         assert_eq!((status, said.as_str()), (200, "ok"), "{body:?}");
         assert_eq!(get(&port, &sid).await, answer(400, UNKNOWN), "{body:?}");
     }
-    // A body whose chunks are none.
+    // A body with invalid chunks.
     let sid = begin(&port).await;
     let chunked = "Transfer-Encoding: chunked\r\n";
     let stream = begin_post(&port, &sid, chunked, "zz\r\n4a\r\n0\r\n\r\n").await;
@@ -224,7 +224,7 @@ async fn a_flood_of_tiny_packets_ends_at_the_outbox() {
     let (port, _) = port();
     let sid = begin(&port).await;
     let session = port.engine().registry().sessions().remove(0);
-    // The application echoes each; nobody fetches them.
+    // The handler echoes each message, but no GET fetches them.
     let body = vec!["4"; 400_000].join("\x1e");
     assert_eq!(post(&port, &sid, &body).await, answer(200, "ok"));
     assert!(session.outbox_depth().0 <= limits::OUTBOX_FRAMES_MAX);

@@ -1,4 +1,4 @@
-//! The client port over real TCP, as bytes.
+//! Helpers that test the client port with raw bytes over TCP.
 
 mod compression;
 mod forward;
@@ -40,11 +40,11 @@ use roomcast_engine::{
 const UPGRADE: &str = "Host: a\r\nConnection: keep-alive, Upgrade\r\nUpgrade: websocket\r\n\
     Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
 
-/// Echoes; counts what closed.
+/// An acceptor that echoes messages and counts closed sessions.
 struct Echo {
     session: SessionHandle,
     closed: Arc<AtomicU32>,
-    /// `None`: it cannot move.
+    /// `None` if sessions cannot move.
     leaves: Option<Arc<Leaves>>,
 }
 
@@ -80,7 +80,7 @@ struct Upper {
     handshakes: Mutex<Vec<Handshake>>,
     closed: Arc<AtomicU32>,
     leaves: Option<Arc<Leaves>>,
-    /// A session that moves here finds no place.
+    /// A session that moves here fails to be established.
     full: bool,
 }
 
@@ -207,7 +207,7 @@ async fn connect(port: &ClientPort, head: &str) -> TcpStream {
     stream
 }
 
-/// The head of the answer.
+/// The head of the response.
 async fn head(stream: &mut TcpStream) -> String {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
@@ -231,7 +231,7 @@ async fn ask(port: &ClientPort, request_line: &str, headers: &str) -> (String, S
     (status, String::from_utf8(body).unwrap(), head)
 }
 
-/// An open session behind its OPEN packet.
+/// An open session whose OPEN packet has been read.
 async fn open(port: &ClientPort) -> TcpStream {
     let request = format!(
         "GET /socket.io/?EIO=4&transport=websocket&roomcast=1&token=a%20b HTTP/1.1\r\n{UPGRADE}"

@@ -1,5 +1,5 @@
-//! Upgrades whose WebSocket lands on another node than the session: it moves there, or its bytes
-//! are carried. The way between the nodes is a call here.
+//! Tests upgrades on a node that does not own the session. The session either moves or is
+//! tunnelled. Calls between the nodes are direct here.
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -16,14 +16,14 @@ use roomcast_engine::moving::{
 const UNKNOWN: &str = r#"{"code":1,"message":"Session ID unknown"}"#;
 const BAD_REQUEST: &str = r#"{"code":3,"message":"Bad request"}"#;
 
-/// What became of sessions that left a node.
+/// The outcomes of sessions that left a node.
 #[derive(Debug, Default)]
 pub(super) struct Leaves {
     taken: AtomicU32,
     lost: AtomicU32,
 }
 
-/// One that is on its way.
+/// A session that is being moved.
 #[derive(Debug)]
 pub(super) struct Leaving {
     leaves: Arc<Leaves>,
@@ -51,7 +51,7 @@ impl Drop for Leaving {
     }
 }
 
-/// The way to the owner of a session.
+/// A direct connection to a session's owner.
 pub(super) struct Way {
     probe: RemoteProbe,
     left: Option<Box<dyn Left>>,
@@ -100,7 +100,7 @@ async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin)
     to.shutdown().await.ok();
 }
 
-/// Two nodes whose sessions can move, and what became of those that did.
+/// Two nodes between which sessions can move, and the outcomes of those moves.
 fn movable(full: bool) -> (ClientPort, ClientPort, Arc<Other>, Arc<Leaves>) {
     let leaves = Arc::new(Leaves::default());
     let upper = |full| Upper {
@@ -147,7 +147,7 @@ async fn a_session_moves_to_where_its_websocket_landed() {
     assert_eq!(soon(session.closed()).await, CloseReason::Moved);
     let moved = elsewhere.engine().registry().sessions().remove(0);
     assert_eq!(moved.sid(), session.sid(), "the client knows it by that");
-    // Late requests are told what they are after any upgrade; nothing needs the old owner any more.
+    // Late requests get the same error as after a local upgrade. The old owner is no longer needed.
     for port in [&owner, &elsewhere] {
         assert_eq!(get(port, &sid).await, answer(400, BAD_REQUEST));
         assert_eq!(post(port, &sid, "4a").await, answer(400, BAD_REQUEST));

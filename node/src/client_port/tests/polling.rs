@@ -1,11 +1,11 @@
-//! Long-polling row by row of the reference's table, as bytes over TCP.
+//! Tests long-polling against the behaviour of the Node.js server, with raw bytes over TCP.
 
 use super::*;
 
 pub(super) const POLLING: &str = "/socket.io/?EIO=4&transport=polling";
 const UNKNOWN: &str = r#"{"code":1,"message":"Session ID unknown"}"#;
 
-/// An answer's status, body and head.
+/// A response's status, body and head.
 pub(super) type Reply = (u16, String, String);
 
 /// Timings of the official suites.
@@ -27,7 +27,7 @@ pub(super) async fn reply(mut stream: TcpStream) -> Reply {
     (status, String::from_utf8(body).unwrap(), head)
 }
 
-/// Opens a session; its sid.
+/// Opens a session and returns its sid.
 pub(super) async fn begin(port: &ClientPort) -> String {
     let request = format!("GET {POLLING}&roomcast=1 HTTP/1.1\r\nHost: a\r\n");
     let (status, body, head) = reply(connect(port, &request).await).await;
@@ -44,7 +44,7 @@ pub(super) async fn begin(port: &ClientPort) -> String {
     before[9..].to_owned()
 }
 
-/// Sends a GET; its answer is read by [`reply`].
+/// Sends a GET. Read its response with [`reply`].
 pub(super) async fn begin_get(port: &ClientPort, sid: &str) -> TcpStream {
     connect(
         port,
@@ -93,7 +93,7 @@ fn closes(port: &ClientPort, reason: CloseReason) -> u64 {
     port.engine().counters().values().closed[reason as usize]
 }
 
-/// Waits until a GET waits at the session.
+/// Waits until the session has a pending GET.
 async fn waiting(port: &ClientPort) {
     soon(async {
         while !port.engine().registry().sessions()[0].is_writable() {
@@ -116,7 +116,7 @@ async fn messages_go_both_ways_in_payloads() {
         get(&port, &sid).await,
         answer(200, "4a\x1e4\u{20ac}\x1ebAQIDBA==")
     );
-    // A GET that came first is answered by what comes.
+    // A pending GET is completed by the next message.
     let waits = begin_get(&port, &sid).await;
     waiting(&port).await;
     assert_eq!(post(&port, &sid, "4late").await, answer(200, "ok"));
@@ -260,7 +260,7 @@ async fn pings_come_alone_and_silence_ends_the_session() {
         assert_eq!(get(&port, &sid).await, answer(200, "2"));
         assert_eq!(post(&port, &sid, "3").await, answer(200, "ok"));
     }
-    // A GET alone is no sign of life, and no GET at all is none either.
+    // Neither a GET nor its absence replaces a PONG.
     assert_eq!(get(&port, &sid).await, answer(200, "2"));
     assert_eq!(get(&port, &sid).await, answer(400, UNKNOWN));
     let sid = begin(&port).await;
@@ -285,7 +285,7 @@ async fn a_close_stands_alone_behind_the_last_events() {
     assert_eq!(port.engine().counters().values().messages_in, 0);
 }
 
-/// The packet `1` is final for Python's client: it is kept for ends that are meant.
+/// The Python client treats packet `1` as final, so only deliberate closes send it.
 #[tokio::test]
 async fn a_drain_is_a_lost_session_to_a_get_that_waits() {
     let (port, _) = port();
@@ -297,7 +297,7 @@ async fn a_drain_is_a_lost_session_to_a_get_that_waits() {
     let (status, body, _) = reply(waits).await;
     assert_eq!((status, body), answer(400, UNKNOWN));
     assert_eq!(soon(session.closed()).await, CloseReason::Draining);
-    // What waited is fetched first, unless its client did not keep up.
+    // Queued messages are fetched first, unless the client was too slow.
     for (reason, first) in [
         (CloseReason::Draining, answer(200, "4last")),
         (CloseReason::SlowConsumer, answer(400, UNKNOWN)),
@@ -312,7 +312,7 @@ async fn a_drain_is_a_lost_session_to_a_get_that_waits() {
     }
 }
 
-/// .NET's client looks at no status.
+/// The .NET client ignores the status.
 #[tokio::test]
 async fn a_client_that_does_not_hear_of_its_sessions_end_is_cut_off() {
     let (port, _) = port();
@@ -329,7 +329,7 @@ async fn a_client_that_does_not_hear_of_its_sessions_end_is_cut_off() {
     assert_eq!(post(&port, &other, "4a").await, answer(200, "ok"));
 }
 
-/// Python's client gives up on more.
+/// The Python client rejects payloads with more packets.
 #[tokio::test]
 async fn a_payload_has_sixteen_packets_at_most() {
     let (port, _) = port();
@@ -356,7 +356,7 @@ async fn a_payload_has_sixteen_packets_at_most() {
     assert_eq!(session.outbox_depth(), (0, 0));
 }
 
-/// Clients stamp their GETs with their clock; Windows' moves every 16 ms.
+/// Some clients use their clock as `t`. On Windows it ticks every 16 ms.
 #[tokio::test]
 async fn a_stamp_that_is_a_clock_may_stand_still() {
     let (port, _) = port();

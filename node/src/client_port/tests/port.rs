@@ -1,4 +1,4 @@
-//! Sessions, refusals, probes and the graceful end of a client port.
+//! Tests sessions, rejections, probes and graceful shutdown of a client port.
 
 use super::*;
 
@@ -9,7 +9,7 @@ async fn a_session_opens_echoes_and_ends_over_tcp() {
         "GET /socket.io/?EIO=4&transport=websocket&t=1&token=a%20b HTTP/1.1\r\n{UPGRADE}\
          User-Agent: test\r\nAuthorization: secret\r\nX-Other: no\r\n"
     );
-    // The first message comes in the same breath as the request.
+    // The first message is sent in the same write as the request.
     let mut stream = TcpStream::connect(port.local_addr()).await.unwrap();
     let mut bytes = format!("{request}\r\n").into_bytes();
     bytes.extend([0x81, 0x83, 0, 0, 0, 0, b'4', b'h', b'i']);
@@ -46,7 +46,7 @@ async fn a_session_opens_echoes_and_ends_over_tcp() {
     assert_eq!(port.engine().registry().count(), 0);
 }
 
-/// The error body of the reference.
+/// The error body of the Node.js server.
 fn refusal(code: u8) -> String {
     let message = match code {
         0 => "Transport unknown",
@@ -198,7 +198,7 @@ async fn a_close_arrives_whole_when_the_client_is_still_sending() {
     bytes.extend([0x82, 0xfe, 0xea, 0x60, 0, 0, 0, 0]);
     bytes.extend(vec![1; 60_000]);
     stream.write_all(&bytes).await.unwrap();
-    // Unread bytes wait in the connection: closing over them would reset it.
+    // The connection has unread bytes, so closing it now would reset it.
     stream.write_all(&bytes[12..]).await.unwrap();
     let session = port.engine().registry().sessions().remove(0);
     session.close(CloseReason::Fenced);
@@ -237,7 +237,7 @@ async fn a_full_node_says_so_and_still_answers_probes() {
     .await;
     open(&port).await;
 
-    // Two connections that say nothing hold both places of plain HTTP.
+    // Two silent connections hold both HTTP connection permits.
     let silent = (
         TcpStream::connect(port.local_addr()).await.unwrap(),
         TcpStream::connect(port.local_addr()).await.unwrap(),
@@ -257,7 +257,7 @@ async fn another_version_of_websocket_is_told_which_one_it_is() {
     assert!(head.contains("sec-websocket-version: 13\r\n"), "{head}");
 }
 
-/// Balancers keep a connection for a minute and then use it again.
+/// Load balancers reuse a connection after a minute.
 #[tokio::test]
 async fn an_idle_connection_lives_longer_than_a_slow_head() {
     let (port, _) = port();
@@ -282,8 +282,8 @@ async fn half_a_request_is_not_waited_for_for_ever() {
     stream.write_all(b"GET /healthz HT").await.unwrap();
     let started = tokio::time::Instant::now();
     let mut rest = Vec::new();
-    // Answered or not, the connection ends when the time for a head is over, which here passes in
-    // no time.
+    // With or without a response, the connection ends at the request head timeout, which paused
+    // time reaches immediately.
     stream.read_to_end(&mut rest).await.ok();
     let waited = started.elapsed();
     let deadline = limits::HEADER_READ_TIMEOUT;

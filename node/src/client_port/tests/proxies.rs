@@ -1,4 +1,4 @@
-//! What proxies say of clients, before the first request and in it, as bytes.
+//! Tests client addresses from PROXY headers and forwarding headers, with raw bytes.
 
 use super::*;
 use crate::config::TrustedProxies;
@@ -29,13 +29,13 @@ fn port_trusting(proxies: &str, tls: Option<TlsPort>) -> (ClientPort, Arc<Upper>
     (port, upper)
 }
 
-/// Sends this at once and answers with everything that comes until the end; at most the first line
-/// counts.
+/// Sends the bytes in one write and returns everything received until the connection ends. Only the
+/// first line matters.
 async fn answer(port: &ClientPort, bytes: &[u8]) -> String {
     let mut stream = TcpStream::connect(port.local_addr()).await.unwrap();
     stream.write_all(bytes).await.unwrap();
     let mut answer = Vec::new();
-    // An end by a reset is an end.
+    // A reset counts as the end of the stream.
     soon(stream.read_to_end(&mut answer)).await.ok();
     let text = String::from_utf8_lossy(&answer);
     text.lines().next().unwrap_or_default().to_owned()
@@ -54,7 +54,7 @@ async fn a_trusted_proxys_header_tells_who_the_client_is() {
     for (header, request, remote) in [
         (FROM_IPV4, &request, "1.2.3.4:4660"),
         (FROM_IPV6, &request, "[2001:db8::7]:4660"),
-        // Who came to the proxy is no proxy itself, and may write what it likes.
+        // The proxy's client is not trusted, so its own headers are ignored.
         (FROM_IPV4, &forwarded, "1.2.3.4:4660"),
         (LOCAL, &forwarded, "6.6.6.6:0"),
     ] {
@@ -93,7 +93,7 @@ async fn a_header_that_comes_in_parts_is_one() {
     }
     assert!(head(&mut stream).await.starts_with("HTTP/1.1 200 OK"));
     assert_eq!(last_remote(&upper), "1.2.3.4:4660");
-    // Cut within the signature: an end, and no request.
+    // Truncated within the signature: the connection ends without a request.
     let mut cut = TcpStream::connect(port.local_addr()).await.unwrap();
     cut.write_all(&SIGNATURE[..5]).await.unwrap();
     cut.shutdown().await.unwrap();

@@ -1,5 +1,5 @@
-//! Path, cookie, pages of other origins, and the client bundle, against what the reference answers
-//! (socket.io 4.8.4).
+//! Compares path, cookie, CORS and client bundle handling with the Node.js server (socket.io
+//! 4.8.4).
 
 use std::path::Path;
 
@@ -114,7 +114,7 @@ fn from_origin(cors: Cors, max_age_s: Option<u64>) -> ClientPort {
     })
 }
 
-/// What of an answer is about other origins, sorted.
+/// The CORS headers of a response, sorted.
 fn said(head: &str) -> Vec<&str> {
     let about = |line: &&str| line.starts_with("access-control-") || line.starts_with("vary: ");
     let mut lines: Vec<&str> = head.lines().filter(about).collect();
@@ -220,7 +220,7 @@ async fn the_client_bundle_is_served_by_its_fixed_names() {
         bundle: Some(bundle(dir.path())),
         ..HttpSettings::standard()
     });
-    // What is served was read at the start.
+    // The files were read at startup.
     std::fs::write(dir.path().join("socket.io.js"), "changed").unwrap();
     for name in CLIENT_BUNDLE_FILES {
         let line = format!("GET /socket.io/{name}?v=1");

@@ -1,11 +1,11 @@
-//! The table of Engine.IO's HTTP answers as literal bytes: what is sent, and all of what comes back
-//! but its date. Rows that need two requests at once are in `polling` and `upgrade`.
+//! Tests Engine.IO's HTTP responses as literal bytes, except for `Date`. Cases that need two
+//! concurrent requests are in `polling` and `upgrade`.
 
 use super::polling::begin;
 use super::settings::{at_path, port_with_http};
 use super::*;
 
-/// All of an answer, its date left out and sids named.
+/// A whole response, without its date and with names in place of sids.
 async fn whole(port: &ClientPort, request: &str, sid: &str) -> String {
     let mut stream = TcpStream::connect(port.local_addr()).await.unwrap();
     let request = request.replace("SID", sid).replace('\n', "\r\n");
@@ -29,7 +29,7 @@ async fn expect_rows(port: &ClientPort, sid: &str, rows: &[(&str, &str)]) {
     }
 }
 
-/// The answer of the reference's six refusals.
+/// The response for one of the Node.js server's six error codes.
 fn refused(status: &str, body: &str) -> String {
     format!(
         "HTTP/1.1 {status}\ncontent-type: application/json\ncache-control: no-store\n\
@@ -77,7 +77,7 @@ const REFUSED: &[(usize, &str)] = &[
     (0, "GET /socket.io/?EIO=4&transport=webtransport"),
     (0, "GET /socket.io/"),
     (0, "POST /socket.io/?EIO=4&transport=tcp&sid=SID"),
-    // Nothing else is looked at before.
+    // This is checked before anything else.
     (0, "POST /socket.io/?EIO=3&transport=tcp&sid=unknown"),
     (1, "GET /socket.io/?EIO=4&transport=polling&sid=unknown"),
     (1, "POST /socket.io/?EIO=4&transport=polling&sid=unknown"),
@@ -183,7 +183,7 @@ async fn requests_of_a_session_have_literal_answers() {
                 "HTTP/1.1 200 OK\ncontent-type: text/plain; charset=UTF-8\n\
                  cache-control: no-store\ncontent-length: 11\n\n4a\x1e4b\x1ebAQI=",
             ),
-            // The version was judged at the handshake; the path may go on behind its slash.
+            // The version is checked only in the handshake. The path may continue after its slash.
             (
                 "POST /socket.io/more?transport=polling&sid=SID HTTP/1.1\nHost: a\n\
                  Content-Length: 2\n\n4c",
@@ -266,7 +266,7 @@ async fn preflight_requests_have_a_literal_answer() {
     );
 }
 
-/// The reference's `connectTimeout`: nobody waits for a client that joins nothing.
+/// Socket.IO's `connectTimeout` closes a client that connects to no namespace.
 #[tokio::test]
 async fn a_session_on_polling_that_joins_nothing_ends() {
     steady_clock();

@@ -1,4 +1,4 @@
-//! From polling to WebSocket: the probe, the order of packets, and what failure leaves behind.
+//! Tests the upgrade from polling to WebSocket: the probe, packet order and failures.
 
 use super::polling::{POLLING, answer, begin, begin_get, get, post, reply};
 use super::*;
@@ -56,7 +56,7 @@ async fn a_get_beside_the_confirmation_comes_too_late() {
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
     let mut stream = websocket(&port, &sid).await;
-    // Two frames in one write: no client has a GET waiting then.
+    // Two frames in one write. A client that does this has no pending GET.
     let probe = b"\x81\x86\0\0\0\x002probe\x81\x81\0\0\0\x005";
     stream.write_all(probe).await.unwrap();
     let (status, body, _) = reply(late).await;
@@ -104,7 +104,7 @@ async fn an_upgrade_releases_the_get_and_moves_the_session() {
 async fn what_fails_to_upgrade_stays_on_polling() {
     let (port, _) = port();
     let sid = begin(&port).await;
-    // Each with its own first word or none.
+    // Each WebSocket sends a different first packet, or none.
     for word in ["4hello", "2", "2other", "1"] {
         let mut stream = websocket(&port, &sid).await;
         say(&mut stream, word).await;
@@ -121,7 +121,7 @@ async fn what_fails_to_upgrade_stays_on_polling() {
     assert_eq!(hear(&mut stream).await, "4b");
 }
 
-/// As the clients of .NET and PHP begin.
+/// The .NET and PHP clients skip the probe.
 #[tokio::test]
 async fn an_upgrade_may_begin_with_its_confirmation() {
     let (port, _) = port();
@@ -155,7 +155,7 @@ async fn an_abandoned_upgrade_is_given_up() {
     let sid = begin(&port).await;
     let started = tokio::time::Instant::now();
     let mut stream = probed(&port, &sid).await;
-    // Only the deadline can end this wait: with time standing still it passes in no time.
+    // Only the deadline can end this wait, and paused time reaches it immediately.
     tokio::time::pause();
     let mut rest = Vec::new();
     stream.read_to_end(&mut rest).await.unwrap();
@@ -204,7 +204,7 @@ async fn a_websocket_for_no_session_is_refused() {
     assert_eq!(post(&port, &sid, "4a").await, answer(200, "ok"));
 }
 
-/// Both sides send all the while; the client does what the stock one does.
+/// Both sides send continuously, and the client behaves like the official one.
 #[tokio::test]
 async fn packets_keep_their_order_across_the_upgrade() {
     const COUNT: u32 = 2000;
@@ -229,7 +229,7 @@ async fn packets_keep_their_order_across_the_upgrade() {
         let mut heard = Vec::new();
         let mut sent = 0;
         let mut probing = None;
-        // Polls a while, probes, polls on until it is released with nothing, then confirms.
+        // Poll for a while, probe, keep polling until a GET is released with a NOOP, then confirm.
         let mut stream = loop {
             post(&port, &sid, &format!("4c{sent}\x1e4c{}", sent + 1)).await;
             sent += 2;
