@@ -186,7 +186,7 @@ mod tests {
         assert_eq!(Description::read(right.to_hello()).unwrap().name, "n");
         for (names, words) in [
             (&[][..], "0 namespaces"),
-            (&["chat"][..], "begins with no slash"),
+            (&["chat"][..], "does not start with a slash"),
         ] {
             let wrong = Description::read(hello(names)).unwrap_err();
             assert!(wrong.contains(words), "{wrong}");

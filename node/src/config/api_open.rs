@@ -1,27 +1,27 @@
-//! What the API port tells everybody who reaches it.
+//! The `api-open` setting: the API endpoints that need no token.
 
 use super::pairs;
 use super::reader::{Reader, Wrong};
 
-/// What needs no token although there are some.
+/// The API endpoints that stay open without a token when API tokens are configured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ApiOpen {
-    /// `/v1/status`: addresses of nodes, names of backends, settings.
+    /// `/v1/status`, which shows node addresses, backend names and settings.
     pub status: bool,
     /// `/metrics`.
     pub metrics: bool,
-    /// `/v1/openapi.json`, which is the same at every node of a version.
+    /// `/v1/openapi.json`, which is identical on all nodes of a version.
     pub openapi: bool,
 }
 
 impl ApiOpen {
-    /// What is open unless the operator closes it.
+    /// The default: all three endpoints are open.
     pub const ALL: Self = Self {
         status: true,
         metrics: true,
         openapi: true,
     };
-    /// Everything wants a token.
+    /// Every endpoint requires a token.
     pub const NONE: Self = Self {
         status: false,
         metrics: false,
@@ -31,8 +31,9 @@ impl ApiOpen {
     pub(super) fn read(reader: &mut Reader) -> Self {
         let open = reader.value("api-open", Self::parse);
         if open != Self::ALL && reader.origin("api-token-file").is_none() {
-            let wrong = "leaves something closed that no token opens".to_owned();
-            let right = "give api-token-file as well".to_owned();
+            let wrong =
+                "closes endpoints, but there are no API tokens to access them with".to_owned();
+            let right = "api-token-file as well".to_owned();
             reader.refuse("api-open", (wrong, right));
         }
         open
@@ -43,13 +44,13 @@ impl ApiOpen {
         if text == "none" {
             return Ok(open);
         }
-        let right = || "none, or some of status, metrics and openapi".to_owned();
+        let right = || "none, or a list of status, metrics and openapi".to_owned();
         for word in pairs::items(text) {
             match word {
                 "status" => open.status = true,
                 "metrics" => open.metrics = true,
                 "openapi" => open.openapi = true,
-                _ => return Err((format!("has `{word}`, which is no choice"), right())),
+                _ => return Err((format!("has `{word}`, which is not a valid value"), right())),
             }
         }
         match open {

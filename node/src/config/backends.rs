@@ -1,4 +1,4 @@
-//! What becomes of the clients of a namespace while no backend serves it, as typed values.
+//! Backend settings: timeouts, and the fallback for a namespace that has no backend connected.
 
 use std::time::Duration;
 
@@ -6,14 +6,15 @@ use super::pairs;
 use super::reader::{Reader, Wrong};
 use roomcast_core::limits;
 
-const POLICIES_FORM: &str =
-    "NAMESPACE=POLICY, comma between them, for example /chat=wait,/game-*=refuse,/lab=builtin";
+const POLICIES_FORM: &str = "NAMESPACE=POLICY pairs separated by commas, for example \
+     /chat=wait,/game-*=refuse,/lab=builtin";
 
-/// A namespace's name, or a pattern: `*` stands for any characters.
+/// A namespace name, or a pattern in which `*` matches any characters.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct NamespacePattern(String);
 
-/// How well a pattern fits a name: a name wins over patterns, of patterns the longest one.
+/// How specific a match is. An exact name ranks above patterns, and a longer pattern above a
+/// shorter one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Fit {
     is_name: bool,
@@ -21,29 +22,31 @@ pub struct Fit {
 }
 
 impl NamespacePattern {
+    /// Parses a name or a pattern.
+    ///
     /// # Errors
-    /// Without its leading slash (a pattern may begin with `*`), too long, or with characters that
-    /// no namespace has.
+    /// The text starts with neither `/` nor `*`, is too long, or has characters that are not
+    /// allowed in a namespace.
     pub fn parse(text: &str) -> Result<Self, &'static str> {
         if !text.starts_with(['/', '*']) {
-            return Err("begins with no slash");
+            return Err("does not start with a slash");
         }
         if text.len() > limits::NAMESPACE_NAME_BYTES_MAX {
             return Err("is too long");
         }
         if text.contains([',', '?']) || text.contains(char::is_control) {
-            return Err("has characters that no namespace has");
+            return Err("contains a comma, a question mark or a control character");
         }
         Ok(Self(text.to_owned()))
     }
 
-    /// As it was written.
+    /// The pattern as it was written.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// How well it fits a name, if it does.
+    /// Returns the rank of the match if the pattern matches `name`.
     #[must_use]
     pub fn fit(&self, name: &str) -> Option<Fit> {
         let fits = match self.is_name() {
@@ -53,7 +56,7 @@ impl NamespacePattern {
         fits.then(|| self.closeness())
     }
 
-    /// How well it fits each name that it fits.
+    /// The rank of this pattern, which is the same for every name that it matches.
     #[must_use]
     pub fn closeness(&self) -> Fit {
         Fit {
@@ -67,8 +70,8 @@ impl NamespacePattern {
     }
 }
 
-/// Each part between stars is looked for where the one before ended: the first place is as good as
-/// any later one.
+/// Matches a pattern with `*` wildcards. The earliest occurrence of each literal part is as good as
+/// any later one, so no backtracking is needed.
 fn matches(pattern: &str, name: &str) -> bool {
     let (first, rest) = pattern.split_once('*').unwrap_or((pattern, ""));
     let Some(mut name) = name.strip_prefix(first) else {
@@ -84,21 +87,22 @@ fn matches(pattern: &str, name: &str) -> bool {
     name.ends_with(last)
 }
 
-/// What becomes of the clients of a namespace while no backend serves it.
+/// The fallback for a namespace's clients while no backend serves it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Policy {
-    /// They wait, within a bound; then a connect is put off and an event is `unavailable`.
+    /// Clients wait for a limited time. After that, a connect is deferred and an event fails with
+    /// `unavailable`.
     Wait,
-    /// A connect is rejected, an event is `unavailable`.
+    /// A connect is rejected, and an event fails with `unavailable`.
     Refuse,
-    /// The built-in handler serves them.
+    /// The built-in handler serves the clients.
     Builtin,
 }
 
-/// Programs that serve namespaces over a stream, as this node treats them and their clients.
+/// How this node treats backends, which serve namespaces over a gRPC stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BackendConfig {
-    /// Policies that somebody gave, in the order in which they were.
+    /// The configured fallbacks, in the order given.
     pub policies: Vec<(NamespacePattern, Policy)>,
     /// How long clients wait for a backend.
     pub wait: Duration,
@@ -117,7 +121,7 @@ impl BackendConfig {
         }
     }
 
-    /// The policy that somebody gave for a namespace: that of the pattern that fits best.
+    /// Returns the configured fallback of the most specific pattern that matches `namespace`.
     #[must_use]
     pub fn policy(&self, namespace: &str) -> Option<Policy> {
         let fitting = self.policies.iter().filter_map(|(pattern, policy)| {
@@ -140,10 +144,10 @@ fn policies(text: &str) -> Result<Vec<(NamespacePattern, Policy)>, Wrong> {
             "wait" => Policy::Wait,
             "refuse" => Policy::Refuse,
             "builtin" => Policy::Builtin,
-            _ => return Err(refuse(format!("has `{word}`, which is no policy"))),
+            _ => return Err(refuse(format!("has `{word}`, which is not a valid policy"))),
         };
         if policies.iter().any(|(known, _)| *known == pattern) {
-            return Err(refuse(format!("names `{name}` twice")));
+            return Err(refuse(format!("lists `{name}` twice")));
         }
         policies.push((pattern, policy));
     }

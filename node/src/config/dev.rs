@@ -1,5 +1,5 @@
-//! What `roomcast dev` runs with. The keys of `[cluster]` and `[engine]` are checked here and
-//! handed to the nodes as they were written.
+//! The configuration of `roomcast dev`. The `[cluster]` and `[engine]` keys are validated here and
+//! passed to the nodes unchanged.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,12 +15,12 @@ use super::sections::{ClusterSettings, EngineConfig};
 use super::serve::{Mode, mode};
 use super::sources::Sources;
 
-/// Where a development cluster keeps its data unless told otherwise.
+/// The default data directory.
 const DATA_DIR: &str = "roomcast-data/dev";
-/// Ports from the balancer's to the last node's peer port.
+/// The offset of the peer ports from the load balancer's port.
 const PORT_SPAN: u32 = 2_000;
 
-/// Keys of a node that are handed on beside those of whole sections.
+/// Top-level keys that are passed to the nodes, in addition to `[cluster]` and `[engine]`.
 const PASSED: [&str; 6] = [
     "groups",
     "api-token-file",
@@ -30,30 +30,31 @@ const PASSED: [&str; 6] = [
     "admin-ui",
 ];
 
-/// The checked configuration of a development cluster.
+/// The validated configuration of a development cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DevConfig {
-    /// How many nodes.
+    /// The number of nodes.
     pub node_count: u16,
-    /// The balancer's port; node i has it plus i, plus 1000 + i, plus 2000 + i.
+    /// The load balancer's port. Node i has the client port `port + i`, the API port `port + 1000 +
+    /// i` and the peer port `port + 2000 + i`.
     pub port: u16,
     /// Parent of the nodes' data directories.
     pub data_dir: PathBuf,
-    /// Where the demo page's npm packages are.
+    /// The directory with the demo page's npm packages.
     pub page_dir: Option<PathBuf>,
-    /// Whether its nodes are in production mode: the demo page then logs in.
+    /// The mode of the nodes. In production mode the demo page logs in to get a token.
     pub mode: Mode,
-    /// How long after its death a node is started again; `None`: not at all.
+    /// The delay before a node that exited is restarted. `None` disables restarts.
     pub restart: Option<Duration>,
     /// Flags for every node, as (flag without dashes, text).
     pub passed: Vec<(&'static str, String)>,
 }
 
 impl DevConfig {
-    /// Checks everything. Opens nothing.
+    /// Validates the configuration without opening any port or data directory.
     ///
     /// # Errors
-    /// All refusals at once.
+    /// Returns all configuration errors at once.
     pub fn check(sources: Sources) -> Result<Self, ConfigErrors> {
         Reader::check(sources, Self::read)
     }
@@ -63,7 +64,7 @@ impl DevConfig {
         let last_port = u32::from(u16::MAX) - PORT_SPAN - node_count;
         let port = reader.small("port", 1..=last_port);
         let data_dir = reader.optional("data-dir", future_directory);
-        // Only to refuse here what every node would refuse.
+        // Read only to report errors here that every node would report.
         reader.small("groups", 1..=256);
         let cluster = ClusterSettings::read(reader);
         EngineConfig::read(reader, cluster.event_bytes_max);
@@ -71,8 +72,8 @@ impl DevConfig {
         ApiOpen::read(reader);
         ObservingConfig::read(reader);
         Self {
-            node_count: u16::try_from(node_count).expect("at most 9"),
-            port: u16::try_from(port).expect("below 65536"),
+            node_count: u16::try_from(node_count).expect("the node count is at most 9"),
+            port: u16::try_from(port).expect("the port was checked to be below 65536"),
             data_dir: data_dir.unwrap_or_else(|| PathBuf::from(DATA_DIR)),
             page_dir: reader.directory("page-dir"),
             mode: own_mode(reader),
@@ -82,7 +83,7 @@ impl DevConfig {
     }
 }
 
-/// Without a word it is for development, unlike a node.
+/// Reads `mode`. Unlike `serve`, `dev` defaults to development mode.
 fn own_mode(reader: &mut Reader) -> Mode {
     match reader.given_text("mode") {
         Some(_) => reader.value("mode", mode),
@@ -90,7 +91,7 @@ fn own_mode(reader: &mut Reader) -> Mode {
     }
 }
 
-/// True for keys that `dev` takes and hands on to its nodes.
+/// Whether `dev` accepts this key and passes it to its nodes.
 pub(crate) fn is_passed(flag: &str) -> bool {
     let in_section = |key: &&super::keys::Key| {
         key.flag == flag && matches!(key.section, Section::Cluster | Section::Engine)
@@ -113,7 +114,7 @@ fn restart(text: &str) -> Result<Option<Duration>, Wrong> {
     match parse::duration(text).filter(|pause| *pause <= hour) {
         Some(pause) => Ok(Some(pause)),
         None => Err((
-            format!("`{text}` is no pause"),
+            format!("`{text}` is not a valid restart delay"),
             "off, or 0s to 1h".to_owned(),
         )),
     }

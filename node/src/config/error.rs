@@ -1,14 +1,14 @@
-//! Refusals of a configuration: every one names the key, what was wrong, what would be right.
+//! Configuration errors. Each names the key, the problem and the expected value.
 
 use std::fmt;
 use std::path::PathBuf;
 
 use super::keys::Key;
 
-/// Where a value came from; later ones win.
+/// The source of a value. Later variants take precedence.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Origin {
-    /// Nobody gave it.
+    /// The key's default.
     Default,
     /// The TOML file.
     File(PathBuf),
@@ -29,28 +29,28 @@ impl fmt::Display for Origin {
     }
 }
 
-/// One refusal.
+/// One configuration error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigError {
     /// Full name of the key, for example `cluster.retention`.
     pub key: String,
-    /// Where the refused value came from; `None` when nobody gave one.
+    /// The source of the invalid value, or `None` if the key is missing.
     pub origin: Option<Origin>,
-    /// What was wrong.
+    /// The problem, as the end of a sentence that starts with the key.
     pub wrong: String,
-    /// What would be right.
+    /// The expected value.
     pub right: String,
 }
 
 impl ConfigError {
-    /// A required key that nobody gave.
+    /// The error for a missing required key.
     pub(crate) fn missing(key: &Key, example: &str) -> Self {
         Self {
             key: key.path(),
             origin: None,
             wrong: "is missing".to_owned(),
             right: format!(
-                "give --{} {example}, {} or {} in the file",
+                "--{} {example}, the variable {} or {} in the configuration file",
                 key.flag,
                 key.variable(),
                 key.path()
@@ -65,11 +65,11 @@ impl fmt::Display for ConfigError {
         if let Some(origin) = &self.origin {
             write!(f, " ({origin})")?;
         }
-        write!(f, " {}; right would be: {}", self.wrong, self.right)
+        write!(f, " {}; expected: {}", self.wrong, self.right)
     }
 }
 
-/// All refusals of a configuration, in the order of the keys.
+/// All errors of a configuration, in the order of the key table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigErrors(pub Vec<ConfigError>);
 
@@ -78,7 +78,7 @@ impl fmt::Display for ConfigErrors {
         let plural = if self.0.len() == 1 { "" } else { "s" };
         write!(
             f,
-            "configuration refused, {} error{plural}; nothing was opened",
+            "invalid configuration ({} error{plural}); nothing was started or changed",
             self.0.len()
         )?;
         for error in &self.0 {

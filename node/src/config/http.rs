@@ -1,4 +1,4 @@
-//! How this node's client port speaks HTTP, as typed values.
+//! HTTP settings of the client port.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::reader::{Reader, Wrong, duration};
 use super::{pairs, parse};
 
-/// The browser's files of the official client, in the directory `dist` of its npm package; the
-/// reference serves the same.
+/// The browser bundles in the `dist` directory of the npm package `socket.io-client`. The Node.js
+/// Socket.IO server serves the same files.
 pub const CLIENT_BUNDLE_FILES: [&str; 8] = [
     "socket.io.js",
     "socket.io.js.map",
@@ -19,42 +19,42 @@ pub const CLIENT_BUNDLE_FILES: [&str; 8] = [
     "socket.io.msgpack.min.js.map",
 ];
 
-/// Largest threshold of compression; no payload is as large.
+/// The highest allowed compression threshold. No payload is this large.
 const COMPRESSION_BYTES_MIN_MAX: u64 = 1 << 30;
-/// Below, clients on polling would open a connection for each request.
+/// With a shorter timeout, polling clients would open a connection for each request.
 const IDLE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// What of HTTP an operator decides.
+/// HTTP settings of the client port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HttpConfig {
-    /// What the path of an Engine.IO request begins with; ends with a slash unless `path-slash` is
-    /// optional.
+    /// The path prefix of Engine.IO requests. It ends with a slash unless `path-slash` is
+    /// `optional`.
     pub path: String,
-    /// Pages that may talk to it; `None`: what the mode says.
+    /// The allowed CORS origins. With `None`, the mode decides.
     pub cors_origins: Option<CorsOrigins>,
-    /// How long a browser may keep the answer to a preflight request; `None`: not said.
+    /// How long a browser may cache a preflight response. `None` omits the header.
     pub cors_max_age: Option<Duration>,
-    /// Name of a cookie with the session's id on the answer to a polling handshake.
+    /// The name of a cookie that carries the session ID in the polling handshake response.
     pub cookie: Option<String>,
-    /// Bytes from which answers to polling GETs are compressed; `None`: never.
+    /// The size from which responses to polling GETs are compressed. `None` disables compression.
     pub compression_bytes_min: Option<usize>,
-    /// Where the official client's files are; `None`: they are not served.
+    /// The directory of the browser bundles. With `None`, they are not served.
     pub client_bundle_dir: Option<PathBuf>,
-    /// Time for which a connection is kept at least between two requests.
+    /// The minimum time for which an idle connection is kept open between requests.
     pub idle_timeout: Duration,
-    /// All clients get offsets unless they decline, whatever their handshakes tell.
+    /// Whether every client gets offsets unless it opts out, whichever library it uses.
     pub offsets_to_all: bool,
 }
 
-/// Pages of other origins that may talk to the client port.
+/// The origins that may make cross-origin requests to the client port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CorsOrigins {
-    /// None.
+    /// No origin.
     Off,
-    /// All, without credentials.
+    /// Any origin, without credentials.
     Any,
-    /// These, with credentials; each as browsers write it.
+    /// The listed origins, with credentials. Each is written as browsers send it.
     Listed(Vec<String>),
 }
 
@@ -74,23 +74,23 @@ impl HttpConfig {
     }
 }
 
-/// Without its last slash, as in the reference.
+/// Parses `path` and removes its trailing slash, as the Node.js Socket.IO server does.
 fn path(text: &str) -> Result<String, Wrong> {
     let fits = |b: u8| b.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:@".contains(&b);
     if text.starts_with('/') && text.bytes().all(fits) {
         return Ok(text.strip_suffix('/').unwrap_or(text).to_owned());
     }
-    let right = "a path that begins with a slash, for example /socket.io/";
-    Err((format!("`{text}` is no path"), right.to_owned()))
+    let right = "a path that starts with a slash, for example /socket.io/";
+    Err((format!("`{text}` is not a valid path"), right.to_owned()))
 }
 
-/// What is added to the path.
+/// Parses `path-slash` into the suffix that is appended to the path.
 fn slash(text: &str) -> Result<&'static str, Wrong> {
     match text {
         "required" => Ok("/"),
         "optional" => Ok(""),
         _ => Err((
-            format!("`{text}` is no rule"),
+            format!("`{text}` is not a valid value"),
             "required or optional".to_owned(),
         )),
     }
@@ -104,7 +104,7 @@ fn origins(text: &str) -> Result<CorsOrigins, Wrong> {
     }
     let right = "off, *, or origins as browsers send them, for example https://a.example:8443";
     if let Some(wrong) = pairs::items(text).find(|text| !is_origin(text)) {
-        return Err((format!("`{wrong}` is no origin"), right.to_owned()));
+        return Err((format!("`{wrong}` is not a valid origin"), right.to_owned()));
     }
     let listed: Vec<_> = pairs::items(text).map(without_default_port).collect();
     if listed.is_empty() {
@@ -113,7 +113,7 @@ fn origins(text: &str) -> Result<CorsOrigins, Wrong> {
     Ok(CorsOrigins::Listed(listed))
 }
 
-/// Browsers leave the port out that goes without saying.
+/// Removes the scheme's default port, which browsers omit.
 fn without_default_port(origin: &str) -> String {
     let port = match origin.split_once("://") {
         Some(("https", _)) => ":443",
@@ -123,8 +123,8 @@ fn without_default_port(origin: &str) -> String {
     origin.strip_suffix(port).unwrap_or(origin).to_owned()
 }
 
-/// Scheme, host and perhaps a port, in lower case: browsers write them so, and they are compared as
-/// text.
+/// Whether `text` is a lowercase scheme, host and optional port. Browsers send origins in this
+/// form, and origins are compared as text.
 fn is_origin(text: &str) -> bool {
     let fits = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b"-._:[]".contains(&b);
     let scheme = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b"+-.".contains(&b);
@@ -140,7 +140,7 @@ pub(super) fn cookie(text: &str) -> Result<String, Wrong> {
         return Ok(text.to_owned());
     }
     let right = "a name of letters, digits and -_., for example io".to_owned();
-    Err((format!("`{text}` is no name of a cookie"), right))
+    Err((format!("`{text}` is not a valid cookie name"), right))
 }
 
 fn compression(text: &str) -> Result<Option<usize>, Wrong> {
@@ -148,10 +148,12 @@ fn compression(text: &str) -> Result<Option<usize>, Wrong> {
         return Ok(None);
     }
     match parse::bytes(text).filter(|bytes| *bytes <= COMPRESSION_BYTES_MIN_MAX) {
-        Some(bytes) => Ok(Some(usize::try_from(bytes).expect("at most 1 GiB"))),
+        Some(bytes) => Ok(Some(
+            usize::try_from(bytes).expect("the threshold is at most 1 GiB"),
+        )),
         None => {
             let right = format!("off, or a size: {}", parse::BYTES_FORM);
-            Err((format!("`{text}` is no size"), right))
+            Err((format!("`{text}` is not a valid size"), right))
         }
     }
 }
@@ -160,7 +162,10 @@ fn offsets_to_all(text: &str) -> Result<bool, Wrong> {
     match text {
         "known" => Ok(false),
         "all" => Ok(true),
-        _ => Err((format!("`{text}` is no choice"), "known or all".to_owned())),
+        _ => Err((
+            format!("`{text}` is not a valid value"),
+            "known or all".to_owned(),
+        )),
     }
 }
 
@@ -168,13 +173,13 @@ fn bundle_directory(text: &str) -> Result<PathBuf, Wrong> {
     let path = PathBuf::from(text);
     let right = || "the directory `dist` of the npm package socket.io-client".to_owned();
     if !path.is_dir() {
-        return Err((format!("`{text}` is no directory"), right()));
+        return Err((format!("`{text}` is not a directory"), right()));
     }
     let missing = CLIENT_BUNDLE_FILES
         .iter()
         .find(|name| !path.join(name).is_file());
     match missing {
-        Some(name) => Err((format!("`{text}` has no {name}"), right())),
+        Some(name) => Err((format!("`{text}` does not contain {name}"), right())),
         None => Ok(path),
     }
 }

@@ -1,4 +1,4 @@
-//! Which tokens (JWT) clients may bring, as typed values.
+//! Settings for verifying client tokens (JWT).
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -12,45 +12,46 @@ use super::serve::Mode;
 use super::{pairs, parse, text};
 use crate::auth::jwt::{Expected, Keys, secret_lines};
 
-/// Above, a token's end would mean little.
+/// With a longer `jwt-recheck`, token expiry would have little effect.
 const RECHECK_MAX: Duration = Duration::from_secs(86_400);
-const ISSUERS_FORM: &str = "URL,…, each exactly as the `iss` of its tokens, with its last slash or \
-    without, for example https://acme.eu.auth0.com/";
-const AUDIENCE_FORM: &str = "the `aud` of the tokens, or CLAIM=VALUE where a provider has another \
-    claim, for example rooms.acme.example or azp=https://app.acme.example";
-const SECRET_FORM: &str =
-    "a file with a secret of 32 bytes or more on a line: openssl rand -hex 32 > FILE";
-const KEY_FORM: &str = "a file with public keys: PEM (BEGIN PUBLIC KEY) or a set (JWKS)";
+const ISSUERS_FORM: &str = "URLs separated by commas, each exactly equal to the `iss` claim of \
+    its tokens (a trailing slash matters), for example https://acme.eu.auth0.com/";
+const AUDIENCE_FORM: &str = "the `aud` claim of the tokens, or CLAIM=VALUE if the provider uses \
+    another claim, for example rooms.acme.example or azp=https://app.acme.example";
+const SECRET_FORM: &str = "a file with one secret of at least 32 bytes per line; to create one: \
+    openssl rand -hex 32 > FILE";
+const KEY_FORM: &str = "a file with public keys, as PEM (BEGIN PUBLIC KEY) or JWKS";
 
-/// Where the keys of clients' tokens come from, and what the tokens have to say.
+/// The sources of verification keys for client tokens, and the claims that tokens must have.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JwtConfig {
-    /// Providers, each as the `iss` of its tokens.
+    /// The identity providers, each written as the `iss` claim of its tokens.
     pub issuers: Vec<String>,
-    /// What shows that a token is meant for this cluster: any of these. None: every token is.
+    /// The accepted audiences. A token must match one of them, unless the list is empty.
     pub audience: Vec<Expected>,
-    /// The file with the secrets of the operator's own server.
+    /// The file with the secrets that the application's server signs tokens with.
     pub secret_file: Option<PathBuf>,
-    /// The file with its public keys.
+    /// The file with public keys that verify tokens.
     pub key_file: Option<PathBuf>,
-    /// The cookie that may bring a token.
+    /// The cookie that may carry a token.
     pub cookie: Option<TokenCookie>,
-    /// How long a connection lives at least before the end of its token closes it; `None`: that
-    /// never does.
+    /// The minimum lifetime of a connection before token expiry closes it. With `None`, expiry
+    /// never closes a connection.
     pub recheck: Option<Duration>,
 }
 
-/// A cookie with a token. Browsers send it whatever page asks them to.
+/// A cookie that carries a token. Browsers attach it to requests from any page, so the origin must
+/// be checked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenCookie {
-    /// Its name.
+    /// The cookie's name.
     pub name: String,
-    /// Pages of other origins that may use it; `None`: all, in development mode.
+    /// The other origins that may use the cookie. `None` allows all, in development mode.
     pub origins: Option<Vec<String>>,
 }
 
 impl JwtConfig {
-    /// Whether there is anything that verifies tokens. If not, there are none.
+    /// Whether any source of keys is configured. Without one, tokens are disabled.
     #[must_use]
     pub fn is_given(&self) -> bool {
         !self.issuers.is_empty() || self.secret_file.is_some() || self.key_file.is_some()
@@ -60,7 +61,7 @@ impl JwtConfig {
         let origins = match (cors, mode) {
             (None, Mode::Development) => None,
             (Some(CorsOrigins::Listed(origins)), _) => Some(origins.clone()),
-            // `*` is for requests without cookies.
+            // `*` applies only to requests without cookies.
             _ => Some(Vec::new()),
         };
         let secret_file =
@@ -81,11 +82,12 @@ impl JwtConfig {
         config
     }
 
-    /// What says nothing without another key.
+    /// Rejects keys that are set without another key that they depend on.
     fn refuse_halves(&self, reader: &mut Reader) {
         const SOURCES: [&str; 3] = ["jwt-issuers", "jwt-secret-file", "jwt-key-file"];
         if !self.issuers.is_empty() && self.audience.is_empty() {
-            let wrong = "needs jwt-audience, or other applications' tokens are good";
+            let wrong =
+                "requires jwt-audience, or tokens issued for other applications would be accepted";
             let wrong = (wrong.to_owned(), AUDIENCE_FORM.to_owned());
             reader.refuse_beside("jwt-issuers", &["jwt-audience"], wrong);
         }
@@ -97,8 +99,8 @@ impl JwtConfig {
             ("jwt-cookie", self.cookie.is_some()),
         ] {
             if is_given {
-                let wrong = "is given, but nothing that verifies tokens".to_owned();
-                let right = format!("{} beside it", SOURCES.join(", or "));
+                let wrong = "is set, but token verification is not configured".to_owned();
+                let right = format!("{} as well", SOURCES.join(", or "));
                 reader.refuse_beside(flag, &SOURCES, (wrong, right));
             }
         }
@@ -111,7 +113,7 @@ pub(crate) fn jwt_secrets(path: &Path) -> Result<Keys, Wrong> {
     keys(path, SECRET_FORM, Keys::secrets)
 }
 
-/// The first of them, which signs new tokens.
+/// The first secret of `jwt-secret-file`, which signs new tokens.
 pub(crate) fn jwt_signing_secret(path: &Path) -> Result<String, Wrong> {
     let secret = text::read(path).and_then(|text| match secret_lines(&text)?.first() {
         Some(first) => Ok((*first).to_owned()),
@@ -138,7 +140,7 @@ fn refused(path: &Path, wrong: String, form: &str) -> Wrong {
     )
 }
 
-/// Whether keys may be fetched from there: nobody in between can change them.
+/// Whether keys can be fetched from `url` without risk of tampering: over TLS or from loopback.
 pub(crate) fn is_safe_source(url: &Uri) -> bool {
     let host = url.host().unwrap_or_default();
     match url.scheme_str() {
@@ -161,12 +163,12 @@ fn issuers(text: &str) -> Result<Vec<String>, Wrong> {
         match issuer.parse::<Uri>() {
             Ok(url) if !issuer.contains(['?', '#', '@']) && is_safe_source(&url) => {}
             Ok(url) if url.scheme_str() == Some("http") => {
-                return refuse(format!("has `{issuer}` without TLS"));
+                return refuse(format!("has `{issuer}`, which does not use HTTPS"));
             }
-            _ => return refuse(format!("has `{issuer}`, which is no URL of a provider")),
+            _ => return refuse(format!("has `{issuer}`, which is not a valid issuer URL")),
         }
         if issuers.iter().any(|known| known == issuer) {
-            return refuse(format!("names `{issuer}` twice"));
+            return refuse(format!("lists `{issuer}` twice"));
         }
         issuers.push(issuer.to_owned());
     }
@@ -183,13 +185,14 @@ fn audience(text: &str) -> Result<Vec<Expected>, Wrong> {
         true => Ok(items),
         false if items.is_empty() => Err(("is empty".to_owned(), AUDIENCE_FORM.to_owned())),
         false => Err((
-            format!("`{text}` has half a pair"),
+            format!("`{text}` has an entry with an empty claim name or value"),
             AUDIENCE_FORM.to_owned(),
         )),
     }
 }
 
-/// An audience may be a URL with the sign in it; the name of a claim has only these characters.
+/// Parses one audience. An audience may be a URL that contains `=`, so the text before `=` counts
+/// as a claim name only if it looks like one.
 fn expected(item: &str) -> Expected {
     let is_name = |name: &str| {
         let fits = |b: u8| b.is_ascii_alphanumeric() || b"_-.:".contains(&b);
@@ -210,8 +213,11 @@ fn recheck(text: &str) -> Result<Option<Duration>, Wrong> {
     match parse::duration(text).filter(|time| *time <= RECHECK_MAX) {
         Some(time) => Ok(Some(time)),
         None => {
-            let right = "off, or a time of at most a day, for example 15m";
-            Err((format!("`{text}` is no time"), right.to_owned()))
+            let right = "off, or a duration of at most 1d, for example 15m";
+            Err((
+                format!("`{text}` is not a valid duration"),
+                right.to_owned(),
+            ))
         }
     }
 }

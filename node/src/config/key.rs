@@ -1,21 +1,21 @@
-//! A configuration key: its names, its place, and what `--help` says about it.
+//! The description of one configuration key: its names, section and help text.
 
-/// Where a key stands in the TOML file, and under which heading in `--help`.
+/// A key's table in the TOML file, which is also its heading in `--help`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Section {
-    /// Top level: what concerns this node alone.
+    /// The top level: settings of this node only.
     Node,
     /// `[cluster]`: proposed to the replicated settings, never used directly (docs/design.md,
     /// "Settings").
     Cluster,
-    /// `[engine]`: this node's sessions.
+    /// `[engine]`: this node's client connections.
     Engine,
     /// `[dev]`: `roomcast dev` only.
     Dev,
 }
 
 impl Section {
-    /// All of them, in reading order.
+    /// All sections, in the order of `--help`.
     pub const ALL: [Self; 4] = [Self::Node, Self::Cluster, Self::Engine, Self::Dev];
 
     /// Name of the TOML table; empty for the top level.
@@ -34,8 +34,8 @@ impl Section {
     pub const fn heading(self) -> &'static str {
         match self {
             Self::Node => "This node",
-            Self::Cluster => "Cluster settings (for all nodes: what changes here is proposed)",
-            Self::Engine => "Sessions of this node",
+            Self::Cluster => "Cluster settings (a change on any node applies to the whole cluster)",
+            Self::Engine => "Client connections on this node",
             Self::Dev => "Development cluster",
         }
     }
@@ -44,32 +44,32 @@ impl Section {
 /// One configuration key.
 #[derive(Debug, Clone, Copy)]
 pub struct Key {
-    /// The flag without its dashes; the variable and the file key follow from it.
+    /// The flag without its leading dashes. The variable and the file key are derived from it.
     pub flag: &'static str,
-    /// Where it belongs.
+    /// The key's section.
     pub section: Section,
-    /// What stands for its value in `--help`.
+    /// The value placeholder in `--help`.
     pub value: &'static str,
-    /// Its value when nobody gives one, in the form a user would write; `None`: required or absent.
+    /// The default, written as a user would write it. `None` if the key is required or optional.
     pub default: Option<&'static str>,
-    /// One sentence for `--help`.
+    /// The description in `--help`.
     pub help: &'static str,
 }
 
 impl Key {
-    /// Its environment variable, for example `ROOMCAST_CLIENT_ADDR`.
+    /// The key's environment variable, for example `ROOMCAST_CLIENT_ADDR`.
     #[must_use]
     pub fn variable(&self) -> String {
         format!("ROOMCAST_{}", self.flag.replace('-', "_").to_uppercase())
     }
 
-    /// Its name within its TOML table, for example `client_addr`.
+    /// The key's name within its TOML table, for example `client_addr`.
     #[must_use]
     pub fn name(&self) -> String {
         self.flag.replace('-', "_")
     }
 
-    /// Its full name in messages, for example `cluster.retention`.
+    /// The key's full name in messages, for example `cluster.retention`.
     #[must_use]
     pub fn path(&self) -> String {
         match self.section.table() {
@@ -91,5 +91,5 @@ pub const FILE_KEY: Key = Key {
     section: Section::Node,
     value: "FILE",
     default: None,
-    help: "TOML file with any of these keys; flags win over variables, variables over the file",
+    help: "TOML configuration file. Flags override environment variables, which override the file",
 };

@@ -1,4 +1,4 @@
-//! The table of configuration keys: the one place that names flags, variables and file keys.
+//! The table of configuration keys, which defines every flag, variable and file key.
 
 pub use super::key::{FILE_KEY, Key, Section};
 
@@ -11,7 +11,7 @@ macro_rules! default {
     };
 }
 
-/// Section, flag, what stands for the value, the default if there is one; then the help.
+/// Each row is: section, flag, value placeholder, optional default, help text.
 macro_rules! keys_table {
     ($($section:ident $flag:literal $value:literal $(= $default:literal)? $help:literal;)+) => {
         /// Every key, in the order of `--help`.
@@ -30,206 +30,256 @@ macro_rules! keys_table {
 keys_table! {
     // This node.
     Node "node-id" "N"
-        "This node's number in the cluster, from 1, or its pod's name (chat-0 is 1); never used \
-         again once its disk is gone";
+        "ID of this node, starting at 1, or the name of its StatefulSet pod (chat-0 is node 1). \
+         Never reuse the ID of a node whose disk was lost";
     Node "data-dir" "DIR"
-        "Directory of the log and the state; made on first start, reused on the next";
+        "Directory for the Raft log and snapshots. It is created on the first start";
     Node "disk-reserve-bytes" "BYTES" = "256MiB"
-        "Free space of the data directory's disk below which nothing new is written";
+        "Minimum free space on the data disk. Below it, the node accepts no new writes";
     Node "snapshot-every-entries" "N" = "100000"
-        "Entries of a group's log after which its state is written; what a restart reads at most";
+        "Number of log entries after which a Raft group takes a snapshot. This bounds how many \
+         entries a restart replays";
     Node "transfer-bytes-per-second" "BYTES" = "64MiB"
-        "How fast this node sends snapshots and old events to others that lack them; from 1MiB";
+        "Rate limit for sending snapshots and past events to nodes that are catching up; at least \
+         1MiB";
     Node "client-addr" "IP:PORT" = "127.0.0.1:3000"
-        "Where clients connect: /socket.io/, /healthz, /readyz";
+        "Listen address of the client port, which serves /socket.io/, /healthz and /readyz";
     Node "api-addr" "IP:PORT" = "127.0.0.1:4000"
-        "Where operators and backends connect: /v1/, /metrics";
+        "Listen address of the API port for operators and backends, which serves /v1/ and \
+         /metrics";
     Node "peer-addr" "IP:PORT" = "127.0.0.1:5000"
-        "Where the other nodes connect";
+        "Listen address of the peer port, for traffic between nodes";
     Node "peer-round-trip" "TIME" = "100ms"
         "Longest expected round trip between nodes, up to 500ms; higher values slow down failover";
     Node "initial-cluster" "ID=HOST:PORT,…"
-        "Peer addresses of all founding nodes, this one too; later only addresses to try";
+        "IDs and peer addresses of the nodes that bootstrap the cluster, including this node. \
+         After bootstrap, the list only provides addresses to try";
     Node "role" "ROLE" = "all"
-        "all: votes, stores, serves clients; core: takes none; gateway: serves them without a disk";
+        "Role of this node: all (votes, stores data and serves clients), core (serves no clients) \
+         or gateway (serves clients, without a vote or a disk)";
     Node "advertise-peer" "HOST:PORT"
-        "How others reach this node's peer port [default: its entry in --initial-cluster]";
+        "Address at which other nodes reach this node's peer port [default: this node's entry in \
+         --initial-cluster]";
     Node "zone" "NAME"
-        "Failure zone of this node, shown in its status";
+        "Availability zone of this node, shown in its status";
     Node "groups" "N" = "4"
-        "Raft groups of the cluster; read when it is founded, ignored later";
+        "Number of Raft groups (shards) that namespaces are spread over. It is fixed when the \
+         cluster is bootstrapped";
     Node "mode" "MODE" = "production"
-        "production: nothing open until allowed; development: pubsub everywhere, any origin";
+        "Access mode: production denies clients whatever is not explicitly allowed; development \
+         serves the built-in handler on every namespace, to any origin";
     Node "api-token-file" "FILE"
-        "Tokens that open the API port, one a line [default: only development is open]";
+        "File with the tokens for the API port, one per line [default: no tokens, which disables \
+         the data API in production]";
     Node "jwt-issuers" "URL,…"
-        "Providers whose tokens clients may bring; their keys are found by OpenID discovery";
+        "Identity providers whose client tokens are accepted. Their keys are fetched through \
+         OpenID discovery";
     Node "jwt-audience" "AUDIENCE,…"
-        "What a token must be for: its aud, or another claim by CLAIM=VALUE; one of them is enough";
+        "Accepted audiences of client tokens: a value of the aud claim, or CLAIM=VALUE for \
+         another claim. A token must match one of them";
     Node "jwt-secret-file" "FILE"
-        "Secrets that your own server signs clients' tokens with (HS256), one a line, all valid";
+        "File with the HS256 secrets that your server signs client tokens with, one per line. \
+         Every listed secret is accepted";
     Node "jwt-key-file" "FILE"
-        "Public keys of clients' tokens, as PEM or JWKS";
+        "File with the public keys that verify client tokens, as PEM or JWKS";
     Node "jwt-cookie" "NAME"
-        "Cookie that may bring a token, from pages of this origin or of cors-origins";
+        "Cookie that may carry the client token. It is accepted only from the same origin or from \
+         an origin listed in --cors-origins";
     Node "jwt-recheck" "TIME|off" = "15m"
-        "How long a connection lives at least before its token's end closes it";
+        "Minimum lifetime of a connection before the expiry of its token closes it. With off, \
+         expiry never closes a connection";
     Node "api-open" "WHAT,…" = "status,metrics,openapi"
-        "What the API port tells without a token: none, or some of these";
+        "API endpoints that need no token: none, or a list of status, metrics and openapi";
     Node "client-tls-cert-file" "FILE"
-        "Certificate of the client port, in PEM with its chain: clients connect by wss and https";
+        "PEM certificate chain for the client port. With it, clients connect over https and wss";
     Node "client-tls-key-file" "FILE"
-        "Its private key; both are read again when they change";
+        "Private key for --client-tls-cert-file. Both files are reloaded when they change";
     Node "api-tls-cert-file" "FILE"
-        "The same for the API port";
+        "PEM certificate chain for the API port. With it, the API port requires TLS";
     Node "api-tls-key-file" "FILE"
-        "Its private key";
+        "Private key for --api-tls-cert-file. Both files are reloaded when they change";
     Node "peer-tls-cert-file" "FILE"
-        "Certificate that this node shows the others, and they it, in PEM with its chain";
+        "PEM certificate chain that this node presents to other nodes (mutual TLS)";
     Node "peer-tls-key-file" "FILE"
-        "Its private key";
+        "Private key for --peer-tls-cert-file. Both files are reloaded when they change";
     Node "peer-tls-ca-file" "FILE"
-        "The CA of the nodes: who shows a certificate of it is a member";
+        "PEM certificate of the CA that signs node certificates. Any certificate from this CA is \
+         trusted as a cluster node";
     Node "peer-tls" "RULE" = "required"
-        "With these files: required, or optional, which also takes nodes without TLS";
+        "Whether other nodes must use TLS once peer certificates are set: required, or optional \
+         to also accept nodes without TLS";
     Node "trusted-proxies" "ADDRESS,…"
-        "Proxies that say who the client is: 10.0.0.7,192.168.0.0/16,fd00::/8 [default: none]";
+        "Proxies that are trusted to report the client's IP address, as addresses or CIDR ranges. \
+         Example: 10.0.0.7,192.168.0.0/16,fd00::/8 [default: none]";
     Node "seeds" "HOST:PORT,…"
-        "In place of node-id and initial-cluster: peer addresses at which to find the cluster";
+        "Peer addresses at which to discover the cluster. Replaces --node-id and \
+         --initial-cluster; the cluster assigns the ID";
     Node "bootstrap-expect" "N"
-        "How many of the first seeds found a cluster, the first time [default: all]";
+        "Number of seeds, counted from the start of --seeds, that bootstrap a new cluster \
+         [default: all]";
     Node "policy-file" "FILE"
-        "Who may do what in which rooms of the built-in handler (docs/permissions.md)";
+        "File with the room permissions that the built-in handler enforces (docs/permissions.md)";
     Node "page-dir" "DIR"
-        "Directory of the demo page's npm packages; development mode only";
+        "Directory with the npm packages of the demo page; development mode only";
     Node "webhooks" "NAMESPACE=URL,…"
-        "Applications that serve namespaces over HTTP; a name may have a *";
+        "Namespaces to serve through webhooks, each with its URL. A * in a namespace matches any \
+         characters";
     Node "webhook-secret-file" "FILE"
-        "What webhooks are signed with, a line each: whsec_ and base64; required in production";
+        "File with the secrets that sign webhook requests, one per line, as whsec_BASE64. \
+         Webhooks require it in production";
     Node "webhook-timeout" "TIME" = "15s"
-        "How long one attempt of a webhook may take";
+        "Timeout for one webhook attempt";
     Node "webhook-deadline" "TIME" = "30s"
-        "How long all attempts may take for a connect or an event, whose client waits";
+        "Time limit for all webhook attempts for one connect or event, during which the client \
+         waits";
     Node "backend-policies" "NS=POLICY,…"
-        "Without a backend: /chat=wait,/game-*=refuse,/lab=builtin [default: by mode]";
+        "What a namespace does while no backend serves it: wait, refuse or builtin. Example: \
+         /chat=wait,/game-*=refuse,/lab=builtin [default: depends on --mode]";
     Node "backend-wait" "TIME" = "10s"
-        "How long clients of such a namespace wait for a backend";
+        "How long a client waits for a backend in a namespace with the policy wait";
     Node "backend-call-timeout" "TIME" = "20s"
-        "How long a backend may take for one call";
+        "Timeout for one call to a backend";
     Node "trace-endpoint" "URL"
-        "Collector of OpenTelemetry that gets traces of events: http://127.0.0.1:4318";
+        "OpenTelemetry collector (OTLP over HTTP) that receives event traces. Example: \
+         http://127.0.0.1:4318";
     Node "trace-one-in" "N" = "100"
-        "One event in so many is traced";
+        "Sampling rate for traces: one event in N is traced";
     Node "admin-ui" "NAMESPACE"
-        "Where Socket.IO's Admin UI connects, for example /admin [default: nowhere]";
+        "Namespace that the Socket.IO Admin UI connects to, for example /admin [default: \
+         disabled]";
 
     // Proposed to the replicated settings.
     Cluster "retention" "TIME" = "10m"
-        "How long events are kept, per namespace";
+        "How long each namespace retains events";
     Cluster "retention-by-namespace" "NAME=TIME,…"
-        "The same for some, for example /chat*=5m,/audit=7d/7d; behind / its own retention-min";
+        "Retention for specific namespaces, as PATTERN=RETENTION or PATTERN=RETENTION/MINIMUM, \
+         where MINIMUM overrides --retention-min. Example: /chat*=5m,/audit=7d/7d";
     Cluster "retention-min" "TIME" = "2m"
-        "How long events are kept that every client has acknowledged, unless a limit takes them";
+        "How long an event is retained even if every client has acknowledged it. Other retention \
+         limits can remove it sooner";
     Cluster "retention-bytes" "BYTES" = "256MiB"
-        "How many bytes of events are kept, names of rooms included, per namespace";
+        "Maximum size of the events retained per namespace, including their room names";
     Cluster "retention-count" "N" = "1000000"
-        "How many events are kept, per namespace";
+        "Maximum number of events retained per namespace";
     Cluster "resume-window" "TIME" = "2m"
-        "How long a session without a connection can be resumed";
+        "How long a disconnected session can be recovered";
     Cluster "key-window" "TIME" = "5m"
         "How long an idempotency key is remembered";
     Cluster "keys-max" "N" = "100000"
-        "How many idempotency keys a namespace remembers, oldest out first";
+        "Maximum number of idempotency keys per namespace. The oldest key is evicted first";
     Cluster "event-bytes-max" "BYTES" = "1MB"
-        "Largest event with its attachments; 4MB at most";
+        "Maximum size of an event, including binary attachments; at most 4MB";
     Cluster "rooms-per-socket-max" "N" = "1000"
-        "How many rooms a socket may be in";
+        "Maximum number of rooms that a socket can be in";
     Cluster "room-name-bytes-max" "N" = "255"
-        "Longest room name, in bytes";
+        "Maximum length of a room name, in bytes";
     Cluster "namespaces-max" "N" = "10000"
-        "How many namespaces may exist at once in a group; a connect to one more is refused";
+        "Maximum number of namespaces per Raft group. Beyond it, connecting to a new namespace is \
+         rejected";
     Cluster "subscriber-window" "TIME" = "7d"
-        "How long a durable subscriber may be away before it ends";
+        "How long a durable subscriber can stay disconnected before it expires";
     Cluster "subscriber-events" "N" = "10000"
-        "How many events are kept for one durable subscriber beyond the namespace's retention";
+        "Maximum number of events retained for one durable subscriber beyond the namespace's \
+         retention";
     Cluster "subscriber-bytes" "BYTES" = "64MiB"
-        "How many bytes of such events; a subscriber that would need more ends";
+        "Maximum size of the events retained for one durable subscriber. A subscriber that needs \
+         more expires";
     Cluster "subscribers-max" "N" = "1000"
-        "How many durable subscribers a namespace may have; one more is refused";
+        "Maximum number of durable subscribers per namespace. Further subscribers are rejected";
     Cluster "sessions-per-identity-max" "N" = "0"
-        "How many sessions an identity may have in a namespace, on all nodes; 0: any number";
+        "Maximum number of sessions per identity and namespace, across the cluster; 0 means \
+         unlimited";
     Cluster "sessions-per-identity-policy" "POLICY" = "oldest-out"
-        "What one more does: oldest-out (the oldest one ends) or refuse (it does not connect)";
+        "What happens beyond --sessions-per-identity-max: oldest-out ends the oldest session, \
+         refuse rejects the new one";
     Cluster "lifecycle-records" "N" = "50000"
-        "How many connects, joins, leaves and so on a group remembers for followers; 0: none";
+        "Number of lifecycle records (connects, joins, leaves and so on) that each Raft group \
+         retains for stream consumers; 0 disables them";
     Cluster "lease" "TIME" = "5s"
-        "How long a silent node keeps its sessions";
+        "How long an unresponsive node keeps its sessions before they count as disconnected";
 
-    // Sessions of this node, and its client port.
+    // Client connections and the client port.
     Engine "parser" "PARSER" = "json"
-        "How all clients of this node speak: json, or msgpack (socket.io-msgpack-parser)";
+        "Packet encoding that all clients of this node use: json, or msgpack \
+         (socket.io-msgpack-parser)";
     Engine "ping-interval-ms" "N" = "25000"
-        "Milliseconds between a PONG and the next PING";
+        "Milliseconds between a client's pong and the next ping (Socket.IO's pingInterval)";
     Engine "ping-timeout-ms" "N" = "20000"
-        "Milliseconds a client has to answer a PING";
+        "Milliseconds to wait for a pong before closing the connection (Socket.IO's pingTimeout)";
     Engine "max-payload" "BYTES"
-        "Largest message of a client [default: event-bytes-max and 64KiB]";
+        "Maximum size of a message from a client [default: event-bytes-max plus 64KiB]";
     Engine "outbox-bytes-max" "BYTES" = "1MiB"
-        "Unsent bytes of a session at which it counts as slow";
+        "Size of a connection's send queue, in bytes, at which the client counts as a slow \
+         consumer";
     Engine "outbox-frames-max" "N" = "4096"
-        "Unsent frames of a session at which it counts as slow";
+        "Length of a connection's send queue, in frames, at which the client counts as a slow \
+         consumer";
     Engine "sessions-max" "N" = "100000"
-        "Sessions of this node; above, a handshake gets 503 and goes elsewhere";
+        "Maximum number of client connections on this node. Further handshakes get HTTP 503";
     Engine "connect-timeout" "TIME" = "45s"
-        "How long a session may live without joining a namespace";
+        "How long a connection can stay open without connecting to a namespace";
     Engine "path" "PATH" = "/socket.io/"
-        "What the path of an Engine.IO request begins with";
+        "Path prefix of Socket.IO requests (Socket.IO's path option)";
     Engine "path-slash" "RULE" = "required"
-        "Whether the slash behind it is: required, or optional (addTrailingSlash of the reference)";
+        "Whether requests need a trailing slash after --path: required or optional (Socket.IO's \
+         addTrailingSlash)";
     Engine "cors-origins" "ORIGIN,…"
-        "Pages that may use polling: off, *, or a list [default: any in development, else off]";
+        "Origins that may use long-polling from a browser (CORS): off, * or a list [default: any \
+         origin in development, off in production]";
     Engine "cors-max-age" "TIME"
-        "How long browsers may keep what a preflight request was told";
+        "How long browsers may cache the response to a CORS preflight request";
     Engine "cookie" "NAME"
-        "Cookie with the session's id on the answer to a polling handshake [default: none]";
+        "Name of a cookie that carries the session ID in the response to a long-polling handshake \
+         [default: no cookie]";
     Engine "client-bundle-dir" "DIR"
-        "Directory of socket.io.js and its variants, to be served below the path";
+        "Directory with socket.io.js and the other browser bundles, to serve them under --path";
     Engine "http-compression" "BYTES|off" = "1KiB"
-        "From which size on answers to polling clients are compressed";
+        "Minimum size at which long-polling responses are compressed; off disables compression";
     Engine "offsets" "known|all" = "known"
-        "Which clients get offsets to resume with: those known to use them, or all";
+        "Which clients receive offsets for session recovery: known (client libraries that are \
+         known to support it) or all";
     Engine "http-idle-timeout" "TIME" = "75s"
-        "How long a connection is kept between two requests; longer than a balancer keeps its own";
+        "How long an idle HTTP connection stays open. Keep it longer than your load balancer's \
+         idle timeout";
     Engine "counted-addresses" "public|all" = "public"
-        "Which addresses the next two count; behind a private one may be a balancer with everybody";
+        "Client IPs that the per-address limits apply to: public exempts private IPs, which may \
+         belong to a load balancer; all exempts none";
     Engine "sessions-per-address" "N|off"
-        "Sessions of one address (IPv6: /64), as many HTTP connections [default: 10000]";
+        "Maximum number of client connections, and separately of HTTP connections, per IP address \
+         or IPv6 /64 [default: 10000, or off in development]";
     Engine "handshakes-per-address" "N|off"
-        "New sessions of one address in a second [default: 500]";
+        "Maximum handshakes per second per IP address [default: 500, or off in development]";
     Engine "connects-per-connection" "N|off"
-        "Namespaces that a client may join in a second; above, it waits [default: 100]";
+        "Maximum namespace connects per second per connection. Excess connects are delayed \
+         [default: 100, or off in development]";
     Engine "events-per-connection" "N|off"
-        "Messages that a client may send in a second; above, it waits [default: 200]";
+        "Maximum messages per second per connection. Excess messages are delayed [default: 200, \
+         or off in development]";
     Engine "bytes-per-connection" "BYTES|off"
-        "Their bytes in a second; above, it waits [default: 1MiB]";
+        "Maximum bytes per second that a connection can send. Excess messages are delayed \
+         [default: 1MiB, or off in development]";
     Engine "publishes-per-identity" "N|off"
-        "Publishes of one user in a second to the built-in handler [default: 1000]";
+        "Maximum publishes per second per identity through the built-in handler of this node \
+         [default: 1000, or off in development]";
     Engine "publishes-per-namespace" "N|off"
-        "The same in one namespace of this node [default: off]";
+        "Maximum publishes per second per namespace through the built-in handler of this node \
+         [default: off]";
     Engine "rooms-per-namespace" "N|off"
-        "Rooms that its clients may open [default: 1000000; in development all these are off]";
+        "Maximum number of rooms that clients of the built-in handler can create in a namespace \
+         [default: 1000000, or off in development]";
     Engine "drain-pace" "N" = "500"
-        "Sessions closed per second while draining";
+        "Number of client connections closed per second while the node drains";
     Engine "drain-timeout" "TIME" = "25s"
-        "How long draining may take before the node ends anyway";
+        "Maximum duration of a drain, after which the node stops regardless";
 
-    // `roomcast dev` alone.
+    // `roomcast dev` only.
     Dev "nodes" "N" = "3"
-        "How many nodes to start";
+        "Number of nodes to start";
     Dev "port" "PORT" = "3000"
-        "Port of the balancer; node i has PORT+i, API PORT+1000+i, peers PORT+2000+i";
+        "Port of the load balancer. Node i uses PORT+i for clients, PORT+1000+i for the API and \
+         PORT+2000+i for peers";
     Dev "restart" "TIME|off" = "5s"
-        "When a node that died is started again";
+        "Delay before a node that exited is restarted; off disables restarts";
 }
 
 #[cfg(test)]

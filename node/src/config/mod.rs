@@ -1,11 +1,26 @@
-//! Configuration: flags, `ROOMCAST_*` variables and an optional TOML file become one immutable,
-//! checked value before anything is opened; a wrong one is refused with all its errors at once.
+//! Merges flags, `ROOMCAST_*` variables and an optional TOML file into one validated, immutable
+//! configuration.
 //!
-//! To add a key: a row in [`keys`], a field, and a line where the field is read. One of `[cluster]`
-//! also has a line in `replicated` and in [`ClusterSettings::to_proto`].
+//! - [`keys`], `key`: the table of all keys, and the type of its rows.
+//! - `sources`: collects the text of each key from flags, variables and the file.
+//! - `text`: decodes files in the encodings that editors save.
+//! - `variables`: detects misspelled `ROOMCAST_*` variables.
+//! - `reader`: parses texts into typed values and collects the errors.
+//! - `error`: the error types.
+//! - `pairs`, [`parse`]: parsers for lists, durations and sizes.
+//! - `serve`, `dev`, `offline`: the configurations of `serve`, `dev`, `restore` and `recover`.
+//! - `node_id`, `role`, `place`: the node's ID and role, and how it discovers its cluster.
+//! - `sections`, `overrides`, `replicated`: the `[cluster]` and `[engine]` sections.
+//! - `http`, `proxies`, `rates`, `tls`: ports, trusted proxies, rate limits and certificates.
+//! - `backends`, `webhooks`: namespaces that applications serve.
+//! - `jwt`: verification of client tokens.
+//! - `api_open`, `scopes`, `tokens`: access to the API port.
+//! - `observing`: traces and the Admin UI.
 //!
-//! In reading order: the table of keys; where their texts come from; how texts become values, and
-//! what is refused; the commands that have a configuration, and its parts.
+//! Validation runs before any port or data directory is opened, and reports all errors at once.
+//!
+//! To add a key, add a row to [`keys`], a field, and a line that reads the field. A `[cluster]` key
+//! also needs a line in `replicated` and in [`ClusterSettings::to_proto`].
 
 mod key;
 pub mod keys;

@@ -1,10 +1,10 @@
-//! `--node-id`: a number, or the name of a StatefulSet's pod, which no shell has to take apart.
+//! Parses `--node-id`: a number, or the name of a StatefulSet pod, so that the pod needs no shell.
 
 use super::reader::{Wrong, number};
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
 
-/// Ids begin at 1, ordinals at 0.
+/// Node IDs start at 1 and pod ordinals at 0, so `chat-0` is node 1.
 pub(super) fn node_id(text: &str) -> Result<NodeId, Wrong> {
     let bounds = 1..=limits::NODE_ID_MAX;
     let ordinal = text.rsplit_once('-').filter(|(name, _)| !name.is_empty());

@@ -1,16 +1,16 @@
-//! What helps to see what a node does, beside its metrics.
+//! Settings for traces and the Socket.IO Admin UI.
 
 use http::Uri;
 
 use super::reader::{Reader, Wrong};
 use roomcast_core::limits;
 
-/// See the module's text.
+/// Settings for traces and the Socket.IO Admin UI.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ObservingConfig {
-    /// The collector that gets traces of events: OTLP over HTTP.
+    /// The collector that receives event traces, by OTLP over HTTP.
     pub trace_endpoint: Option<Uri>,
-    /// One event in so many is traced.
+    /// The sampling rate: one event in this many is traced.
     pub trace_one_in: u32,
     /// The namespace to which Socket.IO's Admin UI connects.
     pub admin_ui: Option<String>,
@@ -33,7 +33,7 @@ fn endpoint(text: &str) -> Result<Uri, Wrong> {
     });
     url.ok_or_else(|| {
         let right = "the address of a collector, for example http://127.0.0.1:4318".to_owned();
-        (format!("`{text}` is no URL"), right)
+        (format!("`{text}` is not a valid URL"), right)
     })
 }
 
@@ -42,8 +42,8 @@ fn namespace(text: &str) -> Result<String, Wrong> {
     match text.starts_with('/') && text.len() > 1 && fits {
         true => Ok(text.to_owned()),
         false => Err((
-            format!("`{text}` is no namespace for it"),
-            "a name with a slash before it, for example /admin".to_owned(),
+            format!("`{text}` is not a valid namespace"),
+            "a name that starts with a slash, for example /admin".to_owned(),
         )),
     }
 }

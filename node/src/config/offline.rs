@@ -1,5 +1,5 @@
-//! What `roomcast restore` and `roomcast recover` take of a node's configuration: they run without
-//! the node, with its own file.
+//! The configuration of `roomcast restore` and `roomcast recover`. Both run while the node is
+//! stopped, and read the node's own configuration file.
 
 use std::path::PathBuf;
 
@@ -9,22 +9,22 @@ use super::reader::{Reader, future_directory, host_port};
 use super::role::Role;
 use super::sources::Sources;
 
-/// The node whose disk is what is left of its cluster.
+/// The configuration of `roomcast recover`: the node whose disk survived the loss of its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecoverConfig {
-    /// Where its data is.
+    /// The node's data directory.
     pub data_dir: PathBuf,
-    /// Addresses, the node's own among them, if somebody gives them.
+    /// The peer addresses, including this node's, if they are configured.
     pub initial_cluster: Option<InitialCluster>,
-    /// Where the others find it, if somebody says so.
+    /// The node's advertised peer address, if it is configured.
     pub address: Option<String>,
 }
 
 impl Place {
-    /// The node whose directory is restored.
+    /// Reads the identity of the node whose data directory is being restored.
     ///
     /// # Errors
-    /// All refusals at once.
+    /// Returns all configuration errors at once.
     pub fn check(sources: Sources) -> Result<Self, ConfigErrors> {
         Reader::check(sources, |reader| {
             let listens = reader.listen("peer-addr");
@@ -34,10 +34,10 @@ impl Place {
 }
 
 impl RecoverConfig {
-    /// Checks everything. Opens nothing.
+    /// Validates the configuration without opening the data directory.
     ///
     /// # Errors
-    /// All refusals at once.
+    /// Returns all configuration errors at once.
     pub fn check(sources: Sources) -> Result<Self, ConfigErrors> {
         Reader::check(sources, |reader| {
             let is_given = reader.given_text("peer-addr").is_some();

@@ -1,4 +1,4 @@
-//! Retention by namespace, as people write it.
+//! Parses `retention-by-namespace`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,23 +12,23 @@ use super::sections::RETENTION;
 use roomcast_core::limits;
 
 const FORM: &str =
-    "NAME=TIME or NAME=TIME/MIN, comma between them, for example /chat*=10m,/a=7d/7d";
+    "NAME=TIME or NAME=TIME/MIN, separated by commas, for example /chat*=10m,/a=7d/7d";
 
-/// How long events are kept in the namespaces of a name, or of a beginning with `*` behind it; and
-/// how long when every session has acknowledged them, if that is not as in all others.
+/// Retention overrides, keyed by a namespace name or by a prefix that ends in `*`. Each has a
+/// retention and, optionally, its own `retention-min`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetentionByNamespace(BTreeMap<String, (Duration, Option<Duration>)>);
 
 impl RetentionByNamespace {
-    /// For no namespace.
+    /// No overrides.
     pub(super) const NONE: Self = Self(BTreeMap::new());
 
     pub(super) fn parse(text: &str) -> Result<Self, Wrong> {
         let mut overrides = BTreeMap::new();
-        for (name, time) in pairs::split(text, "a time", FORM)? {
+        for (name, time) in pairs::split(text, "a duration", FORM)? {
             let refuse = |wrong: String| Err((wrong, FORM.to_owned()));
             if !is_pattern(name) {
-                return refuse(format!("has `{name}`, which is no namespace"));
+                return refuse(format!("has `{name}`, which is not a valid namespace"));
             }
             let (max, min) = match time.split_once('/') {
                 Some((max, min)) => (max.trim_end(), Some(min.trim_start())),
@@ -37,20 +37,24 @@ impl RetentionByNamespace {
             let max = duration(name, max)?;
             let min = min.map(|min| duration(name, min)).transpose()?;
             if overrides.insert(name.to_owned(), (max, min)).is_some() {
-                return refuse(format!("names {name} twice"));
+                return refuse(format!("lists {name} twice"));
             }
         }
         let max = limits::RETENTION_OVERRIDES_MAX;
         if overrides.len() > max {
-            let wrong = format!("names {} namespaces", overrides.len());
-            return Err((wrong, format!("at most {max}; NAME* stands for many")));
+            let wrong = format!("lists {} namespaces", overrides.len());
+            return Err((
+                wrong,
+                format!("at most {max}; use NAME* to match several namespaces"),
+            ));
         }
         Ok(Self(overrides))
     }
 
-    /// The form that is proposed.
+    /// Converts the overrides to the form that is proposed to the Raft log.
     pub(super) fn to_proto(&self) -> command::RetentionOverrides {
-        let ms = |time: &Duration| u64::try_from(time.as_millis()).expect("it is within bounds");
+        let ms =
+            |time: &Duration| u64::try_from(time.as_millis()).expect("the duration has a bound");
         let one = |(name, (max, min)): (&String, &(Duration, Option<Duration>))| {
             command::RetentionOverride {
                 namespaces: name.clone(),
@@ -66,7 +70,7 @@ impl RetentionByNamespace {
 
 fn duration(name: &str, text: &str) -> Result<Duration, Wrong> {
     let Some(time) = parse::duration(text) else {
-        let wrong = format!("has `{text}` for {name}, which is no duration");
+        let wrong = format!("has `{text}` for {name}, which is not a valid duration");
         return Err((wrong, FORM.to_owned()));
     };
     let time = within(time, &RETENTION, parse::show_duration);

@@ -1,13 +1,13 @@
-//! Lists of `NAME=VALUE` with commas between them, as flags, variables and files have them.
+//! Parses comma-separated lists, including lists of `NAME=VALUE` pairs.
 
 use super::reader::Wrong;
 
-/// Splits a list into its names and values, without the blanks around them. What stands between two
-/// commas may be nothing: lists end with a comma, and shells leave variables empty.
+/// Splits a list into trimmed names and values. Empty items are skipped, because they result from
+/// trailing commas and from empty shell variables.
 ///
 /// # Errors
-/// A pair without a value (`value` says what that would be), or with a name that shows that it was
-/// meant as several pairs.
+/// A pair has no value (`value` describes what is missing), or several pairs are not separated by
+/// commas. `form` describes the expected syntax.
 pub(super) fn split<'a>(
     text: &'a str,
     value: &str,
@@ -24,27 +24,27 @@ pub(super) fn split<'a>(
         }
         let (name, value) = match value.contains("://") {
             true => (name, value),
-            // A namespace may have the sign in its name; of these values only a URL has it.
+            // A namespace name may contain `=`. The only values that contain it are URLs.
             false => item.rsplit_once('=').unwrap_or((name, value)),
         };
         let (name, value) = (name.trim_end(), value.trim_start());
         if name.contains(';') || name.contains(char::is_whitespace) {
-            return refuse(format!("has `{name}`, which is not one name"));
+            return refuse(format!("has `{name}`, which is not a single name"));
         }
         pairs.push((name, value));
     }
     Ok(pairs)
 }
 
-/// What stands between the commas of a list, without what is empty.
+/// The trimmed, non-empty items of a comma-separated list.
 pub(super) fn items(text: &str) -> impl Iterator<Item = &str> {
     text.split(',')
         .map(str::trim)
         .filter(|item| !item.is_empty())
 }
 
-/// A pair that begins within a value: `/a=5m;/b=7d`, `/a=wait /b=refuse`. The value may hold any of
-/// these characters by itself: it may be a URL.
+/// Finds a second pair inside a value, as in `/a=5m;/b=7d` or `/a=wait /b=refuse`. A separator
+/// alone is not enough, because the value may be a URL that contains one.
 fn next_pair(value: &str) -> Option<&str> {
     let is_break = |c: char| c == ';' || c.is_whitespace();
     let breaks = value.char_indices().filter(|(_, c)| is_break(*c));
@@ -62,16 +62,16 @@ mod tests {
 
     #[test]
     fn blanks_and_empty_places_mean_nothing() {
-        let pairs = split(" /a = 5m ,/b=7d/7d,, ", "a time", "").unwrap();
+        let pairs = split(" /a = 5m ,/b=7d/7d,, ", "a duration", "").unwrap();
         assert_eq!(pairs, [("/a", "5m"), ("/b", "7d/7d")]);
-        let named = split("/room=7*=5m", "a time", "").unwrap();
+        let named = split("/room=7*=5m", "a duration", "").unwrap();
         assert_eq!(named, [("/room=7*", "5m")]);
         let url = "https://a.example/hook?x=1;y=2;/z";
         assert_eq!(
             split(&format!("/a={url}"), "a URL", "").unwrap(),
             [("/a", url)]
         );
-        assert_eq!(split("", "a time", "").unwrap(), []);
+        assert_eq!(split("", "a duration", "").unwrap(), []);
     }
 
     #[test]
@@ -87,11 +87,11 @@ mod tests {
                 "/a=http://a;/b=http://b",
                 "has `/b=http://b` without a comma before it",
             ),
-            ("/a;/b=5m", "has `/a;/b`, which is not one name"),
-            ("/a /b=5m", "has `/a /b`, which is not one name"),
-            ("/a", "has `/a` without a time"),
+            ("/a;/b=5m", "has `/a;/b`, which is not a single name"),
+            ("/a /b=5m", "has `/a /b`, which is not a single name"),
+            ("/a", "has `/a` without a duration"),
         ] {
-            let refused = split(text, "a time", "NAME=TIME").unwrap_err();
+            let refused = split(text, "a duration", "NAME=TIME").unwrap_err();
             assert_eq!(
                 refused,
                 (wrong.to_owned(), "NAME=TIME".to_owned()),

@@ -1,16 +1,17 @@
-//! Durations and sizes as people write them: a whole number and a unit.
+//! Parses and formats durations and sizes, each written as a whole number and a unit.
 
 use std::time::Duration;
 
-/// What a duration may look like; part of refusals.
-pub(crate) const DURATION_FORM: &str = "a whole number and ms, s, m, h or d, for example 10m";
-/// What a size may look like; part of refusals.
+/// The syntax of a duration, for error messages.
+pub(crate) const DURATION_FORM: &str =
+    "a whole number and a unit (ms, s, m, h or d), for example 10m";
+/// The syntax of a size, for error messages.
 pub(crate) const BYTES_FORM: &str =
-    "a whole number with B, kB, MB, GB (thousands) or KiB, MiB, GiB (1024s), for example 256MiB";
+    "a whole number and a unit (B, kB, MB, GB, KiB, MiB or GiB), for example 256MiB";
 
 type Units = [(&'static str, u64)];
 
-/// As they are shown, too.
+/// The canonical units, which are also used for formatting.
 const DURATION_UNITS: &Units = &[
     ("d", 86_400_000),
     ("h", 3_600_000),
@@ -18,7 +19,7 @@ const DURATION_UNITS: &Units = &[
     ("s", 1_000),
     ("ms", 1),
 ];
-/// What else people call them.
+/// Other spellings that are accepted.
 const DURATION_NAMES: &Units = &[
     ("day", 86_400_000),
     ("days", 86_400_000),
@@ -34,7 +35,7 @@ const DURATION_NAMES: &Units = &[
     ("second", 1_000),
     ("seconds", 1_000),
 ];
-/// As they are shown, too.
+/// The canonical units, which are also used for formatting.
 const BYTES_UNITS: &Units = &[
     ("GiB", 1 << 30),
     ("MiB", 1 << 20),
@@ -45,8 +46,8 @@ const BYTES_UNITS: &Units = &[
     ("B", 1),
     ("", 1),
 ];
-/// What else people call them: Kubernetes leaves the B out. A small `m` or `g` alone is not among
-/// them: it means 1024s here and thousands there.
+/// Other spellings that are accepted, including those of Kubernetes. Lowercase `m` and `g` are not:
+/// some tools read them as powers of 1024, and others as powers of 1000.
 const BYTES_NAMES: &Units = &[
     ("TiB", 1 << 40),
     ("Ti", 1 << 40),
@@ -65,26 +66,26 @@ const BYTES_NAMES: &Units = &[
     ("kb", 1_000),
 ];
 
-/// Reads `10m`, `500ms`; `None` when it is no duration or too large to count in milliseconds.
+/// Parses `10m` or `500ms`. Returns `None` if the text is invalid or overflows milliseconds.
 #[must_use]
 pub fn duration(text: &str) -> Option<Duration> {
     scaled(text, [DURATION_UNITS, DURATION_NAMES]).map(Duration::from_millis)
 }
 
-/// Reads `256MiB`, `1MB`, `1 MB`, `4096`; `None` when it is no size or does not fit.
+/// Parses `256MiB`, `1MB`, `1 MB` or `4096`. Returns `None` if the text is invalid or overflows.
 #[must_use]
 pub fn bytes(text: &str) -> Option<u64> {
     scaled(text, [BYTES_UNITS, BYTES_NAMES])
 }
 
-/// Writes a duration so that [`duration`] reads it back, in the largest unit that is exact.
+/// Formats a duration in the largest exact unit, so that [`duration`] can parse it.
 #[must_use]
 pub fn show_duration(value: Duration) -> String {
     let ms = u64::try_from(value.as_millis()).unwrap_or(u64::MAX);
     show(ms, DURATION_UNITS)
 }
 
-/// Writes a size so that [`bytes`] reads it back, in the largest unit that is exact.
+/// Formats a size in the largest exact unit, so that [`bytes`] can parse it.
 #[must_use]
 pub fn show_bytes(value: u64) -> String {
     show(value, BYTES_UNITS)

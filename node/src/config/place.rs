@@ -1,5 +1,5 @@
-//! Who a node is, and how it finds the others: by a founding list that has its number, or by seeds,
-//! which give it one.
+//! A node's identity and cluster discovery: either a static `initial-cluster` list that includes
+//! its ID, or seeds, in which case the cluster assigns the ID.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -13,18 +13,18 @@ use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
 
 const CLUSTER_FORM: &str =
-    "ID=HOST:PORT, comma between nodes, for example 1=10.0.0.1:5001,2=10.0.0.2:5001";
+    "ID=HOST:PORT entries separated by commas, for example 1=10.0.0.1:5001,2=10.0.0.2:5001";
 
-/// One node of the founding list.
+/// One entry of `--initial-cluster`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// Its id.
+    /// The node's ID.
     pub id: NodeId,
-    /// `host:port` of its peer port.
+    /// The `host:port` of the node's peer port.
     pub address: String,
 }
 
-/// `--initial-cluster`, by ascending id. Only a list of addresses to try once there is data.
+/// `--initial-cluster`, sorted by ID. After bootstrap it only provides addresses to try.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct InitialCluster {
     members: Vec<Member>,
@@ -34,7 +34,7 @@ pub struct InitialCluster {
 }
 
 impl InitialCluster {
-    /// The members, by ascending id.
+    /// The members, sorted by ID.
     #[must_use]
     pub fn members(&self) -> &[Member] {
         &self.members
@@ -46,7 +46,7 @@ impl InitialCluster {
         self.members.iter().find(|member| member.id == id)
     }
 
-    /// The same text for the same list in any order: founding nodes compare it.
+    /// Formats the list independently of its input order. Bootstrapping nodes compare this text.
     #[must_use]
     pub fn canonical(&self) -> String {
         let members = self
@@ -62,15 +62,15 @@ impl InitialCluster {
         for item in pairs::items(text) {
             let (id, address) = item
                 .split_once('=')
-                .ok_or_else(|| refuse(format!("has `{item}` without an id")))?;
+                .ok_or_else(|| refuse(format!("has `{item}` without a node ID")))?;
             let (id, address) = (id.trim_end(), address.trim_start());
             let id = number(id, &(1..=u64::MAX)).map_err(|(wrong, _)| refuse(wrong))?;
             let address = host_port(address).map_err(|(wrong, _)| refuse(wrong))?;
             if members.iter().any(|member| member.id == id) {
-                return Err(refuse(format!("names node {id} twice")));
+                return Err(refuse(format!("lists node {id} twice")));
             }
             if members.iter().any(|member| member.address == address) {
-                return Err(refuse(format!("names the address {address} twice")));
+                return Err(refuse(format!("lists the address {address} twice")));
             }
             members.push(Member { id, address });
         }
@@ -85,20 +85,20 @@ impl InitialCluster {
     }
 }
 
-/// Who a node is, and how it finds the others.
+/// A node's identity, and how it discovers its cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Place {
-    /// Its id; 0 where the cluster gives it one.
+    /// The node's ID, or 0 if the cluster assigns it.
     pub node_id: NodeId,
-    /// Where its data is; empty for a gateway.
+    /// The data directory; empty for a gateway.
     pub data_dir: PathBuf,
-    /// The founding list; empty with seeds.
+    /// The nodes that bootstrap the cluster; empty if seeds are used.
     pub initial_cluster: InitialCluster,
-    /// Whom it asks for the cluster otherwise.
+    /// The peer addresses at which to discover the cluster, if there is no `initial_cluster`.
     pub seeds: Vec<String>,
-    /// How many of the first seeds found a cluster.
+    /// How many of the first seeds bootstrap the cluster.
     pub bootstrap_expect: usize,
-    /// Where the others find it.
+    /// The node's advertised peer address.
     pub address: String,
 }
 
@@ -117,8 +117,8 @@ impl Place {
 
     fn of_member(reader: &mut Reader) -> Self {
         if reader.given_text("bootstrap-expect").is_some() {
-            let wrong = "says how many of the seeds found a cluster, and there are none".to_owned();
-            let right = "seeds beside it, or leave it out".to_owned();
+            let wrong = "has no effect without seeds".to_owned();
+            let right = "seeds as well, or no bootstrap-expect".to_owned();
             reader.refuse_beside("bootstrap-expect", &["seeds"], (wrong, right));
         }
         let node_id = reader.required("node-id", "1", node_id);
@@ -136,13 +136,14 @@ impl Place {
         }
     }
 
-    /// Of a member to whom the cluster gives its id.
+    /// Reads the settings of a member that discovers its cluster through seeds.
     fn by_seeds(reader: &mut Reader, listens: SocketAddr) -> Self {
         let seeds = role::seeds(reader);
         for flag in ["node-id", "initial-cluster"] {
             if reader.given_text(flag).is_some() {
-                let wrong = "does not go with seeds, from which a node gets its id".to_owned();
-                let right = "leave it out, or leave out seeds".to_owned();
+                let wrong =
+                    "conflicts with seeds, with which the cluster assigns the node ID".to_owned();
+                let right = "either seeds, or node-id and initial-cluster".to_owned();
                 reader.refuse_beside(flag, &["seeds"], (wrong, right));
             }
         }
@@ -167,13 +168,13 @@ impl Place {
     }
 }
 
-/// Where the founding list has this node.
+/// This node's address in `initial-cluster`.
 fn listed_address(reader: &mut Reader, node_id: NodeId, cluster: &InitialCluster) -> String {
     if let Some(own) = cluster.get(node_id) {
         return own.address.clone();
     }
-    let wrong = format!("does not name this node, {node_id}");
-    let right = format!("add {node_id}=HOST:PORT, or give the --node-id of an entry");
+    let wrong = format!("has no entry for this node, whose ID is {node_id}");
+    let right = format!("an entry {node_id}=HOST:PORT, or a --node-id that is in the list");
     reader.refuse_beside("initial-cluster", &["node-id"], (wrong, right));
     String::new()
 }

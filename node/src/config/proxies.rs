@@ -1,34 +1,34 @@
-//! The proxies that are believed when they say who the client is.
+//! The proxies that are trusted to report a client's IP address.
 
 use std::net::IpAddr;
 
 use super::pairs;
 use super::reader::Wrong;
 
-const FORM: &str =
-    "addresses and networks, comma between them, for example 10.0.0.7,192.168.0.0/16,fd00::/8";
+const FORM: &str = "IP addresses or CIDR ranges separated by commas, for example \
+     10.0.0.7,192.168.0.0/16,fd00::/8";
 
-/// Addresses and networks; none by default.
+/// The addresses and networks of trusted proxies; empty by default.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TrustedProxies(Vec<Network>);
 
-/// All addresses that begin like this one.
+/// A CIDR range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Network {
     address: IpAddr,
-    /// How many of its bits count.
+    /// The prefix length.
     bits: u32,
 }
 
 impl TrustedProxies {
-    /// Reads a list.
+    /// Parses a comma-separated list of addresses and CIDR ranges.
     ///
     /// # Errors
-    /// What is wrong, and what would be right.
+    /// Returns the problem and the expected value.
     pub fn parse(text: &str) -> Result<Self, (String, String)> {
         let networks = pairs::items(text).map(|item| {
             let refused: Wrong = (
-                format!("has `{item}`, which is no network"),
+                format!("has `{item}`, which is not an IP address or range"),
                 FORM.to_owned(),
             );
             Network::parse(item).ok_or(refused)
@@ -36,13 +36,13 @@ impl TrustedProxies {
         networks.collect::<Result<_, _>>().map(Self)
     }
 
-    /// Whether nobody is trusted.
+    /// Whether no proxy is trusted.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether an address is a proxy's. One of IPv4 that came over IPv6 is one of IPv4.
+    /// Whether `address` belongs to a trusted proxy. IPv4-mapped addresses count as IPv4.
     #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();

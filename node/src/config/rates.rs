@@ -1,4 +1,4 @@
-//! What one client may do on this node, one address, one identity or one namespace: typed values.
+//! Rate limits on this node, per connection, address, identity and namespace.
 
 use super::reader;
 use super::reader::{Reader, Wrong, number};
@@ -6,38 +6,38 @@ use super::serve::Mode;
 use roomcast_base::rates::Rate;
 use roomcast_core::limits;
 
-/// Highest count that may be chosen; whoever wants more turns the limit off.
+/// The highest limit that can be configured. To allow more, turn the limit off.
 const COUNT_MAX: u64 = 100_000_000;
 
-/// Limits against floods; `None`: as much as there is. Development has none unless they are given.
+/// Rate limits; `None` means unlimited. In development mode all limits are off by default.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RatesConfig {
-    /// Whose sessions and connections are counted by address.
+    /// The client addresses that the per-address limits apply to.
     pub counted_addresses: CountedAddresses,
-    /// Sessions of one address at once, and HTTP connections beside them.
+    /// Concurrent Engine.IO sessions per address. HTTP connections have the same limit.
     pub sessions_per_address: Option<usize>,
-    /// Handshakes of one address.
+    /// Handshakes per address.
     pub handshakes_per_address: Option<Rate>,
-    /// CONNECT packets of one connection.
+    /// CONNECT packets per connection.
     pub connects_per_connection: Option<Rate>,
-    /// Messages of one connection.
+    /// Messages per connection.
     pub events_per_connection: Option<Rate>,
-    /// Bytes of these.
+    /// Bytes received per connection.
     pub bytes_per_connection: Option<Rate>,
-    /// Publishes of one identity to the built-in handler.
+    /// Publishes per identity through the built-in handler.
     pub publishes_per_identity: Option<Rate>,
-    /// Publishes to it in one namespace.
+    /// Publishes per namespace through the built-in handler.
     pub publishes_per_namespace: Option<Rate>,
-    /// Rooms that clients of the built-in handler may open in one namespace.
+    /// Rooms that clients of the built-in handler can create in one namespace.
     pub rooms_per_namespace: Option<usize>,
 }
 
-/// Which addresses stand for one client, or for a building of them.
+/// The client addresses that the per-address limits apply to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CountedAddresses {
-    /// Those of the internet: a private one may be a balancer, with everybody behind it.
+    /// Public addresses only. A private address may be a load balancer that all clients share.
     Public,
-    /// All.
+    /// All addresses.
     All,
 }
 
@@ -97,6 +97,9 @@ fn counted(text: &str) -> Result<CountedAddresses, Wrong> {
     match text {
         "public" => Ok(CountedAddresses::Public),
         "all" => Ok(CountedAddresses::All),
-        _ => Err((format!("`{text}` is no choice"), "public or all".to_owned())),
+        _ => Err((
+            format!("`{text}` is not a valid value"),
+            "public or all".to_owned(),
+        )),
     }
 }

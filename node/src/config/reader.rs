@@ -1,4 +1,4 @@
-//! Turns texts into typed values and keeps every refusal, so that all are told at once.
+//! Parses the text of each key into a typed value, and collects all errors.
 
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
@@ -10,22 +10,22 @@ use super::keys::{KEYS, Key, Section};
 use super::parse;
 use super::sources::{Given, Sources};
 
-/// Why a text was refused: (what was wrong, what would be right).
+/// Why a value is invalid: the problem, and the expected value.
 pub(crate) type Wrong = (String, String);
 
-/// Reads keys one by one, and notes what it refuses. Something else stands in for that, so that the
-/// rest is read as well: nothing of it leaves [`Reader::check`].
+/// Reads keys one by one and records errors. An invalid value is replaced by a placeholder so that
+/// the remaining keys are validated too. Placeholders never leave [`Reader::check`].
 #[derive(Debug)]
 pub(crate) struct Reader {
     sources: Sources,
 }
 
 impl Reader {
-    /// What `read` makes of the sources. When the file among them is not understood, nothing else
-    /// is looked at: what it may have said would be called missing.
+    /// Runs `read` on the sources. If the configuration file cannot be parsed, no key is validated,
+    /// because the keys in that file would be reported as missing.
     ///
     /// # Errors
-    /// All refusals at once.
+    /// Returns all configuration errors at once.
     pub(crate) fn check<T>(
         sources: Sources,
         read: impl FnOnce(&mut Self) -> T,
@@ -39,28 +39,28 @@ impl Reader {
         if errors.is_empty() {
             return Ok(value);
         }
-        // What is no key comes first.
+        // Errors about unknown keys come first.
         errors.sort_by_cached_key(|error| KEYS.iter().position(|key| key.path() == error.key));
         Err(ConfigErrors(errors))
     }
 
-    /// Keys of a section that somebody gave.
+    /// The keys of a section that were set explicitly.
     pub(crate) fn given_in(&self, section: Section) -> Vec<&'static str> {
         self.sources.given_in(section)
     }
 
-    /// Who gave a key, if anybody did.
+    /// The source of a key's value, if it has a value.
     pub(crate) fn origin(&self, flag: &str) -> Option<Origin> {
         self.sources.get(flag).map(|given| given.origin.clone())
     }
 
-    /// What somebody wrote for a key, as opposed to its default.
+    /// The text of a key that was set explicitly; `None` if it has its default.
     pub(crate) fn given_text(&self, flag: &str) -> Option<&str> {
         let given = self.sources.get(flag)?;
         (given.origin != Origin::Default).then_some(given.text.as_str())
     }
 
-    /// Notes a refusal of a key whose text was well-formed.
+    /// Records an error for a key.
     pub(crate) fn refuse(&mut self, flag: &'static str, (wrong, right): Wrong) {
         let origin = self.origin(flag);
         let key = known(flag).path();
@@ -72,8 +72,8 @@ impl Reader {
         });
     }
 
-    /// Notes that a key does not go with others. Says nothing when one of them was refused by
-    /// itself: nobody wrote what stands in for it.
+    /// Records that a key conflicts with `others`. Does nothing if one of these keys already has an
+    /// error, because the conflict may come from its placeholder.
     pub(crate) fn refuse_beside(
         &mut self,
         flag: &'static str,
@@ -87,14 +87,14 @@ impl Reader {
         }
     }
 
-    /// A key that may be absent; `None` as well when it was refused.
+    /// Reads an optional key. Returns `None` if it is absent or invalid.
     pub(crate) fn optional<T>(
         &mut self,
         flag: &'static str,
         read: impl FnOnce(&str) -> Result<T, Wrong>,
     ) -> Option<T> {
         let Given { text, .. } = self.sources.get(flag)?;
-        // Blanks around a value come from quotes and templates; in a path they may be meant.
+        // Quotes and templates add whitespace around values. In a path it may be intended.
         let is_path = ["DIR", "FILE"].contains(&known(flag).value);
         let outcome = read(if is_path { text } else { text.trim() });
         match outcome {
@@ -106,19 +106,19 @@ impl Reader {
         }
     }
 
-    /// A key with a default, which stands in for what is refused.
+    /// Reads a key that has a default. The default also replaces an invalid value.
     pub(crate) fn value<T>(
         &mut self,
         flag: &'static str,
         read: impl Fn(&str) -> Result<T, Wrong>,
     ) -> T {
         self.optional(flag, &read).unwrap_or_else(|| {
-            let default = known(flag).default.expect("a key without one is optional");
-            read(default).expect("defaults are right")
+            let default = known(flag).default.expect("the key has a default");
+            read(default).expect("defaults are valid")
         })
     }
 
-    /// A key without a default that must be there; `None` when it is not, or was refused.
+    /// Reads a required key. Returns `None` if it is missing or invalid.
     pub(crate) fn required<T>(
         &mut self,
         flag: &'static str,
@@ -155,10 +155,10 @@ impl Reader {
     /// A whole number within bounds that fit 32 bits.
     pub(crate) fn small(&mut self, flag: &'static str, bounds: RangeInclusive<u32>) -> u32 {
         let bounds = u64::from(*bounds.start())..=u64::from(*bounds.end());
-        u32::try_from(self.number(flag, bounds)).expect("within bounds of 32 bits")
+        u32::try_from(self.number(flag, bounds)).expect("the bounds fit in 32 bits")
     }
 
-    /// A whole number within bounds that fit this machine's addresses.
+    /// A whole number within bounds, as a `usize`.
     pub(crate) fn count(&mut self, flag: &'static str, bounds: RangeInclusive<u32>) -> usize {
         self.small(flag, bounds) as usize
     }
@@ -173,7 +173,7 @@ impl Reader {
             address.parse().map_err(|_| {
                 let right = "IP:PORT, for example 127.0.0.1:3001 or [::]:3001";
                 (
-                    format!("`{text}` is no address to listen on"),
+                    format!("`{text}` is not a valid listen address"),
                     right.to_owned(),
                 )
             })
@@ -188,25 +188,26 @@ impl Reader {
                 return Ok(path);
             }
             Err((
-                format!("`{text}` is no directory"),
+                format!("`{text}` is not a directory"),
                 "an existing directory".to_owned(),
             ))
         })
     }
 }
 
-/// A directory that exists or can come to exist.
+/// Parses the path of a directory that exists or can be created.
 pub(crate) fn future_directory(text: &str) -> Result<PathBuf, Wrong> {
     let path = PathBuf::from(text);
-    let right = "a directory, or a path where one can be made".to_owned();
+    let right = "a directory, or a path where one can be created".to_owned();
     if text.is_empty() {
         return Err(("is empty".to_owned(), right));
     }
     let existing = path.ancestors().find(|ancestor| ancestor.exists());
     match existing {
-        Some(ancestor) if !ancestor.is_dir() => {
-            Err((format!("`{}` is no directory", ancestor.display()), right))
-        }
+        Some(ancestor) if !ancestor.is_dir() => Err((
+            format!("`{}` is not a directory", ancestor.display()),
+            right,
+        )),
         _ => Ok(path),
     }
 }
@@ -228,18 +229,15 @@ pub(crate) fn bytes(text: &str, bounds: &RangeInclusive<u64>) -> Result<u64, Wro
 pub(crate) fn number(text: &str, bounds: &RangeInclusive<u64>) -> Result<u64, Wrong> {
     let value = text
         .parse()
-        .map_err(|_| not_a("whole number", text, &range(bounds, u64::to_string)))?;
+        .map_err(|_| not_a("integer", text, &range(bounds, u64::to_string)))?;
     within(value, bounds, |bound| bound.to_string())
 }
 
-/// `host:port` that others can dial; the host may be a name.
+/// Parses a `host:port` that other nodes can connect to. The host may be a DNS name.
 pub(crate) fn host_port(text: &str) -> Result<String, Wrong> {
     let wrong = || {
         let right = "HOST:PORT, for example node-1.example:5001 or 127.0.0.1:5001";
-        (
-            format!("`{text}` is no address to connect to"),
-            right.to_owned(),
-        )
+        (format!("`{text}` is not a valid address"), right.to_owned())
     };
     let (host, port) = text.rsplit_once(':').ok_or_else(wrong)?;
     let named = host
@@ -261,14 +259,14 @@ pub(crate) fn host_port(text: &str) -> Result<String, Wrong> {
 }
 
 fn known(flag: &str) -> &'static Key {
-    Key::find(flag).expect("only keys of the table are read")
+    Key::find(flag).expect("the flag is in the key table")
 }
 
 fn not_a(what: &str, text: &str, right: &str) -> Wrong {
     let article = if text.is_empty() {
         "is empty".to_owned()
     } else {
-        format!("`{text}` is no {what}")
+        format!("`{text}` is not a valid {what}")
     };
     (article, right.to_owned())
 }
@@ -286,7 +284,7 @@ pub(super) fn within<T: PartialOrd + Copy>(
         return Ok(value);
     }
     Err((
-        format!("`{}` is out of bounds", show(value)),
+        format!("`{}` is out of range", show(value)),
         range(bounds, |bound| show(*bound)),
     ))
 }

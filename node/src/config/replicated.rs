@@ -1,4 +1,4 @@
-//! The keys of `[cluster]` as the log has them: shown as people write them, taken over one by one.
+//! Formats and copies the replicated `[cluster]` settings, one key at a time.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::parse;
 /// One replicated setting.
 #[derive(Debug)]
 pub(crate) struct Setting {
-    /// Its key's flag, without dashes.
+    /// The key's flag, without its leading dashes.
     pub(crate) flag: &'static str,
     unit: Unit,
     get: fn(&Settings) -> u64,
@@ -21,9 +21,9 @@ enum Unit {
     Milliseconds,
     Bytes,
     Count,
-    /// Times of some namespaces; the number is how many.
+    /// Retention overrides. The numeric value is their count.
     Namespaces,
-    /// The number is that of the protobuf enumeration.
+    /// The numeric value is that of the protobuf enum.
     CrowdPolicy,
 }
 
@@ -38,7 +38,7 @@ macro_rules! number {
     };
 }
 
-/// All of them, in the order of the keys.
+/// All replicated settings, in the order of the key table.
 pub(crate) const SETTINGS: &[Setting] = &[
     number!("retention", Milliseconds, retention_ms),
     Setting {
@@ -93,12 +93,12 @@ pub(crate) const SETTINGS: &[Setting] = &[
 ];
 
 impl Setting {
-    /// Its value as a number: milliseconds, bytes, or a count.
+    /// The value as a number: milliseconds, bytes or a count.
     pub(crate) fn number(&self, settings: &Settings) -> u64 {
         (self.get)(settings)
     }
 
-    /// Its value as people write it; the same text for the same value.
+    /// The value as a user would write it. Equal values give equal texts.
     pub(crate) fn text(&self, settings: &Settings) -> String {
         let number = self.number(settings);
         match self.unit {
@@ -113,7 +113,7 @@ impl Setting {
         }
     }
 
-    /// Takes the value over; what is not taken over means "as it is" in a command.
+    /// Copies this setting. In a command, a setting that was not copied means "unchanged".
     pub(crate) fn copy(&self, to: &mut Settings, from: &Settings) {
         (self.copy)(to, from);
     }

@@ -1,22 +1,22 @@
-//! What a token of the API port may be good for.
+//! The scopes of API tokens.
 
-/// A part of what the API port offers.
+/// A group of API operations that a token can be allowed to use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scope {
-    /// Events to clients and to other nodes' applications.
+    /// Publishing events to clients and to the applications on other nodes.
     Publish,
-    /// How the cluster stands, its sockets, rooms, members, history, and following it.
+    /// Reading the cluster status, sockets, rooms, members and history, and following a namespace.
     Read,
-    /// What is done to sockets: rooms, data, their end.
+    /// Changing the rooms and data of sockets, and disconnecting them.
     Sockets,
     /// Serving namespaces over a stream.
     Backend,
-    /// Operators' commands.
+    /// Operator commands.
     Operate,
 }
 
 impl Scope {
-    /// All of them, in the order in which they are named to people.
+    /// All scopes, in the order in which messages list them.
     pub(crate) const ALL: [Self; 5] = [
         Self::Publish,
         Self::Read,
@@ -25,7 +25,7 @@ impl Scope {
         Self::Operate,
     ];
 
-    /// Its word in a file of tokens, in refusals and in metrics.
+    /// The scope's name in token files, errors and metrics.
     pub(crate) const fn word(self) -> &'static str {
         match self {
             Self::Publish => "publish",
@@ -41,15 +41,15 @@ impl Scope {
     }
 }
 
-/// Some scopes, or all there will ever be.
+/// A set of scopes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Scopes(u8);
 
 impl Scopes {
-    /// Everything, with what later versions add.
+    /// All scopes, including those that later versions add.
     pub(crate) const ALL: Self = Self(u8::MAX);
 
-    /// Reads words with commas between them, or `all`.
+    /// Parses a comma-separated list of scope names, or `all`.
     pub(super) fn parse(text: &str) -> Option<Self> {
         if text == "all" {
             return Some(Self::ALL);

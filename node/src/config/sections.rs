@@ -12,59 +12,59 @@ use roomcast_core::limits;
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// How long events may be kept.
+/// The allowed range of a retention time.
 pub(super) const RETENTION: RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_secs(365 * 86_400);
 
-/// What this node proposes for the replicated settings. Apply never reads it (docs/design.md,
-/// "Settings").
+/// The replicated settings that this node proposes. The state machine never reads them from here
+/// (docs/design.md, "Settings").
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterSettings {
-    /// How long events are kept, per namespace, in log time.
+    /// How long each namespace retains events, in log time.
     pub retention: Duration,
-    /// The same for some namespaces.
+    /// Overrides of the retention for specific namespaces.
     pub retention_by_namespace: RetentionByNamespace,
-    /// How long events are kept that every session has acknowledged, in log time.
+    /// How long events are retained even if every session has acknowledged them, in log time.
     pub retention_min: Duration,
-    /// Bytes of events kept, per namespace.
+    /// The maximum bytes of events retained per namespace.
     pub retention_bytes: u64,
-    /// Events kept, per namespace.
+    /// The maximum number of events retained per namespace.
     pub retention_count: u64,
-    /// How long an away session can be resumed, in log time.
+    /// How long a disconnected session can be recovered, in log time.
     pub resume_window: Duration,
-    /// How long an idempotency key counts, in log time.
+    /// How long an idempotency key is remembered, in log time.
     pub key_window: Duration,
-    /// Idempotency keys of a namespace; the oldest goes first.
+    /// The maximum number of idempotency keys per namespace. The oldest is evicted first.
     pub keys_max: u32,
     /// Largest event with its attachments, in bytes; at most 4,000,000 (docs/design.md, "P11:
     /// bounded").
     pub event_bytes_max: u32,
-    /// Rooms of one socket, its own id's room included.
+    /// The maximum number of rooms per socket, including the room named after its ID.
     pub rooms_per_socket_max: u32,
-    /// Longest room name, in bytes; not below 22, since a socket's id is a room.
+    /// The longest room name, in bytes. It is at least 22, because a socket ID is a room name.
     pub room_name_bytes_max: u32,
-    /// Namespaces of one group that have a session, a kept event or a key.
+    /// The maximum number of namespaces per group that have a session, a retained event or a key.
     pub namespaces_max: u32,
-    /// How long a durable subscriber may be away, in log time.
+    /// How long a durable subscriber can stay disconnected, in log time.
     pub subscriber_window: Duration,
-    /// Events kept for one durable subscriber beyond retention.
+    /// The maximum number of events retained for one durable subscriber beyond the retention.
     pub subscriber_events: u64,
-    /// Bytes of those events.
+    /// The maximum bytes of events retained for one durable subscriber.
     pub subscriber_bytes: u64,
-    /// Durable subscribers of a namespace.
+    /// The maximum number of durable subscribers per namespace.
     pub subscribers_max: u32,
-    /// Sessions of an identity in a namespace; 0: any number.
+    /// The maximum number of sessions per identity and namespace; 0 means unlimited.
     pub sessions_per_identity_max: u32,
-    /// What one more of them does.
+    /// What happens when an identity exceeds `sessions_per_identity_max`.
     pub sessions_per_identity_policy: command::CrowdPolicy,
-    /// Records of what became of sessions that a group keeps.
+    /// The number of session lifecycle records that a group retains.
     pub lifecycle_records: u32,
-    /// How long a silent incarnation keeps its sessions (docs/design.md, "Leases").
+    /// How long an unresponsive incarnation keeps its sessions (docs/design.md, "Leases").
     pub lease: Duration,
 }
 
 impl ClusterSettings {
-    /// The form that is proposed.
+    /// Converts the settings to the form that is proposed to the Raft log.
     #[must_use]
     pub fn to_proto(&self) -> command::Settings {
         let ms = |value: Duration| {
@@ -107,7 +107,7 @@ impl ClusterSettings {
             resume_window: reader.duration("resume-window", second..=30 * DAY),
             key_window: reader.duration("key-window", second..=DAY),
             keys_max: reader.small("keys-max", 1..=10_000_000),
-            event_bytes_max: u32::try_from(event_bytes_max).expect("at most 4,000,000"),
+            event_bytes_max: u32::try_from(event_bytes_max).expect("the bound fits in 32 bits"),
             rooms_per_socket_max: reader.small("rooms-per-socket-max", 1..=100_000),
             room_name_bytes_max: reader.small("room-name-bytes-max", 22..=1_024),
             namespaces_max: reader.small("namespaces-max", 1..=1_000_000),
@@ -129,7 +129,7 @@ fn crowd_policy(text: &str) -> Result<command::CrowdPolicy, Wrong> {
         "oldest-out" => Ok(command::CrowdPolicy::OldestOut),
         "refuse" => Ok(command::CrowdPolicy::Refuse),
         _ => Err((
-            format!("`{text}` is no policy"),
+            format!("`{text}` is not a valid policy"),
             "oldest-out or refuse".to_owned(),
         )),
     }
@@ -138,19 +138,19 @@ fn crowd_policy(text: &str) -> Result<command::CrowdPolicy, Wrong> {
 /// Limits and timings of this node's sessions and connections.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EngineConfig {
-    /// How all clients of this node speak.
+    /// The packet encoding that all clients of this node use.
     pub parser: Parser,
-    /// From a PONG to the next PING.
+    /// The time from a pong to the next ping.
     pub ping_interval: Duration,
-    /// From a PING to the latest PONG.
+    /// The time that a client has to respond to a ping.
     pub ping_timeout: Duration,
-    /// Largest message of a client, in bytes; larger closes the connection.
+    /// The largest message from a client, in bytes. A larger one closes the connection.
     pub max_payload: usize,
     /// Unsent bytes at which a session counts as a slow consumer.
     pub outbox_bytes_max: usize,
     /// Unsent frames at which a session counts as a slow consumer.
     pub outbox_frames_max: usize,
-    /// Sessions of this node; above, a handshake gets 503 and goes elsewhere.
+    /// The maximum number of Engine.IO sessions on this node. Further handshakes get HTTP 503.
     pub sessions_max: usize,
     /// How long a session may live without joining a namespace.
     pub connect_timeout: Duration,
@@ -161,10 +161,10 @@ pub struct EngineConfig {
 }
 
 impl EngineConfig {
-    /// Unless somebody chose another size, the largest event fits a message.
+    /// Reads the section. By default, `max-payload` is large enough for the largest event.
     pub(crate) fn read(reader: &mut Reader, event_bytes_max: u32) -> Self {
         let seconds = |from, to| Duration::from_secs(from)..=Duration::from_secs(to);
-        let size = |bytes: u64| usize::try_from(bytes).expect("at most 1 GiB");
+        let size = |bytes: u64| usize::try_from(bytes).expect("the size is at most 1 GiB");
         let max_payload = reader.optional("max-payload", |text| {
             bytes(text, &(1 << 10..=16 << 20)).map(size)
         });
@@ -189,7 +189,7 @@ fn parser(text: &str) -> Result<Parser, Wrong> {
     match Parser::ALL.into_iter().find(named) {
         Some(parser) => Ok(parser),
         None => Err((
-            format!("`{text}` is no parser"),
+            format!("`{text}` is not a valid parser"),
             "json or msgpack".to_owned(),
         )),
     }

@@ -1,4 +1,4 @@
-//! What `roomcast serve` runs with, and the rules between its keys.
+//! The configuration of `roomcast serve`, and the rules that span several keys.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -25,27 +25,27 @@ use crate::auth::policy::Permissions;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
 
-/// What is open without being allowed explicitly.
+/// What clients can access by default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
-    /// Nothing.
+    /// Nothing is accessible unless it is explicitly allowed.
     Production,
-    /// The `pubsub` handler on every namespace, any origin, the demo page.
+    /// The `pubsub` handler serves every namespace, any origin is allowed, and the demo page is on.
     Development,
 }
 
-/// The checked configuration of one node.
+/// The validated configuration of one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServeConfig {
-    /// This node's id, from 1; 0 for a gateway, which gets one when it starts.
+    /// This node's ID, starting at 1; 0 for a gateway, which is assigned one when it starts.
     pub node_id: NodeId,
-    /// Directory of log and state; perhaps not there yet. Empty for a gateway.
+    /// The directory for the Raft log and snapshots, which may not exist yet. Empty for a gateway.
     pub data_dir: PathBuf,
-    /// Bytes of its disk that are left free.
+    /// The bytes that are kept free on the data disk.
     pub disk_reserve_bytes: u64,
-    /// Entries after which a group's state is written as a snapshot.
+    /// The number of log entries after which a group takes a snapshot.
     pub snapshot_every_entries: u64,
-    /// Bytes of snapshots and history that it sends to other nodes per second.
+    /// The rate limit for sending snapshots and history to other nodes.
     pub transfer_bytes_per_second: u64,
     /// Client port.
     pub client_addr: SocketAddr,
@@ -53,61 +53,62 @@ pub struct ServeConfig {
     pub api_addr: SocketAddr,
     /// Peer port.
     pub peer_addr: SocketAddr,
-    /// The founding list; contains `node_id`. Empty for a gateway.
+    /// The nodes that bootstrap the cluster, including `node_id`. Empty for a gateway.
     pub initial_cluster: InitialCluster,
-    /// What this node does in its cluster.
+    /// This node's role.
     pub role: Role,
-    /// Where a gateway looks for its cluster, `host:port`; empty for others.
+    /// The `host:port` addresses at which to discover the cluster. Empty with `initial_cluster`.
     pub seeds: Vec<String>,
-    /// So many of them found a cluster.
+    /// How many of the first seeds bootstrap the cluster.
     pub bootstrap_expect: usize,
     /// `host:port` at which others reach this node's peer port.
     pub advertise_peer: String,
-    /// Failure zone, for the status.
+    /// The availability zone, which is shown in the status.
     pub zone: Option<String>,
-    /// Raft groups; read when the cluster is founded.
+    /// The number of Raft groups. It is read only when the cluster is bootstrapped.
     pub groups: u32,
-    /// What is open.
+    /// What clients can access by default.
     pub mode: Mode,
-    /// Who may use the API port; none: in development everybody, in production operators alone.
+    /// The API port's tokens. Without them, development mode opens the whole API, and production
+    /// mode opens only the operator endpoints.
     pub api_tokens: Option<ApiTokens>,
-    /// The tokens that clients may bring.
+    /// How client tokens are verified.
     pub jwt: JwtConfig,
-    /// Who may do what in which rooms of the built-in handler; read again when it changes.
+    /// The room permissions of the built-in handler. The file is reloaded when it changes.
     pub policy_file: Option<PathBuf>,
-    /// What the API port tells without a token.
+    /// The API endpoints that need no token.
     pub api_open: ApiOpen,
     /// Certificates of the ports.
     pub tls: TlsConfig,
-    /// Who is believed about a client's address.
+    /// The proxies that are trusted to report a client's address.
     pub trusted_proxies: TrustedProxies,
-    /// Where the demo page's npm packages are; development mode only.
+    /// The directory with the demo page's npm packages; development mode only.
     pub page_dir: Option<PathBuf>,
-    /// To be proposed, not used.
+    /// The replicated settings that this node proposes. They are never used directly.
     pub cluster: ClusterSettings,
-    /// Flags of `[cluster]` keys that somebody gave: a node that was told nothing proposes nothing.
+    /// The flags of the `[cluster]` keys that were set explicitly. Defaults are not proposed.
     pub cluster_given: Vec<&'static str>,
     /// Sessions and connections of this node.
     pub engine: EngineConfig,
-    /// What its clients may do in a second.
+    /// Rate limits for clients.
     pub rates: RatesConfig,
-    /// How its client port speaks HTTP.
+    /// HTTP settings of the client port.
     pub http: HttpConfig,
     /// Namespaces that applications serve over HTTP.
     pub webhooks: WebhooksConfig,
-    /// Where the secrets of `webhooks` are from: they are read again when it changes.
+    /// The file with the secrets of `webhooks`. It is reloaded when it changes.
     pub webhook_secret_file: Option<PathBuf>,
-    /// What becomes of clients whose namespace is served by programs of their own.
+    /// Timeouts and fallbacks for namespaces that backends serve.
     pub backends: BackendConfig,
-    /// What else tells of it: traces, and Socket.IO's Admin UI.
+    /// Traces and the Socket.IO Admin UI.
     pub observing: ObservingConfig,
 }
 
 impl ServeConfig {
-    /// Checks everything. Opens nothing.
+    /// Validates the configuration without opening any port or data directory.
     ///
     /// # Errors
-    /// All refusals at once.
+    /// Returns all configuration errors at once.
     pub fn check(sources: Sources) -> Result<Self, ConfigErrors> {
         Reader::check(sources, Self::read)
     }
@@ -118,14 +119,14 @@ impl ServeConfig {
         given.unwrap_or(limits::REGIONAL_ROUND_TRIP)
     }
 
-    /// Whether a client's message may be as large as the largest event that the cluster takes,
-    /// whatever that is at the time: unless somebody chose a `max-payload`.
+    /// Whether the message size limit follows the cluster's current `event-bytes-max`. It does
+    /// unless `max-payload` was set to another value.
     pub(crate) fn messages_follow_events(&self) -> bool {
         let event_bytes_max = self.cluster.event_bytes_max as usize;
         self.engine.max_payload == event_bytes_max + limits::MESSAGE_FRAMING_BYTES
     }
 
-    /// Whether `new` has other changes than those of cluster settings, which are proposed.
+    /// Whether `new` changes anything other than cluster settings, which need no restart.
     pub(crate) fn needs_restart_for(&self, new: &Self) -> bool {
         let mut present = Self {
             cluster: new.cluster.clone(),
@@ -135,7 +136,7 @@ impl ServeConfig {
         if self.messages_follow_events() && new.messages_follow_events() {
             present.engine.max_payload = new.engine.max_payload;
         }
-        // These files are read again by themselves.
+        // These files are reloaded automatically.
         let file = |config: &Self| config.api_tokens.as_ref()?.file().map(str::to_owned);
         if file(self) == file(new) && file(self).is_some() {
             present.api_tokens.clone_from(&new.api_tokens);
@@ -146,9 +147,8 @@ impl ServeConfig {
         present != *new
     }
 
-    /// A whole cluster of one node on free ports of this machine, in development mode and with
-    /// every other key at its default: for tests and first steps. Whoever wants a certain port sets
-    /// it.
+    /// Configures a single-node cluster for tests and first steps. It uses free loopback ports,
+    /// development mode, and the default of every other key.
     ///
     /// ```
     /// let mut config = roomcast::ServeConfig::single_node("chat-data");
@@ -163,13 +163,13 @@ impl ServeConfig {
             ("client-addr", free),
             ("api-addr", free),
             ("peer-addr", free),
-            // Stands for the port that the system will choose.
+            // A placeholder for the port that the system will choose.
             ("initial-cluster", "1=127.0.0.1:1"),
             ("mode", "development"),
         ];
         let flags = flags.map(|(flag, text)| (flag, text.to_owned()));
         let config = Self::check(Sources::collect(&flags, &|_| None));
-        let config = config.expect("these keys and the defaults are right");
+        let config = config.expect("these flags and the defaults are valid");
         Self {
             data_dir: data_dir.into(),
             ..config
@@ -231,8 +231,8 @@ impl ServeConfig {
             config.refuse_a_policy_for_nobody(reader, &permissions);
         }
         if config.page_dir.is_some() && mode != Mode::Development {
-            let wrong = "is only for development".to_owned();
-            let right = "leave it out, or --mode development".to_owned();
+            let wrong = "is only allowed in development mode".to_owned();
+            let right = "no page-dir, or --mode development".to_owned();
             reader.refuse_beside("page-dir", &["mode"], (wrong, right));
         }
         config
@@ -252,19 +252,21 @@ impl ServeConfig {
         }
     }
 
-    /// Without anything that checks tokens, guests alone come in.
+    /// Rejects a policy that admits no client. Without token verification, all clients are guests.
     fn refuse_a_policy_for_nobody(&self, reader: &mut Reader, permissions: &Permissions) {
         let is_for_tokens = self.jwt.is_given() || self.mode == Mode::Development;
         let mut namespaces = permissions.namespaces();
         if !is_for_tokens && !namespaces.any(|name| permissions.takes_guests(name)) {
-            let wrong = "takes no guests, and nothing checks tokens: nobody would get in";
-            let right = "jwt-issuers, jwt-secret-file or jwt-key-file, or a table of guests";
+            let wrong = "allows no guests and token verification is not configured, so no client \
+                could connect";
+            let right =
+                "jwt-issuers, jwt-secret-file or jwt-key-file, or a guests table in the policy";
             let others = ["mode", "jwt-issuers", "jwt-secret-file", "jwt-key-file"];
             reader.refuse_beside("policy-file", &others, (wrong.to_owned(), right.to_owned()));
         }
     }
 
-    /// Port 0 means any free one, so only given ports can clash.
+    /// Rejects two ports with the same address. Port 0 means any free port, so it never conflicts.
     fn refuse_equal_ports(&self, reader: &mut Reader) {
         let (client, api, peer) = (self.client_addr, self.api_addr, self.peer_addr);
         for (flag, address, other, taken) in [
@@ -273,22 +275,22 @@ impl ServeConfig {
             ("peer-addr", peer, "api-addr", api),
         ] {
             if address == taken && address.port() != 0 {
-                let wrong = format!("`{address}` is also {}", other.replace('-', "_"));
-                let right = "an address of its own".to_owned();
+                let wrong = format!("`{address}` is already used by {}", other.replace('-', "_"));
+                let right = "a different address for each port".to_owned();
                 reader.refuse_beside(flag, &[other], (wrong, right));
             }
         }
     }
 }
 
-/// Read to be checked; whoever uses it reads it again.
+/// Reads the policy file only to validate it. The node reads it again when it starts.
 fn policy_file(text: &str) -> Result<(PathBuf, Permissions), Wrong> {
     let path = PathBuf::from(text);
     match Permissions::read(&path) {
         Ok(permissions) => Ok((path, permissions)),
         Err(wrong) => {
-            let right = "a file with a line [\"/\"] and below it rooms, for example \
-                         \"lobby\" = \"join publish history\"";
+            let right = "a file with a table per namespace, such as [\"/\"], and a line per room, \
+                such as \"lobby\" = \"join publish history\"";
             Err((format!("`{text}` {wrong}"), right.to_owned()))
         }
     }
@@ -299,7 +301,7 @@ pub(super) fn mode(text: &str) -> Result<Mode, Wrong> {
         "production" => Ok(Mode::Production),
         "development" => Ok(Mode::Development),
         _ => Err((
-            format!("`{text}` is no mode"),
+            format!("`{text}` is not a valid mode"),
             "production or development".to_owned(),
         )),
     }
@@ -311,5 +313,5 @@ fn zone(text: &str) -> Result<String, Wrong> {
         return Ok(text.to_owned());
     }
     let right = "1 to 63 letters, digits, dots, dashes or underscores, for example eu-west-1a";
-    Err((format!("`{text}` is no zone"), right.to_owned()))
+    Err((format!("`{text}` is not a valid zone"), right.to_owned()))
 }

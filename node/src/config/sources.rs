@@ -1,5 +1,5 @@
-//! Collects the text of every key from flags, environment and TOML file; flags win over variables,
-//! variables over the file, the file over defaults. Nothing is interpreted here.
+//! Collects the text of every key, without interpreting it. Flags override variables, variables
+//! override the TOML file, and the file overrides defaults.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -11,31 +11,29 @@ use super::error::{ConfigError, Origin};
 use super::keys::{FILE_KEY, KEYS, Key, Section};
 use super::text;
 
-/// How a variable is looked up; `std::env::var_os` outside tests.
+/// Looks up an environment variable. Outside tests this is `std::env::var_os`.
 pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<OsString>;
 
-/// What one source or another says about a key.
+/// The text of a key, and its source.
 #[derive(Debug, Clone)]
 pub(crate) struct Given {
-    /// As it was written.
     pub(crate) text: String,
-    /// Who wrote it.
     pub(crate) origin: Origin,
 }
 
-/// The texts of all keys that somebody gave or that have a default, and what was wrong so far.
+/// The text of every key that is set or has a default, and the errors found so far.
 #[derive(Debug, Default)]
 pub struct Sources {
     /// By flag name.
     given: BTreeMap<&'static str, Given>,
-    /// Refusals found while collecting.
+    /// Errors found while collecting.
     pub(crate) errors: Vec<ConfigError>,
-    /// The file was not understood: what it says of any key is not known.
+    /// The file could not be read or parsed, so its keys are unknown.
     pub(crate) is_file_unread: bool,
 }
 
 impl Sources {
-    /// Collects from all sources. `flags` are (name, text) of what stood on the command line.
+    /// Collects all keys. `flags` holds the name and text of each flag on the command line.
     #[must_use]
     pub fn collect(flags: &[(&'static str, String)], lookup: Lookup<'_>) -> Self {
         let mut sources = Self::default();
@@ -63,12 +61,12 @@ impl Sources {
         sources
     }
 
-    /// What is known about a key.
+    /// The text and source of a key.
     pub(crate) fn get(&self, flag: &str) -> Option<&Given> {
         self.given.get(flag)
     }
 
-    /// Keys of a section that somebody gave, as opposed to defaults.
+    /// The keys of a section that were set explicitly.
     pub(crate) fn given_in(&self, section: Section) -> Vec<&'static str> {
         let in_section = KEYS.iter().filter(|key| key.section == section);
         in_section
@@ -85,7 +83,7 @@ impl Sources {
         self.given.insert(key.flag, Given { text, origin });
     }
 
-    /// An empty variable counts as not given: charts and shells make them by accident.
+    /// An empty variable counts as unset, because Helm charts and shells create them by accident.
     fn read_variable(&mut self, key: &'static Key, lookup: Lookup<'_>) {
         let name = key.variable();
         let Some(text) = lookup(&name).filter(|text| !text.is_empty()) else {
@@ -96,7 +94,7 @@ impl Sources {
             Err(_) => self.errors.push(ConfigError {
                 key: key.path(),
                 origin: Some(Origin::Variable(name)),
-                wrong: "is not UTF-8".to_owned(),
+                wrong: "is not valid UTF-8".to_owned(),
                 right: format!("{} as UTF-8 text", key.value),
             }),
         }
@@ -133,7 +131,7 @@ impl Sources {
                         .count()
                 });
                 let wrong = format!(
-                    "is not TOML: {}: line {line}: {}",
+                    "is not valid TOML: {}: line {line}: {}",
                     path.display(),
                     error.message()
                 );
@@ -164,7 +162,7 @@ impl Sources {
             .iter()
             .find(|key| key.section == section && key.name() == name);
         let text = match value {
-            // `KEY=VALUE,…` may be a table of its own.
+            // A list of `KEY=VALUE` pairs may be written as a TOML table.
             Value::Table(pairs) if known.is_some_and(|key| key.value.contains('=')) => {
                 pairs_of(pairs)
             }
@@ -174,7 +172,11 @@ impl Sources {
             (Some(key), Some(text)) => return self.insert(key, text, origin),
             (Some(key), None) => {
                 let right = format!("a string, a number or a list of strings ({})", key.value);
-                (key.path(), "has a value that no key has".to_owned(), right)
+                (
+                    key.path(),
+                    "has a value of an unsupported type".to_owned(),
+                    right,
+                )
             }
             (None, _) => {
                 let full = match section.table() {
@@ -183,7 +185,7 @@ impl Sources {
                 };
                 (
                     full,
-                    "is not a key of Roomcast".to_owned(),
+                    "is not a known setting".to_owned(),
                     suggestion(section, name),
                 )
             }
@@ -222,7 +224,7 @@ fn pairs_of(pairs: &Table) -> Option<String> {
     texts.map(|texts| texts.join(","))
 }
 
-/// The nearest key of any section, or the section's keys when none is near.
+/// Suggests the most similar key of any section, or lists the section's keys if none is similar.
 fn suggestion(section: Section, name: &str) -> String {
     let distance = |key: &&Key| (edits(&key.name(), name), key.section != section);
     if let Some(near) = KEYS.iter().min_by_key(distance)

@@ -1,4 +1,4 @@
-//! Precedence of sources, and every refusal with its words.
+//! Tests the precedence of sources and the text of every configuration error.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -59,7 +59,7 @@ fn with<'a>(more: Pairs<'a>) -> Vec<(&'static str, &'a str)> {
         .collect()
 }
 
-/// The only refusal, in words.
+/// Returns the message of the only error.
 fn refusal(flags: Pairs<'_>, variables: Pairs<'_>, file: &str) -> String {
     let ConfigErrors(errors) = check(&with(flags), variables, file).unwrap_err();
     assert_eq!(errors.len(), 1, "{errors:?}");
@@ -86,7 +86,7 @@ fn flags_win_over_variables_over_the_file_over_defaults() {
         Duration::from_secs(300),
         "flag over all"
     );
-    assert_eq!(config.cluster.keys_max, 5, "an empty variable is none");
+    assert_eq!(config.cluster.keys_max, 5, "an empty variable is unset");
     assert_eq!(config.cluster_given, ["retention", "keys-max"]);
     assert_eq!(
         config.engine.ping_interval,
@@ -207,11 +207,7 @@ fn every_refusal_names_key_origin_fault_and_cure() {
     let table = REFUSALS.lines().map(|line| {
         let cells: Vec<&str> = line.splitn(3, " | ").collect();
         let (wrong, right) = cells[2].split_once(" =>").unwrap();
-        (
-            cells[0],
-            cells[1],
-            format!("{wrong}; right would be:{right}"),
-        )
+        (cells[0], cells[1], format!("{wrong}; expected:{right}"))
     });
     let table: Vec<_> = table.collect();
     for (flag, text, words) in &table {
@@ -253,12 +249,12 @@ fn missing_keys_say_how_to_give_them() {
     assert_eq!(
         words,
         [
-            "node_id is missing; right would be: give --node-id 1, ROOMCAST_NODE_ID or node_id in \
-             the file",
-            "data_dir is missing; right would be: give --data-dir DIR, ROOMCAST_DATA_DIR or \
-             data_dir in the file",
-            "initial_cluster is missing; right would be: give --initial-cluster 1=127.0.0.1:5001, \
-             ROOMCAST_INITIAL_CLUSTER or initial_cluster in the file",
+            "node_id is missing; expected: --node-id 1, the variable ROOMCAST_NODE_ID or node_id \
+             in the configuration file",
+            "data_dir is missing; expected: --data-dir DIR, the variable ROOMCAST_DATA_DIR or \
+             data_dir in the configuration file",
+            "initial_cluster is missing; expected: --initial-cluster 1=127.0.0.1:5001, the \
+             variable ROOMCAST_INITIAL_CLUSTER or initial_cluster in the configuration file",
         ]
     );
 }
@@ -269,7 +265,7 @@ fn all_errors_are_told_at_once() {
     let errors = check(&flags, &[("ROOMCAST_ZONE", " ")], "foo = 1\n").unwrap_err();
     let text = errors.to_string();
     assert!(
-        text.starts_with("configuration refused, 5 errors; nothing was opened\n"),
+        text.starts_with("invalid configuration (5 errors); nothing was started or changed\n"),
         "{text}"
     );
     let ConfigErrors(errors) = errors;
@@ -282,7 +278,7 @@ fn all_errors_are_told_at_once() {
 fn equal_ports_are_refused_but_not_two_free_ones() {
     let message = refusal(&[("api-addr", "127.0.0.1:3000")], &[], "");
     assert!(
-        message.contains("`127.0.0.1:3000` is also client_addr; right"),
+        message.contains("`127.0.0.1:3000` is already used by client_addr; expected"),
         "{message}"
     );
     let free = [("api-addr", "127.0.0.1:0"), ("client-addr", "127.0.0.1:0")];
@@ -294,37 +290,37 @@ fn files_with_unknown_keys_or_broken_syntax_are_refused() {
     for (file, words) in [
         (
             "retension = 1",
-            "retension (file r.toml) is not a key of Roomcast; right would be: \
+            "retension (file r.toml) is not a known setting; expected: \
             `retention` in [cluster]",
         ),
         (
             "[cluster]\nnode_id = 1",
-            "cluster.node_id (file r.toml) is not a key of Roomcast; right \
-            would be: `node_id` at the top of the file",
+            "cluster.node_id (file r.toml) is not a known setting; expected: `node_id` at the top \
+             of the file",
         ),
         (
             "[engine]\nfast = 1",
-            "engine.fast (file r.toml) is not a key of Roomcast; right would \
-            be: one of parser, ping_interval_ms, ",
+            "engine.fast (file r.toml) is not a known setting; expected: one of parser, \
+             ping_interval_ms, ",
         ),
         (
             "[servers]\na = 1",
-            "servers (file r.toml) is not a key of Roomcast; right would be: one \
+            "servers (file r.toml) is not a known setting; expected: one \
             of node_id, ",
         ),
         (
             "zone = true",
-            "zone (file r.toml) has a value that no key has; right would be: a string",
+            "zone (file r.toml) has a value of an unsupported type; expected: a string",
         ),
         (
             "config = \"x\"",
-            "config (file r.toml) is not a key of Roomcast",
+            "config (file r.toml) is not a known setting",
         ),
         (
             "cluster = 3",
-            "cluster (file r.toml) is not a key of Roomcast",
+            "cluster (file r.toml) is not a known setting",
         ),
-        ("a = 1\nb = ", "config is not TOML: r.toml: line 2: "),
+        ("a = 1\nb = ", "config is not valid TOML: r.toml: line 2: "),
     ] {
         let message = refusal(&[], &[], file);
         assert!(message.starts_with(words), "{file:?}: {message}");
@@ -371,29 +367,45 @@ fn retention_by_namespace_is_a_list_or_a_table() {
 
 #[test]
 fn a_wrong_retention_of_a_namespace_is_refused_in_words() {
-    let form = "NAME=TIME or NAME=TIME/MIN, comma between them, for example /chat*=10m,/a=7d/7d";
+    let form = "NAME=TIME or NAME=TIME/MIN, separated by commas, for example /chat*=10m,/a=7d/7d";
     let many: Vec<String> = (0..65).map(|number| format!("/{number}=1m")).collect();
     for (text, wrong, right) in [
-        ("/a", "has `/a` without a time", form),
+        ("/a", "has `/a` without a duration", form),
         ("/a=1m;/b=2m", "has `/b=2m` without a comma before it", form),
-        ("/a;/b=2m", "has `/a;/b`, which is not one name", form),
-        ("chat=1m", "has `chat`, which is no namespace", form),
-        ("/a*b=1m", "has `/a*b`, which is no namespace", form),
-        ("/a=soon", "has `soon` for /a, which is no duration", form),
-        ("/a=7d/", "has `` for /a, which is no duration", form),
-        ("/a=1m,/a=2m", "names /a twice", form),
-        ("/a=1ms", "for /a: `1ms` is out of bounds", "1s to 365d"),
+        ("/a;/b=2m", "has `/a;/b`, which is not a single name", form),
+        (
+            "chat=1m",
+            "has `chat`, which is not a valid namespace",
+            form,
+        ),
+        (
+            "/a*b=1m",
+            "has `/a*b`, which is not a valid namespace",
+            form,
+        ),
+        (
+            "/a=soon",
+            "has `soon` for /a, which is not a valid duration",
+            form,
+        ),
+        (
+            "/a=7d/",
+            "has `` for /a, which is not a valid duration",
+            form,
+        ),
+        ("/a=1m,/a=2m", "lists /a twice", form),
+        ("/a=1ms", "for /a: `1ms` is out of range", "1s to 365d"),
         (
             &many.join(","),
-            "names 65 namespaces",
-            "at most 64; NAME* stands for many",
+            "lists 65 namespaces",
+            "at most 64; use NAME* to match several namespaces",
         ),
     ] {
         let message = refusal(&[("retention-by-namespace", text)], &[], "");
         let key = "cluster.retention_by_namespace (flag --retention-by-namespace)";
-        assert_eq!(message, format!("{key} {wrong}; right would be: {right}"));
+        assert_eq!(message, format!("{key} {wrong}; expected: {right}"));
     }
     let message = refusal(&[], &[], "[cluster.retention_by_namespace]\n\"/a\" = 5\n");
-    let words = "cluster.retention_by_namespace (file r.toml) has a value that no key has";
+    let words = "cluster.retention_by_namespace (file r.toml) has a value of an unsupported type";
     assert!(message.starts_with(words), "{message}");
 }

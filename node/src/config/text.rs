@@ -1,14 +1,14 @@
-//! The text of files that people write, whatever their editor saves: with a byte-order mark, as
-//! UTF-16, with the line ends of any system.
+//! Reads text files as editors save them: with or without a byte-order mark, as UTF-8 or UTF-16,
+//! and with any line endings.
 
 use std::path::Path;
 
 use roomcast_base::files::read_given;
 
-/// The text of a file, without a byte-order mark and with `\n` at the end of its lines.
+/// Reads a file, removes its byte-order mark and normalizes its line endings to `\n`.
 ///
 /// # Errors
-/// Why it is no text, as the end of a sentence that begins with the file's name.
+/// Returns the problem as the end of a sentence that starts with the file's name.
 pub(crate) fn read(path: &Path) -> Result<String, String> {
     decode(&read_given(path)?)
 }
@@ -18,7 +18,7 @@ fn decode(bytes: &[u8]) -> Result<String, String> {
         [0xef, 0xbb, 0xbf, rest @ ..] => utf8(rest)?,
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
-        // Without a mark: these files begin with ASCII, half of which is zero in UTF-16.
+        // No byte-order mark. These files start with ASCII, which has a zero byte in UTF-16.
         [1..=255, 0, ..] => utf16(bytes, u16::from_le_bytes)?,
         [0, 1..=255, ..] => utf16(bytes, u16::from_be_bytes)?,
         _ => utf8(bytes)?,
@@ -42,7 +42,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
     let text = String::from_utf16(&pairs.iter().map(|pair| unit(*pair)).collect::<Vec<_>>());
     match text {
         Ok(text) if rest.is_empty() => Ok(text),
-        _ => Err("looks like UTF-16 and is damaged: save it as UTF-8".to_owned()),
+        _ => Err("is not valid UTF-16: save it as UTF-8".to_owned()),
     }
 }
 

@@ -1,5 +1,5 @@
-//! Which certificates the ports have, as typed values. What is read here is only looked at: the
-//! files are read again when the node starts, and whenever they change.
+//! TLS settings of the three ports. The files are only validated here. They are read again when the
+//! node starts and whenever they change.
 
 use std::path::{Path, PathBuf};
 
@@ -7,26 +7,27 @@ use super::reader::{Reader, Wrong};
 pub use roomcast_base::tls::{CertificateFiles, MemberFiles};
 use roomcast_base::tls::{chain, pair, private_key, roots};
 
-const CERTIFICATE_FORM: &str = "a PEM file: the certificate, then those between it and its CA";
-const KEY_FORM: &str = "a PEM file with the certificate's private key, not encrypted";
-const CA_FORM: &str = "a PEM file with the certificate of the CA that signs the nodes'";
-/// The keys of what makes a node a member.
+const CERTIFICATE_FORM: &str =
+    "a PEM file with the certificate, followed by any intermediate certificates";
+const KEY_FORM: &str = "a PEM file with the certificate's unencrypted private key";
+const CA_FORM: &str = "a PEM file with the certificate of the CA that signs node certificates";
+/// The keys for mutual TLS between nodes.
 const MEMBER: [&str; 3] = [
     "peer-tls-cert-file",
     "peer-tls-key-file",
     "peer-tls-ca-file",
 ];
 
-/// TLS of this node's ports; a port without it is plain.
+/// TLS settings of this node's ports. A port without a certificate uses plaintext.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsConfig {
-    /// Of the client port.
+    /// The client port's certificate.
     pub client_port: Option<CertificateFiles>,
-    /// Of the API port.
+    /// The API port's certificate.
     pub api_port: Option<CertificateFiles>,
-    /// Between the nodes.
+    /// The certificate and CA for mutual TLS between nodes.
     pub members: Option<MemberFiles>,
-    /// Whether nodes without TLS are members, too.
+    /// Whether nodes without TLS are accepted too.
     pub members_may_be_plain: bool,
 }
 
@@ -38,11 +39,11 @@ impl TlsConfig {
         let own = certificate(reader, [certificate_flag, key_flag]);
         let ca = file(reader, ca_flag, CA_FORM, roots).map(|(path, _)| path);
         if own.is_some() && ca.is_none() {
-            let wrong = format!("needs {ca_flag}");
+            let wrong = format!("requires {ca_flag}");
             refuse(reader, certificate_flag, &[ca_flag], (wrong, CA_FORM));
         }
         if ca.is_some() && own.is_none() {
-            let wrong = format!("needs {certificate_flag} and {key_flag}");
+            let wrong = format!("requires {certificate_flag} and {key_flag}");
             let others = [certificate_flag, key_flag];
             refuse(reader, ca_flag, &others, (wrong, CERTIFICATE_FORM));
         }
@@ -50,14 +51,14 @@ impl TlsConfig {
             "required" => Ok(false),
             "optional" => Ok(true),
             _ => Err((
-                format!("`{text}` is no rule"),
+                format!("`{text}` is not a valid value"),
                 "required or optional".to_owned(),
             )),
         });
         let members = own.zip(ca).map(|(own, ca)| MemberFiles { own, ca });
         if members.is_none() && reader.given_text("peer-tls").is_some() {
-            let wrong = "is without certificates".to_owned();
-            let right = "peer-tls-cert-file, peer-tls-key-file and peer-tls-ca-file beside it";
+            let wrong = "is set, but no peer certificates are configured".to_owned();
+            let right = "peer-tls-cert-file, peer-tls-key-file and peer-tls-ca-file as well";
             refuse(reader, "peer-tls", &MEMBER, (wrong, right));
         }
         Self {
@@ -69,7 +70,7 @@ impl TlsConfig {
     }
 }
 
-/// A certificate with its key, by the keys that name their files.
+/// Reads a certificate and its private key from the files that the two flags name.
 fn certificate(
     reader: &mut Reader,
     [certificate, key]: [&'static str; 2],
@@ -79,7 +80,7 @@ fn certificate(
     match (chain, secret) {
         (Some((certificate_path, chain)), Some((key_path, secret))) => {
             if let Err(wrong) = pair(chain, secret) {
-                let right = "a certificate, and the private key that it was made for";
+                let right = "a certificate and its matching private key";
                 refuse(reader, certificate, &[key], (wrong, right));
             }
             Some(CertificateFiles {
@@ -92,12 +93,12 @@ fn certificate(
                 reader,
                 certificate,
                 &[key],
-                (format!("needs {key}"), KEY_FORM),
+                (format!("requires {key}"), KEY_FORM),
             );
             None
         }
         (None, Some(_)) => {
-            let wrong = format!("needs {certificate}");
+            let wrong = format!("requires {certificate}");
             refuse(reader, key, &[certificate], (wrong, CERTIFICATE_FORM));
             None
         }
@@ -105,7 +106,7 @@ fn certificate(
     }
 }
 
-/// A file that can be used, and what is in it.
+/// Reads the file that `flag` names, and returns its path and parsed contents.
 fn file<T>(
     reader: &mut Reader,
     flag: &'static str,

@@ -1,4 +1,4 @@
-//! The tokens with which programs use the API port: never shown.
+//! The API token file. Tokens never appear in errors or logs.
 
 use std::fmt;
 use std::hint::black_box;
@@ -10,39 +10,39 @@ use super::scopes::{Scope, Scopes};
 use super::text;
 use roomcast_base::files::credential_lines;
 
-/// Shortest token, in bytes: what is shorter can be guessed.
+/// The shortest token, in bytes. Shorter tokens could be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
-/// Longest token, in bytes: it has to fit a request's head.
+/// The longest token, in bytes. It must fit in the request headers.
 const TOKEN_BYTES_MAX: usize = 1024;
 /// Longest name of a token, in bytes.
 const NAME_BYTES_MAX: usize = 63;
-/// Tokens of a file: the old, the new, and one for each program.
+/// The maximum number of tokens in a file. It leaves room for rotation and for one per service.
 const TOKENS_MAX: usize = 64;
-const FORM: &str = "a file with one token a line, each of 16 to 1024 visible ASCII characters, for \
-    example of `openssl rand -hex 32`; or a line `NAME SCOPES TOKEN`, its scopes all, or some of \
-    publish,read,sockets,backend,operate";
+const FORM: &str = "a file with one token per line, each of 16 to 1024 visible ASCII characters, \
+    for example from `openssl rand -hex 32`; a line may also be `NAME SCOPES TOKEN`, where SCOPES \
+    is all or a list of publish,read,sockets,backend,operate";
 
-/// Tokens that open the API port. Several, so that they can be changed without a gap.
+/// The tokens of the API port. Several can be valid at once, for rotation without downtime.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ApiTokens {
-    /// In the order of their lines; empty only after [`ApiTokens::reload`].
+    /// The tokens in file order. The list can be empty only after [`ApiTokens::reload`].
     known: Arc<[ApiToken]>,
-    /// Where they are from, to be read again when it changes.
+    /// The source file, which is reloaded when it changes.
     file: Option<Arc<str>>,
 }
 
 #[derive(PartialEq, Eq)]
 struct ApiToken {
     token: String,
-    /// Its line has nothing else: it is good for everything.
+    /// The line has no name and no scopes, so the token has all scopes.
     is_plain: bool,
     holder: Arc<Holder>,
 }
 
-/// Who has a token, and what it is good for.
+/// The owner of a token, and the token's scopes.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Holder {
-    /// For logs, refusals and metrics; a token without a name is called by its line.
+    /// The name in logs, errors and metrics. An unnamed token is named after its line number.
     pub(crate) name: String,
     pub(crate) scopes: Scopes,
 }
@@ -54,7 +54,7 @@ impl fmt::Debug for ApiTokens {
 }
 
 impl ApiTokens {
-    /// Reads a file; empty lines and comments do not count.
+    /// Reads a token file. Empty lines and comments are ignored.
     pub(crate) fn read(path: &str) -> Result<Self, Wrong> {
         Self::read_with(path, Self::parse)
     }
@@ -73,11 +73,11 @@ impl ApiTokens {
         Ok(Self { file, ..tokens })
     }
 
-    /// Reads the text of such a file: on each line a token that is good for everything, or a name,
-    /// scopes and a token. A line that begins with `#` is a comment.
+    /// Parses the text of a token file. Each line is a token with all scopes, or `NAME SCOPES
+    /// TOKEN`. A line that starts with `#` is a comment.
     ///
     /// # Errors
-    /// What is wrong with it, without any token.
+    /// Returns the problem. The message never contains a token.
     pub fn parse(text: &str) -> Result<Self, String> {
         let tokens = Self::parse_lines(text)?;
         if tokens.known.is_empty() {
@@ -97,10 +97,10 @@ impl ApiTokens {
         let mut known: Vec<ApiToken> = Vec::new();
         for (line, number) in lines {
             let next = read_line(line, number)?;
-            // Two plain lines mean the same; with a name, one of the two would be a surprise.
+            // Duplicate plain lines are harmless. If either has a name, the token is ambiguous.
             let mut same = known.iter().filter(|known| known.token == next.token);
             if same.any(|known| !(known.is_plain && next.is_plain)) {
-                return Err(format!("has the token of line {number} twice"));
+                return Err(format!("has a duplicate token in line {number}"));
             }
             known.push(next);
         }
@@ -110,7 +110,7 @@ impl ApiTokens {
         })
     }
 
-    /// Who has this token. How long that takes tells nothing about the tokens but their lengths.
+    /// Looks up the owner of a token. The timing reveals only the lengths of the known tokens.
     pub(crate) fn holder(&self, token: &str) -> Option<&Arc<Holder>> {
         let mut found = None;
         for known in &*self.known {
@@ -121,7 +121,7 @@ impl ApiTokens {
         found
     }
 
-    /// The first one that is good for something, for who asks with it; if none is, the first.
+    /// The first token that has `scope`, for use in a request. Falls back to the first token.
     pub(crate) fn one_for(&self, scope: Scope) -> &str {
         let mut good = self.known.iter();
         let good = good.find(|known| known.holder.scopes.has(scope));
@@ -129,14 +129,14 @@ impl ApiTokens {
             .map_or("", |known| known.token.as_str())
     }
 
-    /// How many have a name and scopes, and how many are good for everything.
+    /// The number of tokens with limited scopes, and the number with all scopes.
     pub(crate) fn counts(&self) -> (usize, usize) {
         let good = |known: &&ApiToken| known.holder.scopes == Scopes::ALL;
         let plain = self.known.iter().filter(good).count();
         (self.known.len() - plain, plain)
     }
 
-    /// Where they are from, if that is a file.
+    /// The path of the source file, if there is one.
     pub(crate) fn file(&self) -> Option<&str> {
         self.file.as_deref()
     }
@@ -148,17 +148,17 @@ fn read_line(line: &str, number: u32) -> Result<ApiToken, String> {
         [token] => (format!("line {number}"), Scopes::ALL, token),
         [name, scopes, token] => {
             if !is_name(name) {
-                return Err(format!("has no name in line {number}"));
+                return Err(format!("has an invalid name in line {number}"));
             }
             let scopes = Scopes::parse(scopes);
-            let scopes = scopes.ok_or_else(|| format!("has no scopes in line {number}"))?;
+            let scopes = scopes.ok_or_else(|| format!("has invalid scopes in line {number}"))?;
             (name.to_owned(), scopes, token)
         }
-        _ => return Err(format!("has no token in line {number}")),
+        _ => return Err(format!("has an invalid token in line {number}")),
     };
     let lengths = TOKEN_BYTES_MIN..=TOKEN_BYTES_MAX;
     if !token.bytes().all(|byte| byte.is_ascii_graphic()) || !lengths.contains(&token.len()) {
-        return Err(format!("has no token in line {number}"));
+        return Err(format!("has an invalid token in line {number}"));
     }
     Ok(ApiToken {
         token: token.to_owned(),
@@ -232,20 +232,26 @@ mod tests {
         for (text, words) in [
             ("", "has no token"),
             (" \n\n", "has no token"),
-            ("0123456789abcdef\nshort\n", "has no token in line 2"),
+            (
+                "0123456789abcdef\nshort\n",
+                "has an invalid token in line 2",
+            ),
             (
                 "0123456789abcdef 0123456789abcdef",
-                "has no token in line 1",
+                "has an invalid token in line 1",
             ),
-            ("0123456789abcdeü", "has no token in line 1"),
-            ("a read short", "has no token in line 1"),
-            ("a write 0123456789abcdef", "has no scopes in line 1"),
-            ("a 0123456789abcdef read", "has no scopes in line 1"),
-            ("ä read 0123456789abcdef", "has no name in line 1"),
-            ("a read, publish 0123456789abcdef", "has no token in line 1"),
+            ("0123456789abcdeü", "has an invalid token in line 1"),
+            ("a read short", "has an invalid token in line 1"),
+            ("a write 0123456789abcdef", "has invalid scopes in line 1"),
+            ("a 0123456789abcdef read", "has invalid scopes in line 1"),
+            ("ä read 0123456789abcdef", "has an invalid name in line 1"),
+            (
+                "a read, publish 0123456789abcdef",
+                "has an invalid token in line 1",
+            ),
             (
                 "0123456789abcdef\na read 0123456789abcdef",
-                "has the token of line 2 twice",
+                "has a duplicate token in line 2",
             ),
         ] {
             assert_eq!(ApiTokens::parse(text).unwrap_err(), words, "{text:?}");

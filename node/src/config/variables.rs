@@ -1,14 +1,13 @@
-//! Variables that begin like Roomcast's and are none of them: a typing mistake would be a setting
-//! without effect.
+//! Detects unknown `ROOMCAST_*` variables, because a misspelled setting would be silently ignored.
 
 use super::keys::{FILE_KEY, KEYS, Key};
 use super::sources::edits;
 
 const PREFIX: &str = "ROOMCAST_";
-/// What is read elsewhere: by the log, by `roomcast dev` for its children, by a node in a
-/// StatefulSet, by the project's tests.
+/// Variables that are read elsewhere: by logging, by the children of `roomcast dev`, by a node in a
+/// StatefulSet, and by the project's tests.
 const OTHERS: [&str; 4] = ["LOG", "PARENT_PIPE", "LEAVE_TIMEOUT", "BIN"];
-/// How Kubernetes and Docker end the names of what they tell of a service called `roomcast`.
+/// Suffixes of the variables that Kubernetes and Docker define for a service named `roomcast`.
 const LINKS: [&str; 7] = [
     "_SERVICE_HOST",
     "_SERVICE_PORT",
@@ -19,16 +18,15 @@ const LINKS: [&str; 7] = [
     "_UDP",
 ];
 
-/// A variable that means nothing.
+/// A `ROOMCAST_*` variable that nothing reads.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct UnknownVariable {
-    /// Its name.
     pub(crate) name: String,
-    /// The one that was probably meant.
+    /// The known variable that was probably meant.
     pub(crate) near: Option<String>,
 }
 
-/// Those among the names of an environment.
+/// Returns the unknown `ROOMCAST_*` variables among `names`, sorted by name.
 pub(crate) fn unknown_variables(names: impl Iterator<Item = String>) -> Vec<UnknownVariable> {
     let known: Vec<String> = KEYS.iter().chain([&FILE_KEY]).map(Key::variable).collect();
     let mut unknown: Vec<_> = names
@@ -50,7 +48,7 @@ fn is_unknown(name: &str, known: &[String]) -> bool {
     !known.iter().any(|known| known == name) && !OTHERS.contains(&rest) && !is_link
 }
 
-/// One that goes on where this one ends, or one with a few letters changed.
+/// Finds a known variable that starts with `name`, or that is at most two edits away from it.
 fn near(name: &str, known: &[String]) -> Option<String> {
     let mut longer = known.iter().filter(|known| known.starts_with(name));
     if let Some(longer) = longer.next() {

@@ -1,4 +1,4 @@
-//! Webhooks: which namespaces an application serves over HTTP, as typed values.
+//! Webhook settings: the namespaces that applications serve over HTTP, and the signing secrets.
 
 use std::fmt;
 use std::path::Path;
@@ -14,23 +14,23 @@ use super::serve::Mode;
 use super::{pairs, parse, text};
 use roomcast_base::files::credential_lines;
 
-/// What a secret begins with ("Standard Webhooks", signature scheme).
+/// The prefix of a secret ("Standard Webhooks", signature scheme).
 const SECRET_PREFIX: &str = "whsec_";
-/// Bytes of a secret.
+/// The allowed length of a decoded secret, in bytes.
 const SECRET_BYTES: std::ops::RangeInclusive<usize> = 24..=64;
-/// Secrets at once: the one in use, and others while they are changed.
+/// The maximum number of secrets: the current one, and others during a rotation.
 const SECRETS_MAX: usize = 4;
-const FORM: &str = "NAMESPACE=URL,…, for example \
-    /orders=https://app.example/hooks,/shop-*=http://10.0.0.7/hooks";
-const SECRET_FORM: &str = "whsec_ and the base64 of 24 to 64 random bytes on a line: \
-    echo whsec_$(openssl rand -base64 32)";
+const FORM: &str = "NAMESPACE=URL pairs separated by commas, for example \
+     /orders=https://app.example/hooks,/shop-*=http://10.0.0.7/hooks";
+const SECRET_FORM: &str = "whsec_ and the base64 of 24 to 64 random bytes on each line; to create \
+    a secret: echo whsec_$(openssl rand -base64 32)";
 
 /// Which namespaces are served by webhooks, and how.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WebhooksConfig {
-    /// Which application serves what.
+    /// The configured webhooks.
     pub hooks: Vec<Webhook>,
-    /// What requests are signed with, each of them.
+    /// The signing secrets. Every request is signed with each of them.
     pub secrets: Vec<WebhookSecret>,
     /// How long one attempt may take.
     pub timeout: Duration,
@@ -38,16 +38,16 @@ pub struct WebhooksConfig {
     pub deadline: Duration,
 }
 
-/// One application.
+/// One webhook endpoint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Webhook {
-    /// The namespaces it serves.
+    /// The namespaces that the endpoint serves.
     pub namespaces: NamespacePattern,
-    /// Where it is, `http` or `https`.
+    /// The endpoint's `http` or `https` URL.
     pub url: Uri,
 }
 
-/// A key of signatures; it is never shown.
+/// A signing key. Its `Debug` output hides the value.
 #[derive(Clone, PartialEq, Eq)]
 pub struct WebhookSecret(pub Bytes);
 
@@ -58,8 +58,7 @@ impl fmt::Debug for WebhookSecret {
 }
 
 impl WebhooksConfig {
-    /// The applications in the order in which they are tried: a name wins over patterns, of
-    /// patterns the longest.
+    /// The webhooks in matching order: exact names first, then patterns from longest to shortest.
     #[must_use]
     pub fn closest_first(&self) -> Vec<Webhook> {
         let mut hooks = self.hooks.clone();
@@ -79,12 +78,13 @@ impl WebhooksConfig {
         };
         if config.timeout > config.deadline {
             let [timeout, deadline] = [config.timeout, config.deadline].map(parse::show_duration);
-            let wrong = format!("{timeout} is longer than all attempts");
-            let right = format!("at most webhook-deadline, {deadline}");
+            let wrong = format!("{timeout} is longer than webhook-deadline");
+            let right = format!("at most {deadline}, or a longer webhook-deadline");
             reader.refuse_beside("webhook-timeout", &["webhook-deadline"], (wrong, right));
         }
         if mode == Mode::Production && !config.hooks.is_empty() && config.secrets.is_empty() {
-            let wrong = "needs webhook-secret-file: unsigned requests prove nothing".to_owned();
+            let wrong =
+                "requires webhook-secret-file in production, to sign the requests".to_owned();
             let right = format!("a file with {SECRET_FORM}");
             reader.refuse_beside("webhooks", &["webhook-secret-file", "mode"], (wrong, right));
         }
@@ -100,7 +100,7 @@ fn hooks(text: &str) -> Result<Vec<Webhook>, Wrong> {
             .iter()
             .any(|known| known.namespaces == hook.namespaces)
         {
-            let wrong = format!("names {} twice", hook.namespaces.as_str());
+            let wrong = format!("lists {} twice", hook.namespaces.as_str());
             return Err((wrong, FORM.to_owned()));
         }
         hooks.push(hook);
@@ -111,7 +111,7 @@ fn hooks(text: &str) -> Result<Vec<Webhook>, Wrong> {
 fn hook(namespaces: &str, url: &str) -> Result<Webhook, String> {
     let namespaces = NamespacePattern::parse(namespaces)
         .map_err(|wrong| format!("has `{namespaces}`, which {wrong}"))?;
-    let wrong = || format!("has `{url}`, which is no URL of HTTP");
+    let wrong = || format!("has `{url}`, which is not an HTTP or HTTPS URL");
     let url: Uri = url.parse().map_err(|_| wrong())?;
     let known = matches!(url.scheme_str(), Some("http" | "https"));
     if !known || url.host().is_none_or(str::is_empty) {
@@ -127,8 +127,8 @@ pub(crate) fn secrets(path: &str) -> Result<Vec<WebhookSecret>, Wrong> {
     let text = text.map_err(|wrong| (format!("`{path}` {wrong}"), right()))?;
     let lines = credential_lines(&text).map_err(|wrong| (format!("`{path}` {wrong}"), right()))?;
     let secrets = lines.into_iter().zip(1..).map(|((line, _), number)| {
-        // Not the line itself: it may be a secret in a wrong form.
-        secret(line).ok_or_else(|| (format!("`{path}`: secret {number} is none"), right()))
+        // Do not print the line, because it may be a real secret in the wrong format.
+        secret(line).ok_or_else(|| (format!("`{path}`: secret {number} is not valid"), right()))
     });
     let secrets = secrets.collect::<Result<Vec<_>, Wrong>>()?;
     match secrets.len() {
@@ -178,11 +178,17 @@ mod tests {
             ("/orders", "has `/orders` without a URL"),
             (
                 "orders=http://a",
-                "has `orders`, which begins with no slash",
+                "has `orders`, which does not start with a slash",
             ),
-            ("/a=ftp://a", "has `ftp://a`, which is no URL of HTTP"),
-            ("/a=/hooks", "has `/hooks`, which is no URL of HTTP"),
-            ("/a=http://a,/a=http://b", "names /a twice"),
+            (
+                "/a=ftp://a",
+                "has `ftp://a`, which is not an HTTP or HTTPS URL",
+            ),
+            (
+                "/a=/hooks",
+                "has `/hooks`, which is not an HTTP or HTTPS URL",
+            ),
+            ("/a=http://a,/a=http://b", "lists /a twice"),
         ] {
             assert_eq!(
                 hooks(text).unwrap_err(),

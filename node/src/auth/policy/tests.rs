@@ -112,7 +112,7 @@ fn each_wrong_file_says_where_and_what_would_be_right() {
         ("[\"/\"", "is not valid TOML"),
         (
             "lobby = \"join\"",
-            "has the namespace `lobby`, which begins with no slash",
+            "has the namespace `lobby`, which does not start with a slash",
         ),
         ("\"/\" = \"join\"", "has `/` outside of a namespace"),
         (

@@ -1,4 +1,4 @@
-//! What providers and audiences may look like, and which keys go together.
+//! Tests the syntax of issuers and audiences, and the keys that depend on each other.
 
 use super::*;
 use crate::config::{ServeConfig, Sources};
@@ -87,7 +87,7 @@ fn tokens_are_off_until_there_is_a_key() {
     assert_eq!(config.recheck, Some(Duration::from_secs(900)));
     let refused = check(&[("jwt-cookie", "session")]).unwrap_err();
     assert!(
-        refused.contains("nothing that verifies tokens"),
+        refused.contains("token verification is not configured"),
         "{refused}"
     );
     assert_eq!(check(&[("jwt-recheck", "off")]).unwrap().recheck, None);

@@ -34,7 +34,7 @@ fn read_sources(directory: &Path, found: &mut Vec<(PathBuf, String)>) {
     }
 }
 
-/// A key that is taken and has no effect is worse than one that is refused.
+/// A setting that is accepted but ignored is worse than one that is rejected.
 #[test]
 fn every_value_of_the_configuration_is_read_by_something() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
@@ -57,5 +57,5 @@ fn every_value_of_the_configuration_is_read_by_something() {
         texts.any(|text| text.split(read.as_str()).skip(1).any(ends))
     };
     let idle: Vec<&str> = fields.into_iter().filter(|name| !is_read(name)).collect();
-    assert_eq!(idle, Vec::<&str>::new(), "taken, and without effect");
+    assert_eq!(idle, Vec::<&str>::new(), "settings that are never read");
 }

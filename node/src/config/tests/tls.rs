@@ -1,4 +1,4 @@
-//! Certificates that do not go together.
+//! Tests incomplete and mismatched certificate settings.
 
 use super::*;
 use roomcast_base::tls::testing::{Authority, member};
@@ -12,11 +12,12 @@ fn files_that_do_not_go_together_are_refused_with_what_is_missing() {
     for (flags, words) in [
         (
             vec![("client-tls-cert-file", &certificate)],
-            "client_tls_cert_file (flag --client-tls-cert-file) needs client-tls-key-file; right",
+            "client_tls_cert_file (flag --client-tls-cert-file) requires client-tls-key-file; \
+             expected",
         ),
         (
             vec![("api-tls-key-file", &key)],
-            "api_tls_key_file (flag --api-tls-key-file) needs api-tls-cert-file; right",
+            "api_tls_key_file (flag --api-tls-key-file) requires api-tls-cert-file; expected",
         ),
         (
             vec![("api-tls-cert-file", &ca), ("api-tls-key-file", &key)],
@@ -27,11 +28,12 @@ fn files_that_do_not_go_together_are_refused_with_what_is_missing() {
                 ("peer-tls-cert-file", &certificate),
                 ("peer-tls-key-file", &key),
             ],
-            "peer_tls_cert_file (flag --peer-tls-cert-file) needs peer-tls-ca-file; right",
+            "peer_tls_cert_file (flag --peer-tls-cert-file) requires peer-tls-ca-file; expected",
         ),
         (
             vec![("peer-tls-ca-file", &ca)],
-            "peer_tls_ca_file (flag --peer-tls-ca-file) needs peer-tls-cert-file and peer-tls-key",
+            "peer_tls_ca_file (flag --peer-tls-ca-file) requires peer-tls-cert-file and \
+             peer-tls-key",
         ),
     ] {
         let flags: Vec<_> = flags.iter().map(|(k, v)| (*k, v.as_str())).collect();

@@ -1,4 +1,4 @@
-//! What people type and save beside the forms that the help names.
+//! Tests input that deviates from the documented syntax, as people type it and editors save it.
 
 use super::*;
 
@@ -8,7 +8,7 @@ fn a_file_that_is_not_understood_is_the_only_error() {
         let ConfigErrors(errors) = check(&[], &[("ROOMCAST_LEASE", "x")], file).unwrap_err();
         assert_eq!(errors.len(), 1, "{errors:?}");
         assert!(
-            errors[0].wrong.starts_with("is not TOML: r.toml"),
+            errors[0].wrong.starts_with("is not valid TOML: r.toml"),
             "{errors:?}"
         );
     }
@@ -49,7 +49,7 @@ fn blanks_and_commas_around_values_mean_nothing() {
     assert_eq!(config.backends.policy("/lab"), Some(Policy::Builtin));
 }
 
-/// Its default stands in for it, which nobody wrote.
+/// An invalid value is replaced by its default, which must not cause a second error.
 #[test]
 fn a_refused_value_is_not_held_against_other_keys() {
     for (wrong, beside) in [
