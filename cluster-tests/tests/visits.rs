@@ -50,7 +50,7 @@ async fn a_check_hears_itself_on_both_transports_and_loses_nothing_with_a_node()
     let node = cluster.clients()[0];
     let once = check(node, &["--namespace", "/lab"]).await;
     assert!(once.status.success(), "{}", text(&once.stderr));
-    assert!(text(&once.stdout).contains("is well: joined, published and received"));
+    assert!(text(&once.stdout).contains("is healthy: joined, published and received"));
 
     let visitors = tokio::spawn(async move { check(node, &["--for=6s", "--clients=4"]).await });
     wait_publishing(cluster.addrs[0].api).await;
@@ -60,7 +60,7 @@ async fn a_check_hears_itself_on_both_transports_and_loses_nothing_with_a_node()
     assert!(counted.status.success(), "{}", text(&counted.stderr));
     let counted = text(&counted.stdout);
     // The clients and the publisher had one connection each.
-    let expected = "0 lost, 0 doubled, 0 out of order; 4 connections broke, 0 sessions began anew";
+    let expected = "0 lost, 0 duplicated, 0 out of order; 4 disconnects, 0 sessions not recovered";
     assert!(counted.contains(expected), "{counted}");
 }
 
@@ -76,7 +76,10 @@ async fn a_check_says_who_lets_nobody_in() {
     let refused = check(node, &[]).await;
     assert_eq!(refused.status.code(), Some(1));
     let why = text(&refused.stderr);
-    assert!(why.contains("/ refuses this client: "), "{why}");
+    assert!(
+        why.contains("namespace / rejected the connection: "),
+        "{why}"
+    );
     let answered = check(node, &["--refusal-is-an-answer"]).await;
     assert!(answered.status.success(), "{}", text(&answered.stderr));
     // Nobody there is another matter.

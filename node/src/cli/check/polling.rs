@@ -1,5 +1,5 @@
-//! A client on long-polling, as small as a check needs it: one request at a time, each to whichever
-//! node the balancer chooses.
+//! A minimal long-polling client. It sends one request at a time, and the load balancer may route
+//! each to a different node.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -20,29 +20,29 @@ use super::visit::{CheckError, Visit};
 use roomcast_base::https;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Longer than a node keeps a poll waiting: its ping ends that.
+/// Longer than a node holds a poll open, which is until the next ping.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 const ANSWER_BYTES_MAX: usize = 8 << 20;
 const PACKETS_MAX: usize = 10_000;
 
 pub(super) struct Polling {
     http: legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
-    /// Path and query of all requests after the first.
+    /// The request URL. After the handshake it includes the session ID.
     url: String,
     namespace: Namespace,
-    /// Of the last event that was sent.
+    /// The acknowledgement ID of the last event that was sent.
     id: u64,
-    /// What the last polls brought and nobody has looked at.
+    /// Packets that were received but not yet read.
     arrived: VecDeque<Packet>,
-    /// Events that came while something else was waited for.
+    /// Events that arrived while waiting for an acknowledgement.
     events: VecDeque<Packet>,
 }
 
 impl Polling {
-    /// Takes the handshake and joins the namespace.
+    /// Performs the handshake and connects to the namespace.
     pub(super) async fn connect(visit: &Visit) -> Result<Self, CheckError> {
         let endpoint: Endpoint = visit.url.parse()?;
-        // Written as `ws://…` or `wss://…`.
+        // The endpoint is displayed as `ws://…` or `wss://…`.
         let endpoint = endpoint.to_string().replacen("ws", "http", 1);
         let is_secured = endpoint.starts_with("https");
         let connector = https::connector(is_secured, CONNECT_TIMEOUT).map_err(broken)?;
@@ -58,7 +58,7 @@ impl Polling {
         let engineio::Packet::Open(open) =
             engineio::Packet::decode_text(answer).map_err(foreign)?
         else {
-            return Err(broken("no Engine.IO handshake answers there"));
+            return Err(broken("the response is not an Engine.IO handshake"));
         };
         let open = OpenPacket::decode(&open).map_err(foreign)?;
         polling.url = format!("{}&sid={}", polling.url, open.sid);
@@ -77,7 +77,7 @@ impl Polling {
         }
     }
 
-    /// Sends an event of the built-in handler and waits for its answer.
+    /// Emits an event of the built-in handler and waits for its acknowledgement.
     pub(super) async fn ask(&mut self, name: &str, args: &Value) -> Result<(), CheckError> {
         self.id += 1;
         let mut data = vec![Value::from(name)];
@@ -100,7 +100,7 @@ impl Polling {
             let answer: Value = serde_json::from_slice(&answer).map_err(broken)?;
             return match answer[0]["ok"].as_bool() {
                 Some(true) => Ok(()),
-                _ => Err(broken(format!("{name} was answered with {}", answer[0]))),
+                _ => Err(broken(format!("the event {name} failed: {}", answer[0]))),
             };
         }
     }
@@ -123,12 +123,12 @@ impl Polling {
         }
     }
 
-    /// Ends the session: nobody comes back to it.
+    /// Closes the Engine.IO session.
     pub(super) async fn close(self) -> Result<(), CheckError> {
         self.send(engineio::Packet::Close.encode_text()).await
     }
 
-    /// The next packet, from the server when none is left.
+    /// Returns the next packet, and polls the server if none is buffered.
     async fn next(&mut self) -> Result<Packet, CheckError> {
         loop {
             if let Some(packet) = self.arrived.pop_front() {
@@ -145,7 +145,9 @@ impl Polling {
                         let packet = decode::decode(text, &Limits::CLIENT).map_err(foreign)?;
                         self.arrived.push_back(packet);
                     }
-                    engineio::Packet::Close => return Err(broken("the node ended the session")),
+                    engineio::Packet::Close => {
+                        return Err(broken("the server closed the connection"));
+                    }
                     _ => {}
                 }
             }
@@ -156,7 +158,7 @@ impl Polling {
         self.request(Some(packet)).await.map(drop)
     }
 
-    /// A POST with a body, or else a GET.
+    /// Sends a POST with `body`, or a GET if there is none.
     async fn request(&self, body: Option<Bytes>) -> Result<Bytes, CheckError> {
         let method = match body {
             Some(_) => Method::POST,
@@ -182,7 +184,7 @@ impl Polling {
             }
         };
         let late = |_| CheckError::Late {
-            what: "an answer to long-polling",
+            what: "the long-polling response",
             within: ANSWER_TIMEOUT,
         };
         tokio::time::timeout(ANSWER_TIMEOUT, exchange)
@@ -203,5 +205,5 @@ fn causes(error: legacy::Error) -> CheckError {
 }
 
 fn foreign(error: roomcast_proto::DecodeError) -> CheckError {
-    broken(format!("this is no Socket.IO server: {error}"))
+    broken(format!("the response is not valid Socket.IO: {error}"))
 }

@@ -1,4 +1,4 @@
-//! One round trip: two clients, one on each transport, tell each other something.
+//! The default check: a WebSocket client and a long-polling client exchange one event each.
 
 use std::time::{Duration, Instant};
 
@@ -9,14 +9,14 @@ use super::EVENT;
 use super::polling::Polling;
 use super::visit::{CheckError, Visit, random_name};
 
-/// From a publish that was acknowledged to its event.
+/// The time allowed from the acknowledgement of a publish to the delivery of its event.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Connects by long-polling and by WebSocket, joins, publishes from each, and waits for each event
-/// at the other. Answers what to print.
+/// Connects one client by long-polling and one by WebSocket. Each joins the room, publishes an
+/// event and waits for the other's event. Returns the text to print.
 ///
 /// # Errors
-/// The first thing that is not as it should be.
+/// Returns the first problem found.
 pub async fn round_trip(visit: &Visit) -> Result<String, CheckError> {
     let started = Instant::now();
     let mut polling = Polling::connect(visit).await?;
@@ -34,19 +34,19 @@ pub async fn round_trip(visit: &Visit) -> Result<String, CheckError> {
         while polling.event(EVENT).await?.first() != Some(&from_websocket) {}
         Ok(())
     };
-    in_time("the WebSocket's event", heard).await?;
+    in_time("the event from the WebSocket client", heard).await?;
 
     let from_polling = Value::from(random_name());
     polling
         .ask("publish", &json!([room, EVENT, from_polling]))
         .await?;
     let heard = hear(&mut guest.inbox, &from_polling);
-    in_time("long-polling's event", heard).await?;
+    in_time("the event from the long-polling client", heard).await?;
 
     guest.client.close().await;
     polling.close().await?;
     Ok(format!(
-        "{} is well: joined, published and received by long-polling and WebSocket in {} ms",
+        "{} is healthy: joined, published and received over long-polling and WebSocket in {} ms",
         visit.url,
         started.elapsed().as_millis()
     ))
@@ -58,7 +58,7 @@ async fn hear(inbox: &mut Inbox, word: &Value) -> Result<(), CheckError> {
             return Ok(());
         }
     }
-    Err(CheckError::websocket("the client ended"))
+    Err(CheckError::websocket("the client stopped unexpectedly"))
 }
 
 async fn in_time(

@@ -1,38 +1,39 @@
-//! What clients count who get numbered events: each has to come once, in its order.
+//! Counts lost, duplicated and reordered events, using their sequence numbers.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
-/// Counts of one client, or of many.
+/// The delivery counts of one client, or their sum over many clients.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// Clients that listened.
+    /// Receiving clients.
     pub clients: u64,
-    /// Events that were published, each acknowledged.
+    /// Events that were published and acknowledged.
     pub published: u64,
-    /// Publishes that were made again, with the same key.
+    /// Publishes that were retried with the same idempotency key.
     pub retried: u64,
-    /// Events that came, each client's counted.
+    /// Events received, summed over all clients.
     pub received: u64,
-    /// Never came.
+    /// Events that never arrived.
     pub lost: u64,
-    /// Came again.
+    /// Events that arrived more than once.
     pub doubled: u64,
-    /// Came behind a later one.
+    /// Events that arrived after a later event.
     pub swapped: u64,
-    /// Connections that broke.
+    /// Disconnects.
     pub broken: u64,
-    /// Sessions that began anew after that, instead of going on.
+    /// Reconnects that got a new session instead of recovering the old one.
     pub anew: u64,
-    /// The longest time that a client was without a connection.
+    /// The longest time that a client was disconnected.
     pub away_max: Duration,
-    /// Why publishing ended before its time.
+    /// Why publishing stopped early.
     pub failure: Option<String>,
 }
 
 impl Tally {
-    /// Whether something was published all the time, and every client got what it was owed.
+    /// Whether publishing never failed, and every client recovered its session and received each
+    /// event once and in order.
     #[must_use]
     pub fn is_exact(&self) -> bool {
         let wrong = self.lost + self.doubled + self.swapped + self.anew;
@@ -55,9 +56,8 @@ impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} events published, {} of them tried again; {} clients received {}: {} lost, {} \
-             doubled, {} out of order; {} connections broke, {} sessions began anew, {}.{} s away \
-             at most",
+            "{} events published ({} retried); {} clients received {}: {} lost, {} duplicated, {} \
+             out of order; {} disconnects, {} sessions not recovered, longest outage {}.{} s",
             self.published,
             self.retried,
             self.clients,
@@ -71,18 +71,18 @@ impl fmt::Display for Tally {
             self.away_max.subsec_millis() / 100,
         )?;
         match &self.failure {
-            Some(failure) => write!(f, "; publishing has failed: {failure}"),
+            Some(failure) => write!(f, "; publishing failed: {failure}"),
             None => Ok(()),
         }
     }
 }
 
-/// The numbers that one client has seen; they begin at 1.
+/// The sequence numbers that one client has received. They start at 1.
 #[derive(Debug, Default)]
 pub(super) struct Numbers {
-    /// The highest.
+    /// The highest number received.
     last: u64,
-    /// Lower ones that did not come yet.
+    /// Lower numbers that have not arrived yet.
     missing: BTreeSet<u64>,
 }
 
@@ -99,12 +99,12 @@ impl Numbers {
         }
     }
 
-    /// Whether everything up to the last number has come.
+    /// Whether all numbers up to `last` have arrived.
     pub(super) fn are_all(&self, last: u64) -> bool {
         self.last >= last && self.missing.is_empty()
     }
 
-    /// How many up to the last number have not.
+    /// How many numbers up to `last` have not arrived.
     pub(super) fn lost(&self, last: u64) -> u64 {
         self.missing.len() as u64 + last.saturating_sub(self.last)
     }

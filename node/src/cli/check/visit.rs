@@ -1,4 +1,4 @@
-//! Where a check goes and as whom, how it connects by WebSocket, and what it can find.
+//! The target of a check, its WebSocket client, and its errors.
 
 use std::time::Duration;
 
@@ -8,53 +8,53 @@ use serde_json::{Value, json};
 
 use super::tally::Tally;
 
-/// How long one client may take to get in. A namespace whose backend is away is held for 10 s.
+/// The time allowed for one connect. A namespace without its backend delays a connect by 10 s.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Where a check goes, and as whom.
+/// The cluster, namespace and room to check, and the client's credentials.
 #[derive(Debug, Clone)]
 pub struct Visit {
-    /// A node, a balancer or a public address.
+    /// The URL of a node, a load balancer or the public endpoint.
     pub url: String,
     /// The namespace, served by the built-in handler.
     pub namespace: String,
     /// The room that is joined and published to.
     pub room: String,
-    /// What says who the client is; without one it says so itself, which counts in development.
+    /// The client token. Without one the client declares its identity, which works in development.
     pub token: Option<String>,
 }
 
-/// What is wrong with what a client gets.
+/// A problem that a check found.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckError {
-    /// The address cannot be one.
+    /// The URL is invalid.
     #[error("flag --url: {0}")]
     Url(#[from] ClientError),
-    /// No answer, or one that the protocol does not know.
-    #[error("by {transport}: {why}")]
+    /// The server did not respond, or violated the protocol.
+    #[error("{transport} failed: {why}")]
     Broken {
         /// `long-polling` or `WebSocket`.
         transport: &'static str,
         /// What went wrong.
         why: String,
     },
-    /// The cluster answers, and does not let this client in.
-    #[error("{namespace} refuses this client: {why}")]
+    /// The cluster is reachable but rejected the client.
+    #[error("namespace {namespace} rejected the connection: {why}")]
     Refused {
         /// The namespace.
         namespace: String,
-        /// The server's words.
+        /// The server's error message.
         why: String,
     },
-    /// Something did not come.
-    #[error("{what} did not come within {} s", .within.as_secs())]
+    /// An event or a response did not arrive in time.
+    #[error("{what} did not arrive within {} s", .within.as_secs())]
     Late {
-        /// What was waited for.
+        /// What the check waited for.
         what: &'static str,
-        /// How long.
+        /// The timeout.
         within: Duration,
     },
-    /// Events did not come as they should.
+    /// Events were not delivered exactly once and in order.
     #[error("{0}")]
     Wrong(Tally),
 }
@@ -68,9 +68,9 @@ impl CheckError {
     }
 }
 
-/// A client on WebSocket that is in its namespace.
+/// A WebSocket client that is connected to the namespace.
 pub(super) struct Guest {
-    /// The connection; it ends with [`Client::close`].
+    /// The connection. Close it with [`Client::close`].
     pub(super) client: Client,
     pub(super) socket: Socket,
     pub(super) inbox: Inbox,
@@ -81,7 +81,7 @@ impl Visit {
     pub(super) fn auth(&self) -> Value {
         match &self.token {
             Some(token) => json!({ "token": token }),
-            // Keys of publishes are kept apart by identity: a retry may come from another session.
+            // Idempotency keys are scoped by identity, and a retry may use a new session.
             None => json!({ "identity": format!("check {}", self.room) }),
         }
     }
@@ -109,13 +109,13 @@ impl Visit {
                     _ => {}
                 }
             }
-            Err(CheckError::websocket("the client ended"))
+            Err(CheckError::websocket("the client stopped unexpectedly"))
         };
         match tokio::time::timeout(CONNECT_TIMEOUT, connected).await {
             Ok(outcome) => outcome?,
             Err(_) => {
                 let why = client.last_error();
-                let why = why.unwrap_or_else(|| "no answer to CONNECT".to_owned());
+                let why = why.unwrap_or_else(|| "no response to the CONNECT packet".to_owned());
                 return Err(CheckError::websocket(why));
             }
         }
@@ -127,7 +127,7 @@ impl Visit {
     }
 }
 
-/// A name that nobody else has.
+/// A random, unique text.
 pub(super) fn random_name() -> String {
     format!("{:016x}", rand::rng().random::<u64>())
 }

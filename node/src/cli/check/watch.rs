@@ -1,5 +1,5 @@
-//! Many clients for a time: one publishes numbered events, all count what comes, whatever happens
-//! to the cluster meanwhile.
+//! The long-running check (`--for`): one client publishes numbered events and the others count
+//! them, while the cluster may fail or change.
 
 use std::time::Duration;
 
@@ -17,18 +17,18 @@ use super::visit::{CheckError, Guest, Visit};
 
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(50);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-/// How long a publish is tried; a cluster without a majority may come back.
+/// How long a publish is retried. A cluster that has lost its quorum may regain it.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(120);
-/// The same once the time is over.
+/// How long the last publish is retried after the check's time has run out.
 const LAST_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long the last events may take, to clients that are just coming back, too.
+/// The time allowed for the last events to arrive, including at clients that are reconnecting.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Lets `clients` listen while events are published until `end`. Answers what they counted.
+/// Publishes events to `clients` receivers until `end` completes, and returns their counts.
 ///
 /// # Errors
-/// When a client cannot get in at first; [`CheckError::Wrong`] when publishing failed for good, an
-/// event was lost, doubled or out of order, or a session began anew.
+/// A client cannot connect initially. Returns [`CheckError::Wrong`] if publishing failed
+/// permanently, an event was lost, duplicated or reordered, or a session was not recovered.
 pub async fn watch(
     visit: &Visit,
     clients: u64,
@@ -86,7 +86,7 @@ async fn publish(visit: &Visit, guest: &Guest, end: impl Future<Output = ()>) ->
                 tally.retried += u64::from(is_retried);
             }
             Err(error) => {
-                // What was counted until then is worth knowing.
+                // The counts so far are still worth reporting.
                 tally.failure = Some(error);
                 return tally;
             }
@@ -94,7 +94,7 @@ async fn publish(visit: &Visit, guest: &Guest, end: impl Future<Output = ()>) ->
     }
 }
 
-/// Publishes until it is acknowledged; whether that took several attempts.
+/// Retries a publish until it is acknowledged. Returns whether it needed a retry.
 async fn publish_one(visit: &Visit, guest: &Guest, number: u64) -> Result<bool, String> {
     let pubsub = guest.socket.pubsub();
     let target = Publish::to(&visit.room).key(format!("{} {number}", visit.room));
@@ -135,7 +135,7 @@ async fn listen(
             notice = guest.inbox.recv() => notice,
             changed = last.changed(), if end.is_none() => {
                 if changed.is_err() {
-                    // Publishing has failed, and that is told.
+                    // `watch` has returned early with its own error.
                     return Ok(tally);
                 }
                 end = Some(Instant::now() + ARRIVAL_TIMEOUT);
@@ -164,7 +164,7 @@ async fn listen(
             }
             Some(Notice::ConnectError { data }) => return Err(visit.refusal(&data)),
             Some(_) => {}
-            None => return Err(CheckError::websocket("the client ended")),
+            None => return Err(CheckError::websocket("the client stopped unexpectedly")),
         }
     }
     tally.lost = numbers.lost(last.borrow().unwrap_or_default());
