@@ -1,6 +1,6 @@
-//! `roomcast dev` from outside: what it prints, and that it never leaves a node behind.
+//! Tests the output of `roomcast dev`, and that it never leaves a node running.
 
-// `allow-unwrap-in-tests` knows test functions only, not what they share.
+// `allow-unwrap-in-tests` covers test functions, but not their helpers.
 #![allow(clippy::unwrap_used)]
 
 use std::io::{BufRead, BufReader};
@@ -18,7 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// A running `roomcast dev`, killed when dropped.
 struct Dev {
     process: Child,
-    /// What it prints, line by line.
+    /// The lines of its standard output.
     lines: Receiver<String>,
     port: u16,
 }
@@ -60,7 +60,7 @@ impl Dev {
         }
     }
 
-    /// The pid of a node, from a line that tells it.
+    /// Reads a node's process ID from the next line that contains `words`.
     fn pid(&self, words: &str) -> Pid {
         let line = self.line(words);
         let pid = line
@@ -106,7 +106,7 @@ fn free_base() -> u16 {
     panic!("no free range of ports");
 }
 
-/// True while the process runs; one that ended and that nobody has waited for does not.
+/// Whether the process is running. A zombie is not.
 fn runs(pid: Pid) -> bool {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     stat.rsplit_once(") ")
@@ -146,15 +146,15 @@ fn nodes_end_in_good_order_on_sigterm() {
     let dir = tempfile::tempdir().unwrap();
     let mut dev = Dev::start(dir.path(), &[]);
     let pids = three_nodes(&dev);
-    dev.line("Ctrl-C ends all");
-    // Nodes take over the signal within this time; before, it ends them just as well.
+    dev.line("Press Ctrl-C to stop");
+    // The nodes install their signal handlers within this time. Earlier, the signal kills them.
     std::thread::sleep(Duration::from_millis(300));
     kill(
         Pid::from_raw(dev.process.id().try_into().unwrap()),
         Signal::SIGTERM,
     )
     .unwrap();
-    dev.line("SIGTERM: the nodes drain and end");
+    dev.line("SIGTERM: draining and stopping the nodes");
     assert!(dev.process.wait().unwrap().success());
     assert!(pids.iter().all(|pid| !runs(*pid)), "it waited for them");
 }
@@ -166,11 +166,11 @@ fn a_killed_node_is_started_again() {
     let [_, second, third] = three_nodes(&dev);
     kill(second, Signal::SIGKILL).unwrap();
     dev.line(&format!(
-        "node 2 (pid {second}) ended: killed by signal 9 (SIGKILL)"
+        "node 2 (pid {second}) exited: killed by signal 9 (SIGKILL)"
     ));
-    dev.line("it is started again in 100ms; by hand, that would be:");
+    dev.line("restarting it in 100ms with this command:");
     dev.line("serve --mode development --node-id 2 ");
-    let again = dev.pid("node 2 runs again: ");
+    let again = dev.pid("node 2 restarted: ");
     assert!(again != second && runs(again) && runs(third));
 }
 
@@ -180,7 +180,7 @@ fn a_killed_node_stays_down_when_told_so() {
     let mut dev = Dev::start(dir.path(), &["--no-restart"]);
     for pid in three_nodes(&dev) {
         kill(pid, Signal::SIGKILL).unwrap();
-        dev.line("it stays down; to start it again:");
+        dev.line("it will not be restarted; to start it manually:");
     }
     assert!(
         dev.process.try_wait().unwrap().is_none(),
@@ -199,7 +199,7 @@ fn nodes_that_never_stay_up_end_it_with_their_last_words() {
     let mut dev = Dev::start(dir.path(), &["--nodes", "1", "--restart", "10ms"]);
     dev.line("node 1 (pid ");
     dev.line("data_dir (flag --data-dir) `");
-    dev.line("it stays down; to start it again:");
+    dev.line("it will not be restarted; to start it manually:");
     assert_eq!(dev.process.wait().unwrap().code(), Some(1));
 }
 
@@ -211,7 +211,7 @@ fn taken_ports_and_other_sizes_are_refused_before_anything_starts() {
     let output = command(dir.path(), port, &[]).output().unwrap();
     assert_eq!(output.status.code(), Some(1));
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
-    let words = format!("127.0.0.1:{} for node 2's peers: ", port + 2_002);
+    let words = format!("127.0.0.1:{} for the peer port of node 2: ", port + 2_002);
     assert!(text.contains(&words), "{text}");
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
 
@@ -219,7 +219,7 @@ fn taken_ports_and_other_sizes_are_refused_before_anything_starts() {
     let output = command(dir.path(), free_base(), &[]).output().unwrap();
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(
-        text.contains("holds a cluster of 5 nodes; give --nodes 5, or another"),
+        text.contains("holds a cluster of 5 nodes; use --nodes 5 or another"),
         "{text}"
     );
 }

@@ -1,5 +1,5 @@
-//! A round-robin TCP balancer without stickiness: each connection goes to the next ready node; one
-//! that cannot be reached is passed over, and the client does not notice while another one lives.
+//! A round-robin TCP load balancer without sticky sessions. Each connection goes to the next ready
+//! node. An unreachable node is skipped, and the client does not notice.
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,25 +16,25 @@ use tokio_util::task::TaskTracker;
 
 use roomcast_base::listener::accept;
 
-/// Connections at once; at the bound, accepting waits and the kernel's backlog holds the rest.
+/// The connection limit. At the limit, new connections wait in the kernel's backlog.
 const CONNECTIONS_MAX: usize = 10_000;
-/// How long one node has to take a connection before the next one is asked.
+/// How long a node has to accept a connection before the next node is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long one direction may go on after the other has ended.
+/// How long one direction may stay open after the other has closed.
 const HALF_CLOSED_MAX: Duration = Duration::from_secs(60);
 
-/// A node behind the balancer.
+/// A node behind the load balancer.
 #[derive(Debug)]
 pub struct Backend {
-    /// Its client port.
+    /// The node's client port.
     pub address: SocketAddr,
-    /// What `/readyz` said last. Nodes that are not ready are asked last, not never: when none is
-    /// ready, a node's own 503 tells a client more than a broken connection.
+    /// The last result of `/readyz`. Nodes that are not ready are still tried, last: if no node is
+    /// ready, a node's 503 tells the client more than a closed connection does.
     ready: AtomicBool,
 }
 
 impl Backend {
-    /// A node of which nothing is known yet.
+    /// A node that is not known to be ready yet.
     #[must_use]
     pub const fn new(address: SocketAddr) -> Self {
         Self {
@@ -43,27 +43,27 @@ impl Backend {
         }
     }
 
-    /// What its `/readyz` said last.
+    /// The last result of the node's `/readyz`.
     pub fn is_ready(&self) -> bool {
         self.ready.load(Ordering::Relaxed)
     }
 
-    /// Notes its readiness; answers whether that changed.
+    /// Records the node's readiness, and returns whether it changed.
     pub fn set_ready(&self, ready: bool) -> bool {
         self.ready.swap(ready, Ordering::Relaxed) != ready
     }
 }
 
-/// The balancer; [`Balancer::run`] serves.
+/// The load balancer. Start it with [`Balancer::run`].
 #[derive(Debug, Clone)]
 pub struct Balancer {
     backends: Arc<[Backend]>,
-    /// Counts connections; the next ready node is this number modulo the ready ones.
+    /// Counts connections. The next node is this count modulo the number of ready nodes.
     turn: Arc<AtomicUsize>,
 }
 
 impl Balancer {
-    /// A balancer over some nodes.
+    /// Creates a load balancer for `backends`.
     #[must_use]
     pub fn new(backends: Arc<[Backend]>) -> Self {
         Self {
@@ -72,7 +72,7 @@ impl Balancer {
         }
     }
 
-    /// Serves until `stop`, then drops what is open.
+    /// Serves until `stop`, then closes all open connections.
     pub async fn run(&self, listener: TcpListener, stop: CancellationToken) {
         let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         let connections = TaskTracker::new();
@@ -101,17 +101,17 @@ impl Balancer {
         connections.wait().await;
     }
 
-    /// Carries one client's connection to its end.
+    /// Proxies one client connection until it closes.
     async fn carry(&self, client: TcpStream) {
         let Some(node) = self.connect().await else {
-            tracing::warn!("no node takes connections");
+            tracing::warn!("no node accepts connections");
             return;
         };
         if let Err(error) = node.set_nodelay(true) {
-            tracing::debug!(%error, "TCP_NODELAY was refused");
+            tracing::debug!(%error, "cannot set TCP_NODELAY");
         }
         if let Err(error) = exchange(client, node).await {
-            tracing::debug!(%error, "a connection broke");
+            tracing::debug!(%error, "a proxied connection failed");
         }
     }
 
@@ -119,14 +119,15 @@ impl Balancer {
         for backend in self.order() {
             match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(backend.address)).await {
                 Ok(Ok(stream)) => return Some(stream),
-                Ok(Err(error)) => tracing::debug!(%error, node = %backend.address, "passed over"),
-                Err(_) => tracing::debug!(node = %backend.address, "passed over: too slow"),
+                Ok(Err(error)) => tracing::debug!(%error, node = %backend.address, "node skipped"),
+                Err(_) => tracing::debug!(node = %backend.address,
+                    "node skipped: connect timed out"),
             }
         }
         None
     }
 
-    /// Ready nodes from the next one on, then the others.
+    /// The ready nodes in round-robin order, followed by the others.
     fn order(&self) -> Vec<&Backend> {
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         let (mut ready, mut others): (Vec<_>, Vec<_>) =
@@ -140,8 +141,8 @@ impl Balancer {
     }
 }
 
-/// Copies both ways. An end of stream is passed on as one, and the other direction goes on for a
-/// bounded time; a failure of either ends both.
+/// Copies data in both directions. An end of stream is forwarded, and the other direction stays
+/// open for a limited time. An error in either direction closes both.
 async fn exchange(client: TcpStream, node: TcpStream) -> io::Result<()> {
     let (from_client, to_client) = client.into_split();
     let (from_node, to_node) = node.into_split();

@@ -1,4 +1,4 @@
-//! One node as a child process: started, watched, started again, ended.
+//! Supervises one node as a child process: starts it, restarts it and stops it.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
@@ -19,41 +19,40 @@ use crate::config::keys::{FILE_KEY, KEYS};
 use roomcast_base::process::PARENT_VARIABLE;
 use roomcast_core::ids::NodeId;
 
-/// How long a child may take to end after SIGTERM.
+/// How long a child may take to exit after SIGTERM.
 const END_TIMEOUT: Duration = Duration::from_secs(10);
-/// A child that ends by itself sooner than this after its start has failed to start.
+/// A child that exits on its own within this time has failed to start.
 const QUICK: Duration = Duration::from_secs(10);
-/// Failures to start in a row after which it is left alone.
+/// After this many consecutive failed starts, the child is not restarted.
 const QUICK_ENDS_MAX: u32 = 3;
-/// Bytes of a log's end that are looked at.
+/// The bytes that are read from the end of a log.
 const TAIL_BYTES: u64 = 4 << 10;
-/// Lines of a log's end that are shown.
+/// The lines that are shown from the end of a log.
 const TAIL_LINES: usize = 5;
 
-/// What happens to a child, for whoever tells the user.
+/// A change in a child process, to be reported to the user.
 #[derive(Debug)]
 pub(crate) enum ChildEvent {
-    /// It runs.
+    /// The process was started, with this process ID.
     Started(u32),
-    /// It cannot even be started.
+    /// The process could not be spawned.
     NotStarted(io::Error),
-    /// It ended without being asked to.
+    /// The process exited unexpectedly.
     Ended {
-        /// The process that ended.
         pid: u32,
-        /// How it ended, in words.
+        /// The exit status, as text.
         how: String,
-        /// The last lines of its log, when it ended by itself.
+        /// The last lines of the log. Empty if a signal killed the process.
         tail: String,
-        /// When it is started again, if at all.
+        /// The delay before the restart, if there will be one.
         again: Option<Duration>,
     },
 }
 
-/// When to end: in good order, then at once.
+/// The two stages of shutdown.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Stop {
-    /// Children get SIGTERM and time.
+    /// Children get SIGTERM and time to drain.
     pub(crate) gently: CancellationToken,
     /// Children are killed.
     pub(crate) now: CancellationToken,
@@ -62,20 +61,18 @@ pub(crate) struct Stop {
 /// Keeps one node running.
 #[derive(Debug)]
 pub(crate) struct Keeper {
-    /// This program.
+    /// The path of this executable.
     pub(crate) program: PathBuf,
-    /// The node.
     pub(crate) plan: NodePlan,
-    /// How long after its death it is started again; `None`: not at all.
+    /// The delay before a restart. `None` disables restarts.
     pub(crate) restart: Option<Duration>,
-    /// Where its life is told; full: the teller is slow, and waiting for it is right.
+    /// Reports events. If the channel is full, the sender waits.
     pub(crate) events: mpsc::Sender<(NodeId, ChildEvent)>,
-    /// When to end.
     pub(crate) stop: Stop,
 }
 
 impl Keeper {
-    /// Runs the node until it is to stop, or stays down.
+    /// Runs the node until shutdown, or until it is no longer restarted.
     pub(crate) async fn keep(self) {
         let mut quick_ends = 0;
         while !self.stop.gently.is_cancelled() {
@@ -84,8 +81,8 @@ impl Keeper {
                 Ok(child) => child,
                 Err(error) => return self.tell(ChildEvent::NotStarted(error)).await,
             };
-            let pid = child.id().expect("nobody has waited for it");
-            // Waiting would close it otherwise, and the child would take that for our end.
+            let pid = child.id().expect("the child has not been waited for");
+            // `wait` would close the pipe, and the child would conclude that its parent had exited.
             let _pipe = child.stdin.take();
             self.tell(ChildEvent::Started(pid)).await;
             let status = tokio::select! {
@@ -118,8 +115,8 @@ impl Keeper {
         }
     }
 
-    /// Starts the process. Its standard input is a pipe that we hold and that closes with us; it
-    /// has a process group of its own, so that Ctrl-C reaches it through us only.
+    /// Spawns the process. Its standard input is a pipe that closes when this process exits. It
+    /// gets its own process group, so that Ctrl-C reaches it only through this process.
     fn start(&self) -> io::Result<Child> {
         let log = OpenOptions::new()
             .create(true)
@@ -147,7 +144,8 @@ impl Keeper {
             status = child.wait() => return report(self.plan.id, &status),
             () = self.stop.now.cancelled() => {}
             () = tokio::time::sleep(END_TIMEOUT) => {
-                tracing::warn!(node = self.plan.id, pid, "does not end; killing it");
+                tracing::warn!(node = self.plan.id, pid,
+                    "the node did not stop in time; killing it");
             }
         }
         signal(pid, Signal::SIGKILL);
@@ -156,24 +154,27 @@ impl Keeper {
 
     async fn tell(&self, event: ChildEvent) {
         if self.events.send((self.plan.id, event)).await.is_err() {
-            tracing::debug!(node = self.plan.id, "nobody listens any more");
+            tracing::debug!(
+                node = self.plan.id,
+                "dropped a node event: the receiver is closed"
+            );
         }
     }
 }
 
 fn signal(pid: u32, signal: Signal) {
-    let raw = i32::try_from(pid).expect("process ids fit 31 bits");
+    let raw = i32::try_from(pid).expect("a process ID fits in 31 bits");
     if let Err(error) = kill(Pid::from_raw(raw), signal) {
-        tracing::debug!(%error, pid, %signal, "the signal was not delivered");
+        tracing::debug!(%error, pid, %signal, "cannot send a signal to a node");
     }
 }
 
 fn report(node: NodeId, status: &io::Result<ExitStatus>) {
     let (how, _) = words(status);
-    tracing::debug!(node, how, "a node ended");
+    tracing::debug!(node, how, "a node exited");
 }
 
-/// How it ended, and whether by itself rather than by a signal.
+/// Describes an exit status. The flag is false if a signal killed the process.
 fn words(status: &io::Result<ExitStatus>) -> (String, bool) {
     match status {
         Ok(status) => match status.signal() {
@@ -183,7 +184,7 @@ fn words(status: &io::Result<ExitStatus>) -> (String, bool) {
             }
             None => (format!("exit code {}", status.code().unwrap_or(-1)), true),
         },
-        Err(error) => (format!("lost: {error}"), true),
+        Err(error) => (format!("exit status unknown: {error}"), true),
     }
 }
 

@@ -1,6 +1,6 @@
-//! `roomcast dev --mode production`: nodes as on the internet, where clients need tokens and a
-//! policy file says what they may do. What stands for the user's own server is here: it shows the
-//! demo page, and gives a token to whoever says a name.
+//! The mock login server of `roomcast dev --mode production`, where clients need tokens and a
+//! policy file sets their permissions. It serves the demo page and issues a token for any user
+//! name.
 
 use std::fs::OpenOptions;
 use std::io::{self, Write};
@@ -29,12 +29,12 @@ use roomcast_core::limits;
 
 /// The file with the secret that signs tokens, in the data directory.
 const SECRET_FILE: &str = "jwt-secret";
-/// The file with the permissions, beside it.
+/// The policy file, in the data directory.
 const POLICY_FILE: &str = "policy.toml";
-/// How long a token is good: the page asks for a new one at each connect.
+/// The lifetime of a token. The page requests a new one for each connect.
 const TOKEN_LIFE: Duration = Duration::from_secs(600);
-const POLICY: &str = r#"# Who may do what in which rooms; what is not listed is forbidden.
-# Change it while it runs: the nodes read it again.
+const POLICY: &str = r#"# Permissions per room. Anything that is not listed is denied.
+# The nodes reload this file when it changes.
 ["/"]
 "lobby"      = "join publish members history"
 "tea-*"      = "join publish members history"
@@ -42,7 +42,7 @@ const POLICY: &str = r#"# Who may do what in which rooms; what is not listed is 
 "user:{sub}" = "joined publish members history"
 "#;
 
-/// The files of such a cluster; made once, then the user's to change.
+/// The secret and policy files. They are created once, and the user may edit them afterwards.
 #[derive(Debug, Clone)]
 pub(super) struct Files {
     pub(super) secret: PathBuf,
@@ -57,7 +57,7 @@ impl Files {
         }
     }
 
-    /// Makes those that are not there.
+    /// Creates the files that do not exist yet.
     pub(super) fn make(&self) -> io::Result<()> {
         let secret = [(); 2].map(|()| base64::encode(&Entropy::from_os().pid().0));
         make(&self.secret, 0o600, &format!("{}\n", secret.concat()))?;
@@ -77,8 +77,7 @@ fn make(path: &Path, mode: u32, text: &str) -> io::Result<()> {
     }
 }
 
-/// Serves the page and its logins until told to stop. `cluster` is where the page's client
-/// connects.
+/// Serves the demo page and `/login` until `stop`. The page's client connects to `cluster`.
 pub(super) async fn serve(
     listener: TcpListener,
     cluster: SocketAddr,
@@ -99,13 +98,16 @@ struct Login {
     name: String,
 }
 
-/// Whoever says a name gets its token: a real login asks for a proof.
+/// Issues a token for any name. A real login would authenticate the user.
 async fn login(State(secret): State<PathBuf>, Json(login): Json<Login>) -> Answer {
     let refuse = |status, error: String| (status, Json(json!({ "error": error })));
     if login.name.is_empty() || login.name.len() > limits::IDENTITY_BYTES_MAX {
-        return refuse(StatusCode::BAD_REQUEST, "no name, or a long one".to_owned());
+        return refuse(
+            StatusCode::BAD_REQUEST,
+            "the name is empty or too long".to_owned(),
+        );
     }
-    // Read each time, as the nodes do: somebody may have changed it.
+    // Read the secret each time, because the nodes also reload it when it changes.
     match jwt_signing_secret(&secret) {
         Ok(secret) => {
             let now = unix_time();
@@ -115,7 +117,7 @@ async fn login(State(secret): State<PathBuf>, Json(login): Json<Login>) -> Answe
                 "exp": (now + TOKEN_LIFE).as_secs(),
                 "data": { "name": login.name },
             });
-            let claims = claims.as_object().expect("it is one");
+            let claims = claims.as_object().expect("the claims are an object");
             let token = jwt::sign(claims, &secret);
             (StatusCode::OK, Json(json!({ "token": token })))
         }

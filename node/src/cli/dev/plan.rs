@@ -1,4 +1,4 @@
-//! Who runs where in a development cluster: ports, directories, command lines.
+//! Assigns ports, directories and command lines to the nodes of a development cluster.
 
 use std::fmt::Write as _;
 use std::io;
@@ -9,17 +9,17 @@ use super::login::Files;
 use crate::config::{DevConfig, Mode};
 use roomcast_core::ids::NodeId;
 
-/// How long nodes may drain when nobody says: someone waits at a terminal.
+/// The default drain timeout. It is short because a user is waiting at the terminal.
 const DRAIN_TIMEOUT: &str = "5s";
-/// The port of the page with its login, beside the balancer's.
+/// The offset of the login server's port from the load balancer's.
 const LOGIN_PORT: u16 = 10;
-/// Remembers in the data directory how many nodes the cluster was founded with.
+/// The file in the data directory that records the number of nodes at bootstrap.
 const COUNT_FILE: &str = "nodes";
 
-/// One node.
+/// The addresses and command line of one node.
 #[derive(Debug, Clone)]
 pub(crate) struct NodePlan {
-    /// From 1.
+    /// The node ID, starting at 1.
     pub(crate) id: NodeId,
     /// Client port.
     pub(crate) client: SocketAddr,
@@ -27,31 +27,31 @@ pub(crate) struct NodePlan {
     pub(crate) api: SocketAddr,
     /// Peer port.
     pub(crate) peer: SocketAddr,
-    /// Where its output goes.
+    /// The file that receives the node's output.
     pub(crate) log: PathBuf,
-    /// Arguments of this program that make it this node.
+    /// The arguments that start this node.
     pub(crate) arguments: Vec<String>,
 }
 
 impl NodePlan {
-    /// The command that starts this node, for a shell.
+    /// The shell command that starts this node.
     pub(crate) fn command_line(&self, program: &Path) -> String {
         let mut line = quoted(&program.display().to_string());
         for argument in &self.arguments {
-            write!(line, " {}", quoted(argument)).expect("a String takes everything");
+            write!(line, " {}", quoted(argument)).expect("writing to a String cannot fail");
         }
         line
     }
 }
 
-/// All of them.
+/// The layout of a development cluster.
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
-    /// The balancer's port.
+    /// The load balancer's address.
     pub(crate) balancer: SocketAddr,
-    /// Where the demo page logs in, in production mode.
+    /// The login server's address, in production mode.
     pub(crate) login: Option<SocketAddr>,
-    /// By id.
+    /// The nodes, sorted by ID.
     pub(crate) nodes: Vec<NodePlan>,
 }
 
@@ -83,17 +83,17 @@ impl Plan {
         }
     }
 
-    /// Ports that somebody else uses, in words; empty when all are free.
+    /// Describes each port that is already in use.
     pub(crate) fn taken_ports(&self) -> Vec<String> {
-        let mut ports = vec![(self.balancer, "the balancer".to_owned())];
+        let mut ports = vec![(self.balancer, "the load balancer".to_owned())];
         ports.extend(
             self.login
-                .map(|login| (login, "the page with its login".to_owned())),
+                .map(|login| (login, "the login server".to_owned())),
         );
         for node in &self.nodes {
-            ports.push((node.client, format!("node {}", node.id)));
-            ports.push((node.api, format!("node {}'s API", node.id)));
-            ports.push((node.peer, format!("node {}'s peers", node.id)));
+            ports.push((node.client, format!("the client port of node {}", node.id)));
+            ports.push((node.api, format!("the API port of node {}", node.id)));
+            ports.push((node.peer, format!("the peer port of node {}", node.id)));
         }
         let taken = ports.into_iter().filter_map(|(address, whose)| {
             let error = TcpListener::bind(address).err()?;
@@ -102,11 +102,11 @@ impl Plan {
         taken.collect()
     }
 
-    /// Makes the data directory, or checks that it holds a cluster of as many nodes: a founded
-    /// cluster's membership is in its log.
+    /// Creates the data directory, or checks that its cluster has the planned number of nodes. The
+    /// number cannot change, because the membership is stored in the Raft log.
     ///
     /// # Errors
-    /// `Ok(Err(count))` when it holds another number of nodes.
+    /// Returns `Ok(Err(count))` if the directory holds a different number of nodes.
     pub(crate) fn claim(&self, data_dir: &Path) -> io::Result<Result<(), String>> {
         std::fs::create_dir_all(data_dir)?;
         let path = data_dir.join(COUNT_FILE);
@@ -219,7 +219,7 @@ mod tests {
         let words = plan.taken_ports();
         assert_eq!(words.len(), 1, "{words:?}");
         assert!(
-            words[0].starts_with(&format!("127.0.0.1:{port} for node 1's API: ")),
+            words[0].starts_with(&format!("127.0.0.1:{port} for the API port of node 1: ")),
             "{words:?}"
         );
     }

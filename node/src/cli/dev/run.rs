@@ -1,4 +1,4 @@
-//! Puts a development cluster together and tells the user what happens to it.
+//! Starts a development cluster and reports its events to the user.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -22,50 +22,50 @@ use crate::config::{DevConfig, parse};
 use roomcast_base::process::EndSignals;
 use roomcast_core::ids::NodeId;
 
-/// How often every node's `/readyz` is asked.
+/// How often each node's `/readyz` is probed.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
-/// How long it has to answer: below the interval, so that a paused node delays no probe.
+/// The probe timeout. It is below the interval, so that a paused node delays no other probe.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
-/// Events of children that may wait to be told.
+/// The capacity of the channel for child events.
 const EVENTS_MAX: usize = 64;
 
-/// Why a development cluster does not run.
+/// Why a development cluster failed.
 #[derive(Debug, thiserror::Error)]
 pub enum DevError {
-    /// Somebody uses our ports.
+    /// Some of the cluster's ports are in use.
     #[error(
-        "ports are taken; stop what uses them or give another --port:\n  {}", .0.join("\n  ")
+        "these ports are in use; free them or choose another --port:\n  {}", .0.join("\n  ")
     )]
     PortsTaken(Vec<String>),
-    /// The directory has a cluster of another size.
+    /// The data directory holds a cluster with a different number of nodes.
     #[error(
-        "{} holds a cluster of {count} nodes; give --nodes {count}, or another --data-dir",
+        "{} holds a cluster of {count} nodes; use --nodes {count} or another --data-dir",
         .data_dir.display()
     )]
     OtherSize {
         /// The directory.
         data_dir: PathBuf,
-        /// Nodes of the cluster in it.
+        /// The number of nodes in the directory.
         count: String,
     },
-    /// The data directory cannot be made or read.
+    /// The data directory cannot be created or read.
     #[error("the data directory {} cannot be used", .data_dir.display())]
     DataDir {
         /// The directory.
         data_dir: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         source: io::Error,
     },
-    /// The system refused something else.
+    /// Another system call failed.
     #[error("{what}")]
     System {
-        /// What was tried.
+        /// What failed.
         what: &'static str,
-        /// What the system said.
+        /// The I/O error.
         source: io::Error,
     },
     /// No node stayed up.
-    #[error("no node stays up; their logs say why")]
+    #[error("all nodes failed to start; see their logs in the data directory")]
     AllDown,
 }
 
@@ -75,8 +75,9 @@ pub enum DevError {
 /// When it cannot start, or none of its nodes stays up.
 pub async fn run(config: DevConfig) -> Result<(), DevError> {
     let system = |what| move |source| DevError::System { what, source };
-    let program = std::env::current_exe().map_err(system("this program's path is unknown"))?;
-    let mut signals = EndSignals::take().map_err(system("signals cannot be handled"))?;
+    let program =
+        std::env::current_exe().map_err(system("cannot determine the path of this executable"))?;
+    let mut signals = EndSignals::take().map_err(system("cannot install the signal handlers"))?;
     let plan = Plan::new(&config);
     let taken = plan.taken_ports();
     if !taken.is_empty() {
@@ -84,7 +85,7 @@ pub async fn run(config: DevConfig) -> Result<(), DevError> {
     }
     prepare(&plan, &config)?;
     let listener = TcpListener::bind(plan.balancer).await;
-    let listener = listener.map_err(system("the balancer's port cannot be opened"))?;
+    let listener = listener.map_err(system("cannot open the load balancer's port"))?;
 
     let stop = Stop::default();
     let (events, mut told) = mpsc::channel(EVENTS_MAX);
@@ -116,7 +117,7 @@ pub async fn run(config: DevConfig) -> Result<(), DevError> {
     }
 }
 
-/// The page with its login, in production mode.
+/// Opens the login server's port in production mode, and returns the future that serves it.
 async fn logins(
     plan: &Plan,
     config: &DevConfig,
@@ -124,7 +125,7 @@ async fn logins(
 ) -> Result<impl Future<Output = ()>, DevError> {
     let listener = match plan.login {
         Some(address) => Some(TcpListener::bind(address).await.map_err(|source| {
-            let what = "the port of the page with its login cannot be opened";
+            let what = "cannot open the login server's port";
             DevError::System { what, source }
         })?),
         None => None,
@@ -134,7 +135,7 @@ async fn logins(
     Ok(async move {
         let Some(listener) = listener else { return };
         if let Err(error) = login::serve(listener, cluster, files, page_dir, stop).await {
-            say(&format!("the page cannot be served any more: {error}"));
+            say(&format!("the login server failed: {error}"));
         }
     })
 }
@@ -160,12 +161,12 @@ fn start(
     keepers
 }
 
-/// Waits until every node is down for good, then ends the rest. With restarting off, that is only
-/// when asked to: nodes started by hand still stand behind the balancer.
+/// Waits until every node is down permanently, then stops the other tasks. With restarts off it
+/// waits for a signal, because nodes that are started manually still need the load balancer.
 async fn live(mut keepers: JoinSet<()>, config: &DevConfig, stop: &Stop) -> Result<(), DevError> {
     while let Some(ended) = keepers.join_next().await {
         if let Err(error) = ended {
-            tracing::error!(%error, "the task of a node failed");
+            tracing::error!(%error, "the task that supervises a node failed");
         }
     }
     if config.restart.is_none() {
@@ -180,11 +181,11 @@ async fn live(mut keepers: JoinSet<()>, config: &DevConfig, stop: &Stop) -> Resu
     }
 }
 
-/// The first signal ends everything in good order, the second one at once.
+/// The first signal starts a graceful shutdown, and the second kills the nodes.
 async fn end(signals: &mut EndSignals, stop: &Stop) -> Infallible {
     let name = signals.next().await;
     say(&format!(
-        "{name}: the nodes drain and end; once more to kill them"
+        "{name}: draining and stopping the nodes; send the signal again to kill them"
     ));
     stop.gently.cancel();
     signals.next().await;
@@ -192,7 +193,7 @@ async fn end(signals: &mut EndSignals, stop: &Stop) -> Infallible {
     std::future::pending().await
 }
 
-/// Makes the directory, and puts the logs of the previous run aside.
+/// Creates the data directory and rotates the logs of the previous run.
 fn prepare(plan: &Plan, config: &DevConfig) -> Result<(), DevError> {
     let data_dir = &config.data_dir;
     let unusable = |source| DevError::DataDir {
@@ -214,7 +215,7 @@ fn prepare(plan: &Plan, config: &DevConfig) -> Result<(), DevError> {
     Ok(())
 }
 
-/// Keeps what the balancer knows of readiness up to date, and tells the user of changes.
+/// Probes the nodes' readiness for the load balancer, and reports changes to the user.
 async fn probe(backends: &[Backend], plan: &Plan, stop: &Stop) {
     let mut ticks = tokio::time::interval(PROBE_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -254,15 +255,15 @@ async fn is_ready(backend: &Backend) -> bool {
     answer.is_ok_and(|(status, _)| status.is_success())
 }
 
-/// Tells the user on standard output.
+/// Reports the cluster's events on standard output.
 #[derive(Debug)]
 struct Console<'a> {
     plan: &'a Plan,
     config: &'a DevConfig,
     program: PathBuf,
-    /// Nodes whose first start is under way.
+    /// Nodes whose first start has not been reported yet.
     starting: BTreeSet<NodeId>,
-    /// Process ids of first starts, until all are there and are told in order.
+    /// The process IDs of the first starts. They are printed together after all nodes have started.
     started: BTreeMap<NodeId, u32>,
 }
 
@@ -284,13 +285,13 @@ impl<'a> Console<'a> {
             .nodes
             .iter()
             .find(|node| node.id == id)
-            .expect("only ours report");
+            .expect("events come only from planned nodes");
         let first = self.starting.remove(&id);
         match event {
             ChildEvent::Started(pid) if first => {
                 self.started.insert(id, *pid);
             }
-            ChildEvent::Started(pid) => say(&format!("node {id} runs again: pid {pid}")),
+            ChildEvent::Started(pid) => say(&format!("node {id} restarted: pid {pid}")),
             ChildEvent::NotStarted(error) => say(&format!("node {id} cannot be started: {error}")),
             ChildEvent::Ended {
                 pid,
@@ -298,18 +299,16 @@ impl<'a> Console<'a> {
                 tail,
                 again,
             } => {
-                say(&format!("node {id} (pid {pid}) ended: {how}"));
+                say(&format!("node {id} (pid {pid}) exited: {how}"));
                 if !tail.is_empty() {
                     say(&format!("  {}", tail.replace('\n', "\n  ")));
                 }
                 match again {
                     Some(pause) => {
                         let pause = parse::show_duration(*pause);
-                        say(&format!(
-                            "  it is started again in {pause}; by hand, that would be:"
-                        ));
+                        say(&format!("  restarting it in {pause} with this command:"));
                     }
-                    None => say("  it stays down; to start it again:"),
+                    None => say("  it will not be restarted; to start it manually:"),
                 }
                 say(&format!("  {}", node.command_line(&self.program)));
             }
@@ -319,7 +318,7 @@ impl<'a> Console<'a> {
         }
     }
 
-    /// Tells what runs where, once every node has been started.
+    /// Prints the cluster's addresses after every node has been started.
     fn introduce(&self) {
         let Plan {
             balancer,
@@ -327,22 +326,22 @@ impl<'a> Console<'a> {
             nodes,
         } = self.plan;
         say(&format!(
-            "Roomcast, a development cluster of {} nodes",
+            "Roomcast development cluster with {} nodes",
             nodes.len()
         ));
         say(&format!("  data      {}", self.config.data_dir.display()));
-        let what = login.map_or("", |_| "where clients connect: ");
+        let what = login.map_or("", |_| "clients connect here; ");
         say(&format!(
-            "  balancer  http://{balancer}/  ({what}round robin, no stickiness)"
+            "  balancer  http://{balancer}/  ({what}round robin, no sticky sessions)"
         ));
         if let Some(login) = login {
             let Files { secret, policy } = Files::in_dir(&self.config.data_dir);
             say(&format!(
-                "  page      http://{login}/  (gives a token for a name)"
+                "  page      http://{login}/  (issues a token for any user name)"
             ));
             say(&format!("  secret    {}", secret.display()));
             say(&format!(
-                "  policy    {}  (change it while it runs)",
+                "  policy    {}  (reloaded when it changes)",
                 policy.display()
             ));
         }
@@ -366,16 +365,16 @@ impl<'a> Console<'a> {
             say(&format!("  console   http://{}/console/", node.api));
         }
         let restart = match self.config.restart {
-            Some(pause) => format!("it is started again after {}", parse::show_duration(pause)),
+            Some(pause) => format!("it restarts after {}", parse::show_duration(pause)),
             None => "it stays down".to_owned(),
         };
         say(&format!(
-            "Kill a node with `kill -9 PID`: {restart}. Ctrl-C ends all."
+            "Kill a node with `kill -9 PID`: {restart}. Press Ctrl-C to stop the cluster."
         ));
     }
 }
 
-/// A line on standard output; a closed one is no reason to end.
+/// Prints a line. A closed standard output does not stop the cluster.
 fn say(line: &str) {
     if let Err(error) = writeln!(io::stdout().lock(), "{line}") {
         tracing::debug!(%error, line, "standard output is closed");

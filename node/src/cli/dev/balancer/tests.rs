@@ -1,4 +1,4 @@
-//! The balancer over loopback, in front of fake nodes.
+//! Tests the load balancer on loopback, with fake nodes.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -16,7 +16,7 @@ fn any_port() -> SocketAddr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, 0))
 }
 
-/// A fake node: greets with its name, then echoes, then says `bye` at the client's end of stream.
+/// A fake node: sends its name, echoes its input, and sends `bye` at the client's end of stream.
 async fn node(name: &'static str) -> SocketAddr {
     let listener = TcpListener::bind(any_port()).await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -33,14 +33,14 @@ async fn node(name: &'static str) -> SocketAddr {
     address
 }
 
-/// An address where nobody listens. The socket keeps other tests from getting its port.
+/// An address with no listener. The socket keeps other tests from taking its port.
 fn dead() -> (SocketAddr, TcpSocket) {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind(any_port()).unwrap();
     (socket.local_addr().unwrap(), socket)
 }
 
-/// A node whose backlog is full: connecting to it hangs. The streams keep it so.
+/// A node whose backlog is full, so that connecting to it hangs. The streams keep it full.
 async fn stuck() -> (SocketAddr, TcpListener, Vec<TcpStream>) {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind(any_port()).unwrap();
@@ -87,7 +87,7 @@ async fn balancer(nodes: &[(SocketAddr, bool)]) -> Fixture {
     }
 }
 
-/// Connects and reads the name of the node behind.
+/// Connects and reads the name of the node that was chosen.
 async fn visit(address: SocketAddr) -> (String, TcpStream) {
     let mut stream = TcpStream::connect(address).await.unwrap();
     let mut name = [0];
