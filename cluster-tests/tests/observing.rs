@@ -149,7 +149,10 @@ async fn any_node_tells_of_any_other_and_names_one_that_died() {
     until(apis[0], "/v1/problems", names_it).await;
     println!("named {:?} after its death", killed.elapsed());
     let refused = run(cluster.addrs[0].api, &["explain", "--refused"]).await;
-    assert!(refused.contains("this list lacks node 3"), "{refused}");
+    assert!(
+        refused.contains("this list does not include node 3"),
+        "{refused}"
+    );
     let said = run(apis[1], &["status"]).await;
     assert!(said.contains("ERROR    node 3 does not answer"), "{said}");
     let silent = http::get(apis[0], "/v1/status?node=3").await.unwrap();

@@ -1,6 +1,6 @@
-//! The binary's words and exit codes before anything is opened.
+//! Tests the binary's error messages and exit codes for invalid input.
 
-// `allow-unwrap-in-tests` knows test functions only, not what they share.
+// `allow-unwrap-in-tests` covers test functions, but not their helpers.
 #![allow(clippy::unwrap_used)]
 
 use std::process::{Command, Output};
@@ -31,13 +31,13 @@ fn a_wrong_configuration_is_refused_with_all_its_keys() {
     let text = said(&output);
     assert_eq!(output.status.code(), Some(2), "{text}");
     assert!(
-        text.contains("configuration refused, 5 errors; nothing was opened"),
+        text.contains("invalid configuration (5 errors); nothing was started or changed"),
         "{text}"
     );
     for line in [
-        "  node_id is missing; right would be: give --node-id 1,",
-        "  cluster.lease (flag --lease) `soon` is no duration; right would be:",
-        "  client_addr (variable ROOMCAST_CLIENT_ADDR) `everywhere` is no address to listen on;",
+        "  node_id is missing; expected: --node-id 1,",
+        "  cluster.lease (flag --lease) `soon` is not a valid duration; expected:",
+        "  client_addr (variable ROOMCAST_CLIENT_ADDR) `everywhere` is not a valid listen address;",
     ] {
         assert!(text.contains(line), "{line} in\n{text}");
     }
@@ -64,7 +64,10 @@ fn a_wrong_log_filter_is_refused() {
 
 #[test]
 fn what_is_no_node_is_not_added() {
-    for (node, wrong) in [("one=a:1", "`one` is no id"), ("a", "`a` is no address")] {
+    for (node, wrong) in [
+        ("one=a:1", "`one` is not a valid node ID"),
+        ("a", "`a` is not a valid address"),
+    ] {
         let output = roomcast(&["add-node", "--api", "127.0.0.1:1", node], &[]);
         assert_eq!(output.status.code(), Some(1));
         let text = said(&output);
@@ -83,13 +86,16 @@ fn a_restore_and_a_recovery_say_what_they_lack() {
     let output = roomcast(&["restore", "--from", "monday.backup"], &[]);
     let text = said(&output);
     assert_eq!(output.status.code(), Some(2), "{text}");
-    assert!(text.contains("refused, 3 errors"), "{text}");
+    assert!(text.contains("invalid configuration (3 errors)"), "{text}");
     let flags = ["restore", "--data-dir", place, "--from", "monday.backup"];
     let node = ["--node-id", "1", "--initial-cluster", "1=127.0.0.1:1"];
     let restore = [&flags[..], &node].concat();
     let short = [&restore[..], &["--new-cluster", "one"]].concat();
     let text = said(&roomcast(&short, &[]));
-    assert!(text.contains("--new-cluster is too short; right"), "{text}");
+    assert!(
+        text.contains("--new-cluster is too short; expected"),
+        "{text}"
+    );
     let text = said(&roomcast(&restore, &[]));
     assert!(text.contains("monday.backup: No such file"), "{text}");
     let text = said(&roomcast(&["recover", "--data-dir", place], &[]));
@@ -110,11 +116,11 @@ fn an_operator_is_told_when_nobody_answers() {
     assert_eq!(output.status.code(), Some(1));
     let text = said(&output);
     assert!(
-        text.starts_with(&format!("roomcast: {unused} does not answer: ")),
+        text.starts_with(&format!("roomcast: cannot connect to {unused}: ")),
         "{text}"
     );
     let output = roomcast(&["drain", "--api", "4000"], &[]);
-    assert!(said(&output).contains("flag --api `4000` is no address to connect to; right would"));
+    assert!(said(&output).contains("flag --api `4000` is not a valid address; expected"));
 }
 
 #[test]

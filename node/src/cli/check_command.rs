@@ -16,48 +16,63 @@ const ANSWER: &str = "refusal-is-an-answer";
 const FOR: &str = "for";
 const CLIENTS: &str = "clients";
 
-/// A flag of `roomcast check` that is wrong, or what it has found.
+/// Why `roomcast check` failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Unwell {
-    /// A flag.
-    #[error("flag --{flag} {wrong}; right would be: {right}")]
+    /// A flag has an invalid value.
+    #[error("flag --{flag} {wrong}; expected: {right}")]
     Flag {
-        /// Its name.
+        /// The flag's name.
         flag: &'static str,
-        /// What was wrong.
+        /// The problem.
         wrong: String,
-        /// What would be right.
+        /// The expected value.
         right: String,
     },
-    /// The system refuses a handler for signals.
+    /// The signal handlers could not be installed.
     #[error(transparent)]
     Signals(#[from] std::io::Error),
-    /// What clients get.
+    /// The check found a problem.
     #[error(transparent)]
     Found(#[from] CheckError),
 }
 
 pub(super) fn command() -> Command {
-    let url = value("url", "URL", "A node, a balancer or the public address");
-    let namespace = value("namespace", "NAME", "Served by the built-in handler");
+    let url = value(
+        "url",
+        "URL",
+        "URL of a node, a load balancer or the public endpoint",
+    );
+    let namespace = value(
+        "namespace",
+        "NAME",
+        "Namespace to connect to. The built-in handler must serve it",
+    );
     let room = value(
         "room",
         "NAME",
-        "To join and publish to [default: a new one]",
+        "Room to join and publish to [default: a new random room]",
     );
-    let token = value(TOKEN, "FILE", "Has the client's token, for production");
+    let token = value(
+        TOKEN,
+        "FILE",
+        "File with the client token to connect with, for production",
+    );
     let answer = Arg::new(ANSWER)
         .long(ANSWER)
         .action(ArgAction::SetTrue)
-        .help("Who lets no guest in is well, too: for production without a token");
+        .help(
+            "Treat a rejected connection as success. Use this to check a production cluster \
+             without a client token",
+        );
     let time = value(
         FOR,
         "TIME",
-        "Publish so long, and count what is lost, doubled or out of order",
+        "Keep publishing for this long, and count lost, duplicated and reordered events",
     );
-    let clients = value(CLIENTS, "N", "How many clients listen then");
+    let clients = value(CLIENTS, "N", "Number of receiving clients; used with --for");
     Command::new("check")
-        .about("Visits a cluster as clients do: connects, joins, publishes, receives")
+        .about("Test a cluster as a client: connect, join a room, publish and receive")
         .arg(url.default_value("http://127.0.0.1:3000"))
         .arg(namespace.default_value("/"))
         .arg(room)
@@ -71,10 +86,10 @@ pub(super) fn command() -> Command {
         )
 }
 
-/// Carries out `check`; answers what to print.
+/// Runs `roomcast check` and returns the text to print.
 ///
 /// # Errors
-/// A wrong flag, or what clients do not get as they should.
+/// A flag is invalid, or the check found a problem.
 pub async fn check(matches: &ArgMatches) -> Result<String, Unwell> {
     let text = |flag| matches.get_one::<String>(flag).cloned();
     let room = text("room").filter(|room| !room.is_empty());
@@ -88,7 +103,7 @@ pub async fn check(matches: &ArgMatches) -> Result<String, Unwell> {
         let clients = matches.get_one(CLIENTS).copied().unwrap_or(1);
         let time = duration(&time)?;
         let mut signals = EndSignals::take()?;
-        // Whoever ends it sooner wants to know what was counted so far.
+        // A signal ends the check early, and the counts so far are still reported.
         let end = async move {
             tokio::select! {
                 () = tokio::time::sleep(time) => {}
@@ -100,7 +115,7 @@ pub async fn check(matches: &ArgMatches) -> Result<String, Unwell> {
     }
     match round_trip(&visit).await {
         Err(refused @ CheckError::Refused { .. }) if matches.get_flag(ANSWER) => {
-            Ok(format!("{} answers: {refused}", visit.url))
+            Ok(format!("{} is reachable: {refused}", visit.url))
         }
         outcome => Ok(outcome?),
     }
@@ -110,7 +125,7 @@ fn token(path: &str) -> Result<String, Unwell> {
     let refuse = |wrong: String| Unwell::Flag {
         flag: TOKEN,
         wrong: format!("`{path}` {wrong}"),
-        right: "a file with a client's token".to_owned(),
+        right: "a file with a client token".to_owned(),
     };
     let token = std::fs::read_to_string(Path::new(path));
     let token = token.map_err(|error| refuse(format!("cannot be read: {error}")))?;
@@ -123,7 +138,7 @@ fn token(path: &str) -> Result<String, Unwell> {
 fn duration(text: &str) -> Result<Duration, Unwell> {
     parse::duration(text).ok_or_else(|| Unwell::Flag {
         flag: FOR,
-        wrong: format!("`{text}` is no time"),
+        wrong: format!("`{text}` is not a valid duration"),
         right: parse::DURATION_FORM.to_owned(),
     })
 }

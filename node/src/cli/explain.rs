@@ -4,7 +4,7 @@ use clap::{Arg, ArgAction, ArgGroup, Command};
 
 use super::{operator, value};
 
-/// What goes with a question about somebody or something alone.
+/// The flags that conflict with `--refused` and `--slow`.
 const ABOUT: [&str; 5] = ["socket", "identity", "offset", "key", "json"];
 
 pub(super) fn command() -> Command {
@@ -16,20 +16,54 @@ pub(super) fn command() -> Command {
     };
     operator(
         "explain",
-        "Tells why an event did not arrive, for a socket or an identity or an event",
+        "Explain why an event was not delivered, for a socket, an identity or an event",
     )
-    .arg(value("namespace", "NAME", "Their namespace").default_value("/"))
-    .arg(value("socket", "ID", "This socket"))
-    .arg(value("identity", "NAME", "All sockets of this identity"))
-    .arg(value("offset", "OFFSET", "The event at this offset"))
+    .arg(
+        value(
+            "namespace",
+            "NAME",
+            "Namespace of the socket, identity or event",
+        )
+        .default_value("/"),
+    )
+    .arg(value(
+        "socket",
+        "ID",
+        "Explain delivery to the socket with this ID",
+    ))
+    .arg(value(
+        "identity",
+        "NAME",
+        "Explain delivery to all sockets of this identity",
+    ))
+    .arg(value(
+        "offset",
+        "OFFSET",
+        "Explain delivery of the event at this offset",
+    ))
     .arg(value(
         "key",
         "KEY",
-        "The event that was published with this key",
+        "Explain delivery of the event that was published with this idempotency key",
     ))
-    .arg(flag("refused", "Whom the nodes refused lately, and why").conflicts_with_all(ABOUT))
-    .arg(flag("slow", "Sockets that do not keep up").conflicts_with_all(ABOUT))
-    .arg(flag("json", "As JSON; not with --refused or --slow"))
+    .arg(
+        flag(
+            "refused",
+            "List recent rejections on all nodes, with their reasons",
+        )
+        .conflicts_with_all(ABOUT),
+    )
+    .arg(
+        flag(
+            "slow",
+            "List the sockets that cannot keep up with their events",
+        )
+        .conflicts_with_all(ABOUT),
+    )
+    .arg(flag(
+        "json",
+        "Print JSON; not available with --refused or --slow",
+    ))
     .group(
         ArgGroup::new("about")
             .args(["socket", "identity", "offset", "key", "refused", "slow"])

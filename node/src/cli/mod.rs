@@ -47,7 +47,7 @@ const TOKEN_VARIABLE: &str = "ROOMCAST_API_TOKEN_FILE";
 pub fn command() -> Command {
     Command::new("roomcast")
         .version(env!("CARGO_PKG_VERSION"))
-        .about("A clustered realtime server for stock Socket.IO clients")
+        .about("A clustered realtime server for unmodified Socket.IO clients")
         .subcommand_required(true)
         .arg_required_else_help(true)
         .subcommand(serve())
@@ -56,32 +56,38 @@ pub fn command() -> Command {
         .subcommand(explain::command())
         .subcommand(operator(
             "drain",
-            "Ends a node in good order: its clients resume elsewhere. \
-             A supervisor may start it again",
+            "Stop a node gracefully. Its clients recover their sessions on other nodes. A \
+             supervisor may restart it",
         ))
         .subcommand(
             operator(
                 "transfer-leader",
-                "Hands a group over to another node; ask its leader",
+                "Transfer leadership of a Raft group to another node. Send this to the current \
+                 leader",
             )
-            .arg(number("group", "The group").required(true))
-            .arg(number("to", "The node that is to lead").required(true)),
+            .arg(number("group", "Number of the Raft group").required(true))
+            .arg(number("to", "ID of the new leader").required(true)),
         )
         .subcommand(
-            operator("snapshot", "Builds snapshots on a node")
-                .arg(number("group", "Of this group only [default: all]")),
+            operator("snapshot", "Take a snapshot of the Raft groups on a node").arg(number(
+                "group",
+                "Snapshot only this Raft group [default: all]",
+            )),
         )
         .subcommand(pre_stop())
         .subcommand(check_command::command())
         .subcommand(
-            operator("backup", "Writes everything that the cluster has to a file")
+            operator("backup", "Write a backup of the whole cluster to a file")
                 .arg(restore::to().required(true)),
         )
         .subcommand(restore::command())
         .subcommand(recover::command())
         .subcommand(token::command())
         .subcommand(policy::command())
-        .subcommand(Command::new("alerts").about("Prints alert rules for Prometheus; asks no node"))
+        .subcommand(
+            Command::new("alerts")
+                .about("Print the alerting rules for Prometheus, without contacting a node"),
+        )
         .subcommands(members())
 }
 
@@ -123,25 +129,28 @@ fn status() -> Command {
             .action(ArgAction::SetTrue)
             .help(help)
     };
-    let hash = "Hash the states of the groups first, to compare nodes; takes time";
-    let watch = "Look again every two seconds, until Ctrl-C";
+    let hash = "Include a hash of each Raft group's state, to compare nodes. This can be slow";
+    let watch = "Refresh every two seconds until interrupted";
     let check = "Exit with 1 if the cluster has an error, or with 3 if it has only warnings";
-    operator("status", "Tells how a node stands")
-        .arg(switch("json", "As JSON"))
-        .arg(switch("hash", hash))
-        .arg(value(
-            "namespace",
-            "NAME",
-            "Also tell where this namespace lives",
-        ))
-        .arg(switch(WATCH_FLAG, watch).conflicts_with("json"))
-        .arg(switch(CHECK_FLAG, check).conflicts_with(WATCH_FLAG))
+    operator(
+        "status",
+        "Show the cluster's problems and the status of a node",
+    )
+    .arg(switch("json", "Print JSON"))
+    .arg(switch("hash", hash))
+    .arg(value(
+        "namespace",
+        "NAME",
+        "Also show the Raft group that this namespace belongs to",
+    ))
+    .arg(switch(WATCH_FLAG, watch).conflicts_with("json"))
+    .arg(switch(CHECK_FLAG, check).conflicts_with(WATCH_FLAG))
 }
 
 fn serve() -> Command {
     let keys = KEYS.iter().filter(|key| key.section != Section::Dev);
     Command::new("serve")
-        .about("Runs one node")
+        .about("Run a node")
         .after_help(format!("{SOURCES_HELP}\n\n{STATEFULSET_HELP}"))
         .arg(flag(&FILE_KEY))
         .args(keys.map(flag))
@@ -154,14 +163,15 @@ fn dev() -> Command {
     };
     let mode = Key {
         default: Some("development"),
-        help: "development: everything is open; production: the demo page logs in, for tokens",
+        help: "Access mode of the nodes: development allows everything; production requires \
+            tokens, which the demo page gets from a mock login server",
         ..*known("mode")
     };
     let keys = KEYS
         .iter()
         .filter(|key| key.section == Section::Dev || is_passed(key.flag));
     Command::new("dev")
-        .about("Runs a whole cluster on this machine, with a balancer in front, for development")
+        .about("Run a development cluster and a load balancer on this machine")
         .after_help(SOURCES_HELP)
         .arg(flag(&FILE_KEY))
         .arg(flag(&data_dir).help_heading(Section::Dev.heading()))
@@ -174,14 +184,14 @@ fn dev() -> Command {
                 .action(ArgAction::SetTrue)
                 .conflicts_with("restart")
                 .help_heading(Section::Dev.heading())
-                .help("The same as --restart off"),
+                .help("Do not restart nodes that exit; equivalent to --restart off"),
         )
 }
 
-const SOURCES_HELP: &str = "Flags win over variables, variables over the file, the file over \
-    defaults. An empty variable counts as not given. Every flag has a variable, ROOMCAST_ and its \
-    name, and a key in the file. ROOMCAST_LOG filters the log, for example \
-    info,roomcast::raft=debug.";
+const SOURCES_HELP: &str = "Every setting can be given as a flag, as a ROOMCAST_ environment \
+    variable or as a key in the configuration file. Flags override variables, and variables \
+    override the file. An empty variable counts as unset. ROOMCAST_LOG sets the log filter, for \
+    example info,roomcast::raft=debug.";
 
 const STATEFULSET_HELP: &str = "In a Kubernetes StatefulSet, ROOMCAST_LEAVE_TIMEOUT makes the \
     nodes remove members whose pods were scaled away. Its value, for example 30s, is the time that \
@@ -205,24 +215,24 @@ fn flag(key: &Key) -> Arg {
 }
 
 fn known(flag: &str) -> &'static Key {
-    Key::find(flag).expect("a key of the table")
+    Key::find(flag).expect("the flag is in the key table")
 }
 
 fn operator(name: &'static str, about: &'static str) -> Command {
     let api = value(
         API_FLAG,
         "HOST:PORT",
-        "The node's API port; https://HOST:PORT where it has TLS",
+        "Address of the node's API port. Use https://HOST:PORT if it has TLS",
     );
     let ca = value(
         CA_FLAG,
         "FILE",
-        "CA of the port's certificate, in PEM [default: those that this machine trusts]",
+        "PEM file with the CA of the API port's certificate [default: the system's trusted CAs]",
     );
     let token = value(
         TOKEN_FLAG,
         "FILE",
-        "File with a token of the node's --api-token-file, or that file itself",
+        "File with an API token. The node's own --api-token-file works too",
     );
     Command::new(name)
         .about(about)
@@ -236,27 +246,35 @@ fn members() -> [Command; 2] {
     let new = Arg::new("node")
         .value_name("[ID=]HOST:PORT")
         .required(true)
-        .help("Its peer address; without an id it gets the next one");
+        .help("Peer address of the new node. Without ID=, the cluster assigns the next ID");
     let old = Arg::new("node")
         .value_name("ID")
         .required(true)
         .value_parser(clap::value_parser!(u64))
-        .help("Its id");
+        .help("ID of the node to remove");
     [
-        operator("add-node", "Takes a node into the cluster").arg(new),
-        operator("remove-node", "Lets a node go; its id is never used again").arg(old),
+        operator("add-node", "Add a node to the cluster").arg(new),
+        operator(
+            "remove-node",
+            "Remove a node from the cluster. Its ID is never reused",
+        )
+        .arg(old),
     ]
 }
 
 fn pre_stop() -> Command {
-    let delay = value(DELAY_FLAG, "TIME", "Wait first: new clients still come");
+    let delay = value(
+        DELAY_FLAG,
+        "TIME",
+        "How long to wait for Kubernetes to stop sending new clients",
+    );
     let leave = Arg::new(LEAVE_FLAG)
         .long(LEAVE_FLAG)
         .action(ArgAction::SetTrue)
-        .help("Then remove the node from the cluster if the pod's StatefulSet was made smaller");
+        .help("After the delay, remove the node from the cluster if its pod was scaled away");
     operator(
         "pre-stop",
-        "What Kubernetes runs in a pod before it ends it, without a shell",
+        "Run the preStop hook of a Kubernetes pod; needs no shell",
     )
     .arg(delay.default_value("5s"))
     .arg(leave)

@@ -1,4 +1,4 @@
-//! `roomcast policy check`: what a token may do where, by a policy file.
+//! `roomcast policy check`: prints the permissions that a policy file grants to a token.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -11,12 +11,12 @@ use crate::config::Permissions;
 use roomcast_base::clock::unix_time;
 
 const POLICY: &str = "policy";
-/// The variable that a node reads its own from.
+/// The variable from which a node reads `policy-file`.
 const POLICY_VARIABLE: &str = "ROOMCAST_POLICY_FILE";
 const TOKEN: &str = "token";
 const NAMESPACE: &str = "namespace";
 
-/// A flag of `roomcast policy check` that is wrong.
+/// An invalid flag of `roomcast policy check`.
 #[derive(Debug, thiserror::Error)]
 #[error("flag --{flag} {wrong}")]
 pub struct PolicyError {
@@ -29,15 +29,15 @@ pub(super) fn command() -> Command {
     let token = value(
         TOKEN,
         "TOKEN",
-        "A client's token; its signature is not looked at [default: a guest]",
+        "Client token to evaluate. Its signature is not verified [default: a guest]",
     );
     let namespace = value(
         NAMESPACE,
         "NAME",
-        "Only this namespace [default: all of the file]",
+        "Show only this namespace [default: all namespaces in the file]",
     );
     let check = Command::new("check")
-        .about("Prints what a client may do where")
+        .about("Print a client's permissions in each namespace and room")
         .arg(
             policy
                 .env(POLICY_VARIABLE)
@@ -47,18 +47,18 @@ pub(super) fn command() -> Command {
         .arg(token)
         .arg(namespace);
     Command::new("policy")
-        .about("Looks at a policy file")
+        .about("Inspect a policy file")
         .subcommand_required(true)
         .arg_required_else_help(true)
         .subcommand(check)
 }
 
-/// Carries out `policy check`; answers what to print.
+/// Runs `roomcast policy check` and returns the text to print.
 ///
 /// # Errors
-/// What is wrong with the file or the token.
+/// The policy file or the token is invalid.
 pub fn policy(matches: &ArgMatches) -> Result<String, PolicyError> {
-    let (_, matches) = matches.subcommand().expect("clap demands a command");
+    let (_, matches) = matches.subcommand().expect("clap requires a subcommand");
     let refuse = |flag, wrong: String| PolicyError { flag, wrong };
     let text = |flag| matches.get_one::<String>(flag).map(String::as_str);
     let path = text(POLICY).unwrap_or_default();
@@ -79,11 +79,11 @@ pub fn policy(matches: &ArgMatches) -> Result<String, PolicyError> {
     for namespace in listed {
         let grants = permissions.grants(namespace, claims.as_ref());
         let grants = grants.map_err(|too_many| refuse(TOKEN, too_many.to_string()))?;
-        write!(said, "\n\n{namespace}").expect("a String takes everything");
+        write!(said, "\n\n{namespace}").expect("writing to a String cannot fail");
         let Some(grants) = grants else {
             said.push_str(match permissions.lists(namespace) {
-                true => "\n  not let in: it takes no guests",
-                false => "\n  not let in: the file does not list it",
+                true => "\n  connection rejected: the namespace allows no guests",
+                false => "\n  connection rejected: the namespace is not in the policy file",
             });
             continue;
         };
@@ -91,27 +91,30 @@ pub fn policy(matches: &ArgMatches) -> Result<String, PolicyError> {
         let width = lines.iter().map(|(room, _)| room.chars().count()).max();
         let width = width.unwrap_or_default();
         for (room, rights) in &lines {
-            write!(said, "\n  {room:width$}  {rights}").expect("a String takes everything");
+            write!(said, "\n  {room:width$}  {rights}").expect("writing to a String cannot fail");
         }
         if lines.is_empty() {
-            said.push_str("\n  nothing");
+            said.push_str("\n  no permissions");
         }
         let missing = claims
             .as_ref()
             .map(|claims| permissions.missing(namespace, claims));
         for claim in missing.unwrap_or_default() {
-            write!(said, "\n  (the token has no claim `{claim}`)").expect("as above");
+            write!(said, "\n  (the token has no claim `{claim}`)")
+                .expect("writing to a String cannot fail");
         }
     }
     Ok(said)
 }
 
-/// Whose rights these are, and whether the token would be taken for its time.
+/// Names the client, and notes if its token has expired.
 fn who(claims: Option<&Claims>) -> String {
     let Some(claims) = claims else {
         return "a guest, without a token".to_owned();
     };
-    let subject = claims.subject().unwrap_or("nobody: the token has no `sub`");
+    let subject = claims
+        .subject()
+        .unwrap_or("unknown user: the token has no `sub` claim");
     let now_s = unix_time().as_secs();
     let ends_s = claims.all().get("exp").and_then(serde_json::Value::as_u64);
     match ends_s {
@@ -161,9 +164,9 @@ mod tests {
             "a guest, without a token\n\n/\n  lobby  join"
         );
         let staff = run(&["--policy", path, "--namespace", "/staff-1"]).unwrap();
-        assert!(staff.ends_with("not let in: it takes no guests"), "{staff}");
+        assert!(staff.ends_with("the namespace allows no guests"), "{staff}");
         let other = run(&["--policy", path, "--namespace", "/x"]).unwrap();
-        assert!(other.ends_with("the file does not list it"), "{other}");
+        assert!(other.ends_with("is not in the policy file"), "{other}");
         let opaque = run(&["--policy", path, "--token", "opaque"]).unwrap_err();
         assert!(
             opaque.starts_with("flag --token the token is not a JWT"),

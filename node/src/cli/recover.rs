@@ -1,5 +1,5 @@
-//! `roomcast recover`: after the loss of a majority, tells what a disk has, and founds a new
-//! cluster from it for whoever accepts what is missing.
+//! `roomcast recover`: after the loss of a quorum, reports what one disk holds. If the operator
+//! accepts that events may be missing, it bootstraps a new cluster from that disk.
 
 use std::fmt::Write as _;
 use std::fs::File;
@@ -16,7 +16,7 @@ use crate::config::RecoverConfig;
 use crate::config::keys::FILE_KEY;
 use roomcast_raft::peers::PeerAddress;
 
-/// What says where the node is, as for `serve`.
+/// The settings of `serve` that locate the node.
 const PLACE: [&str; 4] = ["data-dir", "initial-cluster", "peer-addr", "advertise-peer"];
 const ACCEPT: &str = "accept-missing-events";
 const PAUSE: &str = "pause";
@@ -25,16 +25,17 @@ pub(super) fn command() -> Command {
     let accept = Arg::new(ACCEPT)
         .long(ACCEPT)
         .action(ArgAction::SetTrue)
-        .help("Found a new cluster, though acknowledged events may be missing");
-    let to = to().help("With it: write a backup of the disk, for `roomcast restore`, instead");
+        .help(
+            "Bootstrap a new cluster from this disk, although acknowledged events may be missing",
+        );
+    let to = to()
+        .help("Write a backup of the disk for `roomcast restore`, instead of changing the disk");
     let pause = Arg::new(PAUSE)
         .long(PAUSE)
         .action(ArgAction::SetTrue)
         .help("For an init container: wait for SIGTERM, so that the node stays stopped");
     Command::new("recover")
-        .about(
-            "Tells what the disk of a stopped node has; founds a new cluster from it if asked to",
-        )
+        .about("Inspect the disk of a stopped node, and optionally bootstrap a new cluster from it")
         .after_help(SOURCES_HELP)
         .arg(flag(&FILE_KEY))
         .args(PLACE.map(|name| flag(known(name))))
@@ -43,10 +44,10 @@ pub(super) fn command() -> Command {
         .arg(to.requires(ACCEPT))
 }
 
-/// Carries out `recover`; answers what to print.
+/// Runs `roomcast recover` and returns the text to print.
 ///
 /// # Errors
-/// The configuration, or the disk. Then the directory is as it was.
+/// The configuration or the disk is invalid. The directory is left unchanged.
 pub fn recover(matches: &ArgMatches) -> Result<String, Failure> {
     let config = RecoverConfig::check(sources(matches))?;
     if matches.get_flag(PAUSE) {
@@ -58,17 +59,24 @@ pub fn recover(matches: &ArgMatches) -> Result<String, Failure> {
     if !matches.get_flag(ACCEPT) {
         write!(
             said,
-            "\n\nNothing was changed. What other nodes acknowledged behind these entries is \
-             missing here.\nOf several disks that are left the best is the one with the higher \
-             term, then the later entry.\nTo found a new cluster from this one, with \
-             --{ACCEPT}:\n  alone, in this directory, for other nodes to be added; or\n  \
-             with --{TO_FLAG} FILE, a backup from which `roomcast restore` makes all nodes"
+            "\n\nNothing was changed. Writes that other nodes acknowledged after these entries \
+             are missing here.\
+             \nIf several disks survive, use the one with the highest term, then the highest last \
+             entry.\
+             \nTo bootstrap a new cluster from this disk, add:\
+             \n  --{ACCEPT}\
+             \n    to create a one-node cluster in this directory, which other nodes can then join\
+             \n  --{ACCEPT} --{TO_FLAG} FILE\
+             \n    to write a backup from which `roomcast restore` creates every node"
         )?;
         return Ok(said);
     }
     if let Some(path) = matches.get_one::<String>(TO_FLAG) {
         save(&disk, path).map_err(|error| format!("{path}: {error}"))?;
-        write!(said, "\n\n{path} has all of it, for `roomcast restore`")?;
+        write!(
+            said,
+            "\n\nwrote the backup {path}; restore it with `roomcast restore`"
+        )?;
         return Ok(said);
     }
     let founding = Founding {
@@ -77,15 +85,15 @@ pub fn recover(matches: &ArgMatches) -> Result<String, Failure> {
         word: random_word(),
     };
     let restored = backup::recover(&disk, &config.data_dir, &founding)?;
-    write!(said, "\n\n{dir} was founded anew")?;
+    write!(said, "\n\n{dir} now holds a new cluster")?;
     said.push_str(&told(&restored, &founding));
     if let Some(kept) = restored.kept {
-        write!(said, "\nwhat it had before is in {}", kept.display())?;
+        write!(said, "\nthe previous data was moved to {}", kept.display())?;
     }
     Ok(said)
 }
 
-/// The node and its address, as the new cluster has them.
+/// This node's ID and address in the new cluster.
 fn own(config: &RecoverConfig, disk: &Disk) -> Result<PeerAddress, Failure> {
     let id = disk.node_id();
     let given = config.initial_cluster.as_ref().map(members);
@@ -95,14 +103,14 @@ fn own(config: &RecoverConfig, disk: &Disk) -> Result<PeerAddress, Failure> {
     let own = known.chain(told).find(|member| member.id == id);
     own.ok_or_else(|| {
         let right = format!("{id}=HOST:PORT");
-        refuse("initial-cluster", "does not name this node", &right)
+        refuse("initial-cluster", "has no entry for this node", &right)
     })
 }
 
 fn save(disk: &Disk, path: &str) -> Result<(), Failure> {
     let part = format!("{path}.part");
     let mut options = File::options();
-    // Whoever can read it can act for any client.
+    // Anyone who can read a backup can impersonate any client.
     options.write(true).create(true).truncate(true).mode(0o600);
     let mut to = BufWriter::new(options.open(&part)?);
     disk.write(&mut to)?;
@@ -134,12 +142,15 @@ fn report(dir: &str, disk: &Disk) -> String {
     }
     if lacking > 0 {
         said.push_str(&format!(
-            "\nit lacks the events of {lacking} entries: this node had fetched its state from \
-             others, and not yet all of their events"
+            "\nthe events of {lacking} log entries are missing: this node had received a \
+             snapshot, but not yet all of its events"
         ));
     }
     if disk.may_be_old() {
-        said.push_str("\nit is a copy, or has lost the end of its log: the node may have had more");
+        said.push_str(
+            "\nthis disk is a copy or has lost the end of its log: the node may have had newer \
+             entries",
+        );
     }
     said
 }

@@ -1,4 +1,6 @@
-//! `roomcast restore`: founds a new cluster from a backup, one node's directory at a time.
+//! `roomcast restore`: bootstraps a new cluster from a backup, one node's data directory at a time.
+//!
+//! - `wait`: keeps a node from starting until its data directory has been restored.
 
 pub(super) mod wait;
 
@@ -15,7 +17,7 @@ use roomcast_core::ids::{Entropy, NodeId};
 use roomcast_raft::offline::{Reserved, founders};
 use roomcast_raft::peers::PeerAddress;
 
-/// What says which node of which cluster it is, as for `serve`.
+/// The settings of `serve` that identify the node and its cluster.
 const PLACE: [&str; 7] = [
     "node-id",
     "data-dir",
@@ -28,32 +30,32 @@ const PLACE: [&str; 7] = [
 const FROM: &str = "from";
 const WAIT: &str = "wait-unless-serving";
 const NEW_CLUSTER: &str = "new-cluster";
-/// Characters of the nodes' common word: nobody should come to think of it twice.
+/// The shortest `--new-cluster` value. It must be long enough never to be used twice by chance.
 const WORD_LENGTH_MIN: usize = 16;
 
-/// Why nothing was restored, or recovered.
+/// The error of a restore or a recovery.
 pub(super) type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 pub(super) fn command() -> Command {
     let from = value(
         FROM,
         "FILE",
-        "What `roomcast backup` wrote, or - for standard input",
+        "Backup file from `roomcast backup`, or - for standard input",
     );
     let wait = value(
         WAIT,
         "HOST:PORT",
-        "For an init container: restore nothing, but wait until the directory has a node's data \
-         or this address accepts connections",
+        "For an init container: restore nothing, but wait until the data directory holds a node's \
+         data or this address accepts connections",
     );
     let word = value(
         NEW_CLUSTER,
         "WORD",
-        "Random text, the same for all nodes that are restored together, and never used before \
-         [default: made up, and printed]",
+        "Random token that identifies the new cluster. Use the same one on all nodes that are \
+         restored together, and never reuse it [default: generated and printed]",
     );
     Command::new("restore")
-        .about("Founds a new cluster from a backup: makes the data directory of one of its nodes")
+        .about("Create the data directory of one node of a new cluster from a backup")
         .after_help(SOURCES_HELP)
         .arg(flag(&FILE_KEY))
         .args(PLACE.map(|name| flag(known(name))))
@@ -62,15 +64,15 @@ pub(super) fn command() -> Command {
         .arg(word)
 }
 
-/// A flag of these commands that is wrong.
+/// The error for an invalid flag value.
 pub(super) fn refuse(flag: &str, wrong: &str, right: &str) -> Failure {
-    format!("flag --{flag} {wrong}; right would be: {right}").into()
+    format!("flag --{flag} {wrong}; expected: {right}").into()
 }
 
-/// Carries out `restore`; answers what to print.
+/// Runs `roomcast restore` and returns the text to print.
 ///
 /// # Errors
-/// The configuration, the backup, or the directory. Then the directory is as it was.
+/// The configuration, the backup or the directory is invalid. The directory is left unchanged.
 pub fn restore(matches: &ArgMatches) -> Result<String, Failure> {
     let node = Place::check(sources(matches))?;
     if let Some(service) = matches.get_one::<String>(WAIT) {
@@ -79,7 +81,7 @@ pub fn restore(matches: &ArgMatches) -> Result<String, Failure> {
     }
     let word = matches.get_one::<String>(NEW_CLUSTER);
     if word.is_some_and(|word| word.len() < WORD_LENGTH_MIN) {
-        let right = "at least 16 characters that are random: openssl rand -hex 16";
+        let right = "at least 16 random characters, for example from `openssl rand -hex 16`";
         return Err(refuse(NEW_CLUSTER, "is too short", right));
     }
     let (node_id, members) = place_in_cluster(&node)?;
@@ -88,7 +90,9 @@ pub fn restore(matches: &ArgMatches) -> Result<String, Failure> {
         members,
         word: word.cloned().unwrap_or_else(random_word),
     };
-    let from = matches.get_one::<String>(FROM).expect("it is required");
+    let from = matches
+        .get_one::<String>(FROM)
+        .expect("clap requires this flag");
     let file: Box<dyn Read> = match from.as_str() {
         "-" => Box::new(std::io::stdin()),
         path => Box::new(File::open(path).map_err(|error| format!("{path}: {error}"))?),
@@ -100,14 +104,14 @@ pub fn restore(matches: &ArgMatches) -> Result<String, Failure> {
         other => Failure::from(other),
     })?;
     let dir = node.data_dir.display();
-    let mut said = format!("{dir} has {}", backup::describe(&restored.header));
+    let mut said = format!("{dir} now holds {}", backup::describe(&restored.header));
     said.push_str(&told(&restored, &founding));
     let others = founding.members.iter().map(|member| member.id);
     let others = others.filter(|id| *id != founding.node_id);
     let others: Vec<String> = others.map(|id| format!("node {id}")).collect();
     if word.is_none() && !others.is_empty() {
         said.push_str(&format!(
-            "\nrestore {} from the same file with --{NEW_CLUSTER} {}, then start all of them",
+            "\nnext, restore {} from the same file with --{NEW_CLUSTER} {}, then start all nodes",
             others.join(" and "),
             founding.word
         ));
@@ -115,7 +119,7 @@ pub fn restore(matches: &ArgMatches) -> Result<String, Failure> {
     Ok(said)
 }
 
-/// The node's id in the new cluster, and all that found it.
+/// Returns this node's ID in the new cluster, and all nodes that bootstrap that cluster.
 fn place_in_cluster(node: &Place) -> Result<(NodeId, Vec<PeerAddress>), Failure> {
     if node.seeds.is_empty() {
         return Ok((node.node_id, members(&node.initial_cluster)));
@@ -125,9 +129,10 @@ fn place_in_cluster(node: &Place) -> Result<(NodeId, Vec<PeerAddress>), Failure>
     let own = own.ok_or_else(|| {
         let (address, count) = (&node.address, founders.len());
         format!(
-            "{address} is none of the first {count} seeds, which found the cluster. If this node \
-             is one of them, give its address as the seeds have it, by advertise_peer. If not, it \
-             needs no backup: start it with an empty directory when the others run"
+            "{address} is not among the first {count} seeds, which bootstrap the cluster. If this \
+             node is one of them, set advertise_peer to its address as written in the seeds. \
+             Otherwise it needs no backup: start it with an empty directory after the others are \
+             running"
         )
     })?;
     Ok((own.id, founders))
@@ -147,12 +152,12 @@ pub(super) fn random_word() -> String {
     bits.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// What was founded, group by group, and what it may lack.
+/// Describes the new cluster group by group, and warns about data that may be missing.
 pub(super) fn told(restored: &Restored, founding: &Founding) -> String {
     let members = founding.members.iter().map(|of| of.id.to_string());
     let members: Vec<String> = members.collect();
     let mut said = format!(
-        "\nit is node {} of the new cluster {}, which has the nodes {}\
+        "\nthis is node {} of the new cluster {}, whose members are {}\
          \ngroup  last entry  events  sessions",
         founding.node_id,
         restored.cluster_id,
@@ -166,24 +171,26 @@ pub(super) fn told(restored: &Restored, founding: &Founding) -> String {
     }
     if restored.header.of_a_disk {
         said.push_str(
-            "\nit was made from one disk: what other nodes acknowledged later may be missing",
+            "\nthe data comes from a single disk: writes that other nodes acknowledged later may \
+             be missing",
         );
     }
     said.push_str("\ntoken revocations made after this state was saved are lost: repeat them");
     if restored.lacking > 0 {
         let lacking = restored.lacking;
         said.push_str(&format!(
-            "\nevents of {lacking} entries are lost: whoever is owed one gets a new session"
+            "\nthe events of {lacking} log entries are lost: a client that has not received one \
+             of them gets a new session"
         ));
     }
     said
 }
 
-/// For `backup` beside it: where the file goes.
+/// The `--to` flag of `backup` and `recover`.
 pub(super) fn to() -> Arg {
     value(
         super::TO_FLAG,
         "FILE",
-        "Where the backup goes: a file, a folder, or - for standard output",
+        "Destination of the backup: a file, a directory, or - for standard output",
     )
 }

@@ -1,4 +1,4 @@
-//! `roomcast token`: makes a token as an application's server would, for first steps and for tests.
+//! `roomcast token`: signs a client token as an application's server would, for trials and tests.
 
 use std::path::Path;
 use std::time::Duration;
@@ -12,21 +12,21 @@ use crate::config::{jwt_signing_secret, parse};
 use roomcast_base::clock::unix_time;
 
 const SECRET_FILE: &str = "secret-file";
-/// The variable that a node reads its own from.
+/// The variable from which a node reads `jwt-secret-file`.
 const SECRET_VARIABLE: &str = "ROOMCAST_JWT_SECRET_FILE";
 const CLAIM: &str = "claim";
 const CLAIM_JSON: &str = "claim-json";
-/// Claims that have a flag, or that the command makes.
+/// Claims that `--claim` cannot set, each with what to use instead.
 const OWN: [(&str, &str); 4] = [
-    ("sub", "give --sub"),
-    ("aud", "give --aud"),
-    ("exp", "give --ttl"),
-    ("iat", "leave it out: it is the present time"),
+    ("sub", "--sub instead"),
+    ("aud", "--aud instead"),
+    ("exp", "--ttl instead"),
+    ("iat", "no iat claim; it is set to the current time"),
 ];
 
-/// A flag of `roomcast token` that is wrong.
+/// An invalid flag of `roomcast token`.
 #[derive(Debug, thiserror::Error)]
-#[error("flag --{flag} {wrong}; right would be: {right}")]
+#[error("flag --{flag} {wrong}; expected: {right}")]
 pub struct TokenError {
     flag: &'static str,
     wrong: String,
@@ -37,19 +37,27 @@ pub(super) fn command() -> Command {
     let file = value(
         SECRET_FILE,
         "FILE",
-        "The node's --jwt-secret-file; its first line signs. To make one: \
+        "The node's --jwt-secret-file. The first secret signs the token. To create the file: \
          openssl rand -hex 32 > jwt-secret",
     );
-    let sub = value("sub", "USER", "Whose token it is");
-    let ttl = value("ttl", "TIME", "How long it is good").default_value("1h");
+    let sub = value(
+        "sub",
+        "USER",
+        "User that the token identifies (the sub claim)",
+    );
+    let ttl = value("ttl", "TIME", "Lifetime of the token").default_value("1h");
     let claim = value(
         CLAIM,
         "NAME=TEXT",
-        "What else it says; with a comma, the text is a list: teams=red,blue or teams=red,",
+        "Additional claim. A value with a comma becomes a list: teams=red,blue or teams=red,",
     );
-    let json = value(CLAIM_JSON, "NAME=JSON", "The same for any other value");
+    let json = value(
+        CLAIM_JSON,
+        "NAME=JSON",
+        "Additional claim with a JSON value",
+    );
     Command::new("token")
-        .about("Makes a token (JWT) with which a client can connect, and prints it")
+        .about("Sign and print a token (JWT) that a client can connect with")
         .arg(
             file.env(SECRET_VARIABLE)
                 .hide_env_values(true)
@@ -60,7 +68,7 @@ pub(super) fn command() -> Command {
         .arg(several(value(
             "aud",
             "AUDIENCE",
-            "What it is for: the node's --jwt-audience",
+            "Audience of the token (the aud claim), to match the node's --jwt-audience",
         )))
         .arg(several(claim))
         .arg(several(json))
@@ -70,10 +78,10 @@ fn several(flag: Arg) -> Arg {
     flag.action(ArgAction::Append).allow_hyphen_values(true)
 }
 
-/// Carries out `token`; answers what to print.
+/// Runs `roomcast token` and returns the signed token.
 ///
 /// # Errors
-/// What is wrong with a flag, or with the file.
+/// A flag or the secret file is invalid.
 pub fn token(matches: &ArgMatches) -> Result<String, TokenError> {
     let claims = claims(matches, unix_time())?;
     let path = text(matches, SECRET_FILE);
@@ -86,11 +94,11 @@ fn claims(matches: &ArgMatches, now: Duration) -> Result<Map<String, Value>, Tok
     let ttl = text(matches, "ttl");
     let ttl = parse::duration(ttl).filter(|ttl| !ttl.is_zero());
     let ttl = ttl.ok_or_else(|| {
-        let wrong = format!("`{}` is no time", text(matches, "ttl"));
+        let wrong = format!("`{}` is not a valid duration", text(matches, "ttl"));
         refuse("ttl", (wrong, parse::DURATION_FORM.to_owned()))
     })?;
     if text(matches, "sub").is_empty() {
-        let wrong = ("is empty".to_owned(), "whose token it is".to_owned());
+        let wrong = ("is empty".to_owned(), "a user name or ID".to_owned());
         return Err(refuse("sub", wrong));
     }
     let mut claims = Map::new();
@@ -105,16 +113,17 @@ fn claims(matches: &ArgMatches, now: Duration) -> Result<Map<String, Value>, Tok
     for (flag, form) in [(CLAIM, "NAME=TEXT"), (CLAIM_JSON, "NAME=JSON")] {
         for pair in texts(matches, flag) {
             let wrong = |what: &str| (format!("`{pair}` {what}"), form.to_owned());
-            let half = || refuse(flag, wrong("is no pair"));
+            let half = || refuse(flag, wrong("is not a name and a value"));
             let (name, value) = pair.split_once('=').ok_or_else(half)?;
             let own = OWN.iter().find(|(own, _)| *own == name);
             if let Some((_, right)) = own {
-                let (wrong, _) = wrong("has a claim that is there already");
+                let (wrong, _) = wrong("sets a reserved claim");
                 return Err(refuse(flag, (wrong, (*right).to_owned())));
             }
             let value = match flag {
                 CLAIM => listed(value),
-                _ => serde_json::from_str(value).map_err(|_| refuse(flag, wrong("is no JSON")))?,
+                _ => serde_json::from_str(value)
+                    .map_err(|_| refuse(flag, wrong("is not valid JSON")))?,
             };
             claims.insert(name.to_owned(), value);
         }
@@ -137,7 +146,7 @@ fn texts<'a>(matches: &'a ArgMatches, flag: &str) -> impl Iterator<Item = &'a st
 
 fn text<'a>(matches: &'a ArgMatches, flag: &str) -> &'a str {
     let value = matches.get_one::<String>(flag);
-    value.expect("it is required or has a default")
+    value.expect("the flag is required or has a default")
 }
 
 fn refuse(flag: &'static str, (wrong, right): (String, String)) -> TokenError {
@@ -206,15 +215,15 @@ mod tests {
             "{refused}"
         );
         for (more, words) in [
-            ("--ttl=soon", "--ttl `soon` is no time"),
+            ("--ttl=soon", "--ttl `soon` is not a valid duration"),
             (
                 "--claim=red",
-                "--claim `red` is no pair; right would be: NAME=TEXT",
+                "--claim `red` is not a name and a value; expected: NAME=TEXT",
             ),
-            ("--claim-json=a=b", "--claim-json `a=b` is no JSON"),
+            ("--claim-json=a=b", "--claim-json `a=b` is not valid JSON"),
             (
                 "--claim=exp=1",
-                "is there already; right would be: give --ttl",
+                "sets a reserved claim; expected: --ttl instead",
             ),
         ] {
             let refused = run(&[&flags[..], &[more]].concat()).unwrap_err();

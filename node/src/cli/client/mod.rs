@@ -1,4 +1,6 @@
-//! A small HTTP client for our own ports: operators' commands and readiness probes.
+//! A small HTTP/1 client for the operator commands, readiness probes and the Kubernetes API.
+//!
+//! - `own_set`: reads the size of this pod's StatefulSet.
 
 pub(crate) mod own_set;
 
@@ -12,51 +14,51 @@ use tokio::net::TcpStream;
 
 use roomcast_base::tls::{Link, Trust};
 
-/// Largest answer that is read.
+/// The maximum size of a response body.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
 
-/// Why there is no answer.
+/// Why a request got no complete response.
 #[derive(Debug, thiserror::Error)]
 pub enum RequestError {
-    /// Nobody listens there, or the name is unknown.
-    #[error("{address} does not answer")]
+    /// The connection could not be established, or the name could not be resolved.
+    #[error("cannot connect to {address}")]
     Connect {
-        /// Who was asked.
+        /// The address that was called.
         address: String,
-        /// What the system said.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// The connection ended within the exchange.
-    #[error("{address} broke off its answer")]
+    /// The connection failed during the request.
+    #[error("the request to {address} was interrupted")]
     Broken {
-        /// Who was asked.
+        /// The address that was called.
         address: String,
-        /// What went wrong.
+        /// The cause.
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// No answer in time.
-    #[error("{address} did not answer within {:.1} s", .after.as_secs_f32())]
+    /// The response did not arrive in time.
+    #[error("{address} did not respond within {:.1} s", .after.as_secs_f32())]
     Timeout {
-        /// Who was asked.
+        /// The address that was called.
         address: String,
-        /// How long it had.
+        /// The timeout.
         after: Duration,
     },
 }
 
-/// What is asked.
+/// An HTTP request.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Asked<'a> {
     /// Path and query.
     pub path: &'a str,
-    /// With it, a POST of JSON; else a GET.
+    /// The JSON body of a POST. Without it, the request is a GET.
     pub body: Option<&'a serde_json::Value>,
-    /// Who asks.
+    /// The bearer token.
     pub token: Option<&'a str>,
 }
 
 impl<'a> Asked<'a> {
-    /// A GET of somebody unknown.
+    /// A GET without a token.
     #[must_use]
     pub fn get(path: &'a str) -> Self {
         Self {
@@ -66,10 +68,10 @@ impl<'a> Asked<'a> {
     }
 }
 
-/// Asks once.
+/// Sends one request without TLS.
 ///
 /// # Errors
-/// When there is no whole answer within `timeout`; any status is an answer.
+/// No complete response arrived within `timeout`. An error status is not an error here.
 pub async fn request(
     address: &str,
     asked: Asked<'_>,
@@ -78,10 +80,10 @@ pub async fn request(
     request_trusting(address, None, asked, timeout).await
 }
 
-/// Asks once, with `trust` over TLS.
+/// Sends one request, over TLS if `trust` is given.
 ///
 /// # Errors
-/// The same. Who is not trusted has not answered.
+/// As for [`request`]. An untrusted certificate is a connection error.
 pub async fn request_trusting(
     address: &str,
     trust: Option<&Trust>,
@@ -159,7 +161,7 @@ async fn exchange(
             .await?;
         Ok((status, body.to_bytes()))
     };
-    // The connection is driven here, not in a task of its own: it ends with this exchange.
+    // The connection is polled here instead of in its own task, so it ends with this request.
     tokio::pin!(connection, answer);
     let mut driving = true;
     loop {

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use crate::api::http::Trust;
 use crate::cli::client::{self, Asked, RequestError};
 
-/// Where Kubernetes puts what a pod needs to ask it.
+/// The directory in which Kubernetes mounts the service account's credentials.
 const ACCOUNT_DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
 /// Time for all attempts to read the StatefulSet. A stopping pod waits this long for an API server
@@ -21,24 +21,24 @@ const DEADLINE: Duration = Duration::from_secs(5);
 /// Pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Why it is unknown what becomes of this pod.
+/// Why the pod's StatefulSet could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum PodError {
-    /// This is no pod of a StatefulSet, or it may not ask.
-    #[error("{what} {wrong}: is this a pod of a StatefulSet, with the token of its account?")]
+    /// The process is not in a StatefulSet pod, or has no service account credentials.
+    #[error("{what} {wrong}; expected: a StatefulSet pod with its service account token mounted")]
     Outside {
-        /// A variable or a file.
+        /// The variable or file.
         what: String,
-        /// What is wrong with it.
+        /// The problem.
         wrong: String,
     },
-    /// Nobody answered.
+    /// The Kubernetes API server did not respond.
     #[error(transparent)]
     Request(#[from] RequestError),
-    /// The answer is no StatefulSet.
-    #[error("Kubernetes answered {status} for StatefulSet {name}")]
+    /// The response is not a StatefulSet.
+    #[error("cannot read StatefulSet {name}: Kubernetes responded with status {status}")]
     Refused {
-        /// The set.
+        /// The StatefulSet's name.
         name: String,
         /// HTTP status.
         status: u16,
@@ -56,7 +56,7 @@ impl PodError {
     }
 }
 
-/// The part of a StatefulSet that counts here.
+/// The fields of a StatefulSet that are needed here.
 #[derive(Debug, Default, Deserialize)]
 struct StatefulSet {
     spec: Spec,
@@ -87,12 +87,12 @@ impl Size {
     }
 }
 
-/// A pod, and whom to ask about its set.
+/// This pod's identity, and its credentials for the Kubernetes API.
 #[derive(Debug)]
 pub(crate) struct Pod {
-    /// `HOST:PORT` of Kubernetes' API.
+    /// `HOST:PORT` of the Kubernetes API server.
     server: String,
-    /// None only where a test stands in for Kubernetes.
+    /// `None` only in tests.
     trust: Option<Trust>,
     token: String,
     namespace: String,
@@ -180,7 +180,7 @@ impl Pod {
         };
         let trust = self.trust.as_ref();
         let (status, body) = client::request_trusting(&self.server, trust, asked, timeout).await?;
-        // The whole release is going: its disks stay, and the cluster with them.
+        // The Helm release is being uninstalled. Its disks remain, and so does the cluster.
         if status == http::StatusCode::NOT_FOUND {
             return Ok(Size(0..0));
         }
@@ -210,7 +210,7 @@ mod tests {
 
     use super::*;
 
-    /// Answers as Kubernetes does to the pods of one set.
+    /// A fake Kubernetes API server with one StatefulSet.
     async fn kubernetes(status: StatusCode, spec: serde_json::Value) -> String {
         let answer = move |headers: HeaderMap| async move {
             let may = headers.get(header::AUTHORIZATION);
@@ -260,7 +260,7 @@ mod tests {
                 4,
                 true,
             ),
-            // Stopped, and to come back.
+            // The set was stopped, and keeps its members.
             (json!({ "replicas": 0 }), 0, false),
         ] {
             let server = kubernetes(StatusCode::OK, spec.clone()).await;

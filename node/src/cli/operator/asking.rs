@@ -14,7 +14,7 @@ use crate::cli::client::{self, Asked};
 use crate::cli::{API_FLAG, CA_FLAG, TOKEN_FLAG};
 use crate::config::{ApiTokens, Scope, host_port};
 
-/// A little above what the port itself allows an answer.
+/// Slightly longer than the API port's own response timeout.
 const TIMEOUT: Duration = Duration::from_secs(65);
 
 const HTTPS: &str = "https://";
@@ -24,7 +24,7 @@ pub(super) async fn ask(
     path: &str,
     body: Option<Value>,
 ) -> Result<Value, OperatorError> {
-    // Whoever runs the nodes may give the whole file of theirs.
+    // The token file may be the node's own, so choose a token that has the scope.
     let scope = scope_of(path.split('?').next().unwrap_or_default());
     let asking = Asking::of(matches, scope)?;
     let asked = Asked {
@@ -60,7 +60,7 @@ pub(super) fn refused(status: StatusCode, answer: &Value) -> OperatorError {
     let message = answer["error"]["message"].as_str();
     let mut message = message.unwrap_or("no reason given").to_owned();
     if status == StatusCode::UNAUTHORIZED {
-        message.push_str("; this command takes its token from --token-file");
+        message.push_str("; pass an API token with --token-file");
     }
     OperatorError::Refused {
         status: status.as_u16(),
@@ -98,7 +98,7 @@ impl Asking {
 /// `--api`, as an address or as a URL.
 fn given_api(matches: &ArgMatches) -> &str {
     let text = matches.get_one::<String>(API_FLAG);
-    text.expect("it has a default")
+    text.expect("the flag has a default")
 }
 
 /// The address in it.

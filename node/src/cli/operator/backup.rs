@@ -1,5 +1,5 @@
-//! `roomcast backup`: writes what a node sends to a file, and checks it on the way. The file has
-//! its name only when it is whole.
+//! `roomcast backup`: downloads a backup and verifies it while writing. The file gets its final
+//! name only after it is complete.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, BufWriter, Read, Write};
@@ -22,34 +22,37 @@ use crate::config::Scope;
 use roomcast_base::clock::unix_time;
 use roomcast_core::limits;
 
-/// Bytes of a refusal that are read.
+/// The maximum size of an error response that is read.
 const REFUSAL_BYTES_MAX: usize = 64 * 1024;
 
-/// Why there is no backup.
+/// Why `roomcast backup` failed.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupCommandError {
-    /// The node cannot be asked, or refuses.
+    /// The node is unreachable or rejected the request.
     #[error(transparent)]
     Node(#[from] OperatorError),
-    /// What came is not whole.
-    #[error("there is no new backup: {0}")]
+    /// The downloaded backup is incomplete or invalid.
+    #[error("no backup was written: {0}")]
     File(#[from] FileError),
     /// The file cannot be written.
     #[error("{path}: {source}")]
     Write {
-        /// The file.
+        /// The destination file.
         path: String,
-        /// What the system said.
+        /// The I/O error.
         source: io::Error,
     },
 }
 
-/// Carries out `backup`; answers what to print, unless the backup itself went to standard output.
+/// Runs `roomcast backup`. Returns the text to print, or `None` if the backup went to standard
+/// output.
 ///
 /// # Errors
-/// When there is no backup; then nothing has its name.
+/// The backup failed. No partial file is left under the destination name.
 pub async fn backup(matches: &ArgMatches) -> Result<Option<String>, BackupCommandError> {
-    let to = matches.get_one::<String>(TO_FLAG).expect("it is required");
+    let to = matches
+        .get_one::<String>(TO_FLAG)
+        .expect("clap requires this flag");
     let asking = Asking::of(matches, Scope::Operate)?;
     let nothing = json!({});
     let asked = Asked {
@@ -73,7 +76,7 @@ pub async fn backup(matches: &ArgMatches) -> Result<Option<String>, BackupComman
         source: io::Error::other(error),
     })?;
     match (received, written) {
-        // What was written before it ended is no backup, because of this.
+        // The failed download is the cause of the incomplete file.
         (Err(error), Err(BackupCommandError::File(_))) => Err(OperatorError::Request(error).into()),
         (_, written) => written,
     }
@@ -85,7 +88,7 @@ async fn receive(
 ) -> Result<(), RequestError> {
     while let Some(piece) = download.next().await? {
         if pieces.send(piece).await.is_err() {
-            // Whoever writes has a reason to end.
+            // The writer has stopped, and reports its own error.
             return Ok(());
         }
     }
@@ -103,7 +106,7 @@ async fn refusal(mut download: Download) -> Result<OperatorError, OperatorError>
     Ok(super::refused(download.status, &answer))
 }
 
-/// Where a backup goes.
+/// The destination of a backup.
 enum Target {
     Stdout,
     File(PathBuf),
@@ -123,7 +126,7 @@ impl Target {
     }
 }
 
-/// Checks what comes and writes it. Blocks.
+/// Verifies the received chunks and writes them to `target`. Blocks.
 fn write(
     pieces: mpsc::Receiver<Bytes>,
     target: Target,
@@ -146,7 +149,7 @@ fn write(
     name.push(".part");
     let part = PathBuf::from(name);
     let replaces = match path.exists() {
-        true => " (replaces the file of that name)",
+        true => " (replaced the existing file)",
         false => "",
     };
     let file = begin(&part).map_err(failed)?;
@@ -167,14 +170,15 @@ fn write(
             backup::describe(&header)
         ))),
         Err(error) => {
-            // It is no backup, and its name says so, if it cannot be removed.
+            // If the partial file cannot be removed, its `.part` suffix still marks it.
             fs::remove_file(&part).ok();
             Err(error)
         }
     }
 }
 
-/// A file that only its owner may read: whoever has it can act for any client.
+/// Creates and locks the partial file. Only its owner may read it, because anyone who has a backup
+/// can impersonate any client.
 fn begin(part: &Path) -> io::Result<File> {
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(false).mode(0o600);
@@ -182,7 +186,9 @@ fn begin(part: &Path) -> io::Result<File> {
     match file.try_lock() {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => {
-            return Err(io::Error::other("another backup is being written there"));
+            return Err(io::Error::other(
+                "another backup is being written to this file",
+            ));
         }
         Err(TryLockError::Error(error)) => return Err(error),
     }
@@ -197,7 +203,7 @@ fn finish(file: &File, part: &Path, path: &Path) -> io::Result<()> {
     File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
 }
 
-/// Passes on what comes, and writes it.
+/// A reader of the received chunks that also writes them to `to`.
 struct Tee<W> {
     pieces: mpsc::Receiver<Bytes>,
     piece: Bytes,

@@ -1,5 +1,5 @@
-//! `roomcast explain`: why something did not arrive, whom the nodes refused, and who does not keep
-//! up.
+//! `roomcast explain`: explains why an event was not delivered, and lists rejections and slow
+//! sockets.
 
 use clap::ArgMatches;
 use serde::Deserialize;
@@ -12,7 +12,7 @@ use crate::api::http::NodeReport;
 use crate::diagnostics::{Explanation, SlowSocket, Weight};
 use roomcast_base::denials::Denial;
 
-/// What a question may be about; the flags have the names of the parameters.
+/// The flags that select what to explain. Each has the name of its query parameter.
 const ABOUT: [&str; 5] = ["namespace", "socket", "identity", "offset", "key"];
 
 pub(super) async fn run(matches: &ArgMatches) -> Result<String, OperatorError> {
@@ -36,22 +36,24 @@ pub(super) async fn run(matches: &ArgMatches) -> Result<String, OperatorError> {
     Ok(told(&read(matches, value)?))
 }
 
-/// Reads an answer as lines, each with what it is sorted by.
+/// Formats one node's response as lines, each with a sort key.
 type List = fn(&ArgMatches, Value) -> Result<Vec<(u64, String)>, OperatorError>;
 
-/// Asks every node that answers, and lists what all of them say.
+/// Queries every reachable node and merges their lists.
 async fn everywhere(matches: &ArgMatches, path: &str, list: List) -> Result<String, OperatorError> {
     let report: NodeReport = read(matches, ask(matches, "/v1/status", None).await?)?;
     let members = report.nodes.iter().filter(|node| node.up);
     let gateways = report.gateways.iter().map(|node| node.id);
-    let lacks = |node, why: &str| format!("this list lacks node {node}: {why}");
+    let lacks = |node, why: &str| format!("this list does not include node {node}: {why}");
     let down = report.nodes.iter().filter(|node| !node.up);
-    let mut missing: Vec<String> = down.map(|node| lacks(node.id, "it is down")).collect();
+    let mut missing: Vec<String> = down
+        .map(|node| lacks(node.id, "the node is down"))
+        .collect();
     let mut lines = Vec::new();
     for node in members.map(|node| node.id).chain(gateways) {
         match ask(matches, &format!("{path}&node={node}"), None).await {
             Ok(answer) => lines.extend(list(matches, answer)?),
-            // The others may still know, unless it is the token that is refused.
+            // Continue with the other nodes, unless the token was rejected.
             Err(OperatorError::Refused { status, message }) if !matches!(status, 401 | 403) => {
                 missing.push(lacks(node, &message));
             }
@@ -60,9 +62,9 @@ async fn everywhere(matches: &ArgMatches, path: &str, list: List) -> Result<Stri
     }
     if lines.is_empty() {
         if missing.is_empty() {
-            return Ok("nobody".to_owned());
+            return Ok("none".to_owned());
         }
-        lines.push((0, "nobody at the nodes that answer".to_owned()));
+        lines.push((0, "none on the reachable nodes".to_owned()));
     }
     lines.sort();
     let lines = lines.into_iter().map(|(_, line)| line).chain(missing);
@@ -79,7 +81,7 @@ fn refused(matches: &ArgMatches, value: Value) -> Result<Vec<(u64, String)>, Ope
     let line = |denial: Denial| {
         let asker = denial.asker;
         let who = asker.identity.or(asker.socket);
-        let who = who.unwrap_or_else(|| "somebody".to_owned());
+        let who = who.unwrap_or_else(|| "unknown client".to_owned());
         let place = asker.namespace.unwrap_or_else(|| "the API port".to_owned());
         let what = asker
             .event
@@ -101,7 +103,7 @@ fn slow(matches: &ArgMatches, value: Value) -> Result<Vec<(u64, String)>, Operat
     let line = |of: SlowSocket| {
         let who = of.identity.map_or(String::new(), |who| format!(" ({who})"));
         let line = format!(
-            "{} {}{who} was sent everything up to {}",
+            "{} {}{who} has been sent events up to offset {}",
             of.namespace, of.socket, of.delivered
         );
         (0, line)

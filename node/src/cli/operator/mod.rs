@@ -19,63 +19,63 @@ use asking::{Asking, ask, refused};
 pub use backup::{BackupCommandError, backup};
 pub use status::{StatusOutput, status};
 
-/// Why a command failed.
+/// Why a command that calls the API port failed.
 #[derive(Debug, thiserror::Error)]
 pub enum OperatorError {
-    /// `--api` is no address.
-    #[error("flag --api {wrong}; right would be: {right}")]
+    /// `--api` is not a valid address.
+    #[error("flag --api {wrong}; expected: {right}")]
     Address {
-        /// What was wrong.
+        /// The problem.
         wrong: String,
-        /// What would be right.
+        /// The expected value.
         right: String,
     },
-    /// What is to be added is no node.
-    #[error("{wrong}; right would be: HOST:PORT, or ID=HOST:PORT")]
+    /// The argument of `add-node` is invalid.
+    #[error("{wrong}; expected: HOST:PORT, or ID=HOST:PORT")]
     Node {
-        /// What was wrong.
+        /// The problem.
         wrong: String,
     },
-    /// `--token-file` has no token.
-    #[error("flag --token-file {wrong}; right would be: {right}")]
+    /// `--token-file` is not a valid token file.
+    #[error("flag --token-file {wrong}; expected: {right}")]
     Token {
-        /// What was wrong.
+        /// The problem.
         wrong: String,
-        /// What would be right.
+        /// The expected value.
         right: String,
     },
-    /// There is no CA to trust.
-    #[error("flag --ca-file {wrong}; right would be: a PEM file with the CA of the API port")]
+    /// No trusted CA could be loaded.
+    #[error("flag --ca-file {wrong}; expected: a PEM file with the CA of the API port")]
     Ca {
-        /// What was wrong.
+        /// The problem.
         wrong: String,
     },
-    /// `--delay` is no time.
-    #[error("flag --delay {wrong}; right would be: {}", parse::DURATION_FORM)]
+    /// `--delay` is not a valid duration.
+    #[error("flag --delay {wrong}; expected: {}", parse::DURATION_FORM)]
     Delay {
-        /// What was wrong.
+        /// The problem.
         wrong: String,
     },
-    /// Kubernetes does not say what becomes of this pod.
+    /// The pod's StatefulSet could not be read.
     #[error(transparent)]
     Pod(#[from] PodError),
-    /// Nobody answered.
+    /// The node did not respond.
     #[error(transparent)]
     Request(#[from] RequestError),
-    /// The node said no.
-    #[error("refused ({status}): {message}")]
+    /// The node responded with an error.
+    #[error("the request failed with status {status}: {message}")]
     Refused {
         /// HTTP status.
         status: u16,
-        /// What the node said.
+        /// The node's error message.
         message: String,
     },
-    /// Something else answers there.
-    #[error("this is no answer of Roomcast; is {address} the API port?")]
+    /// The response did not come from a Roomcast API port.
+    #[error("unexpected response from {address}; check that it is a Roomcast API port")]
     Foreign {
-        /// Who was asked.
+        /// The address that was called.
         address: String,
-        /// What could not be read.
+        /// The parse error.
         source: serde_json::Error,
     },
 }
@@ -95,23 +95,29 @@ pub async fn run(name: &str, matches: &ArgMatches) -> Result<String, OperatorErr
             ask(matches, "/v1/remove-node", Some(json!({ "id": id }))).await?;
             let id = id.unwrap_or_default();
             Ok(format!(
-                "node {id} is no member any more: its clients resume elsewhere, and it ends"
+                "node {id} was removed: it will stop, and its clients will recover on other nodes"
             ))
         }
         "drain" => {
             ask(matches, "/v1/drain", Some(json!({}))).await?;
-            Ok("draining; the node ends its service at its own pace".to_owned())
+            Ok(
+                "the node is draining: it closes its connections gradually and then stops"
+                    .to_owned(),
+            )
         }
         "pre-stop" => pre_stop::run(matches).await,
         "transfer-leader" => {
             let body = json!({ "group": number("group"), "to": number("to") });
             ask(matches, "/v1/transfer-leader", Some(body)).await?;
-            Ok("asked; `roomcast status` shows who leads".to_owned())
+            Ok(
+                "leadership transfer requested; run `roomcast status` to see the current leader"
+                    .to_owned(),
+            )
         }
         _ => {
             let body = json!({ "group": number("group") });
             let answer: Value = ask(matches, "/v1/snapshot", Some(body)).await?;
-            Ok(format!("built: {}", answer["snapshots"]))
+            Ok(format!("snapshots built: {}", answer["snapshots"]))
         }
     }
 }
@@ -126,7 +132,7 @@ async fn add_node(matches: &ArgMatches) -> Result<String, OperatorError> {
     let id = id.map(|text| {
         let id = text.trim().parse::<u64>();
         let id = id.ok().filter(|id| *id > 0);
-        id.ok_or_else(|| refused(format!("`{text}` is no id")))
+        id.ok_or_else(|| refused(format!("`{text}` is not a valid node ID")))
     });
     let id = id.transpose()?;
     let address = host_port(address.trim()).map_err(|(wrong, _)| refused(wrong))?;
@@ -134,7 +140,7 @@ async fn add_node(matches: &ArgMatches) -> Result<String, OperatorError> {
     let answer: Value = ask(matches, "/v1/add-node", Some(body)).await?;
     let id = &answer["id"];
     Ok(format!(
-        "node {id} may come: start it with --node-id {id}, an empty data directory, and \
-         {id}={address} in its --initial-cluster beside the others"
+        "node {id} was added: start it with --node-id {id}, an empty data directory, and an \
+         --initial-cluster that lists {id}={address} and the existing nodes"
     ))
 }

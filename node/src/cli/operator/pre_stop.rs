@@ -24,23 +24,23 @@ pub(super) async fn run(matches: &ArgMatches) -> Result<String, OperatorError> {
     let delay = matches.get_one::<String>(DELAY_FLAG);
     let delay = delay.map_or("", String::as_str);
     let delay = parse::duration(delay).ok_or_else(|| OperatorError::Delay {
-        wrong: format!("`{delay}` is no time"),
+        wrong: format!("`{delay}` is not a valid duration"),
     })?;
     sleep(delay).await;
     if !matches.get_flag(LEAVE_FLAG) {
-        return Ok("waited".to_owned());
+        return Ok("the delay has passed".to_owned());
     }
     let deadline = Instant::now() + DEADLINE;
     let pod = Pod::current()?;
     if !pod.size().await?.excludes(pod.ordinal()) {
-        return Ok("this pod is to come back; its node stays a member".to_owned());
+        return Ok("this pod was not scaled away; its node stays in the cluster".to_owned());
     }
     let remove = async || remove_own_node(matches).await;
     retry_until(deadline, address(matches), remove).await?;
-    Ok("this pod is not to come back; its node has left the cluster".to_owned())
+    Ok("this pod was scaled away; its node has left the cluster".to_owned())
 }
 
-/// Takes the node of `--api` out of its cluster; returns when the cluster goes on without it.
+/// Removes the node at `--api` from its cluster, and returns after the removal has completed.
 async fn remove_own_node(matches: &ArgMatches) -> Result<(), OperatorError> {
     let status: Value = ask(matches, "/v1/status", None).await?;
     let body = json!({ "id": status["node_id"] });

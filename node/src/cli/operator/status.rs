@@ -1,4 +1,6 @@
-//! `roomcast status`: what is wrong first, in words and with what helps, then how the node stands.
+//! `roomcast status`: prints the cluster's problems with advice, and then the status of one node.
+//!
+//! - `problems`: formats the problems and derives the exit code.
 
 use std::io::Write as _;
 use std::time::Duration;
@@ -15,9 +17,9 @@ use crate::api::http::{GatewayReport, GroupReport, NamespaceReport, NodeReport};
 use crate::cli::{CHECK_FLAG, WATCH_FLAG};
 use crate::diagnostics::{Problems, RoundTrip};
 
-/// From one look to the next with `--watch`.
+/// The refresh interval of `--watch`.
 const WATCH_EVERY: Duration = Duration::from_secs(2);
-/// Clears a terminal and begins at its top.
+/// The escape sequence that clears a terminal and moves the cursor to the top.
 const CLEAR: &str = "\x1b[2J\x1b[H";
 
 #[derive(Deserialize)]
@@ -51,7 +53,7 @@ pub async fn status(matches: &ArgMatches) -> Result<StatusOutput, OperatorError>
     loop {
         let text = match once(matches).await {
             Ok(output) => output.text,
-            // A node that is started again answers soon.
+            // Keep watching: the node may be restarting.
             Err(error @ OperatorError::Request(_)) => error.to_string(),
             Err(error) => return Err(error),
         };
@@ -68,7 +70,7 @@ pub async fn status(matches: &ArgMatches) -> Result<StatusOutput, OperatorError>
 async fn once(matches: &ArgMatches) -> Result<StatusOutput, OperatorError> {
     let mut path = "/v1/status?".to_owned();
     if matches.get_flag("hash") {
-        // Only if asked for: a node of an earlier version knows no such parameter.
+        // Sent only on request, because older nodes do not know this parameter.
         path.push_str("hash=true&");
     }
     if let Some(namespace) = matches.get_one::<String>("namespace") {
@@ -123,7 +125,7 @@ fn table(answer: &Answer) -> String {
         push(
             &mut text,
             format_args!(
-                "\nbackend {} at node {} serves {}; open calls: {}",
+                "\nbackend {} on node {} serves {}; calls in progress: {}",
                 backend.name,
                 backend.node,
                 backend.namespaces.join(" "),
@@ -134,7 +136,10 @@ fn table(answer: &Answer) -> String {
     if let Some(namespace) = &answer.namespace {
         push(
             &mut text,
-            format_args!("\n{} is in group {}", namespace.name, namespace.group),
+            format_args!(
+                "\nnamespace {} is in group {}",
+                namespace.name, namespace.group
+            ),
         );
     }
     text
@@ -159,10 +164,10 @@ fn nodes(text: &mut String, node: &NodeReport) {
         let (id, address) = (peer.id, &peer.address);
         push(text, format_args!("\n{id:>4}  {address:width$}  {contact}"));
         if !peer.votes {
-            text.push_str(", without a vote");
+            text.push_str(", learner (no vote)");
         }
         if let Some(error) = &peer.error {
-            push(text, format_args!(", does not answer: {error}"));
+            push(text, format_args!(", unreachable: {error}"));
         }
     }
 }
@@ -207,14 +212,14 @@ fn gateways(text: &mut String, gateways: &[GatewayReport]) {
 
 fn groups(text: &mut String, groups: &[GroupReport]) {
     let hashed = groups.iter().any(|group| !group.hash.is_empty());
-    text.push_str("\ngroup  leader  term  applied  first  connected  away");
+    text.push_str("\ngroup  leader  term  applied  first  connected  recoverable");
     text.push_str(if hashed { "  hash" } else { "" });
     for group in groups {
         let leader = group.leader.map_or("-".to_owned(), |id| id.to_string());
         push(
             text,
             format_args!(
-                "\n{:>5}  {leader:>6}  {:>4}  {:>7}  {:>5}  {:>9}  {:>4}",
+                "\n{:>5}  {leader:>6}  {:>4}  {:>7}  {:>5}  {:>9}  {:>11}",
                 group.group, group.term, group.applied, group.first, group.connected, group.away,
             ),
         );
@@ -222,28 +227,28 @@ fn groups(text: &mut String, groups: &[GroupReport]) {
             push(text, format_args!("  {}", group.hash));
         }
         if let Some(at) = group.hash_at.filter(|at| *at != group.applied) {
-            push(text, format_args!(" at {at}"));
+            push(text, format_args!(" at index {at}"));
         }
     }
 }
 
-/// Those that somebody changed, or that this node's own configuration has otherwise; `--json` has
-/// all.
+/// Lists the settings that were changed or that differ from this node's configuration. `--json`
+/// shows all settings.
 fn settings(text: &mut String, settings: &[SettingInForce]) {
     let told = |setting: &&SettingInForce| setting.node.is_some() || setting.here.is_some();
     for setting in settings.iter().filter(told) {
-        push(text, format_args!("\n{} is {}", setting.key, setting.value));
+        push(
+            text,
+            format_args!("\nsetting {} is {}", setting.key, setting.value),
+        );
         if let Some(node) = setting.node {
-            push(text, format_args!(", by node {node}"));
+            push(text, format_args!(", set by node {node}"));
         }
         if let Some(since_ms) = setting.since_ms {
-            push(text, format_args!(", for {}", age(since_ms)));
+            push(text, format_args!(", in effect for {}", age(since_ms)));
         }
         if let Some(here) = &setting.here {
-            push(
-                text,
-                format_args!("; this node's own configuration says {here}"),
-            );
+            push(text, format_args!("; this node's configuration has {here}"));
         }
     }
 }
@@ -289,18 +294,18 @@ mod tests {
             table(&serde_json::from_value(answer).unwrap()),
             "node 2 of cluster c1, version 0.1.0, zone z, not ready: no quorum\n\
              node  address         last contact\n   \
-                1  a.example:5001  32.1 s ago, does not answer: Connection refused\n   \
+                1  a.example:5001  32.1 s ago, unreachable: Connection refused\n   \
                 2  b:5001          this node\n   \
                 3  c:5001          0.0 s ago\n\
              round trips from node 2: 220.0 ms to node 1, 0.3 ms to node 3 \
              (peer-round-trip is 100 ms)\n\
              gateway  address  connected\n\
              9437184  g:5001         120\n\
-             group  leader  term  applied  first  connected  away  hash\n    \
-                 0       -     3       12      1          2     1  00ff\n\
-             retention is 30m, by node 1; this node's own configuration says 10m\n\
-             backend chat at node 3 serves /chat /b; open calls: 4\n\
-             / is in group 0"
+             group  leader  term  applied  first  connected  recoverable  hash\n    \
+                 0       -     3       12      1          2            1  00ff\n\
+             setting retention is 30m, set by node 1; this node's configuration has 10m\n\
+             backend chat on node 3 serves /chat /b; calls in progress: 4\n\
+             namespace / is in group 0"
         );
     }
 
@@ -317,8 +322,8 @@ mod tests {
         assert_eq!(
             table(&serde_json::from_value(answer).unwrap()),
             "node 2 of cluster c1, version 0.1.0, ready\n\
-             group  leader  term  applied  first  connected  away\n    \
-                 0       2     3       12      1          2     1"
+             group  leader  term  applied  first  connected  recoverable\n    \
+                 0       2     3       12      1          2            1"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! What several answers for people have in common.
+//! Formatting helpers that several commands share.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -13,7 +13,7 @@ pub(super) fn escaped(byte: u8) -> String {
     format!("%{byte:02X}")
 }
 
-/// How long ago a time in Unix milliseconds is, roughly.
+/// The approximate age of a timestamp in Unix milliseconds.
 pub(super) fn age(since_ms: u64) -> String {
     let then = Duration::from_millis(since_ms);
     let seconds = unix_time().saturating_sub(then).as_secs();
@@ -26,7 +26,8 @@ pub(super) fn age(since_ms: u64) -> String {
 }
 
 pub(super) fn push(text: &mut String, more: std::fmt::Arguments<'_>) {
-    text.write_fmt(more).expect("a String takes everything");
+    text.write_fmt(more)
+        .expect("writing to a String cannot fail");
 }
 
 #[cfg(test)]

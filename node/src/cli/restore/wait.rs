@@ -21,12 +21,20 @@ const STEP: Duration = Duration::from_secs(1);
 pub(super) fn for_data(dir: &Path, service: &str) -> Result<String, Failure> {
     until_signal(async {
         if has_data(dir)? {
-            return Ok(format!("{} has data; nothing is restored", dir.display()));
+            return Ok(format!(
+                "{} already holds data; no restore is needed",
+                dir.display()
+            ));
         }
-        eprintln!("waiting for `roomcast restore --from -` here, or for a cluster at {service}");
+        eprintln!(
+            "waiting for `roomcast restore --from -` in this container, or for a cluster at \
+             {service}"
+        );
         loop {
             if let Ok(Ok(_)) = timeout(STEP, TcpStream::connect(service)).await {
-                return Ok(format!("a cluster serves at {service}; this node joins it"));
+                return Ok(format!(
+                    "a cluster is running at {service}; this node will join it"
+                ));
             }
             // The directory is locked until the restore has finished.
             let is_restored = has_data(dir).unwrap_or(false);
@@ -67,7 +75,7 @@ fn until_signal(work: impl Future<Output = Result<String, Failure>>) -> Result<S
         let mut signals = EndSignals::take()?;
         tokio::select! {
             outcome = work => outcome,
-            signal = signals.next() => Err(format!("{signal} ended the wait").into()),
+            signal = signals.next() => Err(format!("the wait was interrupted by {signal}").into()),
         }
     });
     // A name lookup may still be running.
