@@ -1,9 +1,9 @@
-//! What a resume takes away: rooms that its client joined once and may not be in any more
+//! Removes, on resume, the rooms that a client joined earlier and is no longer allowed to be in
 //! (docs/design.md, "Resume").
 //!
-//! Such a membership is forgotten whole, as if it had never been: the replay then has none of its
-//! events, not even those of the time before the client was away. Rooms into which the server put
-//! the session stay, for no right of the client ever covered them.
+//! Such a membership is erased as if it had never existed. The replay contains none of its events,
+//! not even those from before the client went away. Rooms that the server put the session in are
+//! kept, because they never depended on the client's permissions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,12 +16,12 @@ use super::namespace::Namespace;
 use super::session::Session;
 use roomcast_core::ids::{Position, SocketId};
 
-/// The rooms that a client may be in.
+/// The rooms that a client is allowed to be in.
 #[derive(Debug)]
 pub(super) struct Allowed<'a> {
     rooms: BTreeSet<&'a str>,
-    /// In order, none the beginning of another: only the last one before a name can be its
-    /// beginning, so that each room costs one search.
+    /// Sorted, and no prefix starts with another. Only the last prefix that sorts before a room
+    /// name can match it, so each lookup is one binary search.
     prefixes: Vec<&'a str>,
 }
 
@@ -48,7 +48,8 @@ impl<'a> Allowed<'a> {
 }
 
 impl Session {
-    /// The session without the memberships that its client has lost; `None` if it has lost none.
+    /// Returns the session without the memberships that are no longer allowed, or `None` if all are
+    /// allowed.
     fn restricted(&self, allowed: &Allowed<'_>, namespace: &Namespace) -> Option<Self> {
         let own_room = self.id.to_string();
         let mut session = self.clone();
@@ -56,7 +57,7 @@ impl Session {
             interval.by_server || *interval.room == *own_room || allowed.contains(&interval.room)
         });
         session.closed.retain(|interval| {
-            // What cannot be replayed any more stays, for it says what was dropped.
+            // Keep an interval without replayable events: it records what was dropped.
             let has_events = || {
                 let first = namespace.first_after(interval.from);
                 first.is_some_and(|event| event.position < interval.to)
@@ -70,7 +71,8 @@ impl Session {
 }
 
 impl GroupState {
-    /// What is left of a session when its client resumes; `None`: all of it.
+    /// Returns the session without the rooms that the resuming client may no longer be in, or
+    /// `None` if it keeps all of them.
     pub(super) fn restricted(
         &self,
         session: &Session,
@@ -82,7 +84,7 @@ impl GroupState {
         session.restricted(&Allowed::new(allowed), namespace)
     }
 
-    /// Puts the rest of a session in its place, with all that a leave causes.
+    /// Replaces a session with its restricted copy, with all the side effects of a leave.
     pub(super) fn restrict(
         &mut self,
         position: Position,
@@ -117,7 +119,7 @@ impl GroupState {
         });
     }
 
-    /// Lets go what was spared for a durable subscriber and is not owed to it any more.
+    /// Unpins the events that are no longer addressed to a durable subscriber.
     fn release_unowed(&mut self, id: &SocketId) {
         let session = &self.sessions[id];
         let namespace = self.namespaces.get(&session.namespace);

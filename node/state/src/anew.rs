@@ -32,7 +32,7 @@ impl GroupState {
             incarnation: 0,
             wall_ms,
         };
-        // Nobody listens yet.
+        // No fan-out is running yet, so the effects are discarded.
         let mut effects = Vec::new();
         let producers: Vec<Incarnation> = self.producers.keys().copied().collect();
         for incarnation in producers {
@@ -42,8 +42,8 @@ impl GroupState {
         self.settle_records();
     }
 
-    /// These entries are in no log any more: their events count as dropped, so that nobody who is
-    /// owed one resumes with a hole.
+    /// Marks the events of entries that no log holds any more as dropped, so that no session
+    /// resumes with a gap in its events.
     pub fn lose_entries(&mut self, entries: &BTreeSet<u64>) {
         let names: Vec<Arc<str>> = self.namespaces.keys().cloned().collect();
         for name in names {
@@ -62,7 +62,8 @@ impl GroupState {
             .filter(|event| is_lost(event));
         let lost: Vec<EventMeta> = lost.cloned().collect();
         for event in &lost {
-            // Rooms remember it for everybody else. A durable subscriber counts on what is spared.
+            // The rooms record the drop for ordinary sessions. A durable subscriber relies on its
+            // pinned events instead, so the loss is recorded in its session.
             for id in self.subscribers_owed(name, event) {
                 let session = self.session_mut(&id);
                 session.lost_through = session.lost_through.max(event.position);
@@ -85,7 +86,7 @@ impl GroupState {
         });
     }
 
-    /// Takes an event out of the lists of those for whom it is spared.
+    /// Removes an event from the pinned list of every subscriber.
     fn spare_no_more(&mut self, event: &EventMeta) {
         let sparing: Vec<SocketId> = self.sparing.iter().copied().collect();
         for id in sparing {

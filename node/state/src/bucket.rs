@@ -1,21 +1,21 @@
-//! Namespaces map to buckets by a hash, buckets to groups by a table in the state (docs/design.md,
-//! "Groups").
+//! Maps namespaces to buckets by hash, and buckets to groups by a table in the state
+//! (docs/design.md, "Groups").
 
 use xxhash_rust::xxh3::xxh3_64;
 
 use roomcast_core::ids::GroupId;
 
-/// How many buckets there are; part of the format, never changed.
+/// The number of buckets. Part of the format; it must never change.
 pub const BUCKET_COUNT: u32 = 1024;
 
-/// The bucket of a namespace; part of the format, never changed.
+/// Returns the bucket of a namespace. Part of the format; it must never change.
 #[must_use]
 pub fn bucket_of(namespace: &str) -> u32 {
     let bucket = xxh3_64(namespace.as_bytes()) % u64::from(BUCKET_COUNT);
-    u32::try_from(bucket).expect("a remainder of BUCKET_COUNT fits")
+    u32::try_from(bucket).expect("a remainder of BUCKET_COUNT fits in u32")
 }
 
-/// The table a cluster starts with: buckets dealt out to the groups in turn.
+/// Returns the initial bucket table, which assigns buckets to groups round-robin.
 #[must_use]
 pub fn default_table(groups: u32) -> Vec<GroupId> {
     (0..BUCKET_COUNT)

@@ -9,19 +9,20 @@ use xxhash_rust::xxh3::Xxh3;
 use super::snapshot::SnapshotError;
 use roomcast_core::ids::Position;
 
-/// What a writer that only digests keeps at once, about.
+/// The approximate number of bytes that a digesting writer buffers.
 const DIGEST_BYTES: usize = 64 * 1024;
 
-/// Writes values one after another.
+/// Writes values in sequence.
 #[derive(Default)]
 pub(super) struct Writer {
     bytes: Vec<u8>,
-    /// With it nothing is kept: of what was written only the digest is wanted.
+    /// If set, written bytes are hashed and then discarded.
     digest: Option<Box<Xxh3>>,
 }
 
 impl Writer {
-    /// For [`Writer::digest`]: a large state is never in memory a second time.
+    /// Creates a writer for [`Writer::digest`], which never holds a copy of a large state in
+    /// memory.
     pub(super) fn digesting(seed: u64) -> Self {
         Self {
             bytes: Vec::with_capacity(2 * DIGEST_BYTES),
@@ -47,7 +48,7 @@ impl Writer {
         self.byte(u8::from(value));
     }
 
-    /// Seven bits a byte, least first.
+    /// Writes a varint: seven bits per byte, least significant first.
     pub(super) fn int(&mut self, mut value: u64) {
         while value >= 0x80 {
             self.bytes.push((value & 0x7f) as u8 | 0x80);
@@ -74,7 +75,7 @@ impl Writer {
         self.int(u64::from(value.op));
     }
 
-    /// A flag, then the value if there is one.
+    /// Writes a presence flag, followed by the value if there is one.
     pub(super) fn option<T>(&mut self, value: Option<T>, write: impl FnOnce(&mut Self, T)) {
         self.flag(value.is_some());
         if let Some(value) = value {
@@ -83,11 +84,11 @@ impl Writer {
     }
 
     pub(super) fn finish(self) -> Bytes {
-        debug_assert!(self.digest.is_none(), "what is only digested is not kept");
+        debug_assert!(self.digest.is_none(), "a digesting writer does not keep its bytes");
         self.bytes.into()
     }
 
-    /// XXH3 of all that was written.
+    /// Returns an XXH3 hasher that has read everything written.
     pub(super) fn digest(self) -> Box<Xxh3> {
         let mut digest = self.digest.unwrap_or_default();
         digest.update(&self.bytes);
@@ -95,7 +96,7 @@ impl Writer {
     }
 }
 
-/// Reads values one after another.
+/// Reads values in sequence.
 #[derive(Debug)]
 pub(super) struct Reader<'a>(&'a [u8]);
 
@@ -182,13 +183,13 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A count, then so many values.
+    /// Reads a count, followed by that many values.
     pub(super) fn list<T>(
         &mut self,
         mut read: impl FnMut(&mut Self) -> Result<T, SnapshotError>,
     ) -> Result<Vec<T>, SnapshotError> {
         let count = self.count()?;
-        // Every value takes a byte at least: a damaged count reserves nothing absurd.
+        // Every value takes at least one byte, so a corrupt count cannot cause a huge allocation.
         let mut values = Vec::with_capacity(count.min(self.0.len()).min(1024));
         for _ in 0..count {
             values.push(read(self)?);

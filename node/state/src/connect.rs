@@ -97,7 +97,7 @@ impl GroupState {
         Ok((id, pid))
     }
 
-    /// The durable subscriber that ends because its name connects anew.
+    /// Returns the durable subscriber that this connect replaces because it uses the same name.
     fn replaced(&self, connect: &command::Connect) -> Option<SocketId> {
         let name = SubscriberName {
             identity: connect.identity.as_deref().map(Arc::from),
@@ -107,9 +107,10 @@ impl GroupState {
         Some(session.id)
     }
 
-    /// The name under which the new session is a durable subscriber, if it is to be one. Who had it
-    /// ends: it was not what this client could go on with, or it is to end. Changes nothing but
-    /// that, and nothing at all when it refuses.
+    /// Returns the new session's subscriber name, if it is to be a durable subscriber.
+    ///
+    /// Ends the session that held the name: either the client could not resume it, or the client
+    /// asked to end it. Changes nothing else, and nothing at all on error.
     fn take_name(
         &mut self,
         position: Position,
@@ -151,7 +152,7 @@ fn new_session(
         pid,
         namespace: Arc::clone(namespace),
         identity: connect.identity.map(Arc::from),
-        // Copied: a slice would keep the whole entry in memory.
+        // Copy the data: a slice would keep the whole entry in memory.
         data: Bytes::copy_from_slice(&connect.data),
         recoverable: connect.recoverable,
         connected_at: moment.position,
@@ -164,7 +165,7 @@ fn new_session(
         manual: connect.manual,
         subscription: subscription.map(Box::new),
         token: None,
-        // Its own room, and at least the one that nearly every client joins next.
+        // Space for its private room and at least one more, which nearly every client joins next.
         open: Vec::with_capacity(1 + connect.rooms.len().max(1)),
         closed: Vec::new(),
         lost_through: Position::ZERO,

@@ -1,4 +1,4 @@
-//! What it costs to apply entries.
+//! Measures the instruction counts of applying entries.
 
 use bytes::Bytes;
 use prost::Message;
@@ -8,9 +8,9 @@ use super::{COMMAND_VERSION, FEATURE_LEVEL, GroupState};
 use roomcast_core::costs::{OPERATIONS, counted};
 
 const INCARNATION: u64 = 10;
-/// Operations of a batch.
+/// Operations per batch.
 const BATCH: usize = 100;
-/// Sockets of a room.
+/// Sockets per room.
 const ROOM: usize = 20;
 
 /// A group with one producer.
@@ -43,7 +43,7 @@ impl Group {
         group
     }
 
-    /// The next entry, as the log has it.
+    /// Encodes the next log entry.
     fn entry(&mut self, body: Body) -> (u64, Bytes) {
         self.index += 1;
         let command = Command {
@@ -55,7 +55,7 @@ impl Group {
         (self.index, command.encode_to_vec().into())
     }
 
-    /// The same operation for every socket, in batches.
+    /// Encodes one operation per socket, in batches.
     fn batches(&mut self, kind: impl Fn(usize) -> Kind) -> Vec<(u64, Bytes)> {
         let mut entries = Vec::new();
         for first in (0..OPERATIONS).step_by(BATCH) {
@@ -80,7 +80,7 @@ impl Group {
     }
 }
 
-/// Sixteen bytes for socket `n`, as if they were random.
+/// Returns 16 pseudo-random bytes for socket `n`.
 fn id(n: usize) -> Bytes {
     let spread = (n as u128 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835);
     Bytes::copy_from_slice(&spread.to_be_bytes())

@@ -8,19 +8,20 @@ use super::session::Session;
 use super::settings::CrowdPolicy;
 use roomcast_core::ids::{Position, SocketId};
 
-/// Sessions that one connect ends at most: after the limit was lowered there may be many too many,
-/// and the next connects go on. Part of the format.
+/// The most sessions that one connect evicts. After the limit is lowered, an identity may be far
+/// above it; later connects evict the rest. Part of the format.
 const ENDED_MAX: usize = 16;
 
-/// In which order sessions give way: who is away goes before who is there, and a durable subscriber
-/// last of all, for much may wait for it.
+/// The order of eviction: away sessions before connected ones. Durable subscribers go last, because
+/// many events may be pending for them.
 fn rank(session: &Session) -> (bool, bool, Position) {
     let is_subscriber = session.subscription.is_some();
     (is_subscriber, session.is_connected(), session.connected_at)
 }
 
 impl GroupState {
-    /// Who gives way to one session more of an identity. `replaced` ends anyway.
+    /// Chooses the sessions to evict so that an identity can have one more in a namespace
+    /// (docs/design.md, "Many tabs"). `replaced` ends anyway and is not counted.
     pub(super) fn crowded_out(
         &self,
         identity: Option<&str>,
@@ -33,13 +34,13 @@ impl GroupState {
         };
         let all = self.identified.of_identity_in(identity, namespace);
         let all = all.filter(|id| Some(*id) != replaced);
-        // Beyond this many the oldest are enough to choose from.
+        // If there are more sessions than this, choosing among the oldest is enough.
         let all: Vec<SocketId> = all.take(max + ENDED_MAX).collect();
         let excess = (all.len() + 1).saturating_sub(max).min(ENDED_MAX);
         let mut sessions: Vec<&Session> =
             all.iter().filter_map(|id| self.session_by_id(id)).collect();
         if self.settings.sessions_per_identity_policy == CrowdPolicy::Refuse {
-            // A reloaded page leaves a session behind that nobody comes back to.
+            // Away sessions are still evicted: a page reload leaves one behind that never resumes.
             sessions.retain(|session| !session.is_connected() && session.subscription.is_none());
             if sessions.len() < excess {
                 return Err(Refusal::TooManySessions);
@@ -53,8 +54,8 @@ impl GroupState {
             .collect())
     }
 
-    /// Ends those sessions. Their clients are told, for one that came back by itself would push out
-    /// another one, and so on for ever.
+    /// Ends the given sessions and notifies their clients. A client that reconnected automatically
+    /// would evict another session, and so on without end.
     pub(super) fn crowd_out(
         &mut self,
         position: Position,

@@ -1,27 +1,30 @@
-//! Cursors of acknowledgement (P6): up to where each session surely has everything, and up to where
-//! all sessions of a namespace do. They serve retention and lag; the offset that a client resumes
-//! with is never replaced by one.
+//! Acknowledgement cursors (P6): the position up to which a session is known to have received
+//! everything, and the minimum over a namespace. Cursors drive retention and lag. They never
+//! replace the offset that a client resumes with.
 //!
-//! **The rule.** A session has a cursor of its own, which starts at its connect and is moved by its
-//! `ack`, by the offset of its client's resume and by being listed in an `AcknowledgeAll`. Besides,
-//! a connected session *follows* its incarnation: it has everything up to the later of its own
-//! cursor and the incarnation's, so that one operation moves all sessions of a node. It does not
-//! follow while it is *held*: a resume holds at its own position, being listed at the operation's
-//! `through`. When the incarnation's cursor moves to `through`, it takes along the sessions held
-//! before `through` and no others. Hence
+//! Each session has its own cursor, which starts at its connect. It is moved by the client's `ack`,
+//! by the offset of a resume, and by an exception in an `AcknowledgeAll`.
 //!
-//! - a session that connects later has its own cursor, at or after the incarnation's;
-//! - a session that resumes is not said to have what lies between its offset and its resume until a
-//!   report that knows of it says so: a node reports `through` only when it knows every session
-//!   that it owns up to there;
-//! - a list of exceptions may be spread over several operations, for each holds at once.
+//! A connected session also *follows* its incarnation: its effective cursor is the later of its own
+//! and the incarnation's. One operation therefore advances all sessions of a node. A session does
+//! not follow while it is *held*. A resume holds it at the resume's position; an exception holds it
+//! at the operation's `through`. When the incarnation's cursor moves to `through`, exactly the
+//! sessions held before `through` start to follow again. As a result:
 //!
-//! A client may choose that only its `ack` counts (*manual*): such a session follows nobody, and
-//! neither a list nor the offset of a resume moves it. Durable subscribers are counted apart: what
-//! they have not acknowledged is spared for them alone, see [`super::subscribers`].
+//! - A session that connects later has its own cursor, at or after the incarnation's.
+//! - The events between a client's offset and its resume count as received only after a report that
+//!   knows of the resume. A node reports `through` only when it knows every session that it owns up
+//!   to that position.
+//! - A list of exceptions may be spread over several operations, because each hold takes effect
+//!   immediately.
 //!
-//! Leaving what it followed (away, taken over, listed), a session takes along what it had. Cursors
-//! only move forward, and never beyond the position of the operation that moves them.
+//! A client may choose *manual* acknowledgement, in which only its `ack` counts. Such a session
+//! never follows, and neither an exception nor the offset of a resume moves its cursor. Durable
+//! subscribers are counted separately: their unacknowledged events are pinned for them alone (see
+//! [`super::subscribers`]).
+//!
+//! A session that stops following (it goes away, is taken over or becomes an exception) keeps its
+//! effective cursor. Cursors only move forward, and never past the operation that moves them.
 
 use std::sync::Arc;
 
@@ -33,27 +36,27 @@ use super::group::{GroupState, Moment};
 use super::session::Session;
 use roomcast_core::ids::{Incarnation, Position, SocketId};
 
-/// Sessions that one `AcknowledgeAll` may list. Part of the format.
+/// The most exceptions that one `AcknowledgeAll` may list. Part of the format.
 pub const ACKNOWLEDGE_EXCEPT_MAX: usize = 1_000;
 
-/// The own cursors of a namespace's sessions: how many stand at a position, by what they follow.
+/// Counts a namespace's sessions by the incarnation that they follow and by their own cursor.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Cursors(OrdMap<Option<Incarnation>, OrdMap<Position, u32>>);
 
-/// Where a session is counted.
+/// A session's key in [`Cursors`]: the incarnation that it follows, and its own cursor.
 pub(super) type Place = (Option<Incarnation>, Position);
 
 impl Cursors {
-    /// One session more.
+    /// Counts one more session.
     pub(super) fn add(&mut self, (follows, own): Place) {
         let counted = self.0.entry(follows).or_default();
         *counted.entry(own).or_default() += 1;
     }
 
-    /// One session less, where it was counted last.
+    /// Removes a session, using the key under which it was last counted.
     pub(super) fn remove(&mut self, (follows, own): Place) {
         let Some(counted) = self.0.get_mut(&follows) else {
-            debug_assert!(false, "what was counted is there");
+            debug_assert!(false, "a removed cursor was added before");
             return;
         };
         match counted.get_mut(&own) {
@@ -65,8 +68,8 @@ impl Cursors {
         }
     }
 
-    /// Up to where every session has everything; `None` when there is no session. Costs as much as
-    /// there are incarnations.
+    /// Returns the lowest effective cursor, or `None` if there are no sessions. The cost is linear
+    /// in the number of incarnations.
     pub(super) fn least(&self, cursor_of: impl Fn(Incarnation) -> Position) -> Option<Position> {
         let least = self.0.iter().filter_map(|(follows, counted)| {
             let own = counted.get_min()?.0;
@@ -77,7 +80,7 @@ impl Cursors {
 }
 
 impl GroupState {
-    /// Up to where a session surely has everything it is owed.
+    /// Returns the position up to which a session is known to have received all its events.
     #[must_use]
     pub fn cursor(&self, socket: &SocketId) -> Option<Position> {
         let session = self.sessions.get(socket)?;
@@ -87,8 +90,8 @@ impl GroupState {
         Some(session.cursor.max(followed.unwrap_or_default()))
     }
 
-    /// Up to where every session of the namespace that is no durable subscriber surely has
-    /// everything; `None` when it has no such session.
+    /// Returns the lowest cursor among the namespace's sessions, excluding durable subscribers.
+    /// Returns `None` if there is no such session.
     #[must_use]
     pub fn acknowledged(&self, namespace: &str) -> Option<Position> {
         let namespace = self.namespaces.get(namespace)?;
@@ -102,10 +105,10 @@ impl GroupState {
         producer.map_or(Position::ZERO, |producer| producer.cursor)
     }
 
-    /// Changes what a session's cursor depends on: the cursor, its owner, presence or hold. The
-    /// only way to do so once it is counted.
+    /// Changes a session's cursor, owner, presence or hold, and updates the indexes that depend on
+    /// them. Once a session is counted in its namespace, these fields must be changed only here.
     pub(super) fn change_session(&mut self, id: &SocketId, change: impl FnOnce(&mut Session)) {
-        let reached = self.cursor(id).expect("the caller has seen it");
+        let reached = self.cursor(id).expect("the caller has checked that the session exists");
         let session = self.session_mut(id);
         let (before, held_before) = (session.place(), session.held_by());
         change(session);
@@ -129,7 +132,7 @@ impl GroupState {
         self.release(id);
     }
 
-    /// Enters a held session with the incarnation that it will follow.
+    /// Registers a held session with the incarnation that it will follow.
     pub(super) fn hold(&mut self, id: &SocketId, held_by: Option<(Incarnation, Position)>) {
         if let Some((incarnation, at)) = held_by
             && let Some(producer) = self.producers.get_mut(&incarnation)
@@ -138,7 +141,7 @@ impl GroupState {
         }
     }
 
-    /// Takes back what [`Self::hold`] did.
+    /// Reverses [`Self::hold`].
     pub(super) fn unhold(&mut self, id: &SocketId, held_by: Option<(Incarnation, Position)>) {
         if let Some((incarnation, at)) = held_by
             && let Some(producer) = self.producers.get_mut(&incarnation)
@@ -165,8 +168,8 @@ impl GroupState {
         Ok(OpResult::Done)
     }
 
-    /// See the module's text. A listed session that its sender does not own any more is passed
-    /// over.
+    /// Applies a node's report of what its sessions have received; see [`crate::cursors`].
+    /// Exceptions for sessions that the sender no longer owns are skipped.
     pub(super) fn acknowledge_all(
         &mut self,
         moment: Moment,
@@ -201,7 +204,7 @@ impl GroupState {
         Ok(OpResult::Done)
     }
 
-    /// Moves an incarnation's cursor, and releases who was held before it.
+    /// Moves an incarnation's cursor, and releases the sessions held before the new position.
     fn follow(&mut self, incarnation: Incarnation, through: Position) {
         let Some(producer) = self.producers.get_mut(&incarnation) else {
             return;
@@ -220,7 +223,7 @@ impl GroupState {
     }
 }
 
-/// A position that the operation may speak of.
+/// Converts a position, rejecting one that is missing or later than the operation.
 fn known(moment: Moment, position: Option<command::Position>) -> Result<Position, Refusal> {
     let position = position.ok_or(Refusal::Invalid)?;
     let position = Position::new(position.index, position.op);

@@ -1,4 +1,4 @@
-//! Positions by key, of which the oldest are known.
+//! A map from keys to log positions that can evict its oldest entry.
 
 use std::borrow::Borrow;
 
@@ -6,11 +6,11 @@ use imbl::{OrdMap, OrdSet};
 
 use roomcast_core::ids::Position;
 
-/// Positions by key; what is beyond a bound is taken out by age.
+/// Maps keys to positions, with a second index by position.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Dated<K: Ord + Clone> {
     by_key: OrdMap<K, Position>,
-    /// The same, oldest first.
+    /// The same entries, oldest first.
     by_age: OrdSet<(Position, K)>,
 }
 
@@ -31,7 +31,7 @@ impl<K: Ord + Clone> Dated<K> {
         self.by_key.insert(key, at);
     }
 
-    /// A key's position.
+    /// Returns a key's position.
     pub(super) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<Position>
     where
         K: Borrow<Q>,
@@ -39,7 +39,7 @@ impl<K: Ord + Clone> Dated<K> {
         self.by_key.get(key).copied()
     }
 
-    /// Takes a key out; where it was.
+    /// Removes a key and returns its position.
     pub(super) fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<Position>
     where
         K: Borrow<Q>,
@@ -49,19 +49,18 @@ impl<K: Ord + Clone> Dated<K> {
         Some(at)
     }
 
-    /// Takes the oldest one out.
+    /// Removes the oldest entry and returns its position.
     pub(super) fn remove_oldest(&mut self) -> Option<Position> {
         let (at, key) = self.by_age.remove_min()?;
         self.by_key.remove(&key);
         Some(at)
     }
 
-    /// All of them, oldest first.
+    /// Iterates over the entries, oldest first.
     pub(super) fn iter(&self) -> impl Iterator<Item = &(Position, K)> {
         self.by_age.iter()
     }
 
-    /// How many there are.
     pub(super) fn len(&self) -> usize {
         self.by_key.len()
     }

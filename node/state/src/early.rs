@@ -14,16 +14,16 @@ use super::namespace::Namespace;
 use super::settings::Retention;
 use roomcast_core::ids::Position;
 
-/// How often a namespace is looked at whose oldest event waits for an acknowledgement, in
-/// microseconds of log time. All are looked at together, so that a quiet log gets one tick for it.
-/// Part of the format.
+/// The interval, in microseconds of log time, between checks of a namespace whose oldest event is
+/// waiting for an acknowledgement. All checks are aligned, so that an idle log needs one tick for
+/// all of them. Part of the format.
 const LOOK_EVERY_US: u64 = 5_000_000;
-/// Looks, dropped events and rooms of those events of one entry. Twice what a batch may publish, so
-/// that drops keep pace. Part of the format.
+/// The budget of one entry for early drops. Each check, each dropped event and each of its rooms
+/// costs one unit. It is twice what a batch may publish, so that drops keep up. Part of the format.
 const WORK_MAX: usize = 2_048;
 
 impl GroupState {
-    /// Looks at the namespaces that are due, as far as one entry may.
+    /// Runs the early-drop checks that are due, within the budget of one entry.
     pub(super) fn run_looks(&mut self) {
         let mut work = WORK_MAX;
         while work > 0
@@ -48,8 +48,10 @@ impl GroupState {
         });
     }
 
-    /// How long the slowest session lags, in microseconds of log time: the age of the oldest event
-    /// that some session of its namespace has not acknowledged, owed to it or not.
+    /// Returns the lag of the slowest session, in microseconds of log time.
+    ///
+    /// The lag is the age of the oldest event that some session of its namespace has not
+    /// acknowledged, whether or not the event is addressed to that session.
     #[must_use]
     pub fn lag_us(&self) -> u64 {
         let lag = |namespace: &Arc<Namespace>| {
@@ -69,8 +71,7 @@ impl GroupState {
 
 impl Namespace {
     /// Drops the oldest events that are acknowledged and were published at or before `until_us`,
-    /// while there is `work` left. True when the next one is old enough and only waits for an
-    /// acknowledgement.
+    /// while `work` remains. Returns true if the next event is old enough but not acknowledged.
     fn drop_acknowledged(
         &mut self,
         acknowledged: Option<Position>,
@@ -92,7 +93,8 @@ impl Namespace {
         false
     }
 
-    /// When it is to be looked at, unless a limit takes the oldest event before.
+    /// Returns the log time of the next early-drop check, or `None` if the oldest event expires
+    /// first.
     pub(super) fn next_look_us(&self) -> Option<u64> {
         let at_us = self.events.front()?.at_us;
         let Retention { max_us, min_us } = self.retention;

@@ -1,4 +1,4 @@
-//! What applying an entry causes: read in order by this node's fan-out.
+//! The effects of applying an entry, which this node's fan-out reads in order.
 
 use std::sync::Arc;
 
@@ -7,10 +7,10 @@ use bytes::Bytes;
 use super::subscribers::SubscriberLimit;
 use roomcast_core::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
 
-/// One consequence of an entry. Effects of an operation precede its [`Effect::Op`].
+/// One consequence of an entry. An operation's effects precede its [`Effect::Op`].
 #[derive(Debug, Clone)]
 pub enum Effect {
-    /// A socket entered rooms here (its own id's room included, at connect).
+    /// A socket joined rooms. On connect, these include its private room.
     Joined {
         position: Position,
         socket: SocketId,
@@ -18,7 +18,7 @@ pub enum Effect {
         namespace: Arc<str>,
         rooms: Vec<Arc<str>>,
     },
-    /// A socket left rooms here.
+    /// A socket left rooms.
     Left {
         position: Position,
         socket: SocketId,
@@ -26,46 +26,47 @@ pub enum Effect {
         namespace: Arc<str>,
         rooms: Vec<Arc<str>>,
     },
-    /// An event for rooms, at its position in the log.
+    /// An event was published.
     Published(Arc<Event>),
-    /// `socket` was taken over by a resume at this position: `owner` was its owner until now, and
-    /// `generation` the one that ends. It delivers nothing from here on and closes.
+    /// A resume took `socket` over. `owner` and `generation` are the previous ones; that owner
+    /// stops delivering at this position and closes the connection.
     Fenced {
         position: Position,
         socket: SocketId,
         owner: Incarnation,
         generation: u64,
     },
-    /// The server disconnects a socket here, which `owner` carries: its client is told, and its
-    /// connection closed if the server says so. [`Effect::Ended`] follows.
+    /// The server disconnected a socket. `owner` notifies the client, and also closes the
+    /// connection if `close` is set. [`Effect::Ended`] follows.
     Kicked {
         position: Position,
         socket: SocketId,
         owner: Incarnation,
         close: bool,
     },
-    /// The token of a connected session was revoked: `owner` delivers nothing from here on and
-    /// closes its connection. [`Effect::Ended`] follows.
+    /// The token of a connected session was revoked. `owner` stops delivering at this position and
+    /// closes the connection. [`Effect::Ended`] follows.
     Revoked {
         position: Position,
         socket: SocketId,
         owner: Incarnation,
     },
-    /// A session has given way to a newer one of its identity, connected or away: its client is
-    /// told, if there is one. [`Effect::Ended`] follows.
+    /// A session, connected or away, was evicted by a newer session of the same identity. A
+    /// connected client is notified. [`Effect::Ended`] follows.
     CrowdedOut {
         position: Position,
         socket: SocketId,
         owner: Incarnation,
     },
-    /// A session's transport is gone (its own `Away`); it is still owed events.
+    /// A session lost its transport (by its own `Away` operation). It can still resume and receive
+    /// the events that it misses.
     WentAway {
         position: Position,
         socket: SocketId,
         owner: Incarnation,
     },
-    /// A session ended here: by its disconnect or because its time ran out (`expired`). A durable
-    /// subscriber may have ended by a limit: `owner` delivers nothing from here on and closes.
+    /// A session ended, by a disconnect or because it `expired`. If a durable subscriber exceeded a
+    /// `limit`, `owner` stops delivering at this position and closes the connection.
     Ended {
         position: Position,
         socket: SocketId,
@@ -74,8 +75,8 @@ pub enum Effect {
         expired: bool,
         limit: Option<SubscriberLimit>,
     },
-    /// A session has ended while it was away, and `runner` is to tell its application: the one that
-    /// owned it last, or the registered one with the lowest node id.
+    /// A session ended while it was away. `runner` must notify the application: it is the last
+    /// owner if that is still registered, otherwise the producer with the lowest node id.
     Expired {
         position: Position,
         runner: Incarnation,
@@ -89,85 +90,85 @@ pub enum Effect {
         position: Position,
         result: OpResult,
     },
-    /// A batch was not the next one and not a repeat: nothing of it was applied.
+    /// A batch was neither the next in sequence nor a repeat. None of it was applied.
     Gap {
         incarnation: Incarnation,
         sequence: u64,
         expected: u64,
     },
-    /// A batch of an incarnation that is not (any more) registered: nothing of it was applied.
+    /// A batch came from an incarnation that is not registered. None of it was applied.
     UnknownProducer {
         incarnation: Incarnation,
         sequence: u64,
     },
-    /// An incarnation may produce from here on.
+    /// An incarnation was registered and may now submit batches.
     Registered {
         node: NodeId,
         incarnation: Incarnation,
     },
-    /// All sessions of an incarnation went away here; its later batches are refused.
+    /// An incarnation was detached. All its sessions are away, and its later batches are rejected.
     Detached {
         position: Position,
         node: NodeId,
         incarnation: Incarnation,
     },
-    /// The group got its epoch.
+    /// The group was bootstrapped and has its epoch.
     Founded { epoch: u64, group: GroupId },
 }
 
-/// A session that came to its end while it was away.
+/// A session that ended while it was away.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExpiredSession {
     /// The socket's id.
     pub id: SocketId,
-    /// Its namespace, with the leading slash.
+    /// The namespace, with its leading slash.
     pub namespace: Arc<str>,
-    /// Who it was.
+    /// The authenticated identity, if any.
     pub identity: Option<Arc<str>>,
-    /// Its data: JSON, or empty.
+    /// The session's data: JSON, or empty.
     pub data: Bytes,
 }
 
-/// An event as the log holds it; `event` is a JSON array, name first.
+/// A published event, as stored in the log.
 #[derive(Debug, Clone)]
 pub struct Event {
-    /// Where it stands in the log.
+    /// The event's position in the log.
     pub position: Position,
-    /// Namespace, with its leading slash.
+    /// The namespace, with its leading slash.
     pub namespace: Arc<str>,
-    /// Target rooms; empty means every socket of the namespace.
+    /// The target rooms. Empty means every socket of the namespace.
     pub rooms: Vec<Arc<str>>,
-    /// Sockets in any of these rooms are left out.
+    /// Sockets in any of these rooms are excluded.
     pub except: Vec<Arc<str>>,
-    /// JSON array: the event's name and arguments, with placeholders for attachments.
+    /// A JSON array of the event's name and arguments, with placeholders for attachments.
     pub event: Bytes,
     /// Binary attachments, in the order of their placeholders.
     pub attachments: Vec<Bytes>,
-    /// Leader's wall clock, Unix milliseconds.
+    /// The leader's wall clock, in Unix milliseconds.
     pub wall_ms: u64,
-    /// A broadcast with acknowledgements: its number, the asking incarnation, and which sockets
-    /// were connected members at its position. Such an event is not replayed.
+    /// Set for a broadcast with acknowledgements. Such an event is not replayed.
     pub request: Option<AckRequest>,
 }
 
 impl Event {
-    /// Whether its payload is not here but in other nodes' logs: this one is a gateway, and had no
-    /// socket for it.
+    /// Whether the payload was omitted because this node is a gateway that had no socket for the
+    /// event. The payload is still in the logs of other nodes.
     #[must_use]
     pub fn is_omitted(&self) -> bool {
-        // With a payload it is a JSON array.
+        // A payload is a JSON array, so it is never empty.
         self.event.is_empty()
     }
 }
 
-/// What makes an event a broadcast with acknowledgements.
+/// The acknowledgement request of a broadcast.
 #[derive(Debug, Clone)]
 pub struct AckRequest {
-    /// Chosen by the asking node.
+    /// The request number, chosen by the requesting node.
     pub number: u64,
-    /// Who asked.
+    /// The requesting incarnation.
     pub incarnation: Incarnation,
-    /// Connected members at the event's position, excepts taken off; by id, each once.
+    /// The sockets expected to acknowledge: the connected recipients at the event's position,
+    /// sorted by id, without duplicates.
     pub expected: Arc<[SocketId]>,
 }
 
@@ -176,55 +177,55 @@ pub struct AckRequest {
 pub enum OpResult {
     /// The operation was applied at its position.
     Done,
-    /// The operation is a publish whose key was seen: the first one stands at `first`.
+    /// The operation is a publish with a known idempotency key. The original is at `first`.
     Duplicate { first: Position },
-    /// The operation is a resume, about which apply decided this.
+    /// The operation is a resume, with this verdict.
     Resume(Verdict),
     /// The operation was not applied.
     Refused(Refusal),
 }
 
-/// What apply decided about a resume.
+/// The outcome of a resume.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// The session goes on under a new generation; it is owed everything after `start`.
+    /// The session continues under a new generation. Its events after `start` are replayed.
     Recovered {
         /// The socket's unchanged id.
         socket: SocketId,
-        /// The session's unchanged pid: who resumes by name has not brought it. `None` from a
-        /// build that knew no names.
+        /// The session's unchanged pid, which a client that resumes by name does not know. `None`
+        /// if the verdict was recorded by a build without durable subscribers.
         pid: Option<Pid>,
         /// The generation to use from now on.
         generation: u64,
         /// Where the replay starts (exclusive).
         start: Position,
-        /// Rooms the session is in at this position.
+        /// The rooms that the session is in at this position.
         rooms: Vec<Arc<str>>,
     },
-    /// Nothing changed; the client starts anew.
+    /// Nothing changed. The client must start a new session.
     NotRecovered(ResumeRefusal),
 }
 
-/// Why a resume was not recovered; the words are on the wire (docs/design.md, "Resume").
+/// Why a session was not recovered. Clients receive these reasons (docs/design.md, "Resume").
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ResumeRefusal {
     /// There is no such session.
     Unknown,
     /// The session's resume window ran out.
     Expired,
-    /// An event that the session is owed was dropped, or a restore has discarded a part of the
-    /// session's history.
+    /// An event addressed to the session was dropped, or a restore discarded part of the session's
+    /// history.
     Dropped,
     /// The session belongs to another identity.
     OtherIdentity,
     /// The offset is unreadable, or later than this position.
     Invalid,
-    /// The durable subscriber of this name came to a limit, and ended.
+    /// The durable subscriber with this name exceeded a limit and was ended.
     Limit,
 }
 
 impl ResumeRefusal {
-    /// The word on the wire and in metrics.
+    /// Returns the reason code used on the wire and in metrics.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -241,26 +242,25 @@ impl ResumeRefusal {
 /// Why an operation was not applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Refusal {
-    /// The operation is of an older generation, or there is no such session: the socket was taken
-    /// over or has ended.
+    /// The session was taken over (the operation has an older generation) or does not exist.
     Stale,
-    /// The idempotency key was used with another body.
+    /// The idempotency key was already used with a different body.
     KeyReused,
-    /// The operation is beyond a limit of the settings: too many rooms, too long a name.
+    /// The operation exceeds a limit, such as the number of rooms or the length of a name.
     Limit,
     /// The event is larger than `event_bytes_max`.
     TooLarge,
-    /// The operation is malformed; a gateway never sends such a one.
+    /// The operation is malformed. A correct node never submits such an operation.
     Invalid,
-    /// The operation would make a namespace, and `namespaces_max` of them exist.
+    /// The operation would create a namespace, but `namespaces_max` already exist.
     NamespacesFull,
-    /// The operation would make a durable subscriber, and `subscribers_max` of them exist in the
-    /// namespace.
+    /// The operation would create a durable subscriber, but the namespace already has
+    /// `subscribers_max`.
     SubscribersFull,
-    /// The token that the client connects with was revoked.
+    /// The client's token was revoked.
     TokenRevoked,
-    /// The identity has as many sessions in the namespace as it may have.
+    /// The identity already has the maximum number of sessions in the namespace.
     TooManySessions,
-    /// The group remembers as many revocations as it can.
+    /// The group already stores the maximum number of revocations.
     RevocationsFull,
 }

@@ -13,7 +13,7 @@ use super::snapshot::SnapshotError;
 use super::subscribers::Subscription;
 use roomcast_core::ids::{Pid, SocketId};
 
-/// A session as format `version` has it.
+/// Writes a session in format `version`.
 pub(super) fn write_session(
     out: &mut Writer,
     version: u8,
@@ -78,7 +78,7 @@ pub(super) fn write_session(
     }
     out.count(closed.len());
     for interval in closed {
-        // By name: the room may be gone.
+        // Written by name, because the room may no longer exist.
         out.text(&interval.room);
         out.position(interval.from);
         out.position(interval.to);
@@ -90,7 +90,7 @@ pub(super) fn write_session(
 }
 
 fn write_subscription(out: &mut Writer, subscription: &Subscription) {
-    // Its bytes follow from the events.
+    // `spared_bytes` is recomputed from the events.
     let Subscription {
         name,
         start,
@@ -116,7 +116,7 @@ fn read_token(from: &mut Reader<'_>) -> Result<Token, SnapshotError> {
     })
 }
 
-/// A session as format `version` has it.
+/// Reads a session in format `version`.
 pub(super) fn read_session(
     from: &mut Reader<'_>,
     version: u8,

@@ -1,5 +1,5 @@
-//! How each part of a snapshot is written and read. Values are taken apart in full where they are
-//! written, so that a new field cannot be left out.
+//! Encodes and decodes the individual parts of a snapshot. Writers destructure their values
+//! exhaustively, so that a new field cannot be forgotten.
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ pub(super) fn read_identity(from: &mut Reader<'_>) -> Result<Identity, SnapshotE
     })
 }
 
-/// Settings as format `version` has them.
+/// Writes the settings in format `version`.
 pub(super) fn write_settings(out: &mut Writer, version: u8, settings: &Settings) {
     let Settings {
         retention_ms,
@@ -94,7 +94,7 @@ pub(super) fn write_settings(out: &mut Writer, version: u8, settings: &Settings)
     }
 }
 
-/// Settings as format `version` has them.
+/// Reads the settings in format `version`.
 pub(super) fn read_settings(from: &mut Reader<'_>, version: u8) -> Result<Settings, SnapshotError> {
     let settings = Settings {
         retention_ms: from.int()?,
@@ -156,9 +156,9 @@ fn read_overrides(from: &mut Reader<'_>) -> Result<RetentionOverrides, SnapshotE
     RetentionOverrides::of(overrides).ok_or(SnapshotError::Invalid("retention override"))
 }
 
-/// A producer as format `version` has it.
+/// Writes a producer in format `version`.
 pub(super) fn write_producer(out: &mut Writer, version: u8, producer: &Producer) {
-    // `sessions`, `held` and a gateway's rooms follow from the sessions themselves.
+    // `sessions`, `held` and a gateway's rooms are rebuilt from the sessions.
     let Producer {
         node,
         incarnation,
@@ -196,7 +196,7 @@ pub(super) fn write_producer(out: &mut Writer, version: u8, producer: &Producer)
     }
 }
 
-/// A producer as format `version` has it.
+/// Reads a producer in format `version`.
 pub(super) fn read_producer(from: &mut Reader<'_>, version: u8) -> Result<Producer, SnapshotError> {
     let mut producer = Producer::new(from.int()?, from.int()?);
     producer.sequence = from.int()?;

@@ -9,45 +9,46 @@ use super::records::{KeptRecord, LifecycleRecord};
 use super::session::Session;
 use roomcast_core::ids::{NodeId, Position};
 
-/// What an event of its namespace is to a session.
+/// Whether an event is addressed to a session of its namespace, and if not, why.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fate {
-    /// It is owed to the session.
+    /// The event is addressed to the session.
     Owed {
-        /// Its client surely has it.
+        /// Whether the client is known to have received it.
         acknowledged: bool,
     },
-    /// The session began behind it.
+    /// The session connected after the event.
     Early,
-    /// The session was in a room that the event leaves out.
+    /// The session was in this room, which the event excludes.
     Excepted(Arc<str>),
-    /// The session was in none of its rooms: it joined this one behind it.
+    /// The session was in none of the target rooms; it joined this one later.
     JoinedLater(Arc<str>),
-    /// The session was in none of its rooms: it had left this one before.
+    /// The session was in none of the target rooms; it had already left this one.
     LeftBefore(Arc<str>),
-    /// The session was in none of its rooms, as far as is known.
+    /// The session was in none of the target rooms, as far as the state knows.
     Elsewhere,
 }
 
-/// How much there is of a namespace.
+/// The size of one namespace.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NamespaceCounts {
-    /// Its name.
+    /// The namespace's name.
     pub name: Arc<str>,
     /// Connected sessions.
     pub connected: usize,
-    /// Sessions whose resume window runs.
+    /// Sessions that are away and can still resume.
     pub away: usize,
-    /// Rooms, those of sockets left out.
+    /// Rooms, excluding the sockets' private rooms.
     pub rooms: usize,
     /// Events that can be replayed.
     pub events: usize,
-    /// Their bytes, as they are charged.
+    /// The bytes that retention charges for those events.
     pub event_bytes: u64,
 }
 
 impl GroupState {
-    /// What an event at `position`, to these rooms without those, is to a session.
+    /// Explains whether an event at `position`, sent to `rooms` and excluding `except`, is
+    /// addressed to a session.
     #[must_use]
     pub fn fate(
         &self,
@@ -82,7 +83,7 @@ impl GroupState {
         }
     }
 
-    /// The sessions of an identity in a namespace, the oldest first.
+    /// Iterates over an identity's sessions in a namespace, oldest first.
     pub fn sessions_of_identity(
         &self,
         namespace: &str,
@@ -92,14 +93,15 @@ impl GroupState {
         ids.filter_map(|id| self.session_by_id(&id))
     }
 
-    /// The node that has a session's connection, or had it last; `None` when it is gone.
+    /// Returns the node that holds or last held a session's connection, or `None` if that
+    /// incarnation was detached.
     #[must_use]
     pub fn node_of(&self, session: &Session) -> Option<NodeId> {
         let producer = self.producers.get(&session.owner)?;
         Some(producer.node)
     }
 
-    /// The events that were published with a key, whoever did, oldest first.
+    /// Returns the events published with an idempotency key, by any publisher, oldest first.
     #[must_use]
     pub fn events_of_key(&self, namespace: &str, key: &str) -> Vec<Position> {
         let namespace = self.namespaces.get(namespace).into_iter();
@@ -118,8 +120,8 @@ impl GroupState {
         })
     }
 
-    /// How many events a session is owed after a position, counted up to `limit`; those that leave
-    /// it out are counted, too.
+    /// Counts, up to `limit`, the events addressed to a session after a position. Events that
+    /// exclude the session are counted too.
     #[must_use]
     pub fn owed_count(&self, session: &Session, after: Position, limit: usize) -> usize {
         let namespace = self.namespaces.get(&session.namespace);
@@ -128,7 +130,8 @@ impl GroupState {
         })
     }
 
-    /// Whether something that a session is owed is not kept any more: its client will begin anew.
+    /// Whether an unacknowledged event of a session was dropped, so that its client will have to
+    /// start a new session.
     #[must_use]
     pub fn is_lost(&self, session: &Session) -> bool {
         let namespace = self.namespaces.get(&session.namespace);
@@ -136,7 +139,8 @@ impl GroupState {
         namespace.is_some_and(|namespace| self.has_lost(session, namespace, cursor))
     }
 
-    /// The log time that goes with a wall clock: it stands still in a log that nobody writes to.
+    /// Estimates the log time at wall-clock time `now_ms`. Log time itself does not advance while
+    /// the log is idle.
     #[must_use]
     pub fn log_time_at(&self, now_ms: u64) -> u64 {
         let since_ms = match self.written.0 {
@@ -147,17 +151,17 @@ impl GroupState {
             .saturating_add(since_ms.saturating_mul(1000))
     }
 
-    /// What became of sessions, as far as it is kept, in the log's order.
+    /// Iterates over the retained lifecycle records, in log order.
     pub fn records(&self) -> impl DoubleEndedIterator<Item = LifecycleRecord> {
         self.records.kept.iter().map(KeptRecord::whole)
     }
 
-    /// All sessions, away ones too, by id.
+    /// Iterates over all sessions, including away ones, in order of id.
     pub fn sessions(&self) -> impl Iterator<Item = &Session> {
         self.sessions.values().map(AsRef::as_ref)
     }
 
-    /// How much there is of each namespace.
+    /// Returns the size of each namespace.
     pub fn namespace_counts(&self) -> impl Iterator<Item = NamespaceCounts> {
         self.namespaces.values().map(|namespace| {
             let sessions = namespace.sessions.len();

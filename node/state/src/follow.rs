@@ -9,67 +9,66 @@ use super::namespace::{EventMeta, Namespace};
 use super::records::{LifecycleKind, LifecycleRecord};
 use roomcast_core::ids::{Position, SocketId};
 
-/// What to tell.
+/// Selects what a stream consumer receives from a namespace.
 #[derive(Debug, Clone, Copy)]
 pub struct FollowQuery<'a> {
-    /// Namespace, with its leading slash.
+    /// The namespace, with its leading slash.
     pub namespace: &'a str,
-    /// Only what concerns these rooms; none: the whole namespace.
+    /// Restricts the stream to these rooms. Empty means the whole namespace.
     pub rooms: &'a [String],
-    /// Events that can be replayed.
+    /// Whether to include replayable events.
     pub events: bool,
-    /// What became of sessions.
+    /// Whether to include lifecycle records.
     pub lifecycle: bool,
-    /// Things of either kind on one page.
+    /// The most events, and the most records, on one page.
     pub limit: usize,
-    /// Bytes of its events, as retention charges them, beyond the first one.
+    /// The most event bytes on one page, as charged by retention. The first event always fits.
     pub bytes_max: u64,
 }
 
-/// How far a follower has been told.
+/// How far a stream consumer has read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FollowCursor {
-    /// All events up to here, and all records but those of this position that are `record` or
-    /// later.
+    /// All events up to this position have been read. So have all records, except those at this
+    /// position whose number is `record` or higher.
     pub after: Position,
     /// The number of the next record.
     record: u64,
 }
 
-/// One thing to tell.
+/// One item of a stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FollowItem {
-    /// The event that stands here in the log.
+    /// The event at this position in the log.
     Event(Position),
-    /// What became of a session.
+    /// A lifecycle record.
     Record(Arc<LifecycleRecord>),
 }
 
-/// What comes next.
+/// The result of reading from a cursor.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FollowPage {
-    /// Something that came after the cursor is not kept any more. Everything after this position
-    /// is.
+    /// Items after the cursor were dropped. Everything after this position is still retained.
     Gap(Position),
-    /// Everything that came after the cursor, or the first part of it.
+    /// The first items after the cursor, or all of them.
     Told {
-        /// In the log's order.
+        /// The items, in log order.
         items: Vec<FollowItem>,
         /// Where the next page begins.
         next: FollowCursor,
-        /// Whether the next page has more items of the last one's position.
+        /// Whether the next page has more items at the position of the last item.
         is_split: bool,
     },
 }
 
-/// The first items, as many as a page may have, and the position of the last one if there are more.
+/// The items that fit on a page, and the position of the last one if more follow.
 struct Cut<T> {
     items: Vec<T>,
     through: Option<Position>,
 }
 
 impl FollowItem {
-    /// Where it stands in the log.
+    /// Returns the item's position in the log.
     #[must_use]
     pub fn position(&self) -> Position {
         match self {
@@ -80,12 +79,12 @@ impl FollowItem {
 }
 
 impl GroupState {
-    /// Where a follower stands that has been told everything up to a position.
+    /// Returns the cursor of a stream consumer that has read everything up to a position.
     #[must_use]
     pub fn follow_cursor(&self, after: Position) -> FollowCursor {
         let records = &self.records;
         let index = match after < records.complete_after {
-            // It has missed the last one that is not kept, at least.
+            // The consumer has missed at least the last dropped record.
             true => None,
             false => Some(self.records_through(after)),
         };
@@ -95,7 +94,7 @@ impl GroupState {
         FollowCursor { after, record }
     }
 
-    /// What comes behind the cursor.
+    /// Returns the next page of events and lifecycle records after the cursor, merged by position.
     #[must_use]
     pub fn follow_page(&self, query: &FollowQuery<'_>, cursor: FollowCursor) -> FollowPage {
         let complete_after = self.complete_after(query, cursor);
@@ -114,7 +113,7 @@ impl GroupState {
         if records.through == Some(through)
             && let Some((extra, record)) = records.items.last()
         {
-            // The last one is one too many.
+            // The last record is beyond the limit and belongs to the next page.
             is_split = record.position == through;
             next = next.min(*extra);
         }
@@ -135,10 +134,10 @@ impl GroupState {
         }
     }
 
-    /// Of the kept records, how many stand at or before a position.
+    /// Counts the retained records at or before a position.
     fn records_through(&self, position: Position) -> usize {
         let found = self.records.kept.binary_search_by(|record| {
-            // Never equal: to behind the last one of the position.
+            // Never return `Equal`, so that the search ends after the last record at the position.
             record
                 .position
                 .cmp(&position)
@@ -147,7 +146,7 @@ impl GroupState {
         found.unwrap_or_else(|index| index)
     }
 
-    /// Nothing that the query means is missing behind this position.
+    /// Returns the position after which nothing that matches the query has been dropped.
     fn complete_after(&self, query: &FollowQuery<'_>, cursor: FollowCursor) -> Position {
         let mut complete_after = Position::ZERO;
         if query.events {
@@ -189,7 +188,8 @@ impl GroupState {
         cut
     }
 
-    /// With their numbers; one more than the limit if there are more.
+    /// Returns the matching records with their numbers. If more exist than the limit, one extra
+    /// record is included.
     fn records_behind(
         &self,
         query: &FollowQuery<'_>,
@@ -226,8 +226,8 @@ impl GroupState {
         meant.take(query.limit + 1).collect()
     }
 
-    /// What concerns rooms: from the end on, where the state knows who is in them, back to the
-    /// first.
+    /// Returns the records that concern any of the rooms. It scans backward from the newest record,
+    /// because the state knows only the current room members.
     fn records_of_rooms(
         &self,
         query: &FollowQuery<'_>,
@@ -256,7 +256,7 @@ impl GroupState {
                     room.is_some()
                 }
                 LifecycleKind::Away | LifecycleKind::Back | LifecycleKind::Updated => {
-                    // One of another namespace may have the id of one that has ended.
+                    // A session of another namespace may have the id of one that has ended.
                     let session = self.sessions.get(&record.socket);
                     let session = session.filter(|of| of.namespace == record.who.namespace);
                     let later = changed.get(&record.socket);
@@ -280,7 +280,8 @@ impl GroupState {
 }
 
 impl Namespace {
-    /// Events of the whole namespace, or those that were published to one of the rooms.
+    /// Iterates over the events after a position: all of the namespace, or those published to one
+    /// of the query's rooms.
     fn events_behind(
         &self,
         query: &FollowQuery<'_>,
@@ -307,7 +308,7 @@ impl Namespace {
         Box::new(positions.into_iter().filter_map(|at| self.event(at)))
     }
 
-    /// A replayable event.
+    /// Looks up a replayable event.
     fn event(&self, position: Position) -> Option<&EventMeta> {
         let found = self
             .events

@@ -1,26 +1,30 @@
-//! Last dropped positions of things that are gone: needed only for the `complete` of a history
-//! page. Exact for the newest [`FORGOTTEN_MAX`] names; older ones share one position, which errs
-//! towards "something may be missing", never the other way.
+//! Remembers the last dropped position of deleted rooms and namespaces, for the `complete` flag of
+//! a history page.
+//!
+//! The position is exact for the newest [`FORGOTTEN_MAX`] names. Older names share one position, so
+//! a complete page may be reported as incomplete, but never the reverse.
 
 use std::sync::Arc;
 
 use super::dated::Dated;
 use roomcast_core::ids::Position;
 
-/// Names remembered one by one. Part of the format: every replica forgets the same.
+/// The most names that are remembered individually. Part of the format: every replica must evict
+/// the same names.
 const FORGOTTEN_MAX: usize = 10_000;
 
-/// Rooms of a namespace, or namespaces of a group, that were deleted when they were empty.
+/// The rooms of a namespace, or the namespaces of a group, that were deleted because they were
+/// empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Forgotten {
     /// Last dropped position by name.
     by_name: Dated<Arc<str>>,
-    /// The latest position of all the names that were forgotten altogether.
+    /// The latest position among all evicted names.
     rest: Position,
 }
 
 impl Forgotten {
-    /// Nothing by name, and `rest` for all others.
+    /// Creates an empty set in which every name has the position `rest`.
     pub(super) fn starting_at(rest: Position) -> Self {
         Self {
             rest,
@@ -28,7 +32,7 @@ impl Forgotten {
         }
     }
 
-    /// Keeps the last dropped position of something that goes away now.
+    /// Records the last dropped position of a room or namespace that is being deleted.
     pub(super) fn remember(&mut self, name: Arc<str>, last_dropped: Position) {
         if last_dropped <= self.rest {
             return;
@@ -41,32 +45,31 @@ impl Forgotten {
         }
     }
 
-    /// For snapshots: puts back what [`Self::iter`] gave.
+    /// Restores an entry from a snapshot.
     pub(super) fn restore(&mut self, name: Arc<str>, last_dropped: Position) {
         self.by_name.insert(name, last_dropped);
     }
 
-    /// The last dropped position under a name, exact or later.
+    /// Returns an upper bound on the last dropped position of a name.
     pub(super) fn last_dropped(&self, name: &str) -> Position {
         self.by_name.get(name).unwrap_or(self.rest)
     }
 
-    /// The same, for something that comes back and remembers for itself from now on.
+    /// Like [`Self::last_dropped`], but removes the entry because the name is being created again.
     pub(super) fn take(&mut self, name: &str) -> Position {
         self.by_name.remove(name).unwrap_or(self.rest)
     }
 
-    /// For snapshots: what all names not listed share.
+    /// Returns the position shared by all unlisted names.
     pub(super) fn rest(&self) -> Position {
         self.rest
     }
 
-    /// For snapshots: what is remembered by name, oldest first.
+    /// Iterates over the listed names, oldest first.
     pub(super) fn iter(&self) -> impl Iterator<Item = &(Position, Arc<str>)> {
         self.by_name.iter()
     }
 
-    /// For snapshots.
     pub(super) fn len(&self) -> usize {
         self.by_name.len()
     }

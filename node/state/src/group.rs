@@ -29,45 +29,45 @@ use roomcast_core::ids::{GroupId, Incarnation, Pid, Position, SocketId};
 pub const COMMAND_VERSION: u32 = 1;
 /// The highest feature level that this build understands.
 pub const FEATURE_LEVEL: u32 = 4;
-/// From this level on resumes may take rooms away, tokens be revoked, and an identity have too
-/// many sessions. Below it, apply passes over what says so, as nodes do that have never heard of
-/// it.
+/// The feature level that enables removing rooms on resume, token revocation and the limit on
+/// sessions per identity. Below it, apply ignores those fields, as older builds do.
 pub const LEVEL_OF_RIGHTS: u32 = 2;
-/// From this level on gateways register with their addresses, and the log gives nodes their ids.
+/// The feature level at which gateways register their addresses and the log assigns node ids.
 pub const LEVEL_OF_GATEWAYS: u32 = 3;
-/// From this level on every node understands what a backend says since `Welcome.level` 1.
+/// The feature level at which every node understands the backend messages of `Welcome.level` 1.
 pub const LEVEL_OF_BACKENDS: u32 = 4;
 
-/// Log time stops here (146,000 years), so that no sum with a window overflows.
+/// The maximum log time (146,000 years), chosen so that adding a window cannot overflow.
 const LOG_TIME_MAX_US: u64 = 1 << 62;
 
-/// Why an entry cannot be applied. Each is fatal: a replica that skipped an entry would differ.
+/// Why an entry cannot be applied. Every error is fatal, because a replica that skipped an entry
+/// would diverge.
 #[derive(Debug, thiserror::Error)]
 pub enum ApplyError {
     /// The entry was written by a newer build.
-    #[error("entry has command version {0}; this build understands {COMMAND_VERSION} only")]
+    #[error("log entry has command version {0}; this build supports only {COMMAND_VERSION}")]
     UnknownVersion(u32),
-    /// The entry is no command at all.
-    #[error("entry does not decode")]
+    /// The entry is not a valid command.
+    #[error("log entry cannot be decoded")]
     Undecodable(#[from] prost::DecodeError),
     /// The entry is a kind of command that this build does not have.
-    #[error("entry has a body of unknown kind {0}")]
+    #[error("log entry has an unknown command type {0}")]
     UnknownBody(u32),
-    /// The entry was trimmed, as an archive keeps it for history: this log is not whole.
-    #[error("entry was trimmed for an archive: it holds events, not what is to be applied")]
+    /// The entry is a trimmed copy from an archive, so this log is incomplete.
+    #[error("log entry was trimmed for an archive and cannot be applied: it holds only events")]
     Trimmed,
     /// The entry has a kind of operation that this build does not have.
-    #[error("operation {0} of the entry's batch is of unknown kind")]
+    #[error("operation {0} of the log entry's batch has an unknown type")]
     UnknownOperation(usize),
-    /// The cluster was raised to a level that this build does not have.
+    /// The cluster was raised to a feature level that this build does not support.
     #[error("entry needs feature level {0}; this build has {FEATURE_LEVEL}")]
     UnknownLevel(u32),
-    /// The caller has made a mistake: entries come in order, each once.
-    #[error("entry {index} follows entry {applied}")]
+    /// A bug in the caller: entries must be applied in order, each once.
+    #[error("log entry {index} is out of order: entry {applied} was already applied")]
     OutOfOrder {
         /// Index of the entry.
         index: u64,
-        /// Index of the last one applied.
+        /// Index of the last applied entry.
         applied: u64,
     },
 }
@@ -75,61 +75,61 @@ pub enum ApplyError {
 /// The replicated state of one group. Cloning is O(1).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupState {
-    /// The last entry applied.
+    /// The index of the last applied entry.
     pub(super) index: u64,
-    /// Microseconds that leaders measured since the group was founded; only moves forward.
+    /// Microseconds measured by leaders since the group was bootstrapped. It never decreases.
     pub(super) log_time_us: u64,
     /// When the last entry was written.
     pub(super) written: Written,
-    /// What the first command said; nothing else is applied before it.
+    /// Set by the `Founding` command. No other command is applied before it.
     pub(super) founding: Option<Identity>,
     /// The logs that this log was restored from.
     pub(super) lineage: Lineage,
-    /// Configuration in force.
+    /// The replicated settings in effect.
     pub(super) settings: Settings,
-    /// What all members are known to understand.
+    /// The feature level that all members are known to support.
     pub(super) feature_level: u32,
-    /// The last node id that was given.
+    /// The last assigned node id.
     pub(super) given: GivenNode,
     /// Registered incarnations.
     pub(super) producers: OrdMap<Incarnation, Producer>,
-    /// Incarnations that ended, oldest first; at most `RETIRED_MAX`.
+    /// Detached incarnations, oldest first; at most `RETIRED_MAX`.
     pub(super) retired: Vector<Incarnation>,
-    /// All sessions, away ones too.
+    /// All sessions, including away ones.
     pub(super) sessions: OrdMap<SocketId, Arc<Session>>,
-    /// Sessions by what a client resumes with.
+    /// Sessions by pid, the secret that a client resumes with.
     pub(super) pids: OrdMap<Pid, SocketId>,
     /// Pids of expired sessions, oldest first; at most `EXPIRED_MAX`.
     pub(super) expired: Vector<Pid>,
-    /// The same, for lookup.
+    /// The pids of `expired`, for lookup.
     pub(super) expired_set: OrdSet<Pid>,
     /// Sessions by identity and token.
     pub(super) identified: Identified,
-    /// Tokens that are good for nothing any more.
+    /// Revoked tokens.
     pub(super) revocations: Revocations,
-    /// Durable subscribers that ended by a limit and have not come back.
+    /// Durable subscribers that exceeded a limit and have not reconnected.
     pub(super) limited: Limited,
-    /// Those for which events are spared.
+    /// Durable subscribers that have pinned events.
     pub(super) sparing: OrdSet<SocketId>,
-    /// Those that are beyond their limits; empty between entries.
+    /// Durable subscribers that are over their limits. Empty between entries.
     pub(super) overrun: OrdSet<SocketId>,
-    /// Namespaces that have a session, a replayable event or a key, and the dormant ones.
+    /// Namespaces that have a session, a replayable event or a key, plus the dormant ones.
     pub(super) namespaces: OrdMap<Arc<str>, Arc<Namespace>>,
-    /// Namespaces that are empty but had events: kept for what histories say of their rooms, at
-    /// most `DORMANT_MAX`, by floor.
+    /// Empty namespaces that once had events, ordered by low-water mark; at most `DORMANT_MAX`.
+    /// They are kept so that history pages know what their rooms dropped.
     pub(super) dormant: OrdSet<(Position, Arc<str>)>,
-    /// Floors of deleted namespaces.
+    /// The low-water marks of deleted namespaces.
     pub(super) forgotten: Forgotten,
-    /// What became of sessions lately.
+    /// Recent lifecycle records.
     pub(super) records: Records,
-    /// What is due when.
+    /// Timers for session expiry, retention and idempotency keys.
     pub(super) timers: Timers,
-    /// Which namespaces are looked at for early drops when; what is due may wait for later entries.
+    /// The next early-drop check of each namespace. A due check may be deferred to a later entry.
     pub(super) looks: Timers<Arc<str>>,
 }
 
-/// The leader's wall clock with the last entry, in Unix milliseconds; 0: not known. It is for
-/// people alone: no snapshot has it, and it makes no two states differ.
+/// The leader's wall clock at an entry, in Unix milliseconds; 0 if unknown. It is for display only:
+/// snapshots omit it, and comparisons of states ignore it.
 #[derive(Debug, Clone, Copy, Default, Eq)]
 pub(super) struct Written(pub(super) u64);
 
@@ -139,24 +139,24 @@ impl PartialEq for Written {
     }
 }
 
-/// What a founding fixes for good.
+/// The values that are fixed when a group is bootstrapped.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Identity {
     /// Part of every offset of this log.
     pub(super) epoch: u64,
-    /// This group.
+    /// This group's id.
     pub(super) group: GroupId,
-    /// Group of each bucket.
+    /// The group of each bucket.
     pub(super) table: Arc<[GroupId]>,
 }
 
-/// Where and when an operation happens, and for whom.
+/// The context in which an operation is applied.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Moment {
     pub(super) position: Position,
-    /// The producer of the batch; 0 where there is none.
+    /// The producer of the batch; 0 outside a batch.
     pub(super) incarnation: Incarnation,
-    /// Leader's wall clock, Unix milliseconds.
+    /// The leader's wall clock, in Unix milliseconds.
     pub(super) wall_ms: u64,
 }
 
@@ -167,7 +167,7 @@ impl Default for GroupState {
 }
 
 impl GroupState {
-    /// Before the first entry.
+    /// Creates the state before the first entry.
     #[must_use]
     pub fn new() -> Self {
         Self {
@@ -199,10 +199,10 @@ impl GroupState {
         }
     }
 
-    /// Applies an entry as the log holds it. Payloads in the effects share its bytes.
+    /// Decodes and applies a log entry. Payloads in the effects share the entry's bytes.
     ///
     /// # Errors
-    /// When this build cannot know what the entry means; the node must stop.
+    /// If this build cannot interpret the entry. The node must then stop.
     pub fn apply_encoded(&mut self, index: u64, entry: &Bytes) -> Result<Vec<Effect>, ApplyError> {
         let command = command::Command::decode(entry.clone())?;
         if command.body.is_none() && command.version == COMMAND_VERSION {
@@ -211,10 +211,10 @@ impl GroupState {
         self.apply(index, &command)
     }
 
-    /// Applies an entry; `index` grows from call to call.
+    /// Applies an entry. `index` must increase from call to call.
     ///
     /// # Errors
-    /// When this build cannot know what the entry means; the node must stop. Nothing was changed.
+    /// If this build cannot interpret the entry. The state is unchanged, and the node must stop.
     pub fn apply(
         &mut self,
         index: u64,
@@ -277,7 +277,7 @@ impl GroupState {
             }
             Some(Body::GiveNode(give)) => self.give_node(*give),
             Some(Body::Batch(_)) => {
-                let batch = batch.expect("decoded above");
+                let batch = batch.expect("the batch was decoded above");
                 self.apply_batch(moment, batch, &mut effects);
             }
         }
@@ -349,7 +349,7 @@ impl GroupState {
     }
 }
 
-/// Decodes a batch and makes sure that each of its operations is of a known kind.
+/// Decodes a batch and checks that every operation has a known type.
 fn decode_batch(bytes: &Bytes) -> Result<command::Batch, ApplyError> {
     let batch = command::Batch::decode(bytes.clone())?;
     match batch.ops.iter().position(|op| op.kind.is_none()) {
@@ -358,7 +358,7 @@ fn decode_batch(bytes: &Bytes) -> Result<command::Batch, ApplyError> {
     }
 }
 
-/// A command without a body that we know is a tick only if it has no body that we do not know.
+/// Checks that a command without a known body is a tick, and not a command of a newer build.
 fn refuse_unknown_body(entry: &Bytes) -> Result<(), ApplyError> {
     const KNOWN: [u32; 3] = [1, 2, 3];
     let mut rest = entry.clone();

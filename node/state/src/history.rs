@@ -4,34 +4,35 @@ use super::group::GroupState;
 use super::room::Track;
 use roomcast_core::ids::Position;
 
-/// Where a page starts.
+/// Where a history page starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HistoryFrom {
-    /// With the oldest event that there is.
+    /// At the oldest retained event.
     Oldest,
-    /// With the first event after this position.
+    /// At the first event after this position.
     After(Position),
-    /// With the last so many events, or with the first one that is later than the last dropped one
-    /// of the room: earlier ones may be spared for a durable subscriber, beyond a hole.
+    /// At the last `n` events, but not before the room's last dropped event. Earlier events may be
+    /// pinned for a durable subscriber, but a gap would follow them.
     Last(usize),
 }
 
 /// A page of a room's events.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HistoryPage {
-    /// Where the events stand, oldest first.
+    /// The positions of the events, oldest first.
     pub positions: Vec<Position>,
-    /// False if and only if an event of this room later than the asked start has been dropped (for
-    /// `Last`: if one of the last so many has been).
+    /// False if and only if an event of this room after the requested start was dropped. For
+    /// `Last(n)`: if one of the last `n` events was dropped.
     pub complete: bool,
-    /// True when the limit cut the page.
+    /// True if the limit truncated the page.
     pub more: bool,
-    /// Where the next page or a live view starts.
+    /// Where the next page or a live subscription starts.
     pub through: Position,
 }
 
 impl GroupState {
-    /// At most `limit` events of a room. A room that never was is an empty, complete page.
+    /// Returns at most `limit` events of a room (docs/design.md, "Reads"). A room that never
+    /// existed gives an empty, complete page.
     #[must_use]
     pub fn room_events(
         &self,

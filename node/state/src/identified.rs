@@ -1,5 +1,4 @@
-//! Sessions by their identity and by the token that proved it: who is to end, without a look at all
-//! of them.
+//! Indexes sessions by identity and by token, so that revocation and eviction need no full scan.
 
 use std::sync::Arc;
 
@@ -10,30 +9,31 @@ use super::operations::cut;
 use super::session::Session;
 use roomcast_core::ids::{Position, SocketId};
 
-/// Bytes of a token's id that are kept and compared; ids that begin alike beyond that count as one.
+/// The bytes of a token id that are stored and compared. Ids that share this prefix count as equal.
 /// Part of the format.
 const TOKEN_ID_BYTES_MAX: usize = 256;
 
-/// What is known of the token that a session came with. The token itself is never in the log.
+/// Metadata of the token that a session authenticated with. The token itself is never in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Token {
-    /// When it was issued, in Unix seconds by its issuer's clock; 0: it does not say.
+    /// The issue time in Unix seconds, by the issuer's clock; 0 if the token has none.
     pub(super) issued_s: u64,
-    /// Its id; empty: it has none.
+    /// The token's id; empty if it has none.
     pub(super) id: Arc<str>,
 }
 
-/// Identity, namespace, and the oldest first.
+/// Orders sessions by identity, then namespace, then age (oldest first).
 type Key = (Arc<str>, Arc<str>, Position, SocketId);
 
-/// See the module's text. It follows from the sessions, hence it is in no snapshot.
+/// An index of sessions by identity and by token id. It is derived from the sessions, so snapshots
+/// omit it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Identified {
     by_identity: OrdSet<Key>,
     by_token: OrdSet<(Arc<str>, SocketId)>,
 }
 
-/// As much of a token's id as counts.
+/// Truncates a token id to the part that is compared.
 pub(super) fn token_id(id: &str) -> Arc<str> {
     Arc::from(cut(id, TOKEN_ID_BYTES_MAX))
 }
@@ -66,7 +66,7 @@ impl Identified {
         }
     }
 
-    /// Those of an identity, namespace by namespace.
+    /// Iterates over an identity's sessions, namespace by namespace.
     pub(super) fn of_identity(&self, identity: &str) -> impl Iterator<Item = SocketId> {
         let identity: Arc<str> = Arc::from(identity);
         let first = first_of(&identity, "");
@@ -75,7 +75,7 @@ impl Identified {
         own.map(|(.., id)| *id)
     }
 
-    /// Those of an identity in one namespace, the oldest first.
+    /// Iterates over an identity's sessions in one namespace, oldest first.
     pub(super) fn of_identity_in(
         &self,
         identity: &str,
@@ -88,7 +88,7 @@ impl Identified {
         own.map(|(.., id)| *id)
     }
 
-    /// Those that came with a token.
+    /// Iterates over the sessions that authenticated with a token.
     pub(super) fn of_token(&self, token: &Arc<str>) -> impl Iterator<Item = SocketId> {
         let token = Arc::clone(token);
         let first = (Arc::clone(&token), SocketId([0; 16]));
@@ -98,7 +98,7 @@ impl Identified {
     }
 }
 
-/// The place of a session that has an identity.
+/// Returns a session's index key, or `None` if it has no identity.
 fn key_of(session: &Session) -> Option<Key> {
     let (identity, namespace) = (session.identity.clone()?, Arc::clone(&session.namespace));
     Some((identity, namespace, session.connected_at, session.id))

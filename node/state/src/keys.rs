@@ -1,5 +1,5 @@
-//! Idempotency keys of one namespace: a publish that is retried within the window stands in the log
-//! once (P12).
+//! The idempotency keys of one namespace. A publish that is retried within the key window takes
+//! effect once (P12).
 
 use std::sync::Arc;
 
@@ -9,14 +9,14 @@ use xxhash_rust::xxh3::Xxh3;
 
 use roomcast_core::ids::{Position, SocketId};
 
-/// Whose key it is (docs/design.md, "P12: once in the log").
+/// The publisher that a key belongs to (docs/design.md, "P12: once in the log").
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum KeyScope {
-    /// The server's own publishes.
+    /// The server itself.
     Server,
-    /// Everything published under one identity.
+    /// All sessions of one identity.
     Identity(Arc<str>),
-    /// A session without identity.
+    /// A session without an identity.
     Session(SocketId),
 }
 
@@ -27,14 +27,14 @@ pub(super) struct KeyName {
     pub(super) key: Arc<str>,
 }
 
-/// What is known of a key.
+/// The publish that first used a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct KeyRecord {
-    /// Digest of the publish that it stands for.
+    /// The digest of the publish.
     pub(super) body: u128,
-    /// Where that stands in the log.
+    /// Its position in the log.
     pub(super) first: Position,
-    /// Log time of it, in microseconds.
+    /// Its log time, in microseconds.
     pub(super) at_us: u64,
 }
 
@@ -42,49 +42,47 @@ pub(super) struct KeyRecord {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Keys {
     by_name: OrdMap<KeyName, KeyRecord>,
-    /// By position of the first publish: the oldest goes first.
+    /// Keys by the position of their first publish, for evicting the oldest.
     order: OrdMap<Position, KeyName>,
 }
 
 impl Keys {
-    /// What is known of a key.
     pub(super) fn get(&self, name: &KeyName) -> Option<&KeyRecord> {
         self.by_name.get(name)
     }
 
-    /// Remembers a new key, and of all keys at most `keys_max`.
+    /// Inserts a new key, and evicts the oldest keys beyond `keys_max`.
     pub(super) fn insert(&mut self, name: KeyName, record: KeyRecord, keys_max: u32) {
         self.order.insert(record.first, name.clone());
         self.by_name.insert(name, record);
         self.shrink(keys_max);
     }
 
-    /// Forgets the oldest keys beyond `keys_max`.
+    /// Evicts the oldest keys beyond `keys_max`.
     pub(super) fn shrink(&mut self, keys_max: u32) {
         while self.order.len() > keys_max as usize {
             self.drop_oldest();
         }
     }
 
-    /// Forgets the keys that were first seen at or before `at_us`.
+    /// Removes the keys that were first used at or before `at_us`.
     pub(super) fn drop_until(&mut self, at_us: u64) {
         while self.oldest_us().is_some_and(|oldest| oldest <= at_us) {
             self.drop_oldest();
         }
     }
 
-    /// Log time of the oldest key, in microseconds.
+    /// Returns the log time of the oldest key, in microseconds.
     pub(super) fn oldest_us(&self) -> Option<u64> {
         let (_, name) = self.order.get_min()?;
         self.by_name.get(name).map(|record| record.at_us)
     }
 
-    /// How many there are.
     pub(super) fn len(&self) -> usize {
         self.order.len()
     }
 
-    /// For snapshots: oldest first.
+    /// Iterates over the keys, oldest first.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&KeyName, &KeyRecord)> {
         self.order
             .values()
@@ -100,8 +98,8 @@ impl Keys {
     }
 }
 
-/// Digest of what a publish says; every part is preceded by its length, so that none runs into
-/// another.
+/// Computes the digest of a publish. Every part is length-prefixed, so that the boundaries between
+/// parts are unambiguous.
 pub(super) fn body_digest(publish: &Publish) -> u128 {
     if let Some(omitted) = &publish.omitted {
         let digest = <[u8; 16]>::try_from(omitted.digest.as_ref());

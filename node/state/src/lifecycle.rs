@@ -13,28 +13,28 @@ use super::subscribers::SubscriberLimit;
 use super::timers::TimerKey;
 use roomcast_core::ids::{Incarnation, NodeId, Pid, Position, SocketId};
 
-/// Pids whose resume window ran out, remembered to tell `expired` from `unknown`.
+/// The most pids of expired sessions that are remembered, to distinguish `expired` from `unknown`.
 const EXPIRED_MAX: usize = 10_000;
-/// Incarnations that ended, remembered so that a late `Register` cannot revive one (its old batches
-/// would then count as new).
+/// The most detached incarnations that are remembered. A late `Register` must not revive one,
+/// because its old batches would then be applied again.
 const RETIRED_MAX: usize = 1024;
 
-/// Longest address of a gateway: a name and a port. Part of the format.
+/// The longest address of a gateway: a host name and a port. Part of the format.
 const ADDRESS_BYTES_MAX: usize = 253 + 6;
 
 /// Why a session ends.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Ending<'a> {
-    /// The session was disconnected, or its transport has gone and it is not recoverable.
+    /// The session was disconnected, or it lost its transport and is not recoverable.
     Disconnected(&'a str),
     /// The session's resume window ran out.
     Expired,
-    /// The session is a durable subscriber's, which is beyond one of its limits.
+    /// The session is a durable subscriber that exceeded a limit.
     Limit(SubscriberLimit),
 }
 
 impl Ending<'_> {
-    /// What the records say of it.
+    /// Returns the lifecycle record for this ending.
     fn kind(self) -> LifecycleKind {
         let reason = match self {
             Self::Disconnected(reason) => reason,
@@ -99,7 +99,7 @@ impl GroupState {
         for socket in &sessions {
             self.lose_transport(moment, socket, "node lost", effects);
         }
-        // Last: its sessions took along how far they followed it.
+        // Remove the producer last: its sessions had to copy its cursor first.
         self.producers.remove(&incarnation);
         effects.push(Effect::Detached {
             position: moment.position,
@@ -123,7 +123,8 @@ impl GroupState {
         self.remember_expired(pid);
     }
 
-    /// A durable subscriber is beyond one of its limits: it ends, and its name is told so.
+    /// Ends a durable subscriber that exceeded a limit, and remembers its name so that the client
+    /// learns the reason.
     pub(super) fn end_at_limit(
         &mut self,
         position: Position,
@@ -156,9 +157,8 @@ impl GroupState {
         }
     }
 
-    /// A session's transport is gone: it goes away, or ends for this reason when it is not
-    /// recoverable. True when it went away. The caller takes care of the owner's index if the owner
-    /// goes on.
+    /// Handles the loss of a session's transport. A recoverable session goes away, and the result
+    /// is true. Any other session ends with `reason`.
     pub(super) fn lose_transport(
         &mut self,
         moment: Moment,
@@ -192,7 +192,7 @@ impl GroupState {
         true
     }
 
-    /// Tells the rooms of a session whether it is away.
+    /// Updates a session's rooms with whether it is away.
     pub(super) fn mark_presence(&mut self, socket: &SocketId) {
         let Some(session) = self.sessions.get(socket).cloned() else {
             return;
@@ -206,7 +206,7 @@ impl GroupState {
         }
     }
 
-    /// Removes a session with everything that refers to it.
+    /// Removes a session and every reference to it.
     pub(super) fn end_session(
         &mut self,
         position: Position,
@@ -285,7 +285,8 @@ impl GroupState {
         }
     }
 
-    /// Whose application is told of the end of a session: one that every replica finds alike.
+    /// Chooses the incarnation that notifies the application of an expiry. Every replica chooses
+    /// the same one.
     fn runner(&self, owner: Incarnation) -> Option<Incarnation> {
         if self.producers.contains_key(&owner) {
             return Some(owner);

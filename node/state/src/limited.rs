@@ -9,10 +9,11 @@ use super::snapshot::SnapshotError;
 use super::subscribers::SubscriberName;
 use roomcast_core::ids::Position;
 
-/// Names that ended by a limit, remembered to tell `limit` from `unknown`. Part of the format.
+/// The most names that [`Limited`] remembers. Part of the format.
 const LIMITED_MAX: usize = 10_000;
 
-/// Names that ended by a limit and have not come back, by namespace; the oldest are forgotten.
+/// The names of durable subscribers that exceeded a limit and have not reconnected, so that a
+/// resume fails with `limit` instead of `unknown`. The oldest names are evicted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Limited(Dated<(Arc<str>, SubscriberName)>);
 
@@ -24,18 +25,16 @@ impl Limited {
         }
     }
 
-    /// Whether the name is remembered.
     pub(super) fn contains(&self, namespace: &Arc<str>, name: &SubscriberName) -> bool {
         let key = (Arc::clone(namespace), name.clone());
         self.0.get(&key).is_some()
     }
 
-    /// Forgets a name.
     pub(super) fn take(&mut self, namespace: &Arc<str>, name: &SubscriberName) {
         self.0.remove(&(Arc::clone(namespace), name.clone()));
     }
 
-    /// For snapshots: oldest first.
+    /// Writes the names to a snapshot, oldest first.
     pub(super) fn write(&self, out: &mut Writer) {
         out.count(self.0.len());
         for (at, (namespace, SubscriberName { identity, name })) in self.0.iter() {
@@ -46,7 +45,7 @@ impl Limited {
         }
     }
 
-    /// What [`Self::write`] wrote.
+    /// Reads what [`Self::write`] wrote.
     pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, SnapshotError> {
         let mut limited = Self::default();
         for _ in 0..from.count()? {

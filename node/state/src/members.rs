@@ -1,5 +1,5 @@
-//! The members of a room or namespace. Every session has a room of its own on every replica, so one
-//! member alone takes no tree.
+//! The member set of a room or namespace. Every replica keeps a private room for every session, so
+//! a single member is stored without allocating a tree.
 
 use std::ops::Bound;
 
@@ -7,7 +7,7 @@ use imbl::OrdSet;
 
 use roomcast_core::ids::SocketId;
 
-/// A set of sockets in the order of their ids. The same members are always kept in the same way.
+/// A set of sockets, ordered by id. Equal sets have the same representation.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Members {
     /// The member, if there is exactly one.
@@ -46,7 +46,7 @@ impl Members {
         self.only.iter().chain(&self.several)
     }
 
-    /// Those behind an id; all without one.
+    /// Iterates over the members after `id`, or over all members if `id` is `None`.
     pub(super) fn after(&self, id: Option<SocketId>) -> impl Iterator<Item = &SocketId> {
         let only = self.only.iter().filter(move |only| Some(**only) > id);
         let start = id.map_or(Bound::Unbounded, Bound::Excluded);

@@ -1,5 +1,5 @@
-//! One namespace: its sessions, rooms, replayable events and keys, and its retention (one floor:
-//! everything at or below it is dropped).
+//! One namespace: its sessions, rooms, replayable events and idempotency keys. Retention has one
+//! low-water mark per namespace: every event at or before it has left retention.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -15,67 +15,69 @@ use super::settings::{Retention, Settings};
 use super::subscribers::{Spared, Subscribers};
 use roomcast_core::ids::{Position, SocketId};
 
-/// What the state keeps of a replayable event; the payload stays in the log.
+/// The metadata of a replayable event. The payload stays in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct EventMeta {
-    /// Where it stands in the log.
+    /// The event's position in the log.
     pub(super) position: Position,
     /// Log time, in microseconds.
     pub(super) at_us: u64,
-    /// What retention charges for it: payload with attachments, names, overhead.
+    /// The bytes that retention charges: payload, attachments, names and overhead.
     pub(super) bytes: u32,
-    /// Target rooms, each once; empty for the whole namespace.
+    /// The target rooms, without duplicates. Empty for the whole namespace.
     pub(super) rooms: Arc<[Arc<str>]>,
 }
 
-/// One namespace.
+/// The state of one namespace.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Namespace {
-    /// With its leading slash.
+    /// The name, with its leading slash.
     pub(super) name: Arc<str>,
-    /// All its sessions, away ones too.
+    /// All sessions, including away ones.
     pub(super) sessions: Members,
-    /// Their cursors, but those of durable subscribers.
+    /// The cursors of all sessions except durable subscribers.
     pub(super) cursors: Cursors,
     /// Durable subscribers among the sessions.
     pub(super) subscribers: Subscribers,
     /// Rooms that have a member or a replayable event.
     pub(super) rooms: OrdMap<Arc<str>, Room>,
-    /// Events for the whole namespace: a room that every session is in from its connect.
+    /// Events for the whole namespace, tracked like a room that every session joins on connect.
     pub(super) everyone: Track,
     /// Events within retention, oldest first.
     pub(super) events: Vector<EventMeta>,
-    /// Sum of what they are charged.
+    /// The bytes charged for `events`.
     pub(super) bytes: u64,
-    /// Events that have left retention, and of which nobody has decided yet whether they are spared
-    /// or go: empty between operations, see [`super::subscribers`].
+    /// Events that have just left retention and are yet to be pinned or dropped. Empty between
+    /// operations; see [`super::subscribers`].
     pub(super) leaving: Vector<EventMeta>,
-    /// Events that have left retention and are spared.
+    /// Events that have left retention and are pinned for durable subscribers.
     pub(super) spared: OrdMap<Position, Spared>,
-    /// Sum of what those are charged.
+    /// The bytes charged for the pinned events.
     pub(super) spared_bytes: u64,
-    /// The last event that has left retention.
+    /// The low-water mark: the last event that has left retention.
     pub(super) floor: Position,
     /// Last dropped positions of deleted rooms.
     pub(super) forgotten: Forgotten,
     /// Idempotency keys.
     pub(super) keys: Keys,
-    /// Its floor when it became empty, while it is: see `GroupState::dormant`.
+    /// The low-water mark while the namespace is empty; see `GroupState::dormant`.
     pub(super) dormant_at: Option<Position>,
-    /// How long its events are kept, as the settings say.
+    /// The retention settings that apply to this namespace.
     pub(super) retention: Retention,
     /// The armed retention timer, in microseconds of log time.
     pub(super) retention_due_us: Option<u64>,
-    /// No look for early drops before this log time, in microseconds: the last one was in vain.
+    /// The earliest log time of the next early-drop check, in microseconds. It is set when a check
+    /// stops at an unacknowledged event.
     pub(super) look_after_us: u64,
-    /// The armed look, in microseconds of log time.
+    /// The armed early-drop check, in microseconds of log time.
     pub(super) look_due_us: Option<u64>,
     /// The armed timer of the oldest key, in microseconds of log time.
     pub(super) keys_due_us: Option<u64>,
 }
 
 impl Namespace {
-    /// Empty; events up to `floor` may have existed in an earlier life of this namespace.
+    /// Creates an empty namespace. A deleted namespace of the same name may have had events up to
+    /// `floor`.
     pub(super) fn new(name: Arc<str>, floor: Position, settings: &Settings) -> Self {
         Self {
             retention: settings.retention_of(&name),
@@ -101,24 +103,25 @@ impl Namespace {
         }
     }
 
-    /// True when only what histories need would be lost with it: how far its rooms were dropped.
+    /// Whether the namespace holds nothing except the last dropped positions that history pages
+    /// need.
     pub(super) fn is_empty(&self) -> bool {
         self.sessions.is_empty() && self.events.is_empty() && self.keys.len() == 0
     }
 
-    /// The first replayable event.
+    /// Returns the oldest replayable event.
     pub(super) fn oldest(&self) -> Option<Position> {
         let spared = self.spared.get_min().map(|(position, _)| *position);
         spared.or_else(|| self.events.front().map(|event| event.position))
     }
 
-    /// The last replayable event.
+    /// Returns the newest replayable event.
     pub(super) fn newest(&self) -> Option<Position> {
         let kept = self.events.back().map(|event| event.position);
         kept.or_else(|| self.spared.get_max().map(|(position, _)| *position))
     }
 
-    /// The first replayable event later than `after`.
+    /// Returns the first replayable event after `after`.
     pub(super) fn first_after(&self, after: Position) -> Option<&EventMeta> {
         let later = (Bound::Excluded(after), Bound::Unbounded);
         if let Some((_, spared)) = self.spared.range(later).next() {
@@ -133,7 +136,7 @@ impl Namespace {
         })
     }
 
-    /// The last dropped event of a room, exact or later.
+    /// Returns an upper bound on the last dropped position of a room.
     pub(super) fn last_dropped(&self, room: &str) -> Position {
         match self.rooms.get(room) {
             Some(room) => room.track.last_dropped,
@@ -141,7 +144,7 @@ impl Namespace {
         }
     }
 
-    /// The shared copy of a room's name, made if need be.
+    /// Returns the shared copy of a room's name, or a new copy if the room does not exist.
     pub(super) fn intern(&self, room: &str) -> Arc<str> {
         match self.rooms.get_key_value(room) {
             Some((name, _)) => Arc::clone(name),
@@ -149,7 +152,7 @@ impl Namespace {
         }
     }
 
-    /// The room, made if need be.
+    /// Returns a room, creating it if necessary.
     pub(super) fn room_mut(&mut self, name: &Arc<str>) -> &mut Room {
         let forgotten = &mut self.forgotten;
         self.rooms.entry(Arc::clone(name)).or_insert_with(|| Room {
@@ -158,7 +161,7 @@ impl Namespace {
         })
     }
 
-    /// Takes a member out; returns the room's last event ever.
+    /// Removes a member, and returns the position of the room's last event, dropped or not.
     pub(super) fn remove_member(&mut self, name: &Arc<str>, socket: &SocketId) -> Position {
         let Some(room) = self.rooms.get_mut(name) else {
             return Position::ZERO;
@@ -171,13 +174,13 @@ impl Namespace {
         last_event
     }
 
-    /// Adds a replayable event and drops what is now beyond the limits.
+    /// Adds a replayable event, and drops the events that now exceed the limits.
     pub(super) fn record(&mut self, event: EventMeta, settings: &Settings) {
         if event.rooms.is_empty() {
             self.everyone.push(event.position);
         }
         for name in event.rooms.iter() {
-            // One search for a room that is there.
+            // An existing room needs only one lookup.
             match self.rooms.get_mut(name) {
                 Some(room) => room.track.push(event.position),
                 None => self.room_mut(name).track.push(event.position),
@@ -188,7 +191,7 @@ impl Namespace {
         self.enforce_size(settings);
     }
 
-    /// Drops the oldest events while there are too many, by count or bytes.
+    /// Drops the oldest events until the count and byte limits are met.
     pub(super) fn enforce_size(&mut self, settings: &Settings) {
         while self.bytes > settings.retention_bytes
             || self.events.len() as u64 > settings.retention_count
@@ -208,7 +211,7 @@ impl Namespace {
         }
     }
 
-    /// The oldest event leaves retention; a durable subscriber may still have it spared.
+    /// Moves the oldest event out of retention. It may still be pinned for a durable subscriber.
     pub(super) fn drop_oldest(&mut self) {
         let Some(event) = self.events.pop_front() else {
             return;
@@ -222,7 +225,7 @@ impl Namespace {
         }
     }
 
-    /// An event is not replayable any more.
+    /// Removes an event that is no longer replayable from its rooms.
     pub(super) fn forget_event(&mut self, event: &EventMeta) {
         if event.rooms.is_empty() {
             self.everyone.drop_event(event.position);
@@ -235,8 +238,9 @@ impl Namespace {
         }
     }
 
-    /// Deletes a room without members and events. No verdict needs it: an open interval has a
-    /// member; a closed one asks the room only while its last event inside is replayable.
+    /// Deletes a room that has no members and no events. No resume needs such a room: an open
+    /// interval implies a member, and a closed interval consults the room only while its last event
+    /// is replayable.
     fn tidy_room(&mut self, name: &Arc<str>) {
         if self.rooms.get(name).is_some_and(Room::is_empty)
             && let Some((name, room)) = self.rooms.remove_with_key(name)

@@ -5,17 +5,18 @@ use roomcast_proto::command;
 use super::group::{GroupState, LEVEL_OF_GATEWAYS};
 use roomcast_core::ids::NodeId;
 
-/// The highest id that was given; all lower ones count as given, too.
+/// The highest assigned node id. All lower ids count as assigned too, so that a new node is never
+/// mistaken for a former one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct GivenNode {
-    /// The id; 0: none was given since the cluster was founded.
+    /// The id; 0 if none was assigned since the cluster was bootstrapped.
     pub node: NodeId,
-    /// Random, of whoever wanted it: two leaders may have thought of the same id.
+    /// A random number that identifies the request, because two leaders may propose the same id.
     pub token: u64,
 }
 
 impl GroupState {
-    /// Gives an id, unless a higher one was given.
+    /// Assigns a node id, unless the same or a higher id was already assigned.
     pub(super) fn give_node(&mut self, give: command::GiveNode) {
         if self.feature_level >= LEVEL_OF_GATEWAYS && give.node_id > self.given.node {
             self.given = GivenNode {
@@ -25,7 +26,7 @@ impl GroupState {
         }
     }
 
-    /// The last node id that was given.
+    /// Returns the last assigned node id.
     #[must_use]
     pub fn given_node(&self) -> GivenNode {
         self.given

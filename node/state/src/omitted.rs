@@ -11,15 +11,17 @@ use super::publish::payload_bytes;
 use roomcast_core::ids::NodeId;
 
 impl GroupState {
-    /// The entry for a node that has no log, as far as this state knows its sockets; `None`: as it
-    /// is. The state may be later than the entry. What it then leaves out too much, that node reads
-    /// elsewhere. Operations of fewer bytes than `bytes_min` are not looked into.
+    /// Rewrites an entry for a gateway, omitting the payloads of events for which the gateway has
+    /// no socket. Returns `None` if the entry is to be sent unchanged.
+    ///
+    /// This state may be newer than the entry. If that omits a payload that the gateway needs, the
+    /// gateway reads it from another node. Operations smaller than `bytes_min` are not inspected.
     #[must_use]
     pub fn for_gateway(&self, node: NodeId, entry: &Bytes, bytes_min: usize) -> Option<Bytes> {
         let of_node = self.producers.values().filter(|p| p.node == node);
         let gateways: Vec<_> = of_node.filter_map(|p| p.gateway.as_ref()).collect();
         omit(entry, bytes_min, |publish| {
-            // No log brings a question back.
+            // A broadcast with acknowledgements cannot be read from a log later.
             let is_needed = publish.request.is_some()
                 || gateways
                     .iter()

@@ -15,7 +15,7 @@ use super::producer::{AppliedBatch, Gateway, Turn};
 use super::session::{OpenInterval, Session};
 use roomcast_core::ids::{Incarnation, Position, SocketId};
 
-/// Bytes of the reason for a disconnect that are kept of it. Part of the format.
+/// The most bytes of a disconnect reason that are stored. Part of the format.
 const REASON_BYTES_MAX: usize = 256;
 
 impl GroupState {
@@ -100,7 +100,8 @@ impl GroupState {
         operation: command::Op,
         effects: &mut Vec<Effect>,
     ) -> OpResult {
-        let result = match operation.kind.expect("checked when the batch was decoded") {
+        let result = match operation.kind.expect(
+            "the operation's type was checked when the batch was decoded") {
             Kind::Connect(connect) => self.connect(moment, connect, effects),
             Kind::Resume(resume) => self.resume(moment, &resume, effects),
             Kind::Join(join) => self.join(moment, join, effects),
@@ -121,7 +122,8 @@ impl GroupState {
         result.unwrap_or_else(OpResult::Refused)
     }
 
-    /// The session that an operation is for, if the operation's generation and producer own it now.
+    /// Returns the session that an operation refers to, if the operation's producer and generation
+    /// currently own it.
     pub(super) fn owned(
         &self,
         moment: Moment,
@@ -150,7 +152,7 @@ impl GroupState {
         self.check_names(&join.rooms)?;
         let new = distinct(&join.rooms, |room| !session.is_in(room));
         if !new.is_empty() {
-            // The room named by its id does not count.
+            // The private room does not count.
             self.check_room_count(session.open.len() - 1 + new.len())?;
         }
         let id = session.id;
@@ -162,7 +164,7 @@ impl GroupState {
         Ok(OpResult::Done)
     }
 
-    /// Puts a session into rooms that it is not in; none is nothing.
+    /// Adds a session to rooms that it is not in yet. Does nothing if `new` is empty.
     pub(super) fn enter(
         &mut self,
         position: Position,
@@ -206,7 +208,8 @@ impl GroupState {
         });
     }
 
-    /// The server has put a session into rooms: no resume takes them away, whoever was first.
+    /// Marks memberships as made by the server, so that no resume removes them, even if the client
+    /// joined first.
     pub(super) fn keep_in(&mut self, socket: &SocketId, rooms: &[String]) {
         if self.feature_level >= LEVEL_OF_RIGHTS {
             let session = self.session_mut(socket);
@@ -235,7 +238,7 @@ impl GroupState {
         Ok(OpResult::Done)
     }
 
-    /// Takes a session out of rooms that it is in; none is nothing.
+    /// Removes a session from rooms that it is in. Does nothing if `left` is empty.
     pub(super) fn exit(
         &mut self,
         position: Position,
@@ -320,12 +323,13 @@ impl GroupState {
         Ok(OpResult::Done)
     }
 
-    /// A session that the caller has just seen.
+    /// Returns a session that is known to exist.
     pub(super) fn session_mut(&mut self, id: &SocketId) -> &mut Session {
-        Arc::make_mut(self.sessions.get_mut(id).expect("the caller has seen it"))
+        Arc::make_mut(self.sessions.get_mut(id).expect(
+            "the caller has checked that the session exists"))
     }
 
-    /// Enters a connected session with its owner.
+    /// Registers a connected session with its owner.
     pub(super) fn own(&mut self, id: &SocketId) {
         if let Some(session) = self.sessions.get(id)
             && let Some(producer) = self.producers.get_mut(&session.owner)
@@ -334,7 +338,7 @@ impl GroupState {
         }
     }
 
-    /// Takes it from one that does not own it any more.
+    /// Unregisters a session from its former owner.
     pub(super) fn disown(&mut self, owner: Incarnation, id: &SocketId) {
         if let Some(session) = self.sessions.get(id)
             && let Some(producer) = self.producers.get_mut(&owner)
@@ -343,13 +347,13 @@ impl GroupState {
         }
     }
 
-    /// The gateway that owns a session, if one does.
+    /// Returns the gateway that owns a session, if any.
     pub(super) fn gateway_of(&mut self, session: &Session) -> Option<&mut Gateway> {
         let owner = Some(session.owner).filter(|_| session.is_connected())?;
         self.producers.get_mut(&owner)?.gateway.as_mut()
     }
 
-    /// Refuses a room name that is too long.
+    /// Rejects room names that are too long.
     pub(super) fn check_names(&self, rooms: &[String]) -> Result<(), Refusal> {
         let bytes_max = self.settings.room_name_bytes_max as usize;
         let fits = rooms.iter().all(|room| room.len() <= bytes_max);
@@ -362,18 +366,18 @@ impl GroupState {
     }
 }
 
-/// As much of a text as is kept.
+/// Truncates a string to at most `bytes_max` bytes, at a character boundary.
 pub(super) fn cut(text: &str, bytes_max: usize) -> &str {
     let fits = |end: &usize| text.is_char_boundary(*end);
     let end = (0..=text.len().min(bytes_max)).rev().find(fits);
     &text[..end.unwrap_or(0)]
 }
 
-/// The names that pass, each once, in their first order.
+/// Returns the names that pass a filter, without duplicates, in order of first appearance.
 pub(super) fn distinct<'a>(rooms: &'a [String], passes: impl Fn(&str) -> bool) -> Vec<&'a str> {
     let mut seen: BTreeSet<&'a str> = BTreeSet::new();
     let mut names: Vec<&'a str> = Vec::with_capacity(rooms.len());
-    // A look at a few names costs less than a set of them.
+    // For a few names, a linear search is cheaper than a set.
     let are_few = rooms.len() <= 8;
     for room in rooms.iter().map(String::as_str) {
         let mut is_new = || match are_few {
@@ -387,7 +391,7 @@ pub(super) fn distinct<'a>(rooms: &'a [String], passes: impl Fn(&str) -> bool) -
     names
 }
 
-/// An id of 16 bytes.
+/// Converts an id, which must have 16 bytes.
 pub(super) fn bytes16(bytes: &Bytes) -> Result<[u8; 16], Refusal> {
     <[u8; 16]>::try_from(bytes.as_ref()).map_err(|_| Refusal::Invalid)
 }

@@ -1,4 +1,4 @@
-//! How long events are kept in some namespaces: a part of the settings.
+//! Per-namespace overrides of the retention settings.
 
 use std::sync::Arc;
 
@@ -7,27 +7,27 @@ use roomcast_proto::command;
 use super::settings::RETENTION_MS;
 use roomcast_core::limits;
 
-/// Overrides of retention by namespace, by ascending pattern; none by default.
+/// Retention overrides, sorted by pattern. There are none by default.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetentionOverrides(Option<Arc<[RetentionOverride]>>);
 
-/// How long events are kept in the namespaces of a pattern.
+/// The retention of the namespaces that match a pattern.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetentionOverride {
-    /// A name, or the beginning of names with `*` behind it.
+    /// A namespace name, or a prefix followed by `*`.
     pub namespaces: Arc<str>,
-    /// In milliseconds of log time.
+    /// The retention, in milliseconds of log time.
     pub retention_ms: u64,
-    /// The same when every session has acknowledged them; 0: as in all namespaces.
+    /// The retention of events that every session has acknowledged; 0 uses the group's setting.
     pub retention_min_ms: u64,
 }
 
 impl RetentionOverrides {
-    /// Not any.
+    /// No overrides.
     pub const NONE: Self = Self(None);
 
-    /// Those of a command; `None` when one of them is absurd, when two are for the same namespaces,
-    /// or when there are too many.
+    /// Converts the overrides of a command. Returns `None` if one is invalid, if two have the same
+    /// pattern, or if there are too many.
     pub(super) fn of_command(proposed: &command::RetentionOverrides) -> Option<Self> {
         let overrides = proposed.overrides.iter().map(|proposed| RetentionOverride {
             namespaces: proposed.namespaces.as_str().into(),
@@ -37,7 +37,7 @@ impl RetentionOverrides {
         Self::of(overrides.collect())
     }
 
-    /// The same, of overrides in any order.
+    /// Sorts and validates overrides, as [`Self::of_command`] does.
     pub(super) fn of(mut overrides: Vec<RetentionOverride>) -> Option<Self> {
         overrides.sort_by(|one, other| one.namespaces.cmp(&other.namespaces));
         let twice = |pair: &[RetentionOverride]| pair[0].namespaces == pair[1].namespaces;
@@ -53,7 +53,7 @@ impl RetentionOverrides {
         })
     }
 
-    /// As a command carries them.
+    /// Converts the overrides for a command.
     pub(super) fn to_command(&self) -> command::RetentionOverrides {
         let overrides = self.iter().map(|one| command::RetentionOverride {
             namespaces: one.namespaces.to_string(),
@@ -65,12 +65,12 @@ impl RetentionOverrides {
         }
     }
 
-    /// All of them, by ascending pattern.
+    /// Iterates over the overrides, sorted by pattern.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &RetentionOverride> {
         self.0.as_deref().unwrap_or_default().iter()
     }
 
-    /// The override that means a namespace, if there is one.
+    /// Returns the most specific override that matches a namespace.
     pub(super) fn of_namespace(&self, namespace: &str) -> Option<&RetentionOverride> {
         let meant = self
             .iter()
@@ -90,7 +90,7 @@ impl RetentionOverride {
             && (self.retention_min_ms == 0 || RETENTION_MS.contains(&self.retention_min_ms))
     }
 
-    /// How closely it means a namespace; `None`: not at all.
+    /// Returns how specifically the pattern matches a namespace, or `None` if it does not match.
     fn rank(&self, namespace: &str) -> Option<usize> {
         match self.namespaces.strip_suffix('*') {
             Some(beginning) => namespace.starts_with(beginning).then_some(beginning.len()),

@@ -9,20 +9,20 @@ use super::room::Track;
 use super::session::Session;
 use roomcast_core::ids::{Position, SocketId};
 
-/// A page of what a session is owed.
+/// A page of the events that are pending for a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Owed {
-    /// Replayable events in its rooms at their positions, ascending, each once. Excepts are for the
-    /// reader to judge, see [`GroupState::is_excepted`].
+    /// The replayable events of the session's rooms, in ascending order, without duplicates. The
+    /// reader must apply exclusions itself; see [`GroupState::is_excepted`].
     pub positions: Vec<Position>,
-    /// Everything owed up to here is in `positions` (or was before): where the next page starts.
+    /// Where the next page starts. This page and earlier ones cover every pending event up to here.
     pub through: Position,
-    /// An event owed after `after` has been dropped: replaying would leave a hole. The transport is
-    /// to be closed, and the resume that follows says `dropped`.
+    /// A pending event after `after` was dropped, so a replay would have a gap. The transport must
+    /// be closed; the following resume fails with `dropped`.
     pub lost: bool,
 }
 
-/// Part of a track that lies within one membership.
+/// The part of a track that lies within one membership interval.
 #[derive(Debug)]
 struct Run<'a> {
     track: &'a Track,
@@ -38,9 +38,8 @@ impl Run<'_> {
 }
 
 impl GroupState {
-    /// At most `limit` positions after `after` that the session is owed. `None` when the generation
-    /// is not the session's present one or the session is away: then this reader delivers nothing
-    /// more.
+    /// Returns at most `limit` pending events of a session after `after`. Returns `None` if the
+    /// session is away or has another generation; the reader must then stop delivering.
     #[must_use]
     pub fn owed(
         &self,
@@ -62,7 +61,7 @@ impl GroupState {
         Some(owed)
     }
 
-    /// True when the session was in one of these rooms at the position of a replayable event.
+    /// Whether the session was in one of these rooms at the position of a replayable event.
     #[must_use]
     pub fn is_excepted(
         &self,
@@ -114,7 +113,7 @@ pub(super) fn merge(
         .collect();
     let mut positions: Vec<Position> = Vec::new();
     while let Some(Reverse((position, i))) = heap.pop() {
-        // An event for several rooms stands in the track of each.
+        // An event for several rooms is in the track of each room.
         if positions.last() != Some(&position) {
             if positions.len() == limit {
                 break;

@@ -9,7 +9,7 @@ use super::session::Session;
 use roomcast_core::ids::SocketId;
 
 impl GroupState {
-    /// A page of [`GroupState::targets`]: `limit` of them at most after the id `after`.
+    /// Returns a page of [`GroupState::targets`]: at most `limit` sessions after the id `after`.
     #[must_use]
     pub fn targets_page(
         &self,
@@ -21,7 +21,8 @@ impl GroupState {
         self.search_targets(namespace, (rooms, except), "", after, limit)
     }
 
-    /// The same, of those whose id or identity has `search` in it, in small or capital letters.
+    /// Like [`GroupState::targets_page`], but only sessions whose id or identity contains `search`,
+    /// ignoring case.
     #[must_use]
     pub fn search_targets(
         &self,
@@ -39,7 +40,7 @@ impl GroupState {
         };
         let everybody = rooms.is_empty().then_some(None);
         let named = rooms.iter().map(|room| Some(room.as_ref()));
-        // The page is among the first of each room.
+        // The page is a subset of the first `limit` matches of each room.
         let mut found: BTreeMap<SocketId, &Session> = BTreeMap::new();
         for room in everybody.into_iter().chain(named) {
             let ids = self.member_ids(namespace, room).into_iter();
@@ -50,8 +51,8 @@ impl GroupState {
         found.into_values().take(limit).collect()
     }
 
-    /// Rooms of a namespace that have members, with their counts, in the order of their names; the
-    /// sockets' own are left out. At most `limit` after the name `after`.
+    /// Returns at most `limit` non-empty rooms after the name `after`, with their member counts,
+    /// sorted by name. The sockets' private rooms are excluded.
     #[must_use]
     pub fn rooms(
         &self,
@@ -62,7 +63,7 @@ impl GroupState {
         self.search_rooms(namespace, "", after, limit)
     }
 
-    /// The same, of those whose name has `search` in it, in small or capital letters.
+    /// Like [`GroupState::rooms`], but only rooms whose name contains `search`, ignoring case.
     #[must_use]
     pub fn search_rooms(
         &self,
@@ -92,7 +93,7 @@ fn is_found(session: &Session, search: &str) -> bool {
     search.is_empty() || by_identity() || is_in(&session.id.to_string(), search)
 }
 
-/// Whether a name has it in it; `search` is in small letters.
+/// Whether `name` contains `search`, ignoring case. `search` must be lowercase.
 fn is_in(name: &str, search: &str) -> bool {
     search.is_empty() || name.to_lowercase().contains(search)
 }

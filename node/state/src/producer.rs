@@ -1,5 +1,7 @@
-//! Producers: every gateway incarnation numbers its batches, and apply takes each exactly once, in
-//! sequence. So pipelining, retries and leader changes neither reorder nor double.
+//! Producers: the incarnations that may write to the log.
+//!
+//! Each producer numbers its batches, and each batch is applied exactly once, in sequence.
+//! Pipelining, retries and leader changes therefore neither reorder nor duplicate operations.
 
 use std::sync::Arc;
 
@@ -9,54 +11,53 @@ use super::effect::OpResult;
 use super::session::Session;
 use roomcast_core::ids::{Incarnation, NodeId, Position, SocketId};
 
-/// Batches whose results are kept for a repeat; a gateway keeps fewer in flight.
+/// The number of batches whose results are kept for retries. A node has fewer in flight.
 const RECENT_MAX: usize = 8;
 
 /// One registered incarnation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Producer {
-    /// The node it lives on.
+    /// The node that it runs on.
     pub(super) node: NodeId,
-    /// Its name.
     pub(super) incarnation: Incarnation,
-    /// What is known of its node if that is a gateway.
+    /// Set if the node is a gateway.
     pub(super) gateway: Option<Gateway>,
-    /// Sequence of its last applied batch; 0 before the first.
+    /// The sequence number of its last applied batch; 0 before the first.
     pub(super) sequence: u64,
-    /// Its last batches, oldest first.
+    /// Its most recent batches, oldest first.
     pub(super) recent: Vector<Arc<AppliedBatch>>,
     /// Connected sessions that it owns.
     pub(super) sessions: OrdSet<SocketId>,
-    /// The sessions that follow it have everything up to here; see [`super::cursors`].
+    /// The sessions that follow it have received everything up to here; see [`super::cursors`].
     pub(super) cursor: Position,
-    /// The connected sessions that do not follow it yet, by where they are held.
+    /// The connected sessions that do not follow it yet, by the position at which they are held.
     pub(super) held: OrdSet<(Position, SocketId)>,
 }
 
-/// A node that has no log.
+/// A node that stores no log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Gateway {
-    /// Where the others reach it.
+    /// The address at which other nodes reach it.
     pub(super) address: Arc<str>,
-    /// How many of the sessions that it owns are in each room, by namespace: only their events does
-    /// it need whole. Follows from the sessions.
+    /// The number of its sessions in each room, by namespace. The gateway needs payloads only for
+    /// these rooms. Derived from the sessions.
     rooms: OrdMap<Arc<str>, OrdMap<Arc<str>, u32>>,
 }
 
 impl Gateway {
-    /// Without sessions.
+    /// Creates a gateway without sessions.
     pub(super) fn at(address: Arc<str>) -> Self {
         let rooms = OrdMap::new();
         Self { address, rooms }
     }
 
-    /// A session that it owns is in a room more.
+    /// Counts one more of its sessions in a room.
     pub(super) fn enter(&mut self, namespace: &Arc<str>, room: &Arc<str>) {
         let rooms = self.rooms.entry(Arc::clone(namespace)).or_default();
         *rooms.entry(Arc::clone(room)).or_default() += 1;
     }
 
-    /// One is in a room no more, or not owned any more.
+    /// Counts one session fewer in a room, after a leave or a change of owner.
     pub(super) fn leave(&mut self, namespace: &str, room: &str) {
         let Some(rooms) = self.rooms.get_mut(namespace) else {
             return;
@@ -72,7 +73,7 @@ impl Gateway {
         }
     }
 
-    /// Whether a session that it owns is in one of the rooms, or, without any, in the namespace.
+    /// Whether one of its sessions is in any of the rooms, or in the namespace if `rooms` is empty.
     pub(super) fn is_in(&self, namespace: &str, rooms: &[String]) -> bool {
         let known = self.rooms.get(namespace);
         let is_known = |room: &String| known.is_some_and(|known| known.contains_key(room.as_str()));
@@ -80,20 +81,20 @@ impl Gateway {
     }
 }
 
-/// What became of a batch.
+/// The results of an applied batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct AppliedBatch {
     pub(super) sequence: u64,
-    /// Entry that it was applied in.
+    /// The index of the entry that applied it.
     pub(super) index: u64,
-    /// How many operations it had.
+    /// The number of operations.
     pub(super) op_count: u32,
-    /// Results other than `Done`, by operation: a batch of thousands keeps few.
+    /// Only the results other than `Done`, by operation number, so that a large batch stays small.
     pub(super) notable: Vec<(u32, OpResult)>,
 }
 
 impl AppliedBatch {
-    /// All results, in the order of the operations.
+    /// Iterates over all results, in operation order.
     pub(super) fn results(&self) -> impl Iterator<Item = (u32, OpResult)> {
         let mut notable = self.notable.iter().peekable();
         (0..self.op_count).map(move |op| {
@@ -106,24 +107,23 @@ impl AppliedBatch {
     }
 }
 
-/// What to do with a batch.
+/// How a batch's sequence number relates to the batches already applied.
 #[derive(Debug)]
 pub(super) enum Turn {
-    /// The batch is the next one, to be applied.
+    /// The batch is the next one and must be applied.
     Next,
     /// The batch was applied before, with these results.
     Repeat(Arc<AppliedBatch>),
-    /// The batch was applied so long ago that nobody waits for its results.
+    /// The batch was applied so long ago that its producer no longer waits for the results.
     Old,
     /// A batch before this one is missing.
     Gap {
-        /// The sequence that would be next.
+        /// The next expected sequence number.
         expected: u64,
     },
 }
 
 impl Producer {
-    /// A new incarnation.
     pub(super) fn new(node: NodeId, incarnation: Incarnation) -> Self {
         Self {
             node,
@@ -137,7 +137,7 @@ impl Producer {
         }
     }
 
-    /// A connected session is its own from now on.
+    /// Takes ownership of a connected session.
     pub(super) fn own(&mut self, session: &Session) {
         let is_new = self.sessions.insert(session.id).is_none();
         if let Some(gateway) = self.gateway.as_mut().filter(|_| is_new) {
@@ -146,7 +146,7 @@ impl Producer {
         }
     }
 
-    /// A session is not its own any more, if it was.
+    /// Gives up ownership of a session, if it has it.
     pub(super) fn disown(&mut self, session: &Session) {
         let was_own = self.sessions.remove(&session.id).is_some();
         if let Some(gateway) = self.gateway.as_mut().filter(|_| was_own) {
@@ -155,7 +155,7 @@ impl Producer {
         }
     }
 
-    /// Decides by the sequence alone.
+    /// Classifies a batch by its sequence number.
     pub(super) fn turn(&self, sequence: u64) -> Turn {
         let expected = self.sequence + 1;
         if sequence == expected {
@@ -170,7 +170,7 @@ impl Producer {
         }
     }
 
-    /// Remembers the batch that was the next one.
+    /// Records the batch that was just applied.
     pub(super) fn applied(&mut self, batch: AppliedBatch) {
         self.sequence = batch.sequence;
         self.recent.push_back(Arc::new(batch));

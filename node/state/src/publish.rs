@@ -12,20 +12,20 @@ use super::namespace::{EventMeta, Namespace};
 use super::operations::distinct;
 use roomcast_core::ids::Position;
 
-/// Rooms and excepts that one publish may name. Every replica keeps a track for each room of each
-/// event, so names cost more than the bytes of the event. Part of the format.
+/// The most target and excluded rooms that one publish may name. Every replica tracks each event in
+/// each of its rooms, so names cost more than payload bytes. Part of the format.
 pub(super) const TARGETS_MAX: usize = 1_000;
-/// What retention charges for an event beside its payload and names: its place in the state and the
-/// frame of its operation in the log. Part of the format.
+/// The bytes that retention charges per event in addition to payload and names: its metadata in the
+/// state and its framing in the log. Part of the format.
 const EVENT_BYTES: u64 = 64;
-/// What it charges for each room and except beside the name's own bytes, which stand in the log: a
-/// place in the event's list and one in the room's track. Part of the format.
+/// The bytes that retention charges per target or excluded room in addition to the name: one slot
+/// in the event's list and one in the room's track. Part of the format.
 const NAME_BYTES: u64 = 32;
-/// What the operation of an event has in the log beside its payload and names.
+/// The size of a publish in the log, excluding payload and names.
 const LOGGED_BYTES: u64 = 24;
-/// What a name has before its bytes there.
+/// The size of the tag and length that precede a name in the log.
 const TAG_BYTES: u64 = 3;
-/// Longest idempotency key in bytes: every replica keeps many. Part of the format.
+/// The longest idempotency key, in bytes. Every replica stores many keys. Part of the format.
 const KEY_BYTES_MAX: usize = 256;
 
 impl GroupState {
@@ -116,7 +116,8 @@ impl GroupState {
         Ok(())
     }
 
-    /// Who publishes: an owned socket of this namespace, or the server itself.
+    /// Checks that the publisher is the server or an owned socket of the namespace, and returns the
+    /// scope of its idempotency keys.
     fn check_publisher(
         &self,
         moment: Moment,
@@ -140,8 +141,9 @@ impl GroupState {
 }
 
 impl EventMeta {
-    /// About as many bytes as its operation has in the log. Never less than half of what an entry
-    /// of it alone has there, or archives that hold nothing else would be written anew for ever.
+    /// Estimates the size of the publish in the log. The estimate must be at least half the size of
+    /// an entry that holds only this publish; otherwise archives of such entries would be rewritten
+    /// forever.
     pub(super) fn logged_bytes(&self, namespace: &str) -> u64 {
         let charged = EVENT_BYTES + NAME_BYTES * self.rooms.len() as u64;
         let bytes = u64::from(self.bytes).saturating_sub(charged);
@@ -150,7 +152,7 @@ impl EventMeta {
     }
 }
 
-/// Bytes of the event itself, which `event_bytes_max` limits.
+/// Returns the size of the payload, which `event_bytes_max` limits.
 pub(super) fn payload_bytes(publish: &command::Publish) -> u64 {
     if let Some(omitted) = &publish.omitted {
         return u64::from(omitted.bytes);
@@ -159,13 +161,14 @@ pub(super) fn payload_bytes(publish: &command::Publish) -> u64 {
     (publish.event.len() + attachments.sum::<usize>()) as u64
 }
 
-/// What an event with these names takes beside its payload.
+/// Returns the bytes charged for an event with these names, excluding its payload.
 fn charge<'a>(names: impl Iterator<Item = &'a Arc<str>>) -> u64 {
     let names = names.map(|name| NAME_BYTES + name.len() as u64);
     EVENT_BYTES + names.sum::<u64>()
 }
 
-/// Remembers a new key. `Some`: it was known for the same body, which stands there.
+/// Records a new idempotency key. If the key is already known with the same body, returns the
+/// position of the original publish.
 fn remember_key(
     namespace: &mut Namespace,
     name: KeyName,

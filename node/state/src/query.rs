@@ -17,26 +17,26 @@ use roomcast_core::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
 /// Which members to list.
 #[derive(Debug, Clone, Copy)]
 pub struct MembersQuery<'a> {
-    /// Namespace, with its leading slash.
+    /// The namespace, with its leading slash.
     pub namespace: &'a str,
     /// The room, or `None` for the whole namespace.
     pub room: Option<&'a str>,
     /// Only ids after this one.
     pub after: Option<SocketId>,
-    /// At most so many; 0 for the count alone.
+    /// The most members to return; 0 returns only the count.
     pub limit: usize,
-    /// Away ones too.
+    /// Whether to include away sessions.
     pub include_away: bool,
 }
 
-/// A page of members, by id.
+/// A page of members, sorted by id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MembersPage {
-    /// All that the query means, on whatever page.
+    /// The number of matching members on all pages.
     pub count: usize,
-    /// This page.
+    /// The members on this page.
     pub members: Vec<Member>,
-    /// What to ask the next page `after`, when there is one.
+    /// The value of `after` for the next page, if there is one.
     pub next: Option<SocketId>,
 }
 
@@ -45,26 +45,26 @@ pub struct MembersPage {
 pub struct Member {
     /// The socket's id.
     pub id: SocketId,
-    /// Connected, or away while its resume window runs.
+    /// True if connected; false if away and still able to resume.
     pub connected: bool,
-    /// Leader's wall clock when that began, Unix milliseconds.
+    /// When the session last connected or went away, in Unix milliseconds of the leader's clock.
     pub since_ms: u64,
-    /// Who it is.
+    /// The authenticated identity, if any.
     pub identity: Option<Arc<str>>,
-    /// JSON, or empty.
+    /// The session's data: JSON, or empty.
     pub data: Bytes,
 }
 
-/// A replayable event as the log holds it.
+/// The location and size of a replayable event in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Payload {
-    /// Where it stands.
+    /// The event's position.
     pub position: Position,
-    /// About as many bytes as its operation has in the log.
+    /// The approximate size of its operation in the log.
     pub bytes: u64,
 }
 
-/// How much there is of everything; for metrics.
+/// The size of a group's state, for metrics.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Connected sessions.
@@ -73,65 +73,67 @@ pub struct Counts {
     pub away: usize,
     /// Namespaces.
     pub namespaces: usize,
-    /// Rooms, those named by socket ids included.
+    /// Rooms, including the sockets' private rooms.
     pub rooms: usize,
     /// Replayable events.
     pub events: usize,
-    /// Their bytes, as they are charged.
+    /// The bytes that retention charges for those events.
     pub event_bytes: u64,
     /// Idempotency keys.
     pub keys: usize,
     /// Durable subscribers.
     pub subscribers: usize,
-    /// Replayable events that have left retention and are spared for durable subscribers.
+    /// Replayable events that have left retention and are pinned for durable subscribers.
     pub spared: usize,
 }
 
 impl GroupState {
-    /// Covers everything applied: no event at or before it is missing from this state.
+    /// Returns the end of the last applied entry. The state reflects every event up to this
+    /// position.
     #[must_use]
     pub fn position(&self) -> Position {
         Position::new(self.index, u32::MAX)
     }
 
-    /// The log's epoch, once founded. A restored log has none until its first leader chooses one.
+    /// Returns the log's epoch, once bootstrapped. A restored log has none until its first leader
+    /// chooses one.
     #[must_use]
     pub fn epoch(&self) -> Option<u64> {
         let founding = self.founding.as_ref()?;
         (!self.lineage.awaits_epoch).then_some(founding.epoch)
     }
 
-    /// This group, once founded.
+    /// Returns this group's id, once bootstrapped.
     #[must_use]
     pub fn group(&self) -> Option<GroupId> {
         self.founding.as_ref().map(|founding| founding.group)
     }
 
-    /// The group of a bucket, once founded; see [`super::bucket_of`].
+    /// Returns the group of a bucket, once bootstrapped; see [`crate::bucket_of`].
     #[must_use]
     pub fn group_of_bucket(&self, bucket: u32) -> Option<GroupId> {
         self.founding.as_ref()?.table.get(bucket as usize).copied()
     }
 
-    /// Configuration in force.
+    /// Returns the settings in effect.
     #[must_use]
     pub fn settings(&self) -> &Settings {
         &self.settings
     }
 
-    /// What all members are known to understand.
+    /// Returns the feature level that all members are known to support.
     #[must_use]
     pub fn feature_level(&self) -> u32 {
         self.feature_level
     }
 
-    /// Log time, in microseconds.
+    /// Returns the log time, in microseconds.
     #[must_use]
     pub fn log_time_us(&self) -> u64 {
         self.log_time_us
     }
 
-    /// Log time at which something is due, in microseconds: when nothing is written by then, the
+    /// Returns the log time of the next timer, in microseconds. If nothing is written by then, the
     /// leader writes a tick.
     #[must_use]
     pub fn next_due(&self) -> Option<u64> {
@@ -139,13 +141,13 @@ impl GroupState {
         due.into_iter().flatten().min()
     }
 
-    /// A session, connected or away.
+    /// Returns a session, connected or away.
     #[must_use]
     pub fn session_by_id(&self, id: &SocketId) -> Option<&Session> {
         self.sessions.get(id).map(AsRef::as_ref)
     }
 
-    /// Registered incarnations with their nodes.
+    /// Returns the registered incarnations with their nodes.
     #[must_use]
     pub fn producer_incarnations(&self) -> Vec<(NodeId, Incarnation)> {
         self.producers
@@ -154,7 +156,8 @@ impl GroupState {
             .collect()
     }
 
-    /// Registered gateways, where the other nodes reach them, and how many sessions each has here.
+    /// Iterates over the registered gateways, with their addresses and their number of sessions in
+    /// this group.
     pub fn gateways(&self) -> impl Iterator<Item = (NodeId, &Arc<str>, usize)> {
         self.producers.values().filter_map(|producer| {
             let address = &producer.gateway.as_ref()?.address;
@@ -162,7 +165,7 @@ impl GroupState {
         })
     }
 
-    /// Connected sessions of an incarnation, by id.
+    /// Returns the connected sessions of an incarnation, sorted by id.
     #[must_use]
     pub fn sessions_of(&self, incarnation: Incarnation) -> Vec<SocketId> {
         let producer = self.producers.get(&incarnation);
@@ -171,7 +174,7 @@ impl GroupState {
         })
     }
 
-    /// Sequence of the last applied batch of a registered incarnation.
+    /// Returns the sequence number of the last applied batch of a registered incarnation.
     #[must_use]
     pub fn producer_sequence(&self, incarnation: Incarnation) -> Option<u64> {
         self.producers
@@ -179,7 +182,7 @@ impl GroupState {
             .map(|producer| producer.sequence)
     }
 
-    /// Connected sessions.
+    /// Counts the connected sessions.
     #[must_use]
     pub fn connected_count(&self) -> usize {
         self.producers
@@ -188,13 +191,13 @@ impl GroupState {
             .sum()
     }
 
-    /// Sessions whose resume window runs.
+    /// Counts the sessions that are away.
     #[must_use]
     pub fn away_count(&self) -> usize {
         self.sessions.len() - self.connected_count()
     }
 
-    /// Namespaces that have sessions, away ones too, by name.
+    /// Returns the names of the namespaces that have connected or away sessions, sorted.
     #[must_use]
     pub fn inhabited(&self) -> Vec<Arc<str>> {
         let namespaces = self.namespaces.values();
@@ -204,7 +207,7 @@ impl GroupState {
             .collect()
     }
 
-    /// How much there is of everything.
+    /// Returns the size of the state.
     #[must_use]
     pub fn counts(&self) -> Counts {
         let mut counts = Counts {
@@ -224,8 +227,8 @@ impl GroupState {
         counts
     }
 
-    /// The first entry that holds a replayable payload; the log may purge what is before it. `None`
-    /// when there is no such entry.
+    /// Returns the first entry that holds a replayable payload, if any. The log may purge earlier
+    /// entries.
     #[must_use]
     pub fn first_needed_index(&self) -> Option<u64> {
         let oldest = self
@@ -235,7 +238,7 @@ impl GroupState {
         oldest.map(|position| position.index).min()
     }
 
-    /// What is replayable of the entries of a range, in the order of the log.
+    /// Returns the replayable events in a range of entries, in log order.
     #[must_use]
     pub fn payloads(&self, indexes: RangeInclusive<u64>) -> Vec<Payload> {
         let first = Position::new(*indexes.start(), 0);
@@ -258,7 +261,7 @@ impl GroupState {
         payloads
     }
 
-    /// The entries that hold a replayable payload, in ascending order.
+    /// Returns the entries that hold a replayable payload, in ascending order.
     #[must_use]
     pub fn needed_entries(&self) -> Vec<u64> {
         let positions = self.namespaces.values().flat_map(|namespace| {
@@ -271,14 +274,15 @@ impl GroupState {
         needed
     }
 
-    /// The last event of the group that there is or was in any namespace it has.
+    /// Returns the position of the latest event, dropped or not, in any existing namespace.
     #[must_use]
     pub fn last_event(&self) -> Position {
         let last = |namespace: &Arc<Namespace>| namespace.newest().unwrap_or(namespace.floor);
         self.namespaces.values().map(last).max().unwrap_or_default()
     }
 
-    /// The last event of a namespace that has left retention; zero when none is known.
+    /// Returns a namespace's low-water mark: the last event that has left retention, or zero if
+    /// none is known.
     #[must_use]
     pub fn floor(&self, namespace: &str) -> Position {
         match self.namespaces.get(namespace) {
@@ -287,7 +291,7 @@ impl GroupState {
         }
     }
 
-    /// A page of a room's members, by id.
+    /// Returns a page of a room's members, sorted by id.
     #[must_use]
     pub fn members(&self, query: &MembersQuery<'_>) -> MembersPage {
         let mut page = MembersPage {
@@ -321,8 +325,7 @@ impl GroupState {
         page
     }
 
-    /// Connected sockets in any of the rooms (none: in the namespace) and in none of the excepts,
-    /// by id.
+    /// Returns the connected sockets among [`GroupState::targets`].
     #[must_use]
     pub fn connected_members(
         &self,
@@ -335,8 +338,8 @@ impl GroupState {
         connected.map(|session| session.id).collect()
     }
 
-    /// Sessions in any of the rooms (none: in the namespace) and in none of the excepts, away ones
-    /// too, by id.
+    /// Returns the sessions, connected or away, that are in any of `rooms` and in none of `except`,
+    /// sorted by id. Empty `rooms` selects the whole namespace.
     #[must_use]
     pub fn targets(
         &self,
@@ -364,14 +367,14 @@ impl GroupState {
         sessions.filter(|session| !spared(session)).collect()
     }
 
-    /// How many rooms a namespace has. Each session has one of its own, which does not count.
+    /// Counts a namespace's rooms, excluding the sockets' private rooms.
     #[must_use]
     pub fn room_count(&self, namespace: &str) -> usize {
         let namespace = self.namespaces.get(namespace);
         namespace.map_or(0, |of| of.rooms.len().saturating_sub(of.sessions.len()))
     }
 
-    /// Whether a room has members, or events that are kept.
+    /// Whether a room has members or retained events.
     #[must_use]
     pub fn is_room(&self, namespace: &str, room: &str) -> bool {
         self.room(namespace, room).is_some()
@@ -385,12 +388,12 @@ impl GroupState {
         }
     }
 
-    /// The socket of the session with this secret.
+    /// Returns the socket id of the session with this pid.
     pub fn socket_of(&self, pid: &Pid) -> Option<SocketId> {
         self.pids.get(pid).copied()
     }
 
-    /// The rooms that the session with this secret is in by its client's own rights.
+    /// Returns the rooms that the session with this pid joined under its client's own permissions.
     pub fn rooms_by_right(&self, pid: &Pid) -> Vec<Arc<str>> {
         let id = self.pids.get(pid);
         let session = id.and_then(|id| self.sessions.get(id));
@@ -398,7 +401,8 @@ impl GroupState {
         rooms.cloned().collect()
     }
 
-    /// Whether a room is some session's own, or was: what was sent to it may still be kept.
+    /// Whether a room is the private room of a session. It may outlive the session while its events
+    /// are retained.
     pub fn is_private(&self, namespace: &str, room: &str) -> bool {
         self.room(namespace, room).is_some_and(|room| room.private)
     }

@@ -1,12 +1,14 @@
-//! What became of sessions, in the log's order, as far back as it is kept (docs/design.md,
-//! "Lifecycle records"). It cannot be read from the log afterwards: one entry detaches or expires
-//! thousands of sessions. So apply writes a record where it makes the effect.
+//! Lifecycle records: the recent changes to sessions, in log order (docs/design.md, "Lifecycle
+//! records").
 //!
-//! One list per group, oldest first, of which the oldest go: by number, by bytes, and by age as
-//! events do. What one entry has written stays whole until the next one, and no entry drops more
-//! than it writes and a few beside that: a storm costs memory for a moment, not a stop, and who
-//! follows at its end misses nothing of it. How far the list is complete is known, so that nobody
-//! takes it for whole when it is not.
+//! The records cannot be derived from the log later, because one entry can detach or expire
+//! thousands of sessions. Apply therefore writes a record along with each effect.
+//!
+//! Each group has one list. The oldest records are dropped by count, by bytes and, like events, by
+//! age. The records of one entry stay complete until the next entry, and an entry drops only a few
+//! more records than it writes. A burst therefore costs memory briefly but causes no pause, and a
+//! consumer at the end of the list misses none of it. The list knows from which position it is
+//! complete, so that consumers can detect gaps.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,18 +23,18 @@ use super::settings::Settings;
 use super::snapshot::SnapshotError;
 use roomcast_core::ids::{Position, SocketId};
 
-/// Records that an entry drops beside as many as it writes. Part of the format.
+/// How many more records an entry may drop than it writes. Part of the format.
 const DROPPED_MAX: usize = 1_024;
-/// Bytes of a group's records; beyond, the oldest go. Part of the format: identities and data of
-/// sessions that ended are kept by nothing else.
+/// The most bytes of a group's records; above it, the oldest are dropped. Only the records keep the
+/// identities and data of ended sessions in memory. Part of the format.
 const BYTES_MAX: u64 = 64 << 20;
-/// What a record is charged beside its identity, data and room. Part of the format.
+/// The bytes charged per record in addition to its identity, data and room. Part of the format.
 const RECORD_BYTES: usize = 160;
 
-/// What became of a session at a position.
+/// A change to a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LifecycleRecord {
-    /// Where it stands in the log; several may stand at one position.
+    /// The position in the log. Several records may share a position.
     pub position: Position,
     /// Log time, in microseconds.
     pub at_us: u64,
@@ -40,50 +42,51 @@ pub struct LifecycleRecord {
     pub(super) written: Written,
     /// What happened.
     pub kind: LifecycleKind,
-    /// Whose session.
+    /// The session's socket id.
     pub socket: SocketId,
-    /// Its namespace, with the leading slash.
+    /// The namespace, with its leading slash.
     pub namespace: Arc<str>,
-    /// Who it is.
+    /// The authenticated identity, if any.
     pub identity: Option<Arc<str>>,
-    /// Its data then: JSON, or empty.
+    /// The session's data at that time: JSON, or empty.
     pub data: Bytes,
 }
 
-/// What happened to a session. Each has one `Connected` and one of `Disconnected` and `Expired`,
-/// and each membership one `Joined` and one `Left`, but for the room of its own id; `Away` and
-/// `Back` take turns.
+/// What happened to a session.
+///
+/// Each session has one `Connected`, and one `Disconnected` or `Expired`. Each membership, except
+/// that of the private room, has one `Joined` and one `Left`. `Away` and `Back` alternate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LifecycleKind {
     /// The session is new.
     Connected,
-    /// The session is a member of the room from here on.
+    /// The session joined a room.
     Joined {
         /// The room.
         room: Arc<str>,
     },
-    /// The session is no member of the room any more. When it ends, there is one for each of its
-    /// rooms.
+    /// The session left a room. A session that ends leaves each of its rooms.
     Left {
         /// The room.
         room: Arc<str>,
     },
-    /// The session's connection is gone, and its resume window runs.
+    /// The session lost its connection, and its resume window started.
     Away,
     /// The session was away and has resumed.
     Back,
     /// The session has ended.
     Disconnected {
-        /// Why.
+        /// The reason for the disconnect.
         reason: Arc<str>,
     },
     /// The session has ended because its resume window ran out.
     Expired,
-    /// The session has other data.
+    /// The session's data changed.
     Updated,
 }
 
-/// A [`LifecycleRecord`] in half the memory: every replica keeps two for nearly each connect.
+/// A [`LifecycleRecord`] in half the memory. Every replica stores two records for nearly every
+/// connect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct KeptRecord {
     pub(super) position: Position,
@@ -91,11 +94,11 @@ pub(super) struct KeptRecord {
     written: Written,
     pub(super) kind: LifecycleKind,
     pub(super) socket: SocketId,
-    /// Shared with the record before it, if that says the same.
+    /// Shared with the previous record if equal.
     pub(super) who: Arc<Who>,
 }
 
-/// What a record says of its session.
+/// The session's details in a record.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Who {
     pub(super) namespace: Arc<str>,
@@ -104,7 +107,7 @@ pub(super) struct Who {
 }
 
 impl KeptRecord {
-    /// As others get it.
+    /// Expands the record to its public form.
     pub(super) fn whole(&self) -> LifecycleRecord {
         LifecycleRecord {
             position: self.position,
@@ -124,23 +127,23 @@ impl KeptRecord {
 pub(super) struct Records {
     /// Ordered by position.
     pub(super) kept: Vector<KeptRecord>,
-    /// How many there were before those; the number of the first of them.
+    /// The number of dropped records, which is also the number of the first retained record.
     pub(super) dropped: u64,
-    /// Every record behind this position is kept.
+    /// Every record after this position is retained.
     pub(super) complete_after: Position,
-    /// What the kept ones are charged.
+    /// The bytes charged for the retained records.
     bytes: u64,
-    /// Written by the present entry; empty between entries.
+    /// The records of the current entry. Empty between entries.
     fresh: Vec<LifecycleRecord>,
-    /// What those are charged.
+    /// The bytes charged for `fresh`.
     fresh_bytes: u64,
-    /// Records of the present entry that are not kept, and the last of their positions: none are
-    /// then, of this entry and before.
+    /// The count and last position of the current entry's records, if they cannot be stored. All
+    /// earlier records are then dropped too.
     skipped: Option<(u64, Position)>,
 }
 
 impl LifecycleKind {
-    /// The room or reason that belongs to it.
+    /// Returns the record's room or reason, if it has one.
     fn name(&self) -> Option<&str> {
         match self {
             Self::Joined { room } | Self::Left { room } => Some(room),
@@ -149,7 +152,7 @@ impl LifecycleKind {
         }
     }
 
-    /// Part of the format.
+    /// Returns the tag used in snapshots. Part of the format.
     fn number(&self) -> u8 {
         match self {
             Self::Connected => 0,
@@ -165,7 +168,8 @@ impl LifecycleKind {
 }
 
 impl LifecycleRecord {
-    /// When it happened, in Unix milliseconds; `None` when this node has it from a snapshot.
+    /// Returns the time of the change in Unix milliseconds, or `None` if the record came from a
+    /// snapshot.
     #[must_use]
     pub fn at_ms(&self) -> Option<u64> {
         (self.written.0 > 0).then_some(self.written.0)
@@ -179,7 +183,7 @@ impl LifecycleRecord {
 }
 
 impl Records {
-    /// None; what there was up to `position` is unknown, and counts as one.
+    /// Creates an empty list. The unknown records up to `position` count as one dropped record.
     pub(super) fn starting_at(position: Position) -> Self {
         Self {
             dropped: 1,
@@ -188,12 +192,12 @@ impl Records {
         }
     }
 
-    /// Forgets all of them.
+    /// Drops all records.
     pub(super) fn clear(&mut self) {
         while self.drop_oldest() {}
     }
 
-    /// Appends a record of a later position, or of the same.
+    /// Appends a record, whose position must not be before the last one.
     pub(super) fn push(&mut self, record: LifecycleRecord) {
         self.bytes += record.bytes();
         let who = Who {
@@ -223,8 +227,8 @@ impl Records {
         true
     }
 
-    /// One of the present entry; more than may be kept at all are not even gathered, for a storm
-    /// happens on all replicas at once.
+    /// Adds a record of the current entry. Once the entry exceeds the byte limit, its records are
+    /// only counted, because a burst hits all replicas at the same time.
     fn note(&mut self, record: LifecycleRecord, settings: &Settings) {
         if self.skipped.is_none()
             && settings.lifecycle_records > 0
@@ -242,7 +246,8 @@ impl Records {
         self.skipped = Some(skipped);
     }
 
-    /// The end of an entry: what it wrote is filed by position, and what is beyond the limits goes.
+    /// Finishes an entry: appends its records in position order, and drops the records beyond the
+    /// limits.
     fn settle(&mut self, settings: &Settings, log_time_us: u64) {
         if let Some((count, through)) = self.skipped.take() {
             self.clear();
@@ -250,9 +255,9 @@ impl Records {
             self.complete_after = self.complete_after.max(through);
         }
         let mut fresh = std::mem::take(&mut self.fresh);
-        // What a timer ends stands at the end of its entry, though it comes first.
+        // Timers run first, but their records are positioned at the end of the entry.
         fresh.sort_by_key(|record| record.position);
-        // Of the group as a whole, whatever some of its namespaces keep.
+        // Use the group's retention, regardless of per-namespace overrides.
         let age_max_us = settings.retention_ms.saturating_mul(1000);
         let count_max = settings.lifecycle_records as usize;
         let fresh_bytes = std::mem::take(&mut self.fresh_bytes);
@@ -274,7 +279,7 @@ impl Records {
 }
 
 impl Records {
-    /// For snapshots: each text and each data once, then the records.
+    /// Writes the records to a snapshot, after tables of their distinct strings and data.
     pub(super) fn write(&self, out: &mut Writer) {
         let mut texts: BTreeMap<&str, usize> = BTreeMap::new();
         let mut data: BTreeMap<&[u8], usize> = BTreeMap::new();
@@ -326,13 +331,13 @@ impl Records {
         }
     }
 
-    /// What [`Self::write`] wrote.
+    /// Reads what [`Self::write`] wrote.
     pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, SnapshotError> {
         let texts = from.list(Reader::text)?;
         let data = from.list(|from| Ok(Bytes::copy_from_slice(from.bytes()?)))?;
         let text = |from: &mut Reader<'_>| {
             let found = texts.get(from.count()?).cloned();
-            found.ok_or(SnapshotError::Invalid("record's text"))
+            found.ok_or(SnapshotError::Invalid("lifecycle record string"))
         };
         let mut records = Self {
             dropped: from.int()?,
@@ -343,7 +348,7 @@ impl Records {
         for _ in 0..from.count()? {
             let (position, at_us) = (from.position()?, from.int()?);
             if position < std::mem::replace(&mut last, position) {
-                return Err(SnapshotError::Invalid("record's position"));
+                return Err(SnapshotError::Invalid("lifecycle record position"));
             }
             let record = LifecycleRecord {
                 position,
@@ -354,7 +359,7 @@ impl Records {
                 identity: from.option(text)?,
                 data: match data.get(from.count()?) {
                     Some(data) => data.clone(),
-                    None => return Err(SnapshotError::Invalid("record's data")),
+                    None => return Err(SnapshotError::Invalid("lifecycle record data reference")),
                 },
                 kind: match from.byte()? {
                     0 => LifecycleKind::Connected,
@@ -367,7 +372,7 @@ impl Records {
                     },
                     6 => LifecycleKind::Expired,
                     7 => LifecycleKind::Updated,
-                    _ => return Err(SnapshotError::Invalid("record's kind")),
+                    _ => return Err(SnapshotError::Invalid("lifecycle record kind")),
                 },
             };
             records.push(record);
@@ -377,13 +382,13 @@ impl Records {
 }
 
 impl GroupState {
-    /// Lifecycle records that are kept.
+    /// Counts the retained lifecycle records.
     #[must_use]
     pub fn record_count(&self) -> usize {
         self.records.kept.len()
     }
 
-    /// Writes down what becomes of a session here.
+    /// Writes a lifecycle record for a session.
     pub(super) fn note(&mut self, position: Position, session: &Session, kind: LifecycleKind) {
         let record = LifecycleRecord {
             position,
@@ -398,14 +403,14 @@ impl GroupState {
         self.records.note(record, &self.settings);
     }
 
-    /// The same, of a session that the state has.
+    /// Writes a lifecycle record for the session with this id, if it exists.
     pub(super) fn note_of(&mut self, position: Position, socket: &SocketId, kind: LifecycleKind) {
         if let Some(session) = self.sessions.get(socket).cloned() {
             self.note(position, &session, kind);
         }
     }
 
-    /// A membership begins for each of the rooms, but for that of the session's own id.
+    /// Writes a `Joined` record for each room except the session's private room.
     pub(super) fn note_joined(
         &mut self,
         position: Position,
@@ -417,20 +422,20 @@ impl GroupState {
         }
     }
 
-    /// The same with its end.
+    /// Writes a `Left` record for each room except the session's private room.
     pub(super) fn note_left(&mut self, position: Position, session: &Session, rooms: &[Arc<str>]) {
         for room in shared(session, rooms) {
             self.note(position, session, LifecycleKind::Left { room });
         }
     }
 
-    /// The last thing that an entry does.
+    /// Stores the current entry's records. This is the last step of applying an entry.
     pub(super) fn settle_records(&mut self) {
         self.records.settle(&self.settings, self.log_time_us);
     }
 }
 
-/// Rooms but the one that is named by the session's id.
+/// Filters out the session's private room.
 fn shared(session: &Session, rooms: &[Arc<str>]) -> impl Iterator<Item = Arc<str>> {
     let own = session.id.to_string();
     rooms.iter().filter(move |room| ***room != *own).cloned()

@@ -41,15 +41,14 @@ impl GroupState {
         ))
     }
 
-    /// A client has come back with this token.
+    /// Replaces a session's token with the one that its client resumed with.
     fn identify(&mut self, socket: &SocketId, token: Option<Box<Token>>) {
         self.identified.remove(&self.sessions[socket]);
         self.session_mut(socket).token = token;
         self.identified.insert(&self.sessions[socket]);
     }
 
-    /// The session that a client comes back to: a durable subscriber by its name, any other by its
-    /// pid.
+    /// Finds the session to resume: a durable subscriber by name, any other session by pid.
     fn wanted(&self, resume: &command::Resume) -> Result<&Session, ResumeRefusal> {
         if let Some(name) = &resume.subscriber {
             let name = SubscriberName {
@@ -74,8 +73,8 @@ impl GroupState {
         }
     }
 
-    /// Which session goes on from where, and what is left of it when its client has lost rooms; or
-    /// why none goes on. Changes nothing.
+    /// Decides a resume without changing the state. Returns the session, the start of its replay,
+    /// and its restricted copy if the client has lost access to rooms.
     fn judge(
         &self,
         position: Position,
@@ -90,7 +89,7 @@ impl GroupState {
             .namespaces
             .get(&session.namespace)
             .ok_or(ResumeRefusal::Unknown)?;
-        // Of a room that is lost nothing can be missed.
+        // Dropped events of a room that is no longer allowed do not count as missed.
         let restricted = self.restricted(session, resume);
         if self.has_lost(restricted.as_ref().unwrap_or(session), namespace, start) {
             return Err(ResumeRefusal::Dropped);
@@ -98,8 +97,9 @@ impl GroupState {
         Ok((session.id, start, restricted))
     }
 
-    /// Where the replay starts: at the client's offset, or where its view of the session began when
-    /// there is none, when it is another log's, or when it is older than the session.
+    /// Returns where the replay starts. That is the client's offset, unless the offset is missing,
+    /// belongs to another log or is older than the session. In those cases it is the start of the
+    /// client's view of the session.
     ///
     /// A session from a backup may have received events and changed rooms after the backup. Its
     /// client must therefore bring an offset that this log has. Only a durable subscriber may come
@@ -113,7 +113,7 @@ impl GroupState {
         let is_from_backup = self.is_from_backup(session.connected_at);
         let is_by_name = resume.subscriber.is_some() && !brings_pid(session, resume);
         match &resume.offset {
-            // `unreadable: false` says nothing about an offset, so there is none.
+            // `unreadable: false` means that the client sent no offset.
             None | Some(Offset::Unreadable(false)) => {
                 if is_from_backup && session.subscription.is_none() {
                     return Err(ResumeRefusal::Dropped);
@@ -122,8 +122,8 @@ impl GroupState {
             }
             Some(Offset::Unreadable(true)) => Err(ResumeRefusal::Invalid),
             Some(Offset::Known(offset)) if !self.has_offset(offset.epoch, offset.index) => {
-                // A stock client keeps its old offset after it was given a new session and pid.
-                // A client without that pid has not learned that its old session is gone.
+                // An unmodified client keeps its old offset after it is given a new session and
+                // pid. A client without that pid has not learned that its old session is gone.
                 if is_from_backup || (is_by_name && self.is_restored()) {
                     return Err(ResumeRefusal::Dropped);
                 }
@@ -134,7 +134,8 @@ impl GroupState {
                 if known > position {
                     return Err(ResumeRefusal::Invalid);
                 }
-                // Of a former life of the name; a stock client sends such a one with the new pid.
+                // The offset belongs to an earlier subscriber with this name. An unmodified client
+                // sends such an offset together with the new pid.
                 if is_by_name && known < session.connected_at {
                     return Err(ResumeRefusal::Dropped);
                 }
@@ -143,10 +144,11 @@ impl GroupState {
         }
     }
 
-    /// Where a client's view of a session begins, which has received nothing: at its connect. A
-    /// durable subscriber's that has come back by its name begins there, and one that comes back
-    /// now has everything that it has acknowledged. So has one whose beginning is gone: all that is
-    /// owed to it and gone, it has acknowledged.
+    /// Returns where the replay starts for a client without a usable offset.
+    ///
+    /// An ordinary session starts at its connect. A durable subscriber that brings its pid starts
+    /// at `Subscription::start`. It starts at its cursor if it resumes by name alone, or if events
+    /// after `start` were dropped, which it must then have acknowledged.
     fn begin_of(&self, session: &Session, resume: &command::Resume) -> Position {
         let Some(subscription) = &session.subscription else {
             return session.connected_at;
@@ -159,8 +161,8 @@ impl GroupState {
         self.cursor(&session.id).unwrap_or(session.cursor)
     }
 
-    /// True when an event owed to the session after `start` has been dropped. A durable subscriber
-    /// is kept what it has not acknowledged, whatever its rooms say of others' events.
+    /// Whether an event addressed to the session after `start` was dropped. A durable subscriber's
+    /// unacknowledged events are pinned, so its rooms' last dropped positions do not apply to them.
     pub(super) fn has_lost(
         &self,
         session: &Session,
@@ -212,7 +214,8 @@ impl GroupState {
             if !resume.moved && !session.manual {
                 session.cursor = session.cursor.max(start);
             }
-            // What lies between its offset and here is not there before somebody says so.
+            // Events between the offset and this position count as received only after a later
+            // report.
             session.held = Some(position);
         });
         let session = self.session_mut(&socket);
@@ -246,15 +249,16 @@ impl GroupState {
     }
 }
 
-/// Whether the client says that it had the session itself, and not only its name.
+/// Whether the client presents the session's pid, and not only its subscriber name.
 fn brings_pid(session: &Session, resume: &command::Resume) -> bool {
     session.pid.is_some_and(|pid| pid.0[..] == resume.pid[..])
 }
 
-/// True when an event owed to the session after `start` has been dropped: last dropped positions,
-/// room by room, within the membership intervals. An except is not looked at (the state does not
-/// keep them): a dropped event that the session was excepted from counts as owed, which can only
-/// turn a recovery into a fresh session, never hide a hole.
+/// Whether an event addressed to the session after `start` was dropped, judged by each room's last
+/// dropped position within the membership intervals.
+///
+/// The state does not store exclusions, so a dropped event that excluded the session counts as
+/// lost. That can turn a recovery into a new session, but it never hides a gap.
 fn lost_after(session: &Session, namespace: &Namespace, start: Position) -> bool {
     let start = start.max(session.connected_at);
     if session.lost_through > start || namespace.everyone.last_dropped > start {
@@ -272,7 +276,8 @@ fn lost_after(session: &Session, namespace: &Namespace, start: Position) -> bool
             let last_dropped = if namespace.floor >= last_inside {
                 last_inside
             } else {
-                // Below the floor, hence inside or before the interval, never after it.
+                // The room's last drop is at most the low-water mark, so it is not after the
+                // interval.
                 namespace.last_dropped(&interval.room)
             };
             last_dropped > start.max(interval.from)

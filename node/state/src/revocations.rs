@@ -1,5 +1,4 @@
-//! Tokens that are good for nothing any more, though they have not expired (docs/design.md,
-//! "Revocation").
+//! Tokens that were revoked before their expiry (docs/design.md, "Revocation").
 
 use std::sync::Arc;
 
@@ -16,40 +15,40 @@ use super::snapshot::SnapshotError;
 use super::sockets::TOUCHED_MAX;
 use roomcast_core::ids::SocketId;
 
-/// Revocations that a group remembers at once; one more is refused, for to forget one would let
-/// somebody in again. Part of the format.
+/// The most revocations that a group stores. Further ones are rejected, because evicting one would
+/// make a revoked token valid again. Part of the format.
 const REVOCATIONS_MAX: usize = 100_000;
-/// How long one is remembered at most, in milliseconds. Part of the format.
+/// The longest time for which a revocation is stored, in milliseconds. Part of the format.
 const KEPT_MS_MAX: u64 = 366 * 24 * 60 * 60 * 1000;
 
-/// Whose tokens.
+/// The tokens that a revocation applies to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Revoked {
-    /// Those that name this identity.
+    /// The tokens of this identity.
     Identity(Arc<str>),
-    /// The one with this id.
+    /// The token with this id.
     Token(Arc<str>),
 }
 
-/// Which of them, and for how long.
+/// The extent of a revocation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Revocation {
-    /// Those that were issued in this second or before, in Unix time.
+    /// Tokens issued at or before this Unix second are revoked.
     issued_s: u64,
-    /// Forgotten at this log time, in microseconds.
+    /// The log time at which the revocation expires, in microseconds.
     until_us: u64,
 }
 
-/// All of a group.
+/// All revocations of a group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Revocations {
     of: OrdMap<Revoked, Revocation>,
-    /// The same by their end.
+    /// The same revocations, ordered by expiry.
     by_end: OrdSet<(u64, Revoked)>,
 }
 
 impl Revocations {
-    /// One more, or an earlier one that is to reach further.
+    /// Adds a revocation, or extends an existing one.
     fn add(&mut self, revoked: Revoked, revocation: Revocation) -> Result<(), Refusal> {
         let Revocation { issued_s, until_us } = revocation;
         let before = self.of.get(&revoked).copied();
@@ -68,7 +67,7 @@ impl Revocations {
         Ok(())
     }
 
-    /// Forgets those whose time is over.
+    /// Removes the expired revocations.
     pub(super) fn expire(&mut self, now_us: u64) {
         while self.by_end.get_min().is_some_and(|(end, _)| *end <= now_us)
             && let Some((_, revoked)) = self.by_end.remove_min()
@@ -90,7 +89,7 @@ impl Revocations {
             || !token.id.is_empty() && self.of.contains_key(&one)
     }
 
-    /// For snapshots: in their order.
+    /// Writes the revocations to a snapshot, in key order.
     pub(super) fn write(&self, out: &mut Writer) {
         out.count(self.of.len());
         for (revoked, Revocation { issued_s, until_us }) in &self.of {
@@ -105,7 +104,7 @@ impl Revocations {
         }
     }
 
-    /// What [`Self::write`] wrote.
+    /// Reads what [`Self::write`] wrote.
     pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, SnapshotError> {
         let mut all = Self::default();
         for _ in 0..from.count()? {
@@ -126,7 +125,7 @@ impl Revocations {
 }
 
 impl GroupState {
-    /// How many revocations are in force.
+    /// Counts the revocations in effect.
     #[must_use]
     pub fn revocation_count(&self) -> usize {
         self.revocations.of.len()
@@ -138,7 +137,7 @@ impl GroupState {
         self.check_token(identity, Some(token)).is_err()
     }
 
-    /// What is kept of a session's token; refused when that was revoked.
+    /// Returns the token metadata to store with a session, or rejects a revoked token.
     pub(super) fn check_token(
         &self,
         identity: Option<&str>,
@@ -175,7 +174,7 @@ impl GroupState {
         };
         self.revocations.add(revoked, revocation)?;
         for socket in ended {
-            let session = self.session_by_id(&socket).expect("just found");
+            let session = self.session_by_id(&socket).expect("the session was just found");
             if session.is_connected() {
                 effects.push(Effect::Revoked {
                     position: moment.position,
@@ -189,8 +188,8 @@ impl GroupState {
         Ok(OpResult::Done)
     }
 
-    /// Whom a revocation means, and the sessions that it ends: of an identity those without a token
-    /// too, but none that came with a newer one.
+    /// Returns the target of a revocation and the sessions that it ends. Revoking an identity also
+    /// ends its sessions without a token, but not those with a newer token.
     fn revoked(&self, whose: &Whose, issued_s: u64) -> Result<(Revoked, Vec<SocketId>), Refusal> {
         let is_older = |id: &SocketId| {
             let session = self.session_by_id(id);

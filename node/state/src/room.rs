@@ -1,4 +1,4 @@
-//! One room: who is in it, which replayable events it has, and how far they were dropped.
+//! One room: its members, its replayable events and its last dropped position.
 
 use std::sync::Arc;
 
@@ -10,33 +10,33 @@ use roomcast_core::ids::{Position, SocketId};
 /// The replayable events of a room, or of a whole namespace, by position.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Track {
-    /// Positions of replayable events, ascending; `None` without any. Every session has a room of
-    /// its own on every replica, and most of those never get an event.
+    /// The positions of replayable events in ascending order, or `None` if there are none. Every
+    /// replica keeps a private room for every session, and most of those never get an event.
     positions: Option<Arc<Vector<Position>>>,
-    /// The last event that is not replayable any more; zero when there is none. Earlier ones may
-    /// still be: see [`super::subscribers`].
+    /// The last event that is no longer replayable; zero if there is none. Earlier events may still
+    /// be pinned; see [`super::subscribers`].
     pub(super) last_dropped: Position,
 }
 
 /// One room of a namespace.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Room {
-    /// Sessions that are in it now, away ones too.
+    /// The current members, including away sessions.
     pub(super) members: Members,
-    /// Those of them that are away, so that the others are counted without a look at each. Not kept
-    /// in a socket's own room, which has hardly anybody.
+    /// The members that are away, so that connected members can be counted without a scan. Not
+    /// maintained for a private room, which has very few members.
     pub(super) away: OrdSet<SocketId>,
-    /// Durable subscribers among them.
+    /// The members that are durable subscribers.
     pub(super) subscribers: OrdSet<SocketId>,
-    /// It is the room of one socket, named by its id. Ids never come back, so nothing is remembered
-    /// of it when it is deleted.
+    /// Whether this is a socket's private room, named by its id. Ids are never reused, so a deleted
+    /// private room leaves no tombstone.
     pub(super) private: bool,
-    /// Its events.
+    /// The room's events.
     pub(super) track: Track,
 }
 
 impl Track {
-    /// No events; what was dropped before is known.
+    /// Creates an empty track with a known last dropped position.
     pub(super) fn starting_at(last_dropped: Position) -> Self {
         Self {
             positions: None,
@@ -46,11 +46,11 @@ impl Track {
 
     /// Appends an event.
     pub(super) fn push(&mut self, position: Position) {
-        debug_assert!(self.last_event() < position, "events come in log order");
+        debug_assert!(self.last_event() < position, "events are appended in log order");
         self.positions_mut().push_back(position);
     }
 
-    /// For snapshots: puts back an event; false when a later one was put back before.
+    /// Restores an event from a snapshot. Returns false if it is out of order.
     pub(super) fn restore(&mut self, position: Position) -> bool {
         let is_next = self.newest().is_none_or(|last| last < position);
         if is_next {
@@ -59,8 +59,8 @@ impl Track {
         is_next
     }
 
-    /// Drops the event at `position`. It is the oldest, unless older ones are spared for a durable
-    /// subscriber.
+    /// Drops the event at `position`. It is the oldest, unless older events are pinned for a
+    /// durable subscriber.
     pub(super) fn drop_event(&mut self, position: Position) {
         let positions = self.positions_mut();
         if positions.front() == Some(&position) {
@@ -72,12 +72,12 @@ impl Track {
         self.last_dropped = self.last_dropped.max(position);
     }
 
-    /// The newest event there ever was, dropped or not; zero when there was none.
+    /// Returns the newest event, dropped or not; zero if there has been none.
     pub(super) fn last_event(&self) -> Position {
         self.newest().unwrap_or_default().max(self.last_dropped)
     }
 
-    /// Index of the first replayable event later than `after`.
+    /// Returns the index of the first replayable event after `after`.
     pub(super) fn index_after(&self, after: Position) -> usize {
         let positions = self.positions.as_ref();
         match positions.map_or(Err(0), |positions| positions.binary_search(&after)) {
@@ -86,12 +86,12 @@ impl Track {
         }
     }
 
-    /// How many events are replayable.
+    /// Counts the replayable events.
     pub(super) fn len(&self) -> usize {
         self.positions.as_deref().map_or(0, Vector::len)
     }
 
-    /// A replayable event by its index.
+    /// Returns a replayable event by index.
     pub(super) fn get(&self, index: usize) -> Option<Position> {
         self.positions.as_ref()?.get(index).copied()
     }
@@ -106,7 +106,7 @@ impl Track {
 }
 
 impl Room {
-    /// A member more.
+    /// Adds a member.
     pub(super) fn enter(&mut self, id: SocketId, is_subscriber: bool) {
         self.members.insert(id);
         if is_subscriber {
@@ -114,7 +114,7 @@ impl Room {
         }
     }
 
-    /// A member has gone away, or is back.
+    /// Records whether a member is connected or away.
     pub(super) fn mark(&mut self, id: SocketId, is_connected: bool) {
         if is_connected {
             self.away.remove(&id);
@@ -123,7 +123,7 @@ impl Room {
         }
     }
 
-    /// True when nothing but its last dropped position would be lost with it.
+    /// Whether the room holds nothing except its last dropped position.
     pub(super) fn is_empty(&self) -> bool {
         self.members.is_empty() && self.track.len() == 0
     }

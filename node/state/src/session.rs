@@ -1,5 +1,5 @@
-//! One session: a Socket.IO socket that outlives its transports and its gateway (P5), with its
-//! rooms as membership intervals (P3).
+//! One session: a Socket.IO socket that outlives its transports and its node (P5). Its rooms are
+//! stored as membership intervals (P3).
 
 use std::sync::Arc;
 
@@ -11,51 +11,55 @@ use super::query::Member;
 use super::subscribers::Subscription;
 use roomcast_core::ids::{Incarnation, Pid, Position, SocketId};
 
-/// Closed intervals kept per session. Beyond it the oldest is given up as if its events had been
-/// dropped: a client that joins and leaves without end costs itself a resume, not us memory.
+/// The most closed intervals per session. Above it, the oldest is discarded as if its events had
+/// been dropped. A client that joins and leaves endlessly thus loses its resume instead of using
+/// server memory.
 pub(super) const CLOSED_INTERVALS_MAX: usize = 1024;
 
-/// A session.
+/// The replicated state of one socket.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Session {
     /// The socket's id, the same for the whole life of the session.
     pub id: SocketId,
-    /// What a client resumes with; `None` when it was connected without recovery and without one.
+    /// The secret that the client resumes with. `None` if it connected without recovery and without
+    /// a pid.
     pub pid: Option<Pid>,
-    /// Namespace, with its leading slash.
+    /// The namespace, with its leading slash.
     pub namespace: Arc<str>,
-    /// Who authenticated; a resume must yield the same.
+    /// The authenticated identity. A resume must present the same identity.
     pub identity: Option<Arc<str>>,
-    /// JSON that member lists show, or empty.
+    /// The JSON shown in member lists, or empty.
     pub data: Bytes,
-    /// False: the session ends when its transport does.
+    /// If false, the session ends with its transport.
     pub recoverable: bool,
-    /// Where it connected; it is owed nothing at or before that.
+    /// The position of its connect. It receives no event at or before this position.
     pub connected_at: Position,
-    /// Grows with each resume; operations of an older one are refused.
+    /// Incremented by each resume. Operations of an older generation are rejected.
     pub generation: u64,
     /// The incarnation that owns it, or owned it before it went away.
     pub owner: Incarnation,
     /// Connected or away.
     pub presence: Presence,
-    /// Leader's wall clock when `presence` began, Unix milliseconds; for people.
+    /// When `presence` last changed, in Unix milliseconds of the leader's clock. For display only.
     pub since_ms: u64,
-    /// It surely has everything up to here by itself; see [`super::cursors`] for what it follows.
+    /// The session's own cursor. See [`super::cursors`] for the effective cursor.
     pub(super) cursor: Position,
-    /// It does not follow its owner's cursor, unless that moves beyond this position.
+    /// If set, the session does not follow its owner's cursor until that passes this position.
     pub(super) held: Option<Position>,
-    /// Only its client's `ack` moves its cursor: it follows nobody, and no resume moves it.
+    /// If true, only the client's `ack` moves the cursor. It follows no owner, and a resume does
+    /// not move it.
     pub manual: bool,
-    /// What makes it a durable subscriber, if it is one.
+    /// Set if the session is a durable subscriber.
     pub(super) subscription: Option<Box<Subscription>>,
-    /// What its client proved its identity with the last time, if that can be revoked.
+    /// The token that the client last authenticated with, if it can be revoked.
     pub(super) token: Option<Box<Token>>,
-    /// Rooms it is in, sorted by name.
+    /// The current memberships, sorted by room name.
     pub(super) open: Vec<OpenInterval>,
-    /// Rooms it was in, by their end; only those that a replayable event may fall into.
+    /// Past memberships, sorted by their end. Only those that may contain a replayable event are
+    /// kept.
     pub(super) closed: Vec<ClosedInterval>,
-    /// The last event inside intervals that are not kept any more: dropped, hence lost to a resume
-    /// that starts before it.
+    /// The last event within discarded intervals. It counts as dropped, so a resume that starts
+    /// before it fails.
     pub(super) lost_through: Position,
 }
 
@@ -64,85 +68,86 @@ pub struct Session {
 pub enum Presence {
     /// Its owner holds a transport, as far as the log knows.
     Connected,
-    /// Its transport is gone; the session ends at this log time, in microseconds.
+    /// The transport is gone, and the session can resume until it expires.
     Away {
-        /// Log time, in microseconds.
+        /// The log time at which the session expires, in microseconds.
         expires_us: u64,
     },
 }
 
-/// A membership that goes on: events later than `from`.
+/// A current membership, which covers the events after `from`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct OpenInterval {
     pub(super) room: Arc<str>,
     pub(super) from: Position,
-    /// The server decided it: no right of the client covers it, and none that is lost ends it.
+    /// Whether the server made the session join. Such a membership does not depend on the client's
+    /// permissions.
     pub(super) by_server: bool,
 }
 
-/// A membership that has ended: events between `from` and `to`, both exclusive (each is the
-/// position of a join or leave itself).
+/// A past membership, which covers the events between `from` and `to`. Both bounds are exclusive:
+/// they are the positions of the join and the leave.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ClosedInterval {
     pub(super) room: Arc<str>,
     pub(super) from: Position,
     pub(super) to: Position,
-    /// As of [`OpenInterval`].
+    /// See [`OpenInterval::by_server`].
     pub(super) by_server: bool,
-    /// The room's last replayable event inside, dropped or not. Tells later whether anything inside
-    /// was dropped without asking what was published to the room after the leave.
+    /// The room's last event within the interval, dropped or not. It shows later whether any event
+    /// within the interval was dropped, regardless of events published after the leave.
     pub(super) last_inside: Option<Position>,
 }
 
 impl Session {
-    /// True while its owner holds a transport.
+    /// Whether the session's owner holds a transport.
     #[must_use]
     pub fn is_connected(&self) -> bool {
         self.presence == Presence::Connected
     }
 
-    /// The incarnation whose cursor counts for it too.
+    /// Returns the incarnation whose cursor the session follows.
     pub(super) fn follows(&self) -> Option<Incarnation> {
         (self.is_connected() && self.held.is_none() && !self.manual).then_some(self.owner)
     }
 
-    /// The name under which it is a durable subscriber.
+    /// Returns the session's name if it is a durable subscriber.
     #[must_use]
     pub fn subscriber(&self) -> Option<&str> {
         let subscription = self.subscription.as_ref()?;
         Some(&subscription.name)
     }
 
-    /// Events of its namespace that are kept only because it is owed them.
+    /// Counts the events that have left retention and are pinned for this session.
     #[must_use]
     pub fn spared_count(&self) -> usize {
         let subscription = self.subscription.as_ref();
         subscription.map_or(0, |subscription| subscription.spared.len())
     }
 
-    /// Where it is counted among the cursors of its namespace.
+    /// Returns the session's key in its namespace's cursors.
     pub(super) fn place(&self) -> Place {
         (self.follows(), self.cursor)
     }
 
-    /// The incarnation that it will follow, and from where on.
+    /// Returns the incarnation that a held session will follow, and the position of the hold.
     pub(super) fn held_by(&self) -> Option<(Incarnation, Position)> {
         let at = self.held.filter(|_| self.is_connected())?;
         Some((self.owner, at))
     }
 
-    /// Names of the rooms it is in, its own id's included, in order.
+    /// Iterates over the session's rooms, including its private room, sorted by name.
     pub fn rooms(&self) -> impl Iterator<Item = &Arc<str>> {
         self.open.iter().map(|interval| &interval.room)
     }
 
-    /// Those of them that its client is in by its own rights.
+    /// Iterates over the rooms that the client joined under its own permissions.
     pub fn rooms_by_right(&self) -> impl Iterator<Item = &Arc<str>> {
         let own = self.open.iter().filter(|interval| !interval.by_server);
         own.map(|interval| &interval.room)
     }
 
-    /// As member lists show it.
+    /// Returns the session as an entry of a member list.
     pub fn as_member(&self) -> Member {
         Member {
             id: self.id,
@@ -153,13 +158,13 @@ impl Session {
         }
     }
 
-    /// True when it is in the room now.
+    /// Whether the session is in the room now.
     #[must_use]
     pub fn is_in(&self, room: &str) -> bool {
         self.find(room).is_ok()
     }
 
-    /// True when it was in the room at a position that is still replayable.
+    /// Whether the session was in the room at a position that is still replayable.
     #[must_use]
     pub fn was_in(&self, room: &str, position: Position) -> bool {
         if let Ok(index) = self.find(room)
@@ -173,23 +178,23 @@ impl Session {
             .any(|closed| inside(closed) && *closed.room == *room)
     }
 
-    /// Starts a membership; the caller knows that there is none.
+    /// Starts a membership. The session must not be in the room already.
     pub(super) fn open(&mut self, interval: OpenInterval) {
         match self.find(&interval.room) {
-            Ok(_) => debug_assert!(false, "a room is joined once"),
+            Ok(_) => debug_assert!(false, "the session is not in the room yet"),
             Err(index) => self.open.insert(index, interval),
         }
     }
 
-    /// The server wants a session in a room that it is in already.
+    /// Marks an existing membership as made by the server.
     pub(super) fn keep_in(&mut self, room: &str) {
         if let Ok(index) = self.find(room) {
             self.open[index].by_server = true;
         }
     }
 
-    /// Ends a membership. `last_event` is the room's last event ever, `newest` the namespace's last
-    /// replayable one.
+    /// Ends a membership. `last_event` is the room's last event, dropped or not. `newest` is the
+    /// namespace's newest replayable event.
     pub(super) fn close(
         &mut self,
         room: &str,
@@ -205,7 +210,8 @@ impl Session {
         } = self.open.remove(index);
         let last_inside = Some(last_event).filter(|&last| last > from);
         if newest.is_none_or(|newest| newest <= from) {
-            // Nothing replayable falls into it, neither as a target nor as an except.
+            // No replayable event falls within the interval, so neither targets nor exclusions need
+            // it.
             self.lost_through = self.lost_through.max(last_inside.unwrap_or_default());
             return;
         }
@@ -218,8 +224,8 @@ impl Session {
         });
     }
 
-    /// Gives up closed intervals that no replayable event falls into any more; `oldest` is the
-    /// namespace's first replayable event.
+    /// Discards the closed intervals that no longer contain a replayable event. `oldest` is the
+    /// namespace's oldest replayable event.
     pub(super) fn prune(&mut self, oldest: Option<Position>) {
         let spent = self
             .closed
@@ -231,7 +237,8 @@ impl Session {
         }
         let excess = self.closed.len().saturating_sub(CLOSED_INTERVALS_MAX);
         for closed in self.closed.drain(..excess) {
-            // Excepts inside can no longer be judged either, so nothing before its end is replayed.
+            // Exclusions within it can no longer be evaluated either, so nothing before its end is
+            // replayed.
             self.lost_through = self.lost_through.max(closed.to);
         }
     }

@@ -1,5 +1,6 @@
-//! Replicated configuration: everything that apply depends on besides the log's entries. A node's
-//! own flags are never read here; they are proposed as a `Configure` (docs/design.md, "Settings").
+//! The replicated settings: everything that apply depends on besides the log entries. A node's own
+//! flags are never read here; the node proposes them in a `Configure` command (docs/design.md,
+//! "Settings").
 
 use std::ops::RangeInclusive;
 
@@ -10,23 +11,23 @@ use super::overrides::RetentionOverrides;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// How long events may be kept, in milliseconds.
+/// The valid range of a retention time, in milliseconds.
 pub(super) const RETENTION_MS: RangeInclusive<u64> = 1..=366 * DAY_MS;
 
-/// The highest limit on the sessions of an identity: each connect looks at as many. Part of the
-/// format.
+/// The highest allowed limit on sessions per identity. Each connect scans up to that many sessions.
+/// Part of the format.
 const SESSIONS_PER_IDENTITY_MAX: u32 = 1_000;
 
-/// The settings in force in a group.
+/// The settings in effect in a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
     /// How long an event stays replayable, in milliseconds of log time.
     pub retention_ms: u64,
-    /// How long an event stays replayable even when every session has acknowledged it, in
-    /// milliseconds of log time: what arrived may not have been handled, and histories show it. No
-    /// limit waits for it.
+    /// How long an event stays replayable even if every session has acknowledged it, in
+    /// milliseconds of log time. A received event may not have been handled yet, and history pages
+    /// show it. The other retention limits take precedence.
     pub retention_min_ms: u64,
-    /// Bytes of replayable events per namespace: payloads, names of rooms and excepts, overhead.
+    /// Bytes of replayable events per namespace: payloads, room names and overhead.
     pub retention_bytes: u64,
     /// Replayable events per namespace.
     pub retention_count: u64,
@@ -34,58 +35,58 @@ pub struct Settings {
     pub resume_window_ms: u64,
     /// How long an idempotency key is remembered, in milliseconds of log time.
     pub key_window_ms: u64,
-    /// Idempotency keys remembered per namespace; the oldest goes first.
+    /// Idempotency keys stored per namespace. The oldest is evicted first.
     pub keys_max: u32,
     /// Largest event, with its attachments (P11: 4 MB at most).
     pub event_bytes_max: u32,
-    /// Rooms one socket may be in, not counting the one named by its id.
+    /// Rooms that one socket may be in, not counting its private room.
     pub rooms_per_socket_max: u32,
-    /// Longest room name.
+    /// Longest room name, in bytes.
     pub room_name_bytes_max: u32,
-    /// Lease of a producer, in milliseconds; apply only carries it, the leader measures it.
+    /// A producer's lease, in milliseconds. The state only stores it; the leader enforces it.
     pub lease_ms: u64,
-    /// Namespaces that may exist at once in the group: those with a session, a replayable event or
-    /// a key. Clients choose names, so their number must have an end.
+    /// Namespaces that may exist at once in the group, counting those with a session, a replayable
+    /// event or a key. Clients choose the names, so the number must be bounded.
     pub namespaces_max: u32,
     /// How long a durable subscriber may be away before it ends, in milliseconds of log time.
     pub subscriber_window_ms: u64,
-    /// Events kept for one durable subscriber beyond the retention of its namespace; with one more
-    /// it ends.
+    /// Events pinned for one durable subscriber beyond its namespace's retention. Above this, the
+    /// subscriber ends.
     pub subscriber_events: u64,
-    /// Bytes of those events, as retention charges them; same policy.
+    /// Bytes of those events, as charged by retention. Above this, the subscriber ends.
     pub subscriber_bytes: u64,
-    /// Durable subscribers of a namespace; one more is refused.
+    /// Durable subscribers per namespace. Further ones are rejected.
     pub subscribers_max: u32,
-    /// What became of sessions: records kept of it in the group, the oldest go first; 0: none.
+    /// Lifecycle records retained per group. The oldest are dropped first; 0 disables them.
     pub lifecycle_records: u32,
-    /// How long events stay replayable in some namespaces, instead of `retention_ms`.
+    /// Per-namespace replacements for `retention_ms`.
     pub retention_overrides: RetentionOverrides,
-    /// Sessions that an identity may have in a namespace, in the whole cluster; 0: any number.
+    /// Sessions that an identity may have in a namespace, across the cluster; 0 means unlimited.
     pub sessions_per_identity_max: u32,
-    /// What happens beyond that.
+    /// What happens when a connect exceeds `sessions_per_identity_max`.
     pub sessions_per_identity_policy: CrowdPolicy,
 }
 
-/// What becomes of one session too many of an identity.
+/// What happens when an identity exceeds its session limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CrowdPolicy {
-    /// The new one connects, and the oldest ends.
+    /// The new session connects, and the oldest is evicted.
     OldestOut,
-    /// The new one is refused.
+    /// The new session is rejected.
     Refuse,
 }
 
-/// How long events of one namespace are kept, in microseconds of log time.
+/// How long the events of one namespace are retained, in microseconds of log time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Retention {
-    /// Whoever has them.
+    /// The maximum, even for unacknowledged events.
     pub(super) max_us: u64,
-    /// Although every session has them.
+    /// The minimum, even for events that every session has acknowledged.
     pub(super) min_us: u64,
 }
 
 impl Settings {
-    /// What a cluster is founded with when nothing else is asked for.
+    /// The settings that a cluster is bootstrapped with by default.
     pub const DEFAULT: Self = Self {
         retention_ms: 10 * 60 * 1000,
         retention_min_ms: 2 * 60 * 1000,
@@ -109,8 +110,8 @@ impl Settings {
         sessions_per_identity_policy: CrowdPolicy::OldestOut,
     };
 
-    /// These settings with the proposed ones put in, value by value. A zero or absurd value keeps
-    /// the present one: every replica must survive whatever was committed.
+    /// Merges proposed settings into these, value by value. A zero or out-of-range value keeps the
+    /// current one, because every replica must be able to apply any committed command.
     #[must_use]
     pub fn with(self, proposed: &command::Settings) -> Self {
         Self {
@@ -163,7 +164,7 @@ impl Settings {
         }
     }
 
-    /// These settings as nodes of a feature level know them.
+    /// Resets the settings that a feature level does not support to their defaults.
     pub(super) fn of_level(self, level: u32) -> Self {
         if level >= LEVEL_OF_RIGHTS {
             return self;
@@ -210,7 +211,7 @@ impl Settings {
         }
     }
 
-    /// As a command carries them.
+    /// Converts the settings for a command.
     #[must_use]
     pub fn to_command(&self) -> command::Settings {
         command::Settings {
@@ -241,7 +242,7 @@ impl Settings {
         }
     }
 
-    /// How long events of a namespace are kept.
+    /// Returns the retention of a namespace.
     pub(super) fn retention_of(&self, namespace: &str) -> Retention {
         let (mut max_ms, mut min_ms) = (self.retention_ms, self.retention_min_ms);
         if let Some(one) = self.retention_overrides.of_namespace(namespace) {

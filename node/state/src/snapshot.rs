@@ -27,11 +27,17 @@ use super::timers::TimerKey;
 use roomcast_core::ids::Pid;
 
 const MAGIC: &[u8; 4] = b"RCGS";
-/// The latest format. Still read are 1, without `namespaces_max`, 2, without what acknowledgements
-/// need, 3, without durable subscribers, 4, without lifecycle records and overrides of retention,
-/// 5, without rights, and 6, without gateways and node ids. The last two are written, too, until
-/// every node understands what they lack: until then there is nothing to add, and nodes of both
-/// versions exchange and compare their snapshots.
+/// The latest snapshot format. All older formats can still be read:
+///
+/// - 1 lacks `namespaces_max`.
+/// - 2 lacks acknowledgement cursors.
+/// - 3 lacks durable subscribers.
+/// - 4 lacks lifecycle records and retention overrides.
+/// - 5 lacks the features of [`LEVEL_OF_RIGHTS`].
+/// - 6 lacks gateways and node ids.
+///
+/// Formats 5 and 6 are still written until the feature level is raised. Until then there is nothing
+/// to add, and old and new nodes exchange and compare their snapshots.
 ///
 /// Format 8 adds the lineage, and only a restored log uses it. Every replica of such a log starts
 /// from a snapshot, so a build that would ignore the lineage never applies one of its entries.
@@ -40,28 +46,28 @@ const VERSION_WITHOUT_LINEAGE: u8 = 7;
 const VERSION_WITHOUT_GATEWAYS: u8 = 6;
 const VERSION_WITHOUT_RIGHTS: u8 = 5;
 
-/// Why bytes are not a snapshot that this build can use.
+/// Why a snapshot cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
-    /// The bytes are no snapshot at all.
+    /// The data does not start with a snapshot header.
     #[error("not a snapshot of a group's state")]
     NotASnapshot,
     /// The snapshot was written by a newer build.
-    #[error("snapshot has format version {0}; this build understands {VERSION}")]
+    #[error("snapshot has format version {0}; this build supports up to {VERSION}")]
     UnknownVersion(u8),
-    /// The cluster was raised to a level that this build does not have.
-    #[error("snapshot needs feature level {0}; this build has {FEATURE_LEVEL}")]
+    /// The cluster was raised to a feature level that this build does not support.
+    #[error("snapshot needs feature level {0}; this build supports up to {FEATURE_LEVEL}")]
     UnknownLevel(u32),
     /// The snapshot ends too early.
     #[error("snapshot is truncated")]
     Truncated,
-    /// The snapshot has a value that cannot be.
+    /// The snapshot contains an invalid value.
     #[error("snapshot has an invalid {0}")]
     Invalid(&'static str),
 }
 
 impl GroupState {
-    /// The whole state; equal states give equal bytes.
+    /// Encodes the whole state. Equal states give equal bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut out = Writer::default();
@@ -69,21 +75,21 @@ impl GroupState {
         out.finish()
     }
 
-    /// Digest of the whole state: equal on all replicas at the same index. It costs as much time as
-    /// [`GroupState::encode`].
+    /// Computes a digest of the whole state, which is equal on all replicas at the same index. It
+    /// takes as long as [`GroupState::encode`].
     #[must_use]
     pub fn hash(&self) -> u128 {
         self.digest(0).digest128()
     }
 
-    /// A hasher that has read what [`GroupState::encode`] gives.
+    /// Returns a hasher that has read the output of [`GroupState::encode`].
     pub fn digest(&self, seed: u64) -> Box<Xxh3> {
         let mut out = Writer::digesting(seed);
         self.write(&mut out);
         out.digest()
     }
 
-    /// The format that every node of the cluster can read.
+    /// Returns the newest format that every node of the cluster can read.
     fn format(&self) -> u8 {
         match self.feature_level {
             _ if self.is_restored() => VERSION,
@@ -130,10 +136,10 @@ impl GroupState {
         }
     }
 
-    /// A state from its bytes.
+    /// Decodes a snapshot.
     ///
     /// # Errors
-    /// When the bytes are damaged or from a newer build.
+    /// If the snapshot is corrupt or was written by a newer build.
     pub fn decode(bytes: &[u8]) -> Result<Self, SnapshotError> {
         let mut from = Reader::new(bytes);
         if from.array::<4>().ok().as_ref() != Some(MAGIC) {
@@ -264,7 +270,7 @@ impl GroupState {
             self.restore_session(&mut namespace, session)?;
         }
         if namespace.spared.values().any(|spared| spared.holders == 0) {
-            return Err(SnapshotError::Invalid("spared event"));
+            return Err(SnapshotError::Invalid("pinned event"));
         }
         if self
             .namespaces
@@ -328,7 +334,7 @@ impl GroupState {
         }
         for position in &subscription.spared {
             let spared = namespace.spared.get_mut(position);
-            let spared = spared.ok_or(SnapshotError::Invalid("spared event"))?;
+            let spared = spared.ok_or(SnapshotError::Invalid("pinned event"))?;
             spared.holders += 1;
             subscription.spared_bytes += u64::from(spared.event.bytes);
             self.sparing.insert(id);

@@ -12,10 +12,12 @@ use super::publish::TARGETS_MAX;
 use super::records::LifecycleKind;
 use roomcast_core::ids::SocketId;
 
-/// Memberships that one operation may change, or sessions that it may end: every replica stops for
-/// it. As many as the sessions of a full node, which a detachment touches too. Part of the format.
+/// The most memberships that one operation may change, or sessions that it may end. Every replica
+/// pauses while it runs. It equals the sessions of a full node, which a detach also touches. Part
+/// of the format.
 pub(super) const TOUCHED_MAX: usize = 100_000;
-/// Bytes of a session's data: every replica keeps them, and lists show them. Part of the format.
+/// The most bytes of a session's data, which every replica stores and member lists show. Part of
+/// the format.
 const DATA_BYTES_MAX: usize = 4_096;
 
 impl GroupState {
@@ -27,9 +29,9 @@ impl GroupState {
     ) -> Result<OpResult, Refusal> {
         let ids = self.selected(join.sockets.as_ref(), &join.rooms)?;
         let mut entered = Vec::with_capacity(ids.len());
-        // Whole or not at all: nobody joins when somebody would be in too many rooms.
+        // All or nothing: if any session would exceed its room limit, no session joins.
         for id in ids {
-            let session = self.session_by_id(&id).expect("just selected");
+            let session = self.session_by_id(&id).expect("the session was just selected");
             let new = distinct(&join.rooms, |room| !session.is_in(room));
             if !new.is_empty() {
                 self.check_room_count(session.open.len() - 1 + new.len())?;
@@ -56,7 +58,7 @@ impl GroupState {
             return Err(Refusal::Invalid);
         }
         for id in ids {
-            let session = self.session_by_id(&id).expect("just selected");
+            let session = self.session_by_id(&id).expect("the session was just selected");
             let left = distinct(&leave.rooms, |room| session.is_in(room));
             let left: Vec<String> = left.into_iter().map(str::to_owned).collect();
             self.exit(moment.position, &id, &left, effects);
@@ -71,7 +73,7 @@ impl GroupState {
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
         for socket in self.selected(disconnect.sockets.as_ref(), &[])? {
-            let session = self.session_by_id(&socket).expect("just selected");
+            let session = self.session_by_id(&socket).expect("the session was just selected");
             if session.is_connected() {
                 effects.push(Effect::Kicked {
                     position: moment.position,
@@ -102,13 +104,14 @@ impl GroupState {
         if session.data == set.data {
             return Ok(OpResult::Done);
         }
-        // Copied: a slice would keep the whole entry in memory.
+        // Copy the data: a slice would keep the whole entry in memory.
         self.session_mut(&id).data = Bytes::copy_from_slice(&set.data);
         self.note_of(moment.position, &id, LifecycleKind::Updated);
         Ok(OpResult::Done)
     }
 
-    /// Whom an operation means; refused when it names or touches too much.
+    /// Returns the sessions that a selector matches, connected or away, on any node. Rejects an
+    /// operation that names too many rooms or affects too many sessions.
     fn selected(
         &self,
         selector: Option<&command::Selector>,

@@ -1,21 +1,20 @@
-//! Durable subscribers (docs/design.md, "Durable subscribers"): sessions that are known by a name,
-//! outlive the resume window, and are kept what they are owed until they acknowledge it, within
-//! limits of their own.
+//! Durable subscribers (docs/design.md, "Durable subscribers"): named sessions that outlive the
+//! resume window. Their events are kept until they acknowledge them, within per-subscriber limits.
 //!
-//! **The rule.** An event that leaves retention, by a limit or early, is *spared* as long as a
-//! subscriber is owed it and has not acknowledged it: it stays replayable, in its rooms and in the
-//! log. Whoever is owed it is settled once, when it leaves. What is spared for a subscriber counts
-//! against its limits, and nothing else does: as long as the namespace keeps an event by itself, it
-//! costs its subscribers nothing. With one event or byte too many, or one moment too long away, the
-//! subscriber ends, and what was spared for it alone goes; the next connect under its name is told
-//! `limit`. Excepts are not looked at, as in a resume's verdict: an event that a subscriber was
-//! excepted from may be spared for it, never the other way round.
+//! An event that leaves retention, by a limit or an early drop, is *pinned* while it is addressed
+//! to a subscriber that has not acknowledged it. A pinned event stays replayable, in its rooms and
+//! in the log. Its subscribers are determined once, when it leaves retention. Exclusions are
+//! ignored, as in a resume, so an event may be pinned needlessly but is never wrongly dropped.
 //!
-//! **What it costs.** A publish: nothing. An event that leaves retention: one look at the least
-//! cursor of the namespace's subscribers and, if one of them lags behind the event, a look at each
-//! subscriber in its rooms, and a place in the list of each that is owed it. That place is taken
-//! back once, when the cursor passes. So a namespace keeps, beside its retention, at most
-//! `subscribers_max` times the limits of one.
+//! Only pinned events count against a subscriber's limits; events within retention do not. A
+//! subscriber that exceeds its event or byte limit, or stays away too long, ends. Events pinned
+//! only for it are dropped, and the next connect under its name gets the reason `limit`.
+//!
+//! **Cost.** A publish costs nothing extra. An event that leaves retention costs one lookup of the
+//! lowest subscriber cursor. If a subscriber lags behind the event, it also costs one check per
+//! subscriber in its rooms, and one list slot per recipient. The slot is freed when the cursor
+//! passes it. Beyond its retention, a namespace therefore stores at most `subscribers_max` times
+//! the per-subscriber limits.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,46 +30,45 @@ use super::session::Session;
 use roomcast_core::ids::{Incarnation, Position, SocketId};
 use roomcast_core::limits::SUBSCRIBER_NAME_BYTES_MAX;
 
-/// Who a durable subscriber is within its namespace.
+/// Identifies a durable subscriber within its namespace.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SubscriberName {
-    /// Who authenticated; nobody else reaches it by its name.
+    /// The authenticated identity. No other identity can resume the subscriber by name.
     pub(super) identity: Option<Arc<str>>,
-    /// What its client calls it.
+    /// The name that the client chose.
     pub(super) name: Arc<str>,
 }
 
-/// What a session has that is a durable subscriber.
+/// The additional state of a session that is a durable subscriber.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Subscription {
-    /// Its name within namespace and identity.
+    /// The name, unique within the namespace and identity.
     pub(super) name: Arc<str>,
-    /// Where its client's view of it starts: its connect, or the replay of its last resume by name.
-    /// A client that comes back with its pid and without an offset has received nothing since.
+    /// Where the client's view starts: at the connect, or at the replay start of the last resume by
+    /// name. A client that resumes with its pid but no offset has received nothing since.
     pub(super) start: Position,
-    /// Events that left retention and are spared for it, oldest first; all after its cursor.
+    /// The events pinned for it, oldest first. All are after its cursor.
     pub(super) spared: Vector<Position>,
-    /// What retention charged for them.
+    /// The bytes charged for those events.
     pub(super) spared_bytes: u64,
 }
 
 /// The durable subscribers of a namespace.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Subscribers {
-    /// All of them.
+    /// All subscribers.
     pub(super) by_name: OrdMap<SubscriberName, SocketId>,
     /// Their cursors.
     pub(super) cursors: Cursors,
-    /// Those that were in a room which they are not in any more.
+    /// Subscribers that have closed membership intervals.
     pub(super) leavers: OrdSet<SocketId>,
 }
 
-/// An event that left retention and is spared for durable subscribers.
+/// An event that has left retention and is pinned for durable subscribers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Spared {
-    /// The event.
     pub(super) event: EventMeta,
-    /// In how many subscribers' lists it stands.
+    /// The number of subscribers that pin it.
     pub(super) holders: u32,
 }
 
@@ -79,14 +77,14 @@ pub(super) struct Spared {
 pub enum SubscriberLimit {
     /// The subscriber was away for too long.
     Window,
-    /// Too many events were spared for the subscriber.
+    /// Too many events were pinned for the subscriber.
     Events,
-    /// The events that were spared for the subscriber had too many bytes.
+    /// Too many bytes were pinned for the subscriber.
     Bytes,
 }
 
 impl SubscriberLimit {
-    /// The word in metrics.
+    /// Returns the label value used in metrics.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -109,7 +107,7 @@ impl Subscription {
 }
 
 impl Namespace {
-    /// The cursors among which a session is counted.
+    /// Returns the cursors of either the durable subscribers or the other sessions.
     pub(super) fn cursors_mut(&mut self, is_subscriber: bool) -> &mut Cursors {
         if is_subscriber {
             &mut self.subscribers.cursors
@@ -118,10 +116,11 @@ impl Namespace {
         }
     }
 
-    /// One holder of a spared event less; with the last one the event goes. What it was charged.
+    /// Removes one pin from an event, and drops the event with its last pin. Returns the bytes
+    /// charged for it.
     pub(super) fn unspare(&mut self, position: Position) -> u64 {
         let Some(spared) = self.spared.get_mut(&position) else {
-            debug_assert!(false, "what stands in a list is spared");
+            debug_assert!(false, "an event in a subscriber's list is pinned");
             return 0;
         };
         let bytes = u64::from(spared.event.bytes);
@@ -137,14 +136,14 @@ impl Namespace {
 }
 
 impl GroupState {
-    /// The session of a durable subscriber.
+    /// Returns the session of a durable subscriber.
     pub(super) fn subscriber(&self, namespace: &str, name: &SubscriberName) -> Option<&Session> {
         let namespace = self.namespaces.get(namespace)?;
         let id = namespace.subscribers.by_name.get(name)?;
         self.sessions.get(id).map(AsRef::as_ref)
     }
 
-    /// Refuses a name that is none, or to make one subscriber more than there may be.
+    /// Rejects an invalid name, or a new subscriber beyond `subscribers_max`.
     pub(super) fn check_subscriber(
         &self,
         namespace: &str,
@@ -164,8 +163,8 @@ impl GroupState {
         Ok(())
     }
 
-    /// Decides about the events that have just left retention: each is spared or goes for good.
-    /// Follows every change of a namespace that can drop events.
+    /// Pins or drops each event that has just left retention. It must run after every change to a
+    /// namespace that can drop events.
     pub(super) fn spare_or_drop(&mut self, name: &str) {
         let Some(namespace) = self.namespaces.get_mut(name) else {
             return;
@@ -185,7 +184,7 @@ impl GroupState {
                 continue;
             }
             namespace.spared_bytes += bytes;
-            let holders = u32::try_from(owed.len()).expect("no more than subscribers_max");
+            let holders = u32::try_from(owed.len()).expect("the count is at most subscribers_max");
             namespace.spared.insert(position, Spared { event, holders });
             for id in owed {
                 if let Some(subscription) = &mut self.session_mut(&id).subscription {
@@ -200,7 +199,8 @@ impl GroupState {
         }
     }
 
-    /// Durable subscribers that are owed an event and have not acknowledged it.
+    /// Returns the durable subscribers that an event is addressed to and that have not acknowledged
+    /// it.
     pub(super) fn subscribers_owed(&self, name: &str, event: &EventMeta) -> BTreeSet<SocketId> {
         let mut owed = BTreeSet::new();
         let Some(namespace) = self.namespaces.get(name) else {
@@ -225,7 +225,7 @@ impl GroupState {
         owed
     }
 
-    /// Lets go what was spared for a session up to its cursor.
+    /// Unpins a session's events up to its cursor.
     pub(super) fn release(&mut self, id: &SocketId) {
         if self.sparing.contains(id)
             && let Some(cursor) = self.cursor(id)
@@ -234,7 +234,7 @@ impl GroupState {
         }
     }
 
-    /// The same for all sessions that follow an incarnation whose cursor has moved.
+    /// Calls [`Self::release`] for all sessions that follow an incarnation whose cursor has moved.
     pub(super) fn release_followers(&mut self, incarnation: Incarnation) {
         let follows = |id: &&SocketId| {
             let session = self.sessions.get(*id);
@@ -246,7 +246,7 @@ impl GroupState {
         }
     }
 
-    /// Lets go what was spared for a session up to a position.
+    /// Unpins a session's events up to a position.
     pub(super) fn release_through(&mut self, id: &SocketId, through: Position) {
         let Some(subscription) = &mut self.session_mut(id).subscription else {
             return;
@@ -260,7 +260,7 @@ impl GroupState {
         }
     }
 
-    /// Spares events no longer for a session whose list they have just left.
+    /// Unpins events that were just removed from a session's list.
     pub(super) fn let_go(&mut self, id: &SocketId, released: Vec<Position>) {
         let session = &self.sessions[id];
         let name = Arc::clone(&session.namespace);
@@ -277,7 +277,7 @@ impl GroupState {
         }
     }
 
-    /// Keeps in mind whether a durable subscriber may be owed events of rooms that it has left.
+    /// Records whether a durable subscriber may have pending events in rooms that it has left.
     pub(super) fn note_leaver(&mut self, id: &SocketId) {
         let Some(session) = self.sessions.get(id) else {
             return;
@@ -298,7 +298,7 @@ impl GroupState {
         }
     }
 
-    /// Which limit a session is beyond, of those on what is spared for it.
+    /// Returns the limit on pinned events that a session exceeds, if any.
     fn limit_passed(&self, id: &SocketId) -> Option<SubscriberLimit> {
         let subscription = self.sessions.get(id)?.subscription.as_ref()?;
         if subscription.spared.len() as u64 > self.settings.subscriber_events {
@@ -308,27 +308,27 @@ impl GroupState {
         is_over.then_some(SubscriberLimit::Bytes)
     }
 
-    /// Lowered limits hold at once.
+    /// Marks the subscribers that are over their limits, so that lowered limits apply immediately.
     pub(super) fn check_spared(&mut self) {
         let beyond = |id: &&SocketId| self.limit_passed(id).is_some();
         let beyond: Vec<SocketId> = self.sparing.iter().filter(beyond).copied().collect();
         self.overrun.extend(beyond);
     }
 
-    /// Ends the durable subscribers that this entry has brought beyond their limits; the last thing
-    /// that it does.
+    /// Ends the durable subscribers that exceeded their limits during this entry. It runs at the
+    /// end of the entry.
     pub(super) fn end_overrun(&mut self, moment: Moment, effects: &mut Vec<Effect>) {
         let position = Position::new(moment.position.index, u32::MAX);
         for id in std::mem::take(&mut self.overrun) {
-            // It may have acknowledged enough meanwhile.
+            // The subscriber may have acknowledged enough events in the meantime.
             if let Some(limit) = self.limit_passed(&id) {
                 self.end_at_limit(position, &id, limit, effects);
             }
         }
     }
 
-    /// The session that has a name gives it up and ends, for another one or for good, as `reason`
-    /// says.
+    /// Frees a subscriber name by ending the session that holds it. `reason` says whether the
+    /// subscriber is replaced or ended permanently.
     pub(super) fn end_subscriber(
         &mut self,
         (position, reason): (Position, &str),
@@ -354,7 +354,7 @@ impl GroupState {
 }
 
 impl Session {
-    /// What makes the session known to its namespace, if it is a durable subscriber.
+    /// Returns the session's key among its namespace's durable subscribers, if it is one.
     pub(super) fn subscriber_name(&self) -> Option<SubscriberName> {
         let subscription = self.subscription.as_ref()?;
         Some(SubscriberName {
@@ -363,7 +363,7 @@ impl Session {
         })
     }
 
-    /// Whether an event was for it, acknowledged or not; excepts are not looked at.
+    /// Whether an event is addressed to the session, acknowledged or not. Exclusions are ignored.
     pub(super) fn is_owed(&self, event: &EventMeta) -> bool {
         let at = event.position;
         at > self.connected_at

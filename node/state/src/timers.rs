@@ -1,4 +1,5 @@
-//! What is due when, in log time. One ordered set, so that every replica handles it in one order.
+//! Timers in log time. They are kept in one ordered set, so that every replica fires them in the
+//! same order.
 
 use std::sync::Arc;
 
@@ -6,21 +7,21 @@ use imbl::OrdSet;
 
 use roomcast_core::ids::SocketId;
 
-/// What a timer is for. The order of the variants is the order at equal times: part of the format.
+/// What a timer is for. Timers with equal times fire in variant order, which is part of the format.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum TimerKey {
     /// The resume window of an away session ends.
     Session(SocketId),
-    /// The oldest event of a namespace leaves its retention.
+    /// The oldest event of a namespace leaves retention.
     Retention(Arc<str>),
-    /// The oldest idempotency key of a namespace is forgotten.
+    /// The oldest idempotency key of a namespace expires.
     Keys(Arc<str>),
 }
 
-/// A set of armed timers; derived from sessions and namespaces, hence not in snapshots.
+/// A set of armed timers. It is derived from sessions and namespaces, so snapshots omit it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Timers<K: Ord + Clone = TimerKey> {
-    /// (log time in microseconds, what is due).
+    /// Each timer's log time in microseconds, and its key.
     armed: OrdSet<(u64, K)>,
 }
 
@@ -38,12 +39,12 @@ impl<K: Ord + Clone> Timers<K> {
         self.armed.insert((due_us, key));
     }
 
-    /// Takes a timer back.
+    /// Cancels a timer.
     pub(super) fn cancel(&mut self, due_us: u64, key: K) {
         self.armed.remove(&(due_us, key));
     }
 
-    /// Arms a timer anew when it is due at another time than before.
+    /// Moves a timer from its old time to its new time. `None` means not armed.
     pub(super) fn rearm(&mut self, old_us: Option<u64>, new_us: Option<u64>, key: K) {
         if old_us == new_us {
             return;
@@ -56,7 +57,7 @@ impl<K: Ord + Clone> Timers<K> {
         }
     }
 
-    /// Takes out the first timer that is due at `now_us`.
+    /// Removes and returns the first timer that is due at `now_us`.
     pub(super) fn pop_due(&mut self, now_us: u64) -> Option<K> {
         if self.next_due_us()? > now_us {
             return None;
@@ -64,7 +65,7 @@ impl<K: Ord + Clone> Timers<K> {
         self.armed.remove_min().map(|(_, key)| key)
     }
 
-    /// When the first timer is due.
+    /// Returns the time of the first timer.
     pub(super) fn next_due_us(&self) -> Option<u64> {
         self.armed.get_min().map(|(due_us, _)| *due_us)
     }

@@ -9,11 +9,12 @@ use super::namespace::Namespace;
 use super::timers::TimerKey;
 use roomcast_core::ids::Position;
 
-/// Empty namespaces that are kept. Part of the format: every replica deletes the same.
+/// The most empty namespaces that are kept. Part of the format: every replica must delete the same
+/// ones.
 const DORMANT_MAX: usize = 64;
 
 impl GroupState {
-    /// Does everything that is due at the present log time.
+    /// Fires all timers that are due at the current log time.
     pub(super) fn run_timers(&mut self, moment: Moment, effects: &mut Vec<Effect>) {
         self.revocations.expire(self.log_time_us);
         let expiry = Position::new(moment.position.index, u32::MAX);
@@ -42,8 +43,8 @@ impl GroupState {
         }
     }
 
-    /// Refuses to make one namespace more than there may be. Dormant ones hold nothing but a bound
-    /// on what histories say, and have a limit of their own.
+    /// Rejects a new namespace beyond `namespaces_max`. Dormant namespaces do not count: they hold
+    /// only last dropped positions and have their own limit.
     pub(super) fn check_namespace_count(&self, name: &str) -> Result<(), Refusal> {
         let known = self.namespaces.get(name);
         let exists = known.is_some_and(|namespace| namespace.dormant_at.is_none());
@@ -55,8 +56,8 @@ impl GroupState {
         }
     }
 
-    /// The namespace, made if need be. [`Self::settle`] must follow, unless it exists and its
-    /// sessions, events and keys stay as they are.
+    /// Returns a namespace, creating it if necessary. The caller must then call [`Self::settle`],
+    /// unless the namespace existed and its sessions, events and keys are unchanged.
     pub(super) fn namespace_mut(&mut self, name: &str) -> &mut Namespace {
         if !self.namespaces.contains_key(name) {
             let floor = self.forgotten.take(name);
@@ -67,11 +68,11 @@ impl GroupState {
         let namespace = self
             .namespaces
             .get_mut(name)
-            .expect("it was made if it was missing");
+            .expect("a missing namespace was created above");
         Arc::make_mut(namespace)
     }
 
-    /// Changes a namespace if there is one, and settles it.
+    /// Changes a namespace, if it exists, and then calls [`Self::settle`].
     pub(super) fn change_namespace(&mut self, name: &str, change: impl FnOnce(&mut Namespace)) {
         if let Some(namespace) = self.namespaces.get_mut(name) {
             change(Arc::make_mut(namespace));
@@ -79,8 +80,8 @@ impl GroupState {
         }
     }
 
-    /// Decides about what has left the retention of a namespace, then brings its timers in step
-    /// with what is oldest in it now, and its existence with whether there is anything in it.
+    /// Restores a namespace's invariants after a change. Pins or drops the events that left
+    /// retention, rearms the timers, and deletes the namespace or makes it dormant if it is empty.
     pub(super) fn settle(&mut self, name: &str) {
         self.spare_or_drop(name);
         let Some(namespace) = self.namespaces.get(name) else {
@@ -116,7 +117,8 @@ impl GroupState {
         self.rest(old.3, dormant, &name);
     }
 
-    /// An empty namespace goes at once if it never dropped an event, else when too many others do.
+    /// Updates the set of dormant namespaces. An empty namespace that never dropped an event is
+    /// deleted immediately. Otherwise it is deleted when too many namespaces are dormant.
     fn rest(&mut self, old: Option<Position>, new: Option<Position>, name: &Arc<str>) {
         if let Some(old) = old {
             self.dormant.remove(&(old, Arc::clone(name)));
