@@ -1,16 +1,16 @@
-//! Newtypes for the identifiers of the system. Random ones carry 128 bits and are made by
+//! The identifiers of the system. Socket ids and pids have 128 random bits and come from
 //! [`Entropy`].
 
 use std::fmt;
 
-/// One process of the cluster.
+/// The id of one process of the cluster.
 pub type NodeId = u64;
-/// One Raft group.
+/// The id of one Raft group.
 pub type GroupId = u32;
-/// One life of a gateway as a producer in one group: random, never used again.
+/// The id of one registration of a node as a producer in a group. It is random and never reused.
 pub type Incarnation = u64;
 
-/// A point in a group's log: (entry index, operation within the entry).
+/// A position in a group's log: an entry, and an operation within it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Position {
     /// Index of the Raft entry.
@@ -20,9 +20,9 @@ pub struct Position {
 }
 
 impl Position {
-    /// Before everything in a log.
+    /// Before every position in a log.
     pub const ZERO: Self = Self { index: 0, op: 0 };
-    /// Behind everything in a log.
+    /// After every position in a log.
     pub const MAX: Self = Self {
         index: u64::MAX,
         op: u32::MAX,
@@ -41,11 +41,11 @@ impl fmt::Display for Position {
     }
 }
 
-/// A Socket.IO socket's id; its text is 22 characters of unpadded URL-safe base64.
+/// The id of a Socket.IO socket. Its text form is 22 characters of unpadded URL-safe base64.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SocketId(pub [u8; 16]);
 
-/// A private session id: a bearer secret, hence no `Display` and a silent `Debug`.
+/// A private session id. It is a bearer secret, so it has no `Display`, and `Debug` hides it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Pid(pub [u8; 16]);
 
@@ -62,13 +62,13 @@ impl fmt::Display for SocketId {
 }
 
 impl Pid {
-    /// The text a client is given, to be sent only to that client.
+    /// Returns the text form, which must be sent only to the session's client.
     #[must_use]
     pub fn reveal(&self) -> String {
         with_base64(&self.0, str::to_owned)
     }
 
-    /// Reads a client's text; `None` when it is no pid of ours.
+    /// Parses the text form. Returns `None` if it is not a valid pid.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         decode_base64(text).map(Self)
@@ -76,7 +76,7 @@ impl Pid {
 }
 
 impl SocketId {
-    /// Reads a socket id's text; `None` when it cannot be one.
+    /// Parses the text form. Returns `None` if it is not a valid socket id.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         decode_base64(text).map(Self)
@@ -85,7 +85,7 @@ impl SocketId {
 
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
-/// The text of 16 bytes, without an allocation.
+/// Encodes 16 bytes as base64 without allocating, and passes the text to `read`.
 fn with_base64<T>(bytes: &[u8; 16], read: impl FnOnce(&str) -> T) -> T {
     let value = u128::from_be_bytes(*bytes);
     let mut text = [ALPHABET[((value & 3) << 4) as usize]; 22];
@@ -113,18 +113,18 @@ fn decode_base64(text: &str) -> Option<[u8; 16]> {
     Some(value.to_be_bytes())
 }
 
-/// The one source of random numbers, injected so that a simulation can seed it.
+/// The source of random numbers. It is injected so that a simulation can seed it.
 #[derive(Debug, Clone)]
 pub struct Entropy(std::sync::Arc<parking_lot::Mutex<rand::rngs::StdRng>>);
 
 impl Entropy {
-    /// Seeded by the operating system.
+    /// Creates a source seeded by the operating system.
     #[must_use]
     pub fn from_os() -> Self {
         Self::with(rand::SeedableRng::from_os_rng())
     }
 
-    /// Seeded by a number: for tests and simulation.
+    /// Creates a source with a fixed seed, for tests and simulation.
     #[must_use]
     pub fn from_seed(seed: u64) -> Self {
         Self::with(rand::SeedableRng::seed_from_u64(seed))

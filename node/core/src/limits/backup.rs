@@ -1,17 +1,18 @@
-//! Bounds of backups.
+//! Limits of backups.
 
 use std::time::Duration;
 
-/// How long a backup waits until its node has what the leaders had when it was asked for; then it
-/// is refused as `unavailable`.
+/// How long a backup waits for its node to catch up with the leaders' state at the time of the
+/// request. After that, it fails with `unavailable`.
 pub const BACKUP_CATCH_UP_DEADLINE: Duration = Duration::from_secs(5);
-/// Bytes of entries, or of a state, that a backup reads and sends at once; one larger entry fits.
+/// Bytes of entries or of a snapshot that a backup reads and sends at once. A single larger entry
+/// is still sent.
 pub const BACKUP_PAGE_BYTES: usize = 1024 * 1024;
-/// Parts of a backup that wait for its reader; above, reading waits.
+/// Parts of a backup queued for its reader. Above this, reading from the log pauses.
 pub const BACKUP_PARTS_QUEUED_MAX: usize = 4;
-/// Bytes of one part of a backup's file: a page with the largest entry behind it. A larger one is
-/// damage, and is not read.
+/// Bytes of one part of a backup file: a page plus the largest entry. A larger part is corrupt and
+/// is not read.
 pub const BACKUP_PART_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// A backup whose reader has taken nothing for this long is given up, because it keeps events in
-/// the log that should go. As long does a reader wait for its node.
+/// A backup whose reader makes no progress for this long is aborted, because it keeps expired
+/// events in the log. A reader waits equally long for its node.
 pub const BACKUP_STALL_TIMEOUT: Duration = Duration::from_secs(60);

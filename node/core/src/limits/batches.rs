@@ -2,35 +2,36 @@
 
 use std::time::Duration;
 
-/// How long an operation waits for a leader before it is refused as `unavailable`, or its outcome
-/// is called unknown. A failover takes less.
+/// How long an operation waits for a leader before it fails with `unavailable` or with an unknown
+/// outcome. A failover takes less.
 pub const OPERATION_DEADLINE: Duration = Duration::from_secs(5);
-/// Operations handed to a group's proposer and not taken yet; above, `overloaded`.
+/// Operations queued for a group's proposer. Further ones fail with `overloaded`.
 pub const SUBMISSIONS_MAX: usize = 8192;
-/// Bytes of the operations of one group that wait for a batch, in its queue or the proposer's;
-/// above, `overloaded`. Their number alone would allow gigabytes of the largest events.
+/// Bytes of a group's operations that wait for a batch, in the queue or in the proposer. Further
+/// ones fail with `overloaded`. The count alone would allow gigabytes of large events.
 pub const SUBMISSION_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Operations a proposer holds before it stops taking more.
 pub const PROPOSER_QUEUE_MAX: usize = 8192;
-/// Operations of one batch.
+/// Operations per batch.
 pub const BATCH_OPS_MAX: usize = 512;
-/// Bytes of one batch's operations; a single larger operation makes a batch of its own.
+/// Bytes of operations per batch. A larger operation gets a batch of its own.
 pub const BATCH_BYTES_MAX: usize = 1024 * 1024;
-/// Bytes of one operation; above, `too_large`. Room for the largest event that can be configured,
-/// with its names: a batch that no log takes would be sent again for ever.
+/// Bytes of one operation; a larger one fails with `too_large`. The largest configurable event fits
+/// with its names. A batch that the log cannot accept would be retried forever.
 pub const OPERATION_BYTES_MAX: usize = 6 * 1024 * 1024;
-/// Batches of one group that this node has in flight; while they are, the next one collects.
+/// Batches per group that this node has in flight. At the limit, the next batch keeps collecting
+/// operations.
 pub const BATCHES_IN_FLIGHT_MAX: usize = 2;
-/// What has to wait for a batch to go out beside another one: so many operations, or bytes. Fewer
-/// wait for its outcome, because an entry of the log costs more than they do.
+/// The waiting operations that justify sending a batch while another is in flight. Fewer wait for
+/// its outcome, because an extra log entry costs more than they do.
 pub const BATCH_OPS_WORTHWHILE: usize = 64;
-/// See [`BATCH_OPS_WORTHWHILE`].
+/// The same threshold as [`BATCH_OPS_WORTHWHILE`], in bytes.
 pub const BATCH_BYTES_WORTHWHILE: usize = 64 * 1024;
-/// So many connects, joins and ends in one batch are a crowd, of which more is to come.
+/// The number of connects, joins and disconnects in one batch that signals a burst.
 pub const BATCH_CROWD_MIN: usize = 3;
-/// Behind such a batch the next one of nothing else leaves so much later at the earliest, unless it
-/// is worthwhile before. Any other operation takes along at once what waits.
+/// The shortest pause after such a batch before the next batch of only those operations, unless
+/// that reaches [`BATCH_OPS_WORTHWHILE`] first. Any other operation ends the pause.
 pub const BATCH_CROWD_PAUSE: std::time::Duration = std::time::Duration::from_millis(4);
-/// Proposals waiting in a stream to a leader; above, one is not sent now but again later. More than
-/// [`BATCHES_IN_FLIGHT_MAX`], so that only a leader that takes nothing in fills it.
+/// Proposals queued on a stream to a leader. Above this, a proposal is retried later. It exceeds
+/// [`BATCHES_IN_FLIGHT_MAX`], so that only a stalled leader fills the queue.
 pub const PROPOSE_STREAM_MAX: usize = 16;

@@ -1,5 +1,7 @@
-//! Every bound of this crate by name, with its unit, its reason and the policy at the limit. A
-//! bound that an operator may change is a `Config` field; what stands here is its default.
+//! Every limit of the server, with its unit, its reason and what happens when it is reached.
+//!
+//! A limit that an operator can change is a `Config` field, and the constant here is its default.
+//! "Node.js" refers to the Node.js Socket.IO server.
 
 use std::time::Duration;
 
@@ -14,379 +16,393 @@ pub use insight::*;
 pub use members::*;
 pub use restarts::*;
 
-/// Bytes of frames that may wait for one client (1 MiB). At the limit a push is refused and the
-/// caller decides: a live socket turns to catching up, a volatile frame is dropped. A single frame
-/// larger than this is still taken when nothing else waits, else it could never be delivered.
+/// Bytes of frames queued for one client (1 MiB). At the limit a push fails and the caller decides:
+/// a live socket starts catching up, and a volatile frame is dropped. An empty outbox accepts a
+/// larger frame, which could otherwise never be delivered.
 pub const OUTBOX_BYTES_MAX: usize = 1024 * 1024;
-/// Frames that may wait for one client; same policy. Bounds the per-frame overhead of tiny frames.
+/// Frames queued for one client, with the same policy. Bounds the overhead of tiny frames.
 pub const OUTBOX_FRAMES_MAX: usize = 4096;
-/// Bytes for which the kernel is asked to send to one client (Linux takes it twice, its overhead
-/// included); at the limit the outbox fills. Left alone it grows to megabytes for each client that
-/// does not read, outside every limit of ours. A client 100 ms away still gets 2 MB/s.
+/// The kernel send buffer requested per client (Linux doubles it to cover its overhead). When it is
+/// full, the outbox fills. By default it would grow to megabytes for each client that does not
+/// read, outside our limits. A client with a 100 ms round trip still gets 2 MB/s.
 pub const SEND_BUFFER_BYTES: u32 = 128 * 1024;
-/// Frames handed to one vectored write. Linux takes 1,024; 64 already hides the cost of a write.
+/// Frames per vectored write. Linux accepts 1,024, but 64 already amortizes the cost of a write.
 pub const WRITE_BATCH_FRAMES_MAX: usize = 64;
 
-/// Bytes read from a connection at once, on the stack: an idle connection keeps no read buffer.
+/// Bytes per read from a connection. The buffer is on the stack, so an idle connection has none.
 pub const READ_CHUNK_BYTES: usize = 8 * 1024;
-/// Bytes reserved for a message on the word of its header alone; more is reserved as bytes arrive,
-/// so that headers without bodies cost no memory.
+/// Bytes reserved for a message based on its header alone. More is reserved as data arrives, so
+/// that headers without bodies cannot exhaust memory.
 pub const READ_RESERVE_BYTES_MAX: usize = 64 * 1024;
-/// Frames of one fragmented message; above, the connection is closed. Empty fragments would
-/// otherwise cost work without ever reaching the size limit.
+/// Frames per fragmented message; above this, the connection is closed. Empty fragments would
+/// otherwise cost CPU time without ever reaching the size limit.
 pub const FRAGMENTS_MAX: u32 = 16 * 1024;
-/// Largest Engine.IO message by default, in bytes: `maxHttpBufferSize` of the reference.
+/// The default size limit of an Engine.IO message, in bytes (Node.js: `maxHttpBufferSize`).
 pub const MAX_PAYLOAD_BYTES: usize = 1_000_000;
 
-/// Time between a PONG and the next PING by default (reference: 25 s).
+/// The default time between a PONG and the next PING (Node.js: 25 s).
 pub const PING_INTERVAL: Duration = Duration::from_secs(25);
-/// Time a client has for its PONG by default (reference: 20 s).
+/// The default time in which a client must send its PONG (Node.js: 20 s).
 pub const PING_TIMEOUT: Duration = Duration::from_secs(20);
-/// Lateness of a timer that is not held against the clock of the heartbeat.
+/// How late a heartbeat timer may fire without shifting the heartbeat's schedule.
 pub const TIMER_SLACK: Duration = Duration::from_millis(10);
-/// Time a session may live without joining a namespace (reference `connectTimeout`: 45 s).
+/// How long a connection may stay open without joining a namespace (Node.js `connectTimeout`: 45
+/// s).
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(45);
-/// Time a closing session may use to write what waits and its close frame; then TCP is cut.
+/// How long a closing connection may take to write its queued frames and its close frame. After
+/// that, TCP is closed.
 pub const CLOSE_FLUSH_DEADLINE: Duration = Duration::from_secs(1);
-/// Time a closed session waits for the client's end of stream: closing a connection with unread
-/// bytes makes the kernel send a reset, which can destroy the close frame on its way.
+/// How long a closed connection waits for the client's end of stream. Closing with unread bytes
+/// makes the kernel send a reset, which can destroy the close frame in transit.
 pub const CLOSE_LINGER_DEADLINE: Duration = Duration::from_secs(1);
-/// Bytes read and discarded during that wait.
+/// Bytes read and discarded during [`CLOSE_LINGER_DEADLINE`].
 pub const CLOSE_LINGER_BYTES_MAX: usize = 256 * 1024;
-/// Time a closing session on polling has to fetch what waits and then its close packet, each with a
-/// GET of its own. After that its next GET is answered as unknown, which ends it as well.
+/// How long a closing polling client has to fetch its queued packets and then the close packet,
+/// with one GET each. A later GET gets "unknown session", which also ends the connection.
 pub const POLLING_CLOSE_DEADLINE: Duration = Duration::from_secs(5);
-/// Packets of one payload of a polling GET: Python's client takes no more (engineio `payload.py`,
-/// `max_decode_packets`). What is left waits for the next GET.
+/// Packets per response to a polling GET; the rest waits for the next GET. The Python client
+/// accepts no more (engineio `payload.py`, `max_decode_packets`).
 pub const PAYLOAD_PACKETS_MAX: usize = 16;
-/// Frames that may wait for a session's task when a volatile event comes, as long as its connection
-/// takes what it is given; above, the event is dropped.
+/// Frames that may be queued on a writable connection when a volatile event arrives. Above this,
+/// the event is dropped.
 pub const VOLATILE_BEHIND_MAX: usize = 64;
-/// Answers that a session is unknown, for one session; above, the connection is cut instead.
+/// "Unknown session" responses per `sid`. Above this, the TCP connection is closed instead.
 pub const UNKNOWN_SID_ANSWERS_MAX: u32 = 8;
-/// Sessions for which those are counted; the oldest are forgotten.
+/// Session ids tracked for [`UNKNOWN_SID_ANSWERS_MAX`]. The oldest are evicted.
 pub const UNKNOWN_SIDS_MAX: usize = 256;
-/// Bytes of a GET's `t` that are remembered; a longer one is not looked at.
+/// Bytes of a GET's `t` parameter that are remembered. A longer value is ignored.
 pub const STAMP_BYTES_MAX: usize = 64;
-/// How long a client's close by POST waits for the GET that the client sent beside it.
+/// How long a close packet sent by POST waits for the client's concurrent GET.
 pub const POLLING_RACE_DEADLINE: Duration = Duration::from_millis(50);
-/// Time from a WebSocket's arrival for a session on polling to the end of its upgrade (reference
-/// `upgradeTimeout`: 10 s); after that the WebSocket is closed and the session stays on polling.
+/// How long an upgrade from polling may take after the WebSocket opens (Node.js `upgradeTimeout`:
+/// 10 s). After that, the WebSocket is closed and the connection stays on polling.
 pub const PROBE_DEADLINE: Duration = Duration::from_secs(10);
-/// Requests that this node has forwarded to others and waits for; above, a request gets 503. A GET
-/// waits as long as its session has nothing to say. Below the streams of a peer connection.
+/// Pending requests that this node has forwarded to other nodes; above this, a request gets 503. A
+/// GET stays pending until there is data for it. It is below the stream limit of a peer connection.
 pub const FORWARDS_IN_FLIGHT_MAX: usize = 16 * 1024;
-/// Time that the body of a POST for another node's session may take to arrive; the owner's
-/// heartbeat judges its client only on what has arrived.
+/// How long the body of a POST for another node's connection may take to arrive. The owner's
+/// heartbeat sees only the requests that have arrived.
 pub const FORWARD_RECEIVE_DEADLINE: Duration = Duration::from_secs(20);
-/// Time that a forwarded request may take beyond the heartbeat, which answers every GET.
+/// How much longer than the heartbeat a forwarded request may take. The heartbeat completes every
+/// GET.
 pub const FORWARD_SLACK: Duration = Duration::from_secs(5);
-/// Time that a session whose client confirmed an upgrade at another node has to become quiet, so
-/// that it can move: operations, handlers, answers. After that its bytes are carried instead.
+/// How long a connection that upgraded at another node has to finish its operations, handlers and
+/// acknowledgements so that it can move there. After that, its bytes are proxied instead.
 pub const MOVE_SETTLE_DEADLINE: Duration = Duration::from_secs(2);
-/// How often a session that is about to move is looked at.
+/// How often a connection that is about to move is checked.
 pub const MOVE_SETTLE_STEP: Duration = Duration::from_millis(1);
-/// How often an answer looks whether its node has delivered what comes before it.
+/// How often an acknowledgement checks whether its node has delivered the events that precede it.
 pub const ORDER_STEP: Duration = Duration::from_millis(1);
-/// How often it is looked what became of a socket that has moved away.
+/// How often a node checks the state of a socket that has moved to another node.
 pub const MOVE_WATCH_STEP: Duration = Duration::from_millis(20);
-/// Bytes that may wait in the outbox of a session that moves: they travel in one message. With more
-/// its bytes are carried instead.
+/// Bytes that may be queued for a connection that moves, because they travel in one message. With
+/// more, its bytes are proxied instead.
 pub const MOVE_OUTBOX_BYTES_MAX: usize = 6 * 1024 * 1024;
-/// Sessions that moved to other nodes and whose ids are remembered, so that a late request is
-/// refused as after any upgrade; the oldest are forgotten, and then unknown.
+/// Ids of connections that moved to other nodes, remembered so that a late request is rejected as
+/// after any upgrade. The oldest are evicted and then count as unknown.
 pub const MOVED_SIDS_MAX: usize = 4096;
-/// Time that the owner of a session may take to say whether a WebSocket at another node may probe.
+/// How long a connection's owner may take to decide whether a WebSocket at another node may probe.
 pub const UPGRADE_BEGIN_DEADLINE: Duration = Duration::from_secs(5);
-/// Time from a session's departure to the moment when all its sockets are in place elsewhere; after
-/// that it has lost its transport, as far as its old owner knows.
+/// How long a moving connection has to attach all its sockets at the new node. After that, the old
+/// owner treats its transport as lost.
 pub const MOVE_DEADLINE: Duration = Duration::from_secs(8);
-/// Messages of an upgrade under way between two nodes; above, the sender waits, and with it the
-/// client whose bytes are carried.
+/// Upgrade messages in flight between two nodes. Above this, the sender waits, and so does the
+/// proxied client.
 pub const UPGRADE_QUEUE_MAX: usize = 4;
-/// Time that one direction of a carried WebSocket has after the other has ended.
+/// How long one direction of a proxied WebSocket may stay open after the other has ended.
 pub const CARRY_END_DEADLINE: Duration = Duration::from_secs(5);
-/// Bytes of one message that carries a WebSocket's bytes, and of what waits at either end.
+/// Bytes per message of a proxied WebSocket, and the buffer size at each end.
 pub const CARRY_CHUNK_BYTES: usize = 16 * 1024;
-/// Pause between the answer to a probe and the first release of a waiting GET: time for a
-/// confirmation that was sent along with the probe.
+/// The pause between responding to a probe and first releasing a pending GET. It leaves time for a
+/// confirmation that was sent together with the probe.
 pub const PROBE_RELEASE_AFTER: Duration = Duration::from_millis(5);
-/// Pause between two releases of a waiting GET during an upgrade, as in the reference.
+/// The pause between two releases of a pending GET during an upgrade, as in Node.js.
 pub const PROBE_RELEASE_EVERY: Duration = Duration::from_millis(100);
 
-/// Bytes from which the answer to a polling GET is compressed by default (reference
+/// The default size from which a polling response is compressed (Node.js
 /// `httpCompression.threshold`: 1024).
 pub const COMPRESSION_BYTES_MIN: usize = 1024;
-/// Bytes compressed at a stretch (a third of a millisecond); then other tasks get their turn.
+/// Bytes compressed before yielding to other tasks (about a third of a millisecond).
 pub const COMPRESSION_SLICE_BYTES: usize = 64 * 1024;
 
-/// Bytes of one file of the client bundle, which is kept in memory; a node with a larger one does
-/// not start.
+/// Bytes per file of the client bundle, which is kept in memory. A larger file prevents the node
+/// from starting.
 pub const CLIENT_BUNDLE_FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// Engine.IO sessions on one node by default; above, a handshake gets 503 and goes elsewhere.
+/// The default number of Engine.IO connections per node. Above this, a handshake gets 503 and the
+/// client tries another node.
 pub const SESSIONS_MAX: usize = 100_000;
-/// HTTP connections that carry no session, by default: probes, pages, handshakes under way. At the
-/// limit a connection gets 503 unread. Apart from the sessions, so that a full node still answers
-/// its probes.
+/// The default number of HTTP connections without an Engine.IO session: probes, pages and pending
+/// handshakes. At the limit, a connection gets 503 without being read. They are counted separately,
+/// so that a full node still responds to its probes.
 pub const HTTP_CONNECTIONS_MAX: usize = 8192;
-/// Connections over the limit that are being told so; above, they are just dropped.
+/// Connections over the limit that are being sent a 503. Above this, they are closed without one.
 pub const REFUSALS_IN_FLIGHT_MAX: usize = 64;
-/// Time a client has to send a request's head, from its first byte on.
+/// How long a client has to send a request's head, from its first byte.
 pub const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time for what comes before a connection's first request: a PROXY header, a handshake of TLS.
+/// How long a client has for the PROXY header and the TLS handshake.
 pub const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Bytes of a PROXY header behind its first 16; a longer one ends its connection.
+/// Bytes of a PROXY header after its first 16. A longer header closes the connection.
 pub const PROXY_HEADER_BYTES_MAX: usize = 4096;
-/// Time a connection is kept between two requests by default: longer than balancers keep theirs
-/// (60 s), or a request of theirs meets the end of its connection.
+/// The default idle time between two requests on a connection. It exceeds that of load balancers
+/// (60 s), so that their requests do not race with the close.
 pub const HTTP_IDLE_TIMEOUT: Duration = Duration::from_secs(75);
-/// How much of what a client may do in a second may come at once: what these seconds allow. All
-/// clients of a building return together when a node has died.
+/// The burst allowed by a per-second rate limit, as a duration at that rate. All clients behind one
+/// address reconnect together when a node fails.
 pub const RATE_BURST: Duration = Duration::from_secs(10);
-/// The same for what one connection sends: it loses nothing by waiting, and others have to.
+/// The burst allowed for the data that one connection sends. It is short, because pausing the
+/// sender loses nothing, while a burst delays other clients.
 pub const INTAKE_BURST: Duration = Duration::from_secs(2);
-/// Identities or addresses whose rates are known at once; above, further ones are not counted.
+/// Identities or addresses whose rates are tracked at once. Further ones are not rate-limited.
 pub const RATED_KEYS_MAX: usize = 128 * 1024;
-/// Least time for which nothing is read from a client above its rate: a timer for each message
-/// would cost more than the messages.
+/// The shortest pause in reading from a client that exceeds its rate. A timer per message would
+/// cost more than the messages.
 pub const READ_PAUSE_MIN: Duration = Duration::from_millis(50);
-/// How long a client may stay above its rate; then its connection ends, and it comes again.
+/// How long a client may stay above its rate. After that, its connection is closed and it
+/// reconnects.
 pub const ABOVE_RATE_MAX: Duration = Duration::from_secs(300);
-/// Headers of one request; above, it is answered with 431.
+/// Headers per request; above this, the response is 431.
 pub const HEADERS_MAX: usize = 64;
-/// Bytes of one request's head; above, it is answered with 431.
+/// Bytes of a request's head; above this, the response is 431.
 pub const HEAD_BYTES_MAX: usize = 16 * 1024;
-/// Bytes of a handshake's headers that are kept for applications as long as its session lives, 32
-/// more for each; above, the less known ones are left out. As much as a request's head may have, so
-/// that only one full of small headers gets there.
+/// Bytes of handshake headers that are kept for the application during the connection's life,
+/// counting 32 extra per header. Above this, the less common headers are omitted. It equals the
+/// limit on a request's head, so only a head full of small headers reaches it.
 pub const HANDSHAKE_HEADER_BYTES_MAX: usize = HEAD_BYTES_MAX;
-/// Headers that are read, so that their client can be told in a way that a browser's page may read;
-/// above, hyper answers 431.
+/// Headers that are parsed, so that the 431 can be sent in a form that a browser page may read.
+/// Above this, hyper sends its own 431.
 pub const HEADERS_READ_MAX: usize = 256;
-/// Bytes of a head that are read; same policy.
+/// Bytes of a request's head that are parsed, with the same policy as [`HEADERS_READ_MAX`].
 pub const HEAD_BYTES_READ_MAX: usize = 64 * 1024;
-/// Time between the 101 and the upgraded connection; it only passes when the client is gone.
+/// How long the upgrade may take after the 101 response. It expires only if the client is gone.
 pub const UPGRADE_DEADLINE: Duration = Duration::from_secs(10);
-/// Seconds that a refused client is asked to wait when the node is full or draining.
+/// The `Retry-After` value, in seconds, when the node is full or draining.
 pub const RETRY_AFTER_S: u32 = 1;
-/// First and last pause of the accept loop when the system is out of file descriptors or memory.
+/// The first and the longest pause of the accept loop when the system is out of file descriptors or
+/// memory.
 pub const ACCEPT_BACKOFF: (Duration, Duration) =
     (Duration::from_millis(10), Duration::from_secs(1));
-/// Waiting connections the kernel keeps: all clients of a dead node return within a second.
+/// The kernel's accept backlog. All clients of a failed node reconnect within a second.
 pub const LISTEN_BACKLOG: u32 = 4096;
-/// Step of a paced drain; each step closes its share of the sessions.
+/// The interval of a paced drain. Each step closes its share of the connections.
 pub const DRAIN_STEP: Duration = Duration::from_millis(50);
 
 const _: () = assert!(
     OUTBOX_BYTES_MAX > MAX_PAYLOAD_BYTES,
-    "one largest message must fit"
+    "the largest message must fit in an outbox"
 );
 const _: () = assert!(
     SOCKET_EVENTS_HELD_BYTES_MAX <= OUTBOX_BYTES_MAX / 2
         && SOCKET_EVENTS_HELD_MAX <= OUTBOX_FRAMES_MAX / 2,
     "events held for a socket must fit an outbox that is half full"
 );
-const _: () = assert!(READ_CHUNK_BYTES >= 14, "a frame header must fit a chunk");
+const _: () = assert!(READ_CHUNK_BYTES >= 14, "a frame header must fit in a read chunk");
 
-// --- Between sockets and the log
-// -------------------------------------------------------------------
+// --- Between sockets and the log ---
 
-/// Entries whose effects the fan-out has not taken yet; above, apply waits.
+/// Entries whose effects are queued for the fan-out. Above this, apply waits.
 pub const EFFECTS_MAX: usize = 1024;
-/// Events outside the log waiting for a group's fan-out; above, they are dropped and counted.
+/// Unlogged events queued for a group's fan-out. Above this, they are dropped and counted.
 pub const FANOUT_ASKS_MAX: usize = 1024;
-/// Events outside the log and answers waiting for one peer; above, they are dropped.
+/// Unlogged events and acknowledgements queued for one peer. Above this, they are dropped.
 pub const RELAY_QUEUE_MAX: usize = 1024;
-/// Bytes of an operation from which a gateway that has no socket for its event gets it without the
-/// payload. Smaller ones are sent as they are: to look into them would cost more.
+/// The operation size from which a payload is omitted for a gateway that has no socket for the
+/// event. Smaller operations are sent unchanged, because inspecting them would cost more.
 pub const OMITTED_BYTES_MIN: usize = 256;
-/// Largest message between nodes: an entry and its envelope.
+/// The largest message between nodes: an entry and its envelope.
 pub const PEER_MESSAGE_BYTES_MAX: usize = 9 * 1024 * 1024;
-/// How long a read waits until this node has applied what its caller has seen elsewhere; then it is
-/// refused as `unavailable`. A node that lags by more is of no use to the caller.
+/// How long a read waits for this node to apply the position that the caller has seen elsewhere.
+/// After that it fails with `unavailable`: a node that lags more is of no use to the caller.
 pub const READ_WAIT_DEADLINE: Duration = Duration::from_secs(2);
-/// Positions of one page of a replay.
+/// Events per page of a replay.
 pub const REPLAY_PAGE_EVENTS: usize = 256;
-/// Entries of the log that one replay holds at once. Each may be a whole batch, however little of
-/// it the socket is owed, and all clients of a dead node replay at the same time.
+/// Log entries that one replay holds in memory. Each may be a whole batch, however few of its
+/// events are for the socket, and all clients of a failed node replay at the same time.
 pub const REPLAY_READ_ENTRIES: usize = 8;
-/// Answers held for a socket that is catching up or has operations under way, and questions to its
-/// client; above, its transport is closed and it resumes.
+/// Acknowledgements, and events that request one, held for a socket that is catching up or has
+/// operations in flight. Above this, its transport is closed and it resumes.
 pub const SOCKET_ANSWERS_HELD_MAX: usize = 4096;
-/// Bytes of those; same policy. One that is larger is held when nothing else is.
+/// Bytes of those packets, with the same policy. A larger packet is held if it is the only one.
 pub const SOCKET_ANSWERS_HELD_BYTES_MAX: usize = 1024 * 1024;
-/// Events of the log held for a socket whose replay is about to end, so that its end stands still;
-/// above, they are dropped and the log brings them too. A second of a fast log is enough for the
-/// last pages of any replay.
+/// Live events held for a socket whose replay is about to finish, so that the replay has a fixed
+/// end. Above this, they are dropped and replayed from the log instead. One second of a busy log is
+/// enough for the last pages of any replay.
 pub const SOCKET_EVENTS_HELD_MAX: usize = 1024;
-/// Bytes of those events; same policy. One that is larger is held when nothing else is.
+/// Bytes of those events, with the same policy. A larger event is held if it is the only one.
 pub const SOCKET_EVENTS_HELD_BYTES_MAX: usize = 512 * 1024;
-/// Transient events held for a socket that catches up; above, they are dropped and counted.
+/// Transient events held for a socket that is catching up. Above this, they are dropped and
+/// counted.
 pub const SOCKET_TRANSIENTS_HELD_MAX: usize = 64;
-/// Bytes of those events; same policy. One that is larger by itself is never held.
+/// Bytes of those events, with the same policy. A larger event is never held.
 pub const SOCKET_TRANSIENTS_HELD_BYTES_MAX: usize = 64 * 1024;
-/// Events that one client has not answered yet; above, the oldest counts as unanswered.
+/// Events that one client has not acknowledged yet. Above this, the oldest counts as
+/// unacknowledged.
 pub const SOCKET_REQUESTS_MAX: usize = 1024;
-/// Questions of a group that are kept for sockets which move here while they are asked; above, the
-/// oldest is forgotten, and such a socket counts as unanswered.
+/// A group's broadcasts with acknowledgements that are kept for sockets that move to this node
+/// meanwhile. Above this, the oldest is evicted, and such a socket counts as not having
+/// acknowledged.
 pub const QUESTIONS_KEPT_MAX: usize = 4096;
-/// Bytes of those events; same policy. One that is larger by itself is kept alone.
+/// Bytes of those broadcasts, with the same policy. A larger one is kept alone.
 pub const QUESTIONS_KEPT_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Ping intervals after which a client that keeps up has surely answered for an event: one until
-/// the PING behind it, one until the next when more was written meanwhile, one for the PONG. What
-/// lags more is listed by itself when the log is told what all clients of a node have.
+/// Ping intervals after which a client that keeps up has confirmed an event: one until the PING
+/// that follows the event, one until the next PING if more was written meanwhile, and one for the
+/// PONG. A client that lags more is listed as an exception in the node's `AcknowledgeAll`.
 pub const ACKNOWLEDGE_BEHIND_PERIODS: usize = 3;
-/// Bytes of a node's commands after which the state of each group is written as a snapshot, however
-/// few they are: half of what the groups retain, but no less than this. Bounds the log that no
-/// retained event needs.
+/// The lower bound on the bytes of commands after which a node snapshots every group, however few
+/// entries they are. The threshold is half of the bytes that the groups retain. It bounds the part
+/// of the log that no retained event needs.
 pub const SNAPSHOT_EVERY_BYTES_MIN: u64 = 32 * 1024 * 1024;
-/// The most of them, per group.
+/// The upper bound on that threshold, per group.
 pub const SNAPSHOT_EVERY_BYTES: u64 = 256 * 1024 * 1024;
-/// The same on a disk that is nearly full, so that a small one comes free of what only Raft keeps.
+/// That threshold on a nearly full disk, so that a small disk is freed of entries that only Raft
+/// needs.
 pub const SNAPSHOT_LOW_SPACE_BYTES: u64 = 4 * 1024 * 1024;
-/// Slowest rate at which a node may be told to send snapshots and history, in bytes per second:
-/// below, the largest entry would take longer than its receiver waits.
+/// The lowest configurable rate for sending snapshots and history, in bytes per second. At a lower
+/// rate, the receiver would time out during the largest entry.
 pub const TRANSFER_BYTES_PER_SECOND_MIN: u64 = 1024 * 1024;
-/// Entries that are looked for at other nodes in one step of a backfill.
+/// Entries requested from other nodes in one step of a backfill.
 pub const BACKFILL_STEP_ENTRIES: usize = 64 * 1024;
 /// Bytes of log entries kept in memory, over all groups.
 pub const LOG_CACHE_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Bytes of one file of the log, preallocated; space comes back by files. A larger entry gets a
-/// file of its own.
+/// Bytes per preallocated log segment. Space is reclaimed in whole segments. A larger entry gets a
+/// segment of its own.
 pub const LOG_SEGMENT_BYTES: u32 = 32 * 1024 * 1024;
-/// Bytes of the log that may wait for this node's disk. Above, or when one write takes longer than
-/// [`LOG_WRITE_MAX`], the node takes no more entries, hands leadership over and is not ready.
+/// Bytes of the log queued for this node's disk. Above this, or when one write takes longer than
+/// [`LOG_WRITE_MAX`], the node accepts no more entries, transfers leadership and is not ready.
 pub const LOG_WAITING_BYTES_MAX: usize = 128 * 1024 * 1024;
-/// See [`LOG_WAITING_BYTES_MAX`]. A busy disk may take seconds.
+/// The longest disk write; see [`LOG_WAITING_BYTES_MAX`]. A busy disk may take seconds.
 pub const LOG_WRITE_MAX: Duration = Duration::from_secs(10);
-/// Open files that clients may not have: the log, snapshots, other nodes and operators need them.
-/// Of a process that may open few, half of them.
+/// File descriptors that clients cannot use, reserved for the log, snapshots, peers and operators.
+/// At most half of the process's limit is reserved.
 pub const OPEN_FILES_KEPT: u64 = 256;
 
-// --- Socket.IO and its handlers
-// --------------------------------------------------------------------
+// --- Socket.IO and its handlers ---
 
-/// Bytes around an event within a client's message: packet type, namespace, target, ack id, quotes.
+/// Bytes of framing around an event in a client's message: packet type, namespace, target, ack id
+/// and quotes.
 pub const MESSAGE_FRAMING_BYTES: usize = 64 * 1024;
-/// Namespaces of one connection: an application may have one for each document that is open. One
-/// more is refused by a CONNECT_ERROR. As many connects may be under way; above, reading stops.
+/// Namespaces per connection; an application may use one per open document. A further connect gets
+/// a CONNECT_ERROR. As many connects may be in progress; above that, reading pauses.
 pub const NAMESPACES_PER_SESSION_MAX: usize = 1024;
-/// Bytes of a namespace's name; a longer one is refused as unknown.
+/// Bytes of a namespace's name. A longer name is rejected as unknown.
 pub const NAMESPACE_NAME_BYTES_MAX: usize = 256;
-/// Rooms that the claims of one token may stand for by the permission file; more refuse the token.
+/// Rooms that the permission file may grant for the claims of one token. With more, the token is
+/// rejected.
 pub const GRANTED_ROOMS_MAX: usize = 10_000;
-/// Bytes of a client's `auth` that are kept for its handlers as long as its connection to a
-/// namespace lives; a longer one is seen by those who decide about the connect, and then dropped.
+/// Bytes of a client's `auth` that are kept for handlers while the socket lives. A larger value is
+/// available for the admission decision and then dropped.
 pub const AUTH_BYTES_KEPT_MAX: usize = 16 * 1024;
-/// Namespaces or URLs of which the log says once a minute what happens to their clients; the others
-/// share a line.
+/// Namespaces or URLs that each get their own throttled log line per minute. The rest share one
+/// line.
 pub const SELDOM_SUBJECTS_MAX: usize = 64;
-/// Bytes of a file of configuration, tokens or secrets; a larger one is refused, and is none.
+/// Bytes of a configuration, token or secret file. A larger file is rejected.
 pub const CONFIG_FILE_BYTES_MAX: u64 = 1024 * 1024;
-/// Overrides of retention by namespace: more are refused where they are configured, and not taken
-/// over from what is proposed. Part of the replicated format.
+/// Per-namespace retention overrides. A longer list is rejected in the configuration and ignored in
+/// a proposal. Part of the replicated format.
 pub const RETENTION_OVERRIDES_MAX: usize = 64;
-/// Events waiting for a socket's handler; above, reading from the client stops.
+/// Events queued for a socket's handler. Above this, reading from the client pauses.
 pub const SOCKET_EVENTS_QUEUED_MAX: usize = 256;
-/// Bytes of those events; same policy. Their number alone would allow a quarter of a gigabyte for
-/// one client.
+/// Bytes of those events, with the same policy. The count alone would allow a quarter of a gigabyte
+/// per client.
 pub const SOCKET_EVENT_BYTES_QUEUED_MAX: usize = 4 * 1024 * 1024;
 /// Bytes of an identity that a client claims in development mode.
 pub const IDENTITY_BYTES_MAX: usize = 256;
-/// How long a revocation of tokens is remembered unless somebody says otherwise: longer than tokens
-/// usually live.
+/// The default time for which a token revocation is stored. It exceeds the usual lifetime of a
+/// token.
 pub const REVOCATION_KEPT: Duration = Duration::from_secs(30 * 24 * 60 * 60);
-/// The longest time for that.
+/// The longest time for which a token revocation is stored.
 pub const REVOCATION_KEPT_MAX: Duration = Duration::from_secs(366 * 24 * 60 * 60);
-/// Bytes of a durable subscriber's name; a connect with a longer one is refused. Part of the format
-/// of the replicated state.
+/// Bytes of a durable subscriber's name. A connect with a longer name is rejected. Part of the
+/// replicated format.
 pub const SUBSCRIBER_NAME_BYTES_MAX: usize = 256;
-/// Bytes of the JSON that member lists show of a socket.
+/// Bytes of the JSON data that member lists show for a socket.
 pub const MEMBER_DATA_BYTES_MAX: usize = 4096;
-/// Members of one page.
+/// Members per page.
 pub const MEMBERS_PAGE_MAX: usize = 1000;
-/// Bytes of one answer that is a page, beyond its first item. A page that did not fit the outbox
-/// beside what waits there would close the transport of a client that keeps up.
+/// Bytes per page of a response, beyond its first item. A page that did not fit in the outbox along
+/// with the queued frames would close the transport of a client that keeps up.
 pub const PAGE_BYTES_MAX: usize = 256 * 1024;
-/// Events of one page of history.
+/// Events per page of history.
 pub const HISTORY_PAGE_MAX: usize = 500;
 /// Events read from the log at once for a page of history.
 pub const HISTORY_READ_EVENTS: usize = 32;
-/// Expired sessions that wait for this node's expiry handler; above, one is dropped and counted. As
-/// many as the sessions of a full node.
+/// Expired sessions queued for this node's expiry handler. Above this, they are dropped and
+/// counted. It equals the sessions of a full node.
 pub const EXPIRIES_QUEUED_MAX: usize = 100_000;
-/// Expiry handlers at work on this node; above, the next one waits.
+/// Expiry handlers running on this node. Above this, the next one waits.
 pub const EXPIRIES_RUNNING_MAX: usize = 64;
-/// Followers of namespaces on this node; above, one more is refused as `overloaded`.
+/// Stream consumers on this node. Further ones are rejected as `overloaded`.
 pub const FOLLOWERS_MAX: usize = 256;
-/// Rooms that one follower may name; with more it is `invalid`.
+/// Rooms that one stream consumer may name. With more, the request is `invalid`.
 pub const FOLLOW_ROOMS_MAX: usize = 100;
-/// Events, and records of what became of sockets, that a follower holds at once.
+/// Events and lifecycle records that a stream consumer holds at once.
 pub const FOLLOW_PAGE_MAX: usize = 256;
-/// Rooms whose membership this node follows for clients; above, `presence` is `overloaded`. Each is
-/// looked at once in an interval.
+/// Rooms whose presence this node tracks for clients. Above this, `presence` fails with
+/// `overloaded`. Each room is checked once per [`PRESENCE_INTERVAL`].
 pub const PRESENCE_ROOMS_MAX: usize = 1024;
-/// Rooms whose membership one socket may be told; above, `presence` is `overloaded`.
+/// Rooms whose presence one socket may watch. Above this, `presence` fails with `overloaded`.
 pub const PRESENCE_ROOMS_PER_SOCKET_MAX: usize = 32;
-/// Requests that wait for a room's next diff; above, `presence` is `overloaded`.
+/// Requests waiting for a room's next diff. Above this, `presence` fails with `overloaded`.
 pub const PRESENCE_REQUESTS_MAX: usize = 4096;
-/// How long changes of a room are gathered before its members are told.
+/// How long a room's changes are collected before its members are notified.
 pub const PRESENCE_INTERVAL: Duration = Duration::from_millis(100);
-/// Members that one diff names; with more, it says that the list must be read anew.
+/// Members per presence diff. With more, the diff tells the client to reload the list.
 pub const PRESENCE_DIFF_MAX: usize = 500;
-/// How long a client that may follow the rooms that it is in waits for joins that are under way.
+/// How long a `presence` request waits for pending joins if the client may watch only the rooms
+/// that it is in.
 pub const PRESENCE_JOIN_DEADLINE: Duration = Duration::from_secs(2);
-/// How often a follower is told at least how far it has come, also when nothing concerns it.
+/// The longest interval between progress marks to a stream consumer, even if no item matches.
 pub const FOLLOW_MARK_EVERY: Duration = Duration::from_secs(3);
-/// Handlers at work on this node for events of the application on other nodes; above, such an event
-/// is dropped, and its answer missed.
+/// Handlers running on this node for server-side events from other nodes. Above this, such an event
+/// is dropped and is not acknowledged.
 pub const SERVER_EVENTS_RUNNING_MAX: usize = 1024;
-/// Bytes of an event of the application for the application on other nodes; larger is `TooLarge`.
+/// Bytes of a server-side event for other nodes. A larger one fails with `TooLarge`.
 pub const SERVER_EVENT_BYTES_MAX: usize = 1024 * 1024;
-/// How long a server's question waits for the answers of clients by default; who is silent then is
-/// named.
+/// The default time that an emit waits for the clients' acknowledgements. Clients that have not
+/// acknowledged by then are reported.
 pub const ANSWER_DEADLINE: Duration = Duration::from_secs(10);
-/// How long an application may think about a handshake; then its client is told to come again.
+/// How long the application may take to decide on a handshake. After that, the client is told to
+/// retry.
 pub const ALLOW_DEADLINE: Duration = Duration::from_secs(10);
-/// How long a backend that is busy or gone is tried to be told of a socket's end; nobody waits.
+/// How long a disconnect notification is retried for a backend that is busy or unreachable. Nothing
+/// waits for it.
 pub const BACKEND_END_DEADLINE: Duration = Duration::from_secs(300);
-/// Webhooks under way on this node; above, the next waits, and its socket with it.
+/// Webhook requests in flight on this node. Above this, the next one waits, and so does its socket.
 pub const WEBHOOKS_RUNNING_MAX: usize = 256;
-/// The longest pause that an application may ask for by `Retry-After`; a longer one counts as this.
-/// A message whose time is over by then is given up at once.
+/// The longest pause that an application may request with `Retry-After`; longer values are capped.
+/// A message whose deadline would pass during the pause fails immediately.
 pub const WEBHOOK_RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
-/// Bytes of an application's answer to a webhook; a larger one counts as a failed attempt.
+/// Bytes of a webhook response. A larger one counts as a failed attempt.
 pub const WEBHOOK_ANSWER_BYTES_MAX: usize = 1024 * 1024;
-/// Time a connection to an application is kept without a request.
+/// How long an idle webhook connection is kept open.
 pub const WEBHOOK_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a disconnect is tried to be delivered; nobody waits for it.
+/// How long a disconnect webhook is retried. Nothing waits for it.
 pub const WEBHOOK_NOTICE_DEADLINE: Duration = Duration::from_secs(300);
-/// Disconnects that wait for their delivery; above, one is dropped, and counted.
+/// Disconnect webhooks queued for delivery. Above this, they are dropped and counted.
 pub const WEBHOOK_NOTICES_MAX: usize = 10_000;
-/// Longest time for which a program may let a server's question wait: below the time that an answer
-/// of the API port has.
+/// The longest time that an API client may wait for clients' acknowledgements. It is below the API
+/// port's response timeout.
 pub const ANSWER_WAIT_MAX: Duration = Duration::from_secs(50);
-/// Rooms and excepts that an operation of a program may name; above, it is refused. What apply
-/// takes, so that the refusal says which list.
+/// Target and excluded rooms per API operation; above this, the operation is rejected. It repeats
+/// the state's limit, so that the error can name the list.
 pub const TARGET_NAMES_MAX: usize = 1000;
-/// Publishes of one batch of a program; above, the batch is refused.
+/// Publishes per API batch. A larger batch is rejected.
 pub const PUBLISH_BATCH_MAX: usize = 1000;
-/// Bytes of an idempotency key that a program gives; above, its publish is refused. What apply
-/// takes, so that the refusal says why.
+/// Bytes of an idempotency key in an API request; above this, the publish is rejected. It repeats
+/// the state's limit, so that the error can give the reason.
 pub const KEY_BYTES_MAX: usize = 256;
-/// Bytes of one request of a program, as HTTP's JSON or as a gRPC message; above, `too_large`. The
-/// largest event that can be configured fits with its attachments in base64 and its names.
+/// Bytes of an API request, as JSON or as a gRPC message. A larger one fails with `too_large`. The
+/// largest configurable event fits, with its names and its attachments in base64.
 pub const API_REQUEST_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Requests of programs at work on this node, streams apart; above, `overloaded`. Each may hold a
-/// largest request and wait for the log.
+/// API requests in progress on this node, excluding streams. Further ones fail with `overloaded`.
+/// Each may hold a request of the maximum size while it waits for the log.
 pub const API_REQUESTS_MAX: usize = 1024;
-/// Sockets or rooms of one page for a program.
+/// Sockets or rooms per page of an API response.
 pub const SOCKETS_PAGE_MAX: usize = 1000;
-/// Bytes of a `publish` beside its event: its name, target, key.
+/// Bytes of a `publish` packet in addition to its event: its name, target and key.
 pub const PACKET_OVERHEAD_BYTES_MAX: usize = 16 * 1024;
 
-/// What two limits were called in the first release.
+/// The names that two limits had in the first release.
 #[doc(hidden)]
 pub use self::{
     SOCKET_EVENTS_HELD_BYTES_MAX as SOCKET_JOINING_BYTES_MAX,
@@ -398,80 +414,85 @@ const _: () = assert!(
     "a page must fit an outbox that is half full"
 );
 
-// --- Programs outside, on the API port
-// -------------------------------------------------------------
+// --- API clients and backends ---
 
-/// How often a connection over HTTP/2 is asked whether its other end is there.
+/// The interval between HTTP/2 keepalive pings.
 pub const API_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-/// How long it may take to say so; then the connection and its streams are ended.
+/// How long a keepalive ping may go unanswered. After that, the connection and its streams are
+/// closed.
 pub const API_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Calls and streams that one connection may have open: as many as the node carries out, whoever
-/// asks. Above, they wait in the client, which cannot see why.
+/// Concurrent calls and streams per connection. It equals what the whole node accepts, because
+/// further calls would wait inside the client without a visible reason.
 pub const API_STREAMS_MAX: u32 = (API_REQUESTS_MAX + FOLLOWERS_MAX + BACKENDS_MAX) as u32;
-/// Calls that a client has given up before this node came to look at them: whatever expires at once
-/// on a busy machine, several times over. Above, its connection is ended.
+/// Calls that a client has cancelled before this node accepted them. Above this, the connection is
+/// closed. It is several times the number that can time out together on a busy machine.
 pub const API_RESETS_MAX: usize = 16 * 1024;
-/// Bytes of one stream that are taken in before they are read; then the client waits. A backend is
-/// not read while it has too many operations under way.
+/// The HTTP/2 flow-control window of one stream. A backend's stream is not read while it has too
+/// many operations in flight.
 pub const API_STREAM_WINDOW_BYTES: u32 = 256 * 1024;
-/// The same of one connection. Much more than a stream's, because the HTTP/2 library ends a
-/// connection when the small frames that wait to be read would take half of it with 256 bytes each.
+/// The HTTP/2 flow-control window of one connection. It is much larger than a stream's, because the
+/// HTTP/2 library closes a connection when its unread small frames, counted as 256 bytes each,
+/// would take half of the window.
 pub const API_CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
-/// The least that a message of a backend takes in a frame: its five bytes of gRPC, and a call that
-/// is done.
+/// The smallest frame payload of a backend's message: five bytes of gRPC framing, and a completed
+/// call.
 const BACKEND_FRAME_BYTES_MIN: u32 = 9;
-/// Largest message of a backend, and to one; a larger one ends its stream. Fits a peer's message.
+/// The largest message from or to a backend. A larger one ends the stream. It fits in a message
+/// between nodes.
 pub const BACKEND_MESSAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Backends whose streams end at one node; one more is refused.
+/// Backends connected to one node. Further ones are rejected.
 pub const BACKENDS_MAX: usize = 64;
-/// Bytes of a backend's name, and of the name of an event that it asks for; longer is refused.
+/// Bytes of a backend's name, or of an event name that it registers. A longer name is rejected.
 pub const BACKEND_NAME_BYTES_MAX: usize = 256;
-/// Namespaces and patterns of one backend; more are refused.
+/// Namespaces and patterns per backend. More are rejected.
 pub const BACKEND_REGISTRATIONS_MAX: usize = 64;
-/// Names of events of one of them; more are refused.
+/// Event names per registration. More are rejected.
 pub const BACKEND_EVENTS_MAX: usize = 256;
-/// Namespaces and patterns that were served once and are remembered, so that their clients wait for
-/// a backend instead of being told that there is no such namespace; the oldest are forgotten.
+/// Formerly served namespaces and patterns that are remembered, so that their clients wait for a
+/// backend instead of being told that the namespace does not exist. The oldest are evicted.
 pub const BACKEND_PATTERNS_REMEMBERED_MAX: usize = 4096;
-/// How long after a node's start in production a namespace that it does not know may still get its
-/// backend; then its clients are told that there is no such namespace. `backend-wait` if longer.
+/// How long after its start a production node waits for a backend to register an unknown namespace.
+/// After that, clients are told that the namespace does not exist. `backend-wait` applies if it is
+/// longer.
 pub const BACKEND_START_GRACE: Duration = Duration::from_secs(30);
-/// Calls of one backend that may be open at once by default: enough to keep a program busy that
-/// answers within milliseconds. Above, a call waits for its place.
+/// The default number of concurrent calls to one backend; further calls wait. It is enough to
+/// saturate a backend that responds within milliseconds.
 pub const BACKEND_WINDOW: u32 = 256;
-/// The same, whatever a backend asks for.
+/// The most concurrent calls that a backend may ask for.
 pub const BACKEND_WINDOW_MAX: u32 = 4096;
-/// How long a call waits for its place; then it is `overloaded`. Holds back its own socket only.
+/// How long a call waits for a slot in the window before it fails with `overloaded`. It blocks only
+/// its own socket.
 pub const BACKEND_WINDOW_DEADLINE: Duration = Duration::from_secs(5);
-/// Messages that wait for a backend's stream, or for the way to one at another node; above, the
-/// sender waits.
+/// Messages queued for a backend's stream, or for the link to a backend at another node. Above
+/// this, the sender waits.
 pub const BACKEND_QUEUE_MAX: usize = 64;
-/// Events of one socket whose handlers have returned without an answer, which may still come;
-/// above, the oldest counts as unanswered.
+/// Events per socket whose handler has returned but may still acknowledge them. Above this, the
+/// oldest counts as unacknowledged.
 pub const LATE_ANSWERS_MAX: usize = 256;
-/// Messages of a backend that wait within one call; above, its stream is not read on.
+/// Messages from a backend queued within one call. Above this, reading from its stream pauses.
 pub const BACKEND_CALL_QUEUE_MAX: usize = 16;
-/// Operations of one backend at one node that are under way; above, its stream is not read on, so
-/// that a burst waits in its program instead of being refused. A backend that does not read its own
-/// outcomes holds up itself. Questions to clients are counted apart: one more is `overloaded`.
+/// Operations in flight per backend and node. Above this, reading from its stream pauses, so that a
+/// burst waits in the backend instead of being rejected. A backend that does not read its results
+/// blocks only itself. Emits with acknowledgement are counted separately and fail with `overloaded`
+/// above the limit.
 pub const BACKEND_OPERATIONS_MAX: usize = 1024;
-/// How long a backend has for its Hello; then its stream ends.
+/// How long a backend has to send its Hello before its stream is closed.
 pub const BACKEND_HELLO_DEADLINE: Duration = Duration::from_secs(10);
-/// How long a Welcome waits for the other nodes to know of the backend. One that is away learns it
-/// when it is back.
+/// How long a Welcome waits for the other nodes to learn of the backend. An unreachable node learns
+/// of it when it returns.
 pub const BACKEND_ANNOUNCE_DEADLINE: Duration = Duration::from_secs(2);
-/// How long another node may take to open the way to a backend; then it is tried again, or another
-/// backend is asked.
+/// How long another node may take to open a link to a backend. After that, the call is retried or
+/// goes to another backend.
 pub const BACKEND_REACH_DEADLINE: Duration = Duration::from_secs(3);
-/// Pause before a call that found its backend gone looks for another one.
+/// The pause before a call whose backend has disconnected looks for another one.
 pub const BACKEND_RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// Pause before another node's list of backends is followed again.
+/// The pause before resubscribing to another node's list of backends.
 pub const BACKEND_FOLLOW_PAUSE: Duration = Duration::from_millis(200);
-/// How often a node looks for members whose backends it does not follow yet.
+/// How often a node looks for members whose list of backends it has not subscribed to.
 pub const BACKEND_MEMBERS_EVERY: Duration = Duration::from_secs(1);
-/// How long a draining node waits for the open calls of its backends; then their streams end.
+/// How long a draining node waits for its backends' open calls before it closes their streams.
 pub const BACKEND_DRAIN_DEADLINE: Duration = Duration::from_secs(5);
-/// Sockets that are bound anew at the same time after a backend has gone.
+/// Sockets that are rebound concurrently after a backend has disconnected.
 pub const BACKEND_REBINDS_MAX: usize = 64;
 
 const _: () = assert!(
