@@ -1,11 +1,11 @@
-//! [`Base36`]: a number in digits and small letters. Exactly one text stands for each, so that
-//! texts may be compared for equality.
+//! Canonical base-36 numbers, in digits and lowercase letters. Each number has exactly one text
+//! form, so texts can be compared for equality.
 
 use std::fmt::{self, Write as _};
 
 const RADIX: u32 = 36;
 
-/// Shown in base 36.
+/// A number that is displayed in base 36.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Base36(pub u64);
 
@@ -13,8 +13,8 @@ impl Base36 {
     /// Digits of the largest number.
     pub const DIGITS_MAX: usize = 13;
 
-    /// Accepts what `Display` writes and nothing else: `from_str_radix` also takes signs, capitals
-    /// and leading zeros.
+    /// Parses exactly what `Display` writes. Unlike `from_str_radix`, it rejects signs, uppercase
+    /// letters and leading zeros.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let canonical = text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'z'))

@@ -1,26 +1,26 @@
-//! [`DecodeError`]: one variant per way a peer can be wrong. It never quotes what the peer sent
-//! beyond a type digit or a reserved name, so that it can be logged without leaking payloads.
+//! The errors of decoding a peer's input. They quote at most a type digit or a reserved name, so
+//! they can be logged without leaking payloads.
 
-/// Why bytes from a peer are not what they should be.
+/// Why input from a peer cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// A packet without even its type.
+    /// A packet with no bytes, not even a type.
     #[error("empty packet")]
     Empty,
     /// Text that is not UTF-8.
     #[error("text is not utf-8")]
     NotUtf8,
 
-    /// Engine.IO: the first byte is no packet type.
+    /// Engine.IO: the first byte is not a valid packet type.
     #[error("unknown engine.io packet type {0:#04x}")]
     UnknownEngineType(u8),
-    /// Engine.IO: close, upgrade and noop carry nothing.
+    /// Engine.IO: a close, upgrade or noop packet with data.
     #[error("engine.io packet of this type carries no data")]
     UnexpectedData,
-    /// What is not padded standard base64, where that is asked for.
+    /// Text that is not padded standard base64, where that is required.
     #[error("not padded standard base64")]
     Base64,
-    /// Engine.IO: the open packet's JSON is not the five members.
+    /// Engine.IO: the open packet's JSON does not have the five expected fields.
     #[error("open packet is malformed")]
     OpenPacket,
     /// Engine.IO: a polling payload with more packets than allowed.
@@ -30,7 +30,7 @@ pub enum DecodeError {
         max: usize,
     },
 
-    /// Socket.IO: the first byte is no packet type.
+    /// Socket.IO: the first byte is not a valid packet type.
     #[error("unknown socket.io packet type {0:#04x}")]
     UnknownPacketType(u8),
     /// Socket.IO: a binary packet without `<count>-`.
@@ -54,25 +54,25 @@ pub enum DecodeError {
     /// Socket.IO: an ack id that does not fit 64 bits.
     #[error("ack id is too large")]
     IdOverflow,
-    /// Socket.IO: an ACK without the id that it answers.
+    /// Socket.IO: an ACK without an id.
     #[error("ack without an id")]
     IdMissing,
     /// Socket.IO: an id on a packet that cannot have one.
     #[error("packet of this type has no id")]
     IdUnexpected,
-    /// Socket.IO: an EVENT or ACK without a payload means nothing.
+    /// Socket.IO: an EVENT or ACK without a payload.
     #[error("payload is missing")]
     PayloadMissing,
-    /// Socket.IO: DISCONNECT has none.
+    /// Socket.IO: a DISCONNECT with a payload.
     #[error("packet of this type has no payload")]
     PayloadUnexpected,
-    /// Socket.IO: JSON of another kind than the packet's type asks for.
+    /// Socket.IO: a payload of the wrong JSON type for the packet.
     #[error("payload is not {expected}")]
     PayloadKind {
-        /// What the type asks for.
+        /// The required JSON type.
         expected: &'static str,
     },
-    /// JSON that is not well formed, or something after its end.
+    /// Malformed JSON, or trailing data after it.
     #[error("malformed json at line {line}, column {column}")]
     Json {
         /// Line within the JSON text, from 1.
@@ -83,13 +83,13 @@ pub enum DecodeError {
     /// JSON nested deeper than allowed.
     #[error("json is nested deeper than {max}")]
     TooDeep {
-        /// The limit, in arrays and objects around a value.
+        /// The limit, in levels of arrays and objects.
         max: usize,
     },
     /// Socket.IO: an event whose first element is neither a string nor a number.
     #[error("event name is not a string or a number")]
     EventName,
-    /// Socket.IO: an event name that clients and servers keep for themselves.
+    /// Socket.IO: a reserved event name.
     #[error("event name {0} is reserved")]
     ReservedEventName(&'static str),
     /// An array with more elements than an event may have.
@@ -98,7 +98,7 @@ pub enum DecodeError {
         /// The limit.
         max: usize,
     },
-    /// Socket.IO: text while attachments of an earlier packet are still due.
+    /// Socket.IO: a text packet while an earlier packet is still waiting for attachments.
     #[error("text packet while attachments are due")]
     TextAmidAttachments,
     /// Socket.IO: a binary message that no packet announced.
@@ -111,17 +111,17 @@ pub enum DecodeError {
     /// Socket.IO over msgpack: a text message.
     #[error("text message where packets are binary")]
     TextUnexpected,
-    /// msgpack that ends too early, too late, or is none.
+    /// msgpack that is truncated, has trailing bytes or is invalid.
     #[error("malformed msgpack at byte {at}")]
     Msgpack {
-        /// Place in the message, from 0.
+        /// The byte offset in the message.
         at: usize,
     },
-    /// msgpack that has no JSON: a member's name that is no string or integer.
+    /// msgpack without a JSON equivalent: a map key that is neither a string nor an integer.
     #[error("msgpack value without a json form")]
     MsgpackValue,
-    /// Socket.IO over msgpack: a field of the packet's map is missing, of the wrong kind, or there
-    /// twice.
+    /// Socket.IO over msgpack: a field of the packet's map is missing, duplicated or of the wrong
+    /// type.
     #[error("packet field {0} is missing or malformed")]
     PacketField(&'static str),
 

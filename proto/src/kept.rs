@@ -1,5 +1,5 @@
-//! What an archive keeps of a command that every replica has applied: the events that are still
-//! wanted, without the other operations of their batch.
+//! Trims an applied command for an archive: keeps the events that are still retained, and drops the
+//! batch's other operations.
 
 use std::collections::BTreeSet;
 
@@ -9,15 +9,15 @@ use prost::Message;
 use crate::command::{Command, Kept, KeptOp, Op, Publish, command::Body, op::Kind};
 use crate::ops::Ops;
 
-/// As [`keep`]; `None`, too, when nothing would be saved.
+/// Like [`keep`], but also returns `None` if the result would not be smaller.
 #[must_use]
 pub fn trim(command: &Bytes, numbers: &[u32]) -> Option<Bytes> {
     keep(command, numbers).filter(|kept| kept.len() < command.len())
 }
 
-/// The command with no other operations than the publishes of these numbers, which ascend, and of
-/// those nothing but the event; of one that was trimmed before, too. `None` when one of them is not
-/// there.
+/// Reduces a command to the publishes with these ascending operation numbers, and each publish to
+/// its event. The command may already be trimmed. Returns `None` if one of the publishes is
+/// missing.
 #[must_use]
 pub fn keep(command: &Bytes, numbers: &[u32]) -> Option<Bytes> {
     let Command {
@@ -43,7 +43,7 @@ pub fn keep(command: &Bytes, numbers: &[u32]) -> Option<Bytes> {
     Some(trimmed.encode_to_vec().into())
 }
 
-/// A publish without what only apply needs.
+/// Strips a publish of the fields that only apply needs.
 fn event(op: Op) -> Option<Op> {
     let Kind::Publish(publish) = op.kind? else {
         return None;
@@ -59,7 +59,7 @@ fn event(op: Op) -> Option<Op> {
     })
 }
 
-/// Each name once, in the order in which they came: a client may have named one a thousand times.
+/// Removes duplicate names and keeps the order. A client may have repeated a name a thousand times.
 fn distinct(mut names: Vec<String>) -> Vec<String> {
     let mut seen = BTreeSet::new();
     names.retain(|name| seen.insert(name.clone()));

@@ -1,8 +1,15 @@
-//! What crosses a process boundary, and nothing else: no tokio, no clock, no randomness.
+//! The formats of everything that crosses a process boundary. This crate uses no tokio, clock or
+//! randomness.
 //!
-//! Reading order: [`error`], [`base36`], [`offset`], [`websocket`], [`engineio`], [`socketio`],
-//! then the generated protobuf, [`ops`], which reads it in part, and [`kept`], which keeps a part
-//! of it.
+//! - [`websocket`]: WebSocket frames.
+//! - [`engineio`]: Engine.IO packets and handshakes.
+//! - [`socketio`]: Socket.IO packets, as JSON or msgpack.
+//! - [`offset`], [`base36`]: log positions as clients see them.
+//! - [`error`]: decoding errors.
+//! - [`command`], [`peer`], [`api`], [`backup`]: generated protobuf.
+//! - [`ops`]: reads single operations from an encoded batch.
+//! - [`kept`]: trims a batch for an archive.
+//! - [`omitted`]: removes payloads from a batch for a gateway.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 
 pub mod base36;
@@ -29,7 +36,7 @@ pub mod command {
     tonic::include_proto!("roomcast.command.v1");
 }
 
-/// Node to node, on the peer port.
+/// The protocol between nodes, on the peer port.
 #[allow(
     missing_debug_implementations,
     unreachable_pub,
@@ -40,7 +47,7 @@ pub mod peer {
     tonic::include_proto!("roomcast.peer.v1");
 }
 
-/// What programs outside the cluster speak, on the API port.
+/// The protocols of API clients and backends, on the API port.
 #[allow(
     missing_debug_implementations,
     unreachable_pub,
@@ -51,7 +58,7 @@ pub mod api {
     tonic::include_proto!("roomcast.v1");
 }
 
-/// The file of a backup.
+/// The backup file format.
 #[allow(
     missing_debug_implementations,
     unreachable_pub,

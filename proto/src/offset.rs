@@ -1,7 +1,7 @@
-//! [`Offset`]: a position of a log as clients see it, `<epoch>.<index>.<op>` in base 36.
+//! Offsets: log positions as clients see them, written `<epoch>.<index>.<op>` in base 36.
 //!
-//! Opaque to clients, who only store it and send it back. Exactly one text stands for each value,
-//! so that texts may be compared for equality. (docs/design.md, "Words".)
+//! Offsets are opaque to clients, which only store them and send them back. Each has exactly one
+//! text form, so texts can be compared for equality (docs/design.md, "Words").
 
 use std::fmt::{self, Write as _};
 use std::str::FromStr;
@@ -9,10 +9,11 @@ use std::str::FromStr;
 use crate::base36::Base36;
 use crate::error::DecodeError;
 
-/// A position on the wire. Not ordered: positions of different epochs have no order.
+/// A log position on the wire. It does not implement `Ord`, because positions of different epochs
+/// have no order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Offset {
-    /// Which log: random, written by a log's first entry.
+    /// Identifies the log: a random number in its first entry.
     pub epoch: u64,
     /// Index of the entry in that log.
     pub index: u64,
@@ -21,7 +22,7 @@ pub struct Offset {
 }
 
 impl Offset {
-    /// No offset's text is longer, in bytes.
+    /// The maximum length of the text form, in bytes.
     pub const TEXT_BYTES_MAX: usize = Base36::DIGITS_MAX + 1 + Base36::DIGITS_MAX + 1 + 7;
 }
 
@@ -38,7 +39,7 @@ impl fmt::Display for Offset {
 impl FromStr for Offset {
     type Err = DecodeError;
 
-    /// Accepts what `Display` writes and nothing else.
+    /// Parses exactly what `Display` writes.
     fn from_str(text: &str) -> Result<Self, DecodeError> {
         let mut parts = text.splitn(3, '.');
         let mut next = || {

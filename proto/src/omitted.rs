@@ -1,5 +1,5 @@
-//! What a gateway gets of a batch: all of its operations, but not the payloads of events that
-//! concern none of its sockets. What is small is copied, not decoded.
+//! Removes from a batch the payloads of events that a gateway has no socket for. All operations are
+//! kept, and small ones are copied without being decoded.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message;
@@ -15,15 +15,15 @@ const OPS_FIELD: u32 = 3;
 
 /// One field of a batch.
 struct Field {
-    /// As it stands there, with its tag.
+    /// The encoded field, including its tag.
     whole: Bytes,
-    /// The operation in it, if it is one.
+    /// The encoded operation, if the field is one.
     op: Option<Bytes>,
 }
 
-/// The command without the payloads of those of its publishes for which `omits` gives what stands
-/// in their place. Operations of fewer bytes than `bytes_min` are not looked into. `None` when
-/// nothing is left out, or when it is no batch.
+/// Returns the command with payloads omitted from every publish for which `omits` returns a
+/// replacement. Operations smaller than `bytes_min` are not inspected. Returns `None` if nothing is
+/// omitted or the command is not a batch.
 #[must_use]
 pub fn omit(
     command: &Bytes,
@@ -64,7 +64,7 @@ pub fn omit(
     is_shorter.then(|| command.encode_to_vec().into())
 }
 
-/// The next field of an encoded message; `None` where it is damaged.
+/// Reads the next field of an encoded message. Returns `None` if it is corrupt.
 fn next(rest: &mut Bytes) -> Option<Field> {
     let before = rest.clone();
     let (field, wire_type) = decode_key(rest).ok()?;

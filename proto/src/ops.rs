@@ -1,5 +1,5 @@
-//! Single operations out of an encoded batch, or of what an archive keeps of one. A replay wants
-//! one of many: those before it are stepped over, not decoded.
+//! Reads single operations from an encoded batch or from its archived form. A replay needs one
+//! operation of many, so earlier ones are skipped without being decoded.
 
 use bytes::{Buf, Bytes};
 use prost::Message;
@@ -9,23 +9,23 @@ use crate::command::{KeptOp, Op, command::Body};
 
 /// `Batch.ops` in command.proto.
 const BATCH_OPS_FIELD: u32 = 3;
-/// `Kept.ops` there.
+/// `Kept.ops` in command.proto.
 const KEPT_OPS_FIELD: u32 = 1;
 
-/// The operations of an encoded `Batch` or `Kept`, walked forward.
+/// A forward-only cursor over the operations of an encoded `Batch` or `Kept`.
 #[derive(Debug, Clone)]
 pub struct Ops {
-    /// What was not walked yet.
+    /// The unread bytes.
     rest: Bytes,
-    /// Where the numbers of operations come from.
+    /// How operations are numbered.
     numbers: Numbers,
 }
 
 #[derive(Debug, Clone, Copy)]
 enum Numbers {
-    /// All are there: the number of the next one.
+    /// All operations are present; this is the number of the next one.
     Counted(u32),
-    /// Each has its own.
+    /// Each operation carries its own number.
     Written,
 }
 
@@ -39,7 +39,7 @@ impl Numbers {
 }
 
 impl Ops {
-    /// Before the first operation of a batch.
+    /// Starts at the first operation of an encoded `Batch`.
     #[must_use]
     pub fn of(batch: Bytes) -> Self {
         Self {
@@ -48,7 +48,7 @@ impl Ops {
         }
     }
 
-    /// Before the first operation that is kept of a batch.
+    /// Starts at the first operation of an encoded `Kept`.
     #[must_use]
     pub fn kept(kept: Bytes) -> Self {
         Self {
@@ -57,7 +57,7 @@ impl Ops {
         }
     }
 
-    /// Before the first operation of a command; `None` when it is of a kind that has none.
+    /// Starts at the first operation of a command. Returns `None` for a command without operations.
     #[must_use]
     pub fn of_command(body: Body) -> Option<Self> {
         match body {
@@ -67,13 +67,13 @@ impl Ops {
         }
     }
 
-    /// Operation `number`, counted from 0; later than any that was asked for before. `None` when
-    /// there is none, or when the bytes are no batch.
+    /// Advances to operation `number` (counted from 0) and decodes it. Numbers must increase from
+    /// call to call. Returns `None` if the operation is missing or the batch is corrupt.
     pub fn advance_to(&mut self, number: u32) -> Option<Op> {
         Op::decode(self.advance_encoded(number)?).ok()
     }
 
-    /// The same, encoded.
+    /// Like [`Self::advance_to`], but returns the operation still encoded.
     pub fn advance_encoded(&mut self, number: u32) -> Option<Bytes> {
         loop {
             let before = self.clone();
@@ -88,7 +88,7 @@ impl Ops {
         }
     }
 
-    /// The next operation with its number, encoded.
+    /// Returns the next encoded operation with its number.
     fn next(&mut self) -> Option<(u32, Bytes)> {
         while self.rest.has_remaining() {
             let (field, wire_type) = decode_key(&mut self.rest).ok()?;

@@ -84,7 +84,10 @@ impl Writer {
     }
 
     pub(super) fn finish(self) -> Bytes {
-        debug_assert!(self.digest.is_none(), "a digesting writer does not keep its bytes");
+        debug_assert!(
+            self.digest.is_none(),
+            "a digesting writer does not keep its bytes"
+        );
         self.bytes.into()
     }
 

@@ -108,7 +108,9 @@ impl GroupState {
     /// Changes a session's cursor, owner, presence or hold, and updates the indexes that depend on
     /// them. Once a session is counted in its namespace, these fields must be changed only here.
     pub(super) fn change_session(&mut self, id: &SocketId, change: impl FnOnce(&mut Session)) {
-        let reached = self.cursor(id).expect("the caller has checked that the session exists");
+        let reached = self
+            .cursor(id)
+            .expect("the caller has checked that the session exists");
         let session = self.session_mut(id);
         let (before, held_before) = (session.place(), session.held_by());
         change(session);

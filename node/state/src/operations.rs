@@ -100,8 +100,10 @@ impl GroupState {
         operation: command::Op,
         effects: &mut Vec<Effect>,
     ) -> OpResult {
-        let result = match operation.kind.expect(
-            "the operation's type was checked when the batch was decoded") {
+        let result = match operation
+            .kind
+            .expect("the operation's type was checked when the batch was decoded")
+        {
             Kind::Connect(connect) => self.connect(moment, connect, effects),
             Kind::Resume(resume) => self.resume(moment, &resume, effects),
             Kind::Join(join) => self.join(moment, join, effects),
@@ -325,8 +327,11 @@ impl GroupState {
 
     /// Returns a session that is known to exist.
     pub(super) fn session_mut(&mut self, id: &SocketId) -> &mut Session {
-        Arc::make_mut(self.sessions.get_mut(id).expect(
-            "the caller has checked that the session exists"))
+        Arc::make_mut(
+            self.sessions
+                .get_mut(id)
+                .expect("the caller has checked that the session exists"),
+        )
     }
 
     /// Registers a connected session with its owner.

@@ -174,7 +174,9 @@ impl GroupState {
         };
         self.revocations.add(revoked, revocation)?;
         for socket in ended {
-            let session = self.session_by_id(&socket).expect("the session was just found");
+            let session = self
+                .session_by_id(&socket)
+                .expect("the session was just found");
             if session.is_connected() {
                 effects.push(Effect::Revoked {
                     position: moment.position,

@@ -46,7 +46,10 @@ impl Track {
 
     /// Appends an event.
     pub(super) fn push(&mut self, position: Position) {
-        debug_assert!(self.last_event() < position, "events are appended in log order");
+        debug_assert!(
+            self.last_event() < position,
+            "events are appended in log order"
+        );
         self.positions_mut().push_back(position);
     }
 

@@ -31,7 +31,9 @@ impl GroupState {
         let mut entered = Vec::with_capacity(ids.len());
         // All or nothing: if any session would exceed its room limit, no session joins.
         for id in ids {
-            let session = self.session_by_id(&id).expect("the session was just selected");
+            let session = self
+                .session_by_id(&id)
+                .expect("the session was just selected");
             let new = distinct(&join.rooms, |room| !session.is_in(room));
             if !new.is_empty() {
                 self.check_room_count(session.open.len() - 1 + new.len())?;
@@ -58,7 +60,9 @@ impl GroupState {
             return Err(Refusal::Invalid);
         }
         for id in ids {
-            let session = self.session_by_id(&id).expect("the session was just selected");
+            let session = self
+                .session_by_id(&id)
+                .expect("the session was just selected");
             let left = distinct(&leave.rooms, |room| session.is_in(room));
             let left: Vec<String> = left.into_iter().map(str::to_owned).collect();
             self.exit(moment.position, &id, &left, effects);
@@ -73,7 +77,9 @@ impl GroupState {
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
         for socket in self.selected(disconnect.sockets.as_ref(), &[])? {
-            let session = self.session_by_id(&socket).expect("the session was just selected");
+            let session = self
+                .session_by_id(&socket)
+                .expect("the session was just selected");
             if session.is_connected() {
                 effects.push(Effect::Kicked {
                     position: moment.position,

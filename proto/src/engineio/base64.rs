@@ -1,7 +1,7 @@
-//! Base64 (RFC 4648), as polling carries binary messages and the HTTP API attachments.
+//! Base64 (RFC 4648), used for binary messages in polling and for attachments in the HTTP API.
 //!
-//! Written with padding in the standard alphabet. Read in two ways: [`decode`] is strict, so that a
-//! program learns of its mistake; [`decode_loose`] takes what clients' libraries make.
+//! Output is padded and uses the standard alphabet. [`decode`] is strict, so that an API client
+//! learns of its mistake. [`decode_loose`] accepts what Socket.IO client libraries produce.
 
 use bytes::Bytes;
 
@@ -9,7 +9,7 @@ use crate::error::DecodeError;
 
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
-/// The text of `bytes`.
+/// Encodes `bytes` as padded standard base64.
 #[must_use]
 pub fn encode(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
@@ -26,15 +26,15 @@ pub fn encode(bytes: &[u8]) -> String {
             (b << 2 | c >> 6) & 63,
             c & 63,
         ];
-        for (place, sextet) in sextets.into_iter().enumerate() {
+        for (index, sextet) in sextets.into_iter().enumerate() {
             let letter = ALPHABET.get(usize::from(sextet)).copied().unwrap_or(b'=');
-            text.push(char::from(if place > chunk.len() { b'=' } else { letter }));
+            text.push(char::from(if index > chunk.len() { b'=' } else { letter }));
         }
     }
     text
 }
 
-/// The bytes of `text`.
+/// Decodes padded standard base64.
 ///
 /// # Errors
 /// [`DecodeError::Base64`] for anything that [`encode`] does not write.
@@ -61,9 +61,11 @@ pub fn decode(text: &[u8]) -> Result<Bytes, DecodeError> {
     Ok(Bytes::from(bytes))
 }
 
-/// The bytes of `text` as the reference reads them (`Buffer.from(text, "base64")`): either
-/// alphabet, with or without padding, to the first `=`. What is no letter is skipped: Java's
-/// library breaks lines. What is left over at the end is no byte.
+/// Decodes base64 as Node.js does (`Buffer.from(text, "base64")`): in either alphabet, with or
+/// without padding, up to the first `=`.
+///
+/// Other characters are skipped, because the Java client inserts line breaks. Leftover bits at the
+/// end are ignored.
 #[must_use]
 pub fn decode_loose(text: &[u8]) -> Bytes {
     let mut bytes = Vec::with_capacity(text.len().div_ceil(4) * 3);

@@ -1,5 +1,5 @@
-//! The Engine.IO handshake: the request's query, the errors that refuse it, the open packet that
-//! answers it. Which sids exist is the caller's to know. (Engine.IO v4, "Handshake".)
+//! The Engine.IO handshake: the request's query, the errors that reject it and the open packet that
+//! accepts it (Engine.IO v4, "Handshake"). The caller checks whether a `sid` exists.
 
 use std::borrow::Cow;
 
@@ -10,15 +10,15 @@ use crate::error::DecodeError;
 
 /// The protocol version in `EIO`.
 pub const VERSION: &str = "4";
-/// Parameters that a query may have; more are refused as a bad request.
+/// The most parameters in a query. More are rejected as a bad request.
 pub const QUERY_PARAMETERS_MAX: usize = 256;
 
-/// The server's first packet. Members and their order are the reference's.
+/// The server's first packet. Its fields and their order match the Node.js server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenPacket {
     /// The session's id.
     pub sid: String,
-    /// Transports that the session may be moved to.
+    /// The transports that the session may upgrade to.
     pub upgrades: Vec<String>,
     /// Milliseconds from a pong to the next ping.
     #[serde(rename = "pingInterval")]
@@ -26,13 +26,13 @@ pub struct OpenPacket {
     /// Milliseconds that a pong may take.
     #[serde(rename = "pingTimeout")]
     pub ping_timeout_ms: u64,
-    /// Largest message that the server takes, in bytes.
+    /// The largest message that the server accepts, in bytes.
     #[serde(rename = "maxPayload")]
     pub max_payload: u64,
 }
 
 impl OpenPacket {
-    /// The whole text packet, `0{…}`.
+    /// Encodes the whole text packet, `0{…}`.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut text = BytesMut::with_capacity(128).writer();
@@ -60,7 +60,7 @@ pub enum Transport {
 }
 
 impl Transport {
-    /// Its name on the wire.
+    /// Returns the transport's name on the wire.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -81,20 +81,20 @@ pub enum RequestKind {
     Other,
 }
 
-/// What a request wants.
+/// The session that a request is for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Target {
     /// A new session.
     New {
-        /// What carries it at first.
+        /// The initial transport.
         transport: Transport,
     },
-    /// Something of a session that should exist: the caller answers
-    /// [`HandshakeError::UnknownSid`] when it does not.
+    /// An existing session. The caller responds with [`HandshakeError::UnknownSid`] if it does not
+    /// exist.
     Existing {
-        /// The session.
+        /// The session's id.
         sid: String,
-        /// What this request speaks.
+        /// The transport of this request.
         transport: Transport,
     },
 }
@@ -106,23 +106,23 @@ pub struct Query {
     pub eio: Option<String>,
     /// `transport`, by name.
     pub transport: Option<String>,
-    /// `sid`; an empty one counts as none, as in the reference.
+    /// `sid`. An empty value counts as absent, as in the Node.js server.
     pub sid: Option<String>,
-    /// Every other parameter in its order, for the application: `t` and `b64` included.
+    /// All other parameters in order, including `t` and `b64`, for the application.
     pub rest: Vec<(String, String)>,
 }
 
 impl Query {
-    /// Reads the part of a URL after `?`. Broken escapes stay as they are and bad UTF-8 is
-    /// replaced, as in the reference.
+    /// Parses the part of a URL after `?`. As in the Node.js server, invalid escapes are kept and
+    /// invalid UTF-8 is replaced.
     ///
     /// # Errors
     /// [`HandshakeError::BadRequest`] for a repeated `EIO`, `transport` or `sid`, or for more than
     /// [`QUERY_PARAMETERS_MAX`] parameters.
     pub fn parse(text: &str) -> Result<Self, HandshakeError> {
         let mut query = Self::default();
-        for (place, pair) in text.split('&').filter(|pair| !pair.is_empty()).enumerate() {
-            if place >= QUERY_PARAMETERS_MAX {
+        for (index, pair) in text.split('&').filter(|pair| !pair.is_empty()).enumerate() {
+            if index >= QUERY_PARAMETERS_MAX {
                 return Err(HandshakeError::BadRequest);
             }
             let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -144,7 +144,7 @@ impl Query {
         Ok(query)
     }
 
-    /// The first other parameter of this name.
+    /// Returns the first parameter in `rest` with this name.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&str> {
         self.rest
@@ -153,11 +153,11 @@ impl Query {
             .map(|(_, value)| value.as_str())
     }
 
-    /// Judges the request in the reference's order: transport, sid, method, version. The version of
-    /// a request for an existing session is not looked at.
+    /// Validates the request in the same order as the Node.js server: transport, sid, method,
+    /// version. The version is not checked for an existing session.
     ///
     /// # Errors
-    /// [`HandshakeError`], all but `UnknownSid` and `Forbidden`.
+    /// Any [`HandshakeError`] except `UnknownSid` and `Forbidden`.
     pub fn verify(
         &self,
         kind: RequestKind,
@@ -189,7 +189,7 @@ impl Query {
     }
 }
 
-/// The reference's table of refusals; codes and messages are the wire's.
+/// A handshake error, with the same code and message on the wire as in the Node.js server.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HandshakeError {
     /// Code 0.
@@ -204,7 +204,7 @@ pub enum HandshakeError {
     /// Code 3.
     #[error("Bad request")]
     BadRequest,
-    /// Code 4, with the application's own words or `Forbidden`.
+    /// Code 4, with the application's message or `Forbidden`.
     #[error("{0}")]
     Forbidden(Cow<'static, str>),
     /// Code 5.
@@ -213,10 +213,10 @@ pub enum HandshakeError {
 }
 
 impl HandshakeError {
-    /// Code 4 without words of the application's own.
+    /// Code 4 with the default message.
     pub const FORBIDDEN: Self = Self::Forbidden(Cow::Borrowed("Forbidden"));
 
-    /// The number in the body.
+    /// Returns the code in the response body.
     #[must_use]
     pub fn code(&self) -> u8 {
         match self {
@@ -229,7 +229,7 @@ impl HandshakeError {
         }
     }
 
-    /// The HTTP status of the answer.
+    /// Returns the HTTP status of the response.
     #[must_use]
     pub fn status(&self) -> u16 {
         match self {
@@ -238,7 +238,7 @@ impl HandshakeError {
         }
     }
 
-    /// The answer's JSON, `{"code":0,"message":"Transport unknown"}`.
+    /// Returns the response body, such as `{"code":0,"message":"Transport unknown"}`.
     #[must_use]
     pub fn body(&self) -> String {
         let message = serde_json::Value::from(self.to_string());

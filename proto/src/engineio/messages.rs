@@ -1,9 +1,9 @@
-//! What one packet of the layer above becomes: messages that belong together.
+//! The Engine.IO messages that carry one Socket.IO packet.
 
 use bytes::Bytes;
 
-/// A text packet and the binary messages that follow it, of which either may be absent; nothing of
-/// the same session comes between them.
+/// A text packet and the binary messages that follow it; either may be absent. No other message of
+/// the session may come between them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Messages {
     /// An Engine.IO text packet, type digit first (`4…`); empty when there is none.

@@ -1,7 +1,10 @@
-//! Engine.IO v4: the packets under Socket.IO, the handshake before them, the polling payload.
+//! The Engine.IO v4 wire format.
 //!
-//! Reading order: [`packet`], [`handshake`], [`payload`], [`messages`]; [`base64`] serves the
-//! first.
+//! - [`packet`]: single packets.
+//! - [`handshake`]: the query, the handshake errors and the open packet.
+//! - [`payload`]: the body of a polling request or response.
+//! - [`messages`]: the messages that carry one Socket.IO packet.
+//! - [`base64`]: binary data in text.
 
 pub mod base64;
 pub mod handshake;

@@ -1,13 +1,14 @@
-//! One Engine.IO packet, as text: a type character, then data. (Engine.IO v4, "Packet encoding".)
+//! The text form of an Engine.IO packet: a type character, then data (Engine.IO v4, "Packet
+//! encoding").
 //!
-//! A binary WebSocket frame is a [`Packet::Binary`] as it stands and does not come through here.
+//! A binary WebSocket frame is already a [`Packet::Binary`] and needs no decoding.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::engineio::base64;
 use crate::error::DecodeError;
 
-/// A packet; contents are slices of what was received.
+/// An Engine.IO packet. Its contents are slices of the received bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Packet {
     /// `0`: the server's handshake, JSON; see [`crate::engineio::OpenPacket`].
@@ -16,11 +17,11 @@ pub enum Packet {
     Close,
     /// `2`: the server's heartbeat, or a client's `probe` during an upgrade.
     Ping(Bytes),
-    /// `3`: the answer to a ping, with its data.
+    /// `3`: the response to a ping, with the same data.
     Pong(Bytes),
     /// `4`: a message in UTF-8.
     Message(Bytes),
-    /// `b` and base64 in text; a message of bytes.
+    /// A binary message. Its text form is `b` followed by base64.
     Binary(Bytes),
     /// `5`: the client finishes an upgrade.
     Upgrade,
@@ -56,7 +57,7 @@ impl Packet {
         }
     }
 
-    /// The packet as text; [`Packet::Binary`] as `b` and base64.
+    /// Encodes the packet as text. [`Packet::Binary`] becomes `b` followed by base64.
     #[must_use]
     pub fn encode_text(&self) -> Bytes {
         match self {

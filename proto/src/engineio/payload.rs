@@ -6,11 +6,11 @@ use bytes::{BufMut, Bytes, BytesMut};
 use crate::engineio::Packet;
 use crate::error::DecodeError;
 
-/// Stands between packets; no packet contains it.
+/// The separator between packets. No packet contains it.
 pub const SEPARATOR: u8 = 0x1e;
 
-/// Splits the first packet off a payload; the rest, if there is any, shares its memory. The packet
-/// does not when there is a rest: keeping a small message must not pin a large payload.
+/// Splits the first packet off a payload. The rest, if any, shares the payload's memory. The packet
+/// is then copied, so that keeping a small message does not pin a large payload.
 #[must_use]
 pub fn split_first(payload: &Bytes) -> (Bytes, Option<Bytes>) {
     let mut parts = payload.splitn(2, |&byte| byte == SEPARATOR);
@@ -20,7 +20,7 @@ pub fn split_first(payload: &Bytes) -> (Bytes, Option<Bytes>) {
     }
 }
 
-/// Splits and decodes a payload; a bad packet refuses the whole of it.
+/// Splits and decodes a payload. One invalid packet fails the whole payload.
 ///
 /// # Errors
 /// Those of [`Packet::decode_text`], and [`DecodeError::TooManyPackets`].
@@ -41,9 +41,12 @@ pub fn decode(payload: &Bytes, packets_max: usize) -> Result<Vec<Packet>, Decode
 pub fn encode(texts: &[Bytes]) -> Bytes {
     let length: usize = texts.iter().map(|text| text.len() + 1).sum();
     let mut payload = BytesMut::with_capacity(length);
-    for (place, text) in texts.iter().enumerate() {
-        debug_assert!(!text.contains(&SEPARATOR), "a packet would be split in two");
-        if place > 0 {
+    for (index, text) in texts.iter().enumerate() {
+        debug_assert!(
+            !text.contains(&SEPARATOR),
+            "a packet must not contain the separator"
+        );
+        if index > 0 {
             payload.put_u8(SEPARATOR);
         }
         payload.put_slice(text);

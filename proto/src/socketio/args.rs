@@ -1,4 +1,4 @@
-//! The elements of an event's or ack's array, as slices of its bytes.
+//! Splits, checks and builds the JSON array of an event or ack, without parsing its values.
 
 use std::fmt;
 
@@ -10,7 +10,8 @@ use crate::error::DecodeError;
 use crate::socketio::json::{self, Bracket, Token, Tokens};
 use crate::socketio::mark::Mark;
 
-/// Elements that [`split`] gives at most, so that a megabyte of `1,1,1` does not become forty.
+/// The most elements that [`split`] returns, so that one megabyte of `1,1,1` cannot take forty
+/// megabytes of memory.
 pub const ARGUMENTS_MAX: usize = 4096;
 
 /// Names that neither side may emit. (Socket.IO v5; socket.io-parser, `RESERVED_EVENTS`.)
@@ -23,11 +24,11 @@ pub const RESERVED_EVENT_NAMES: [&str; 6] = [
     "removeListener",
 ];
 
-/// The top-level elements of a JSON array; each shares the memory of `array`, and has the mark that
-/// says what it was.
+/// Splits a JSON array into its top-level elements. Each shares the memory of `array` and keeps the
+/// mark that records its original JavaScript type.
 ///
 /// # Errors
-/// [`DecodeError::NotUtf8`], [`DecodeError::Json`] (also for JSON that is no array),
+/// [`DecodeError::NotUtf8`], [`DecodeError::Json`] (also for JSON that is not an array),
 /// [`DecodeError::TooManyArguments`].
 pub fn split(array: &Bytes) -> Result<Vec<Bytes>, DecodeError> {
     let text = std::str::from_utf8(array).map_err(|_| DecodeError::NotUtf8)?;
@@ -48,31 +49,32 @@ pub fn split(array: &Bytes) -> Result<Vec<Bytes>, DecodeError> {
     }
 }
 
-/// The event's name: the first element's text, or its digits when it is a number.
+/// Returns the event's name: the first element's text, or its digits if it is a number. `array`
+/// must be well formed, as a decoded packet's data is.
 ///
 /// # Errors
 /// [`DecodeError::EventName`], [`DecodeError::ReservedEventName`], [`DecodeError::NotUtf8`].
-/// `array` is taken to be well formed, as a decoded packet's data is.
 pub fn event_name(array: &Bytes) -> Result<String, DecodeError> {
     let text = std::str::from_utf8(array).map_err(|_| DecodeError::NotUtf8)?;
     name_of(text).map(|name| name.into_owned())
 }
 
-/// Takes an event apart: its name as [`event_name`] reads it, and a JSON array of what follows.
+/// Splits an event into its name, as [`event_name`] reads it, and a JSON array of its arguments.
+/// `array` must be well formed, as a decoded packet's data is.
 ///
 /// # Errors
-/// Those of [`event_name`]. `array` is taken to be well formed, as a decoded packet's data is.
+/// Those of [`event_name`].
 pub fn named(array: &Bytes) -> Result<(String, Bytes), DecodeError> {
     let text = std::str::from_utf8(array).map_err(|_| DecodeError::NotUtf8)?;
     let name = name_of(text)?.into_owned();
     let mut tokens = Tokens::new(text);
-    // The bracket and the name.
+    // Skip the bracket and the name.
     tokens.by_ref().take(2).for_each(drop);
-    Ok((name, behind_name(tokens.rest())))
+    Ok((name, after_name(tokens.rest())))
 }
 
-/// Takes an event apart as it is written: the JSON of its name, and a JSON array of what follows,
-/// however many that are. Nothing is known of `array` yet.
+/// Checks an event and splits it into the raw JSON of its name and a JSON array of its arguments.
+/// The number of arguments is not limited.
 ///
 /// # Errors
 /// Those of [`check_array`], and [`DecodeError::EventName`].
@@ -83,14 +85,14 @@ pub fn apart(array: &Bytes) -> Result<(Bytes, Bytes), DecodeError> {
     match tokens.by_ref().nth(1) {
         Some(Token::String(name) | Token::Scalar(name)) => {
             let name = array.slice_ref(name.as_bytes());
-            Ok((name, behind_name(tokens.rest())))
+            Ok((name, after_name(tokens.rest())))
         }
         _ => Err(DecodeError::EventName),
     }
 }
 
-/// A JSON array of what stands behind an event's name.
-fn behind_name(rest: &str) -> Bytes {
+/// Builds a JSON array from the text that follows an event's name.
+fn after_name(rest: &str) -> Bytes {
     let rest = rest.trim_start_matches(json::SPACES);
     let rest = rest.strip_prefix(',').unwrap_or(rest);
     let mut arguments = BytesMut::with_capacity(rest.len() + 1);
@@ -99,8 +101,8 @@ fn behind_name(rest: &str) -> Bytes {
     arguments.freeze()
 }
 
-/// Makes an event of a name and a JSON array of arguments, of which nothing is known yet; empty
-/// stands for none.
+/// Builds an event from a name and an unchecked JSON array of arguments. An empty string means no
+/// arguments.
 ///
 /// # Errors
 /// Those of [`check_event`].
@@ -116,7 +118,7 @@ pub fn with_name(name: &str, arguments: &str, json_depth_max: usize) -> Result<B
             .trim_start_matches(json::SPACES),
     };
     let comma = if inner == "]" { "" } else { "," };
-    // What is well formed behind the name is well formed without it.
+    // If the event is well formed, so are the arguments on their own.
     let event = format!("[{}{comma}{inner}", serde_json::Value::from(name));
     check_event(&event.into(), json_depth_max)
 }
@@ -132,7 +134,7 @@ pub fn check_event(array: &Bytes, json_depth_max: usize) -> Result<Bytes, Decode
     Ok(array)
 }
 
-/// Checks what should be a JSON array; returns it without whitespace around it.
+/// Checks that the input is a JSON array, and returns it without surrounding whitespace.
 ///
 /// # Errors
 /// Those of [`crate::socketio::decode()`] for an ack's payload.
@@ -147,14 +149,14 @@ pub fn check_array(array: &Bytes, json_depth_max: usize) -> Result<Bytes, Decode
     Ok(array.slice_ref(text.as_bytes()))
 }
 
-/// A JSON array of elements that are JSON already.
+/// Joins JSON values into a JSON array.
 #[must_use]
 pub fn join(elements: &[Bytes]) -> Bytes {
     let length: usize = elements.iter().map(|element| element.len() + 1).sum();
     let mut array = BytesMut::with_capacity(length + 2);
     array.put_u8(b'[');
-    for (place, element) in elements.iter().enumerate() {
-        if place > 0 {
+    for (index, element) in elements.iter().enumerate() {
+        if index > 0 {
             array.put_u8(b',');
         }
         array.put_slice(element);
@@ -195,10 +197,10 @@ fn is_number_start(first: char) -> bool {
     first == '-' || first.is_ascii_digit()
 }
 
-/// Collects elements, and stops at the bound instead of after it.
+/// Collects elements, and stops as soon as the limit is exceeded.
 struct Elements<'a> {
     array: &'a Bytes,
-    /// The same.
+    /// `array` as text.
     text: &'a str,
     found: Vec<Bytes>,
     overflow: bool,
@@ -208,7 +210,7 @@ impl Elements<'_> {
     fn marked(&self, element: &str) -> Bytes {
         let start = element.as_ptr() as usize - self.text.as_ptr() as usize;
         let end = start + element.len();
-        let mark = Mark::behind(self.text.get(end..).unwrap_or_default());
+        let mark = Mark::after(self.text.get(end..).unwrap_or_default());
         self.array
             .slice(start..end + mark.map_or(0, |mark| mark.text().len()))
     }

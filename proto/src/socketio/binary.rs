@@ -1,5 +1,5 @@
-//! Binary attachments: putting a packet and the binary messages after it together, and the
-//! placeholders that mark their places. (Socket.IO v5, "Binary".)
+//! Binary attachments: assembles a packet with the binary messages that follow it, and handles
+//! their placeholders (Socket.IO v5, "Binary").
 
 use std::borrow::Cow;
 
@@ -10,13 +10,13 @@ use crate::error::DecodeError;
 use crate::socketio::json::{self, Token, Tokens};
 use crate::socketio::packet::Packet;
 
-/// Puts packets of one connection together; namespaces share it, since attachments follow their
-/// packet at once. Buffers at most `event_bytes_max`.
+/// Assembles the packets of one connection, buffering at most `event_bytes_max`. All namespaces
+/// share one assembler, because attachments follow their packet immediately.
 #[derive(Debug)]
 pub struct Assembler {
-    /// Payload and attachments of one packet together, in bytes.
+    /// The limit on a packet's payload and attachments together, in bytes.
     event_bytes_max: usize,
-    /// The packet whose attachments are due.
+    /// The packet that is waiting for attachments.
     pending: Option<Box<Pending>>,
 }
 
@@ -30,20 +30,20 @@ pub enum Assembled {
         /// Its attachments, in the order of their numbers.
         attachments: Vec<Bytes>,
     },
-    /// An event or ack that was received to its end but not kept: the sender is told `too_large`
-    /// and the connection goes on. (docs/design.md, "P11: bounded".)
+    /// An event or ack that was received completely but discarded. The sender gets `too_large`, and
+    /// the connection stays open (docs/design.md, "P11: bounded").
     TooLarge {
         /// The packet, without its attachments.
         packet: Packet,
-        /// What payload and attachments came to, in bytes.
+        /// The size of payload and attachments, in bytes.
         bytes: usize,
     },
-    /// An event or ack that is well formed and not taken: the sender is told why, and the
-    /// connection goes on.
+    /// A well-formed event or ack that was rejected. The sender gets the reason, and the connection
+    /// stays open.
     Refused {
         /// The packet, without payload and attachments.
         packet: Packet,
-        /// Why.
+        /// The reason.
         error: DecodeError,
     },
 }
@@ -52,18 +52,18 @@ pub enum Assembled {
 struct Pending {
     /// The packet that announced attachments.
     packet: Packet,
-    /// Those that came; empty again once they are too large together.
+    /// The attachments received so far. Cleared once the packet is too large.
     attachments: Vec<Bytes>,
-    /// How many came.
+    /// The number of attachments received.
     received: usize,
     /// Payload and attachments so far, in bytes.
     bytes: usize,
-    /// Why it is not taken, if it is not.
+    /// Set if the packet is rejected.
     refused: Option<DecodeError>,
 }
 
 impl Assembler {
-    /// For one connection. `event_bytes_max` bounds payload and attachments of a packet together.
+    /// Creates an assembler. `event_bytes_max` limits a packet's payload and attachments together.
     #[must_use]
     pub fn new(event_bytes_max: usize) -> Self {
         Self {
@@ -104,8 +104,8 @@ impl Assembler {
         Ok(self.advance(pending))
     }
 
-    /// Takes a packet that is refused; yields it once its attachments have come, which are not
-    /// kept.
+    /// Takes a rejected packet, and yields it after its attachments have been received and
+    /// discarded.
     ///
     /// # Errors
     /// [`DecodeError::TextAmidAttachments`].
@@ -127,7 +127,7 @@ impl Assembler {
         Ok(self.advance(pending))
     }
 
-    /// Takes a binary message; yields the packet when it was the last one due.
+    /// Takes a binary message, and yields the packet if this was its last attachment.
     ///
     /// # Errors
     /// [`DecodeError::BinaryUnexpected`].
@@ -143,15 +143,15 @@ impl Assembler {
         Ok(self.advance(pending))
     }
 
-    /// True while attachments are due.
+    /// Whether a packet is waiting for attachments.
     #[must_use]
     pub fn is_pending(&self) -> bool {
         self.pending.is_some()
     }
 
-    /// The packet whose attachments are due and those that came, to go on elsewhere: given to an
-    /// empty assembler in the same order they make the same state. `None` when there is none, or
-    /// when what came is not kept.
+    /// Returns the incomplete packet and its attachments so far. Feeding them to an empty assembler
+    /// in order reproduces this state. Returns `None` if there is no such packet, or if it is being
+    /// discarded.
     #[must_use]
     pub fn partial(&self) -> Option<(&Packet, &[Bytes])> {
         let pending = self.pending.as_ref()?;
@@ -184,13 +184,13 @@ impl Assembler {
     }
 }
 
-/// The value that stands for attachment `number`, for those who build an event.
+/// Returns the placeholder for attachment `number`.
 #[must_use]
 pub fn placeholder(number: usize) -> Value {
     json!({ "_placeholder": true, "num": number })
 }
 
-/// Which attachment `value` stands for, if it is a placeholder.
+/// Returns the attachment number of `value`, if it is a placeholder.
 #[must_use]
 pub fn placeholder_number(value: &Value) -> Option<usize> {
     if value.get("_placeholder") != Some(&Value::Bool(true)) {
@@ -202,7 +202,8 @@ pub fn placeholder_number(value: &Value) -> Option<usize> {
         .and_then(|number| usize::try_from(number).ok())
 }
 
-/// Every placeholder in `data` names one of `count` attachments. `data` is well-formed JSON.
+/// Checks that every placeholder in `data` names one of `count` attachments. `data` must be
+/// well-formed JSON.
 ///
 /// # Errors
 /// [`DecodeError::Placeholder`], [`DecodeError::NotUtf8`].
@@ -220,7 +221,8 @@ pub fn check_placeholders(data: &Bytes, count: usize) -> Result<(), DecodeError>
     Ok(())
 }
 
-/// The same JSON among other attachments: placeholders of its own `count` count on from `first`.
+/// Renumbers the placeholders of `count` attachments to start at `first`, so that the JSON can be
+/// embedded in a packet with other attachments.
 #[must_use]
 pub fn renumbered(json: &Bytes, count: usize, first: usize) -> Bytes {
     let text = std::str::from_utf8(json).unwrap_or_default();
@@ -244,8 +246,8 @@ pub fn has_false_placeholder(json: &[u8], count: usize) -> bool {
         .any(|closed| closed.is_false_placeholder(count))
 }
 
-/// `json` as it is safe to send with `count` attachments: each false placeholder becomes `null`.
-/// Without attachments clients do not look for placeholders, and nothing changes.
+/// Makes `json` safe to send with `count` attachments by replacing each false placeholder with
+/// `null`. Without attachments nothing changes, because clients then ignore placeholders.
 #[must_use]
 pub fn without_false_placeholders(json: &[u8], count: usize) -> Cow<'_, [u8]> {
     if count == 0 || !has_false_placeholder(json, count) {
@@ -258,7 +260,7 @@ pub fn without_false_placeholders(json: &[u8], count: usize) -> Cow<'_, [u8]> {
         .into()
 }
 
-/// `text` with some of its `containers` replaced.
+/// Returns `text` with some of its `containers` replaced.
 fn replaced(
     text: &str,
     containers: Vec<Container>,
@@ -281,18 +283,19 @@ fn replaced(
     written
 }
 
-/// What the closing bracket of an array or object tells and msgpack wants at the opening one.
+/// Facts about an array or object that are known only at its closing bracket, but that msgpack
+/// needs at the opening one.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Container {
-    /// Values, and names of members.
+    /// The number of values and keys.
     pub(crate) item_count: usize,
-    /// The attachment whose placeholder it is.
+    /// The attachment number, if the object is a placeholder.
     pub(crate) stands_for: Option<usize>,
     /// See [`has_false_placeholder`].
     is_false_placeholder: bool,
 }
 
-/// Every array and object of `text`, in the order in which they open.
+/// Describes every array and object of `text`, in the order in which they open.
 pub(crate) fn measure(text: &str, attachment_count: usize) -> Vec<Container> {
     let mut containers: Vec<Container> = Vec::new();
     let mut open = Vec::new();
@@ -305,8 +308,8 @@ pub(crate) fn measure(text: &str, attachment_count: usize) -> Vec<Container> {
         let Some(closed) = levels.take(token) else {
             continue;
         };
-        let place = open.pop().unwrap_or_default();
-        if let Some(container) = containers.get_mut(place) {
+        let index = open.pop().unwrap_or_default();
+        if let Some(container) = containers.get_mut(index) {
             container.item_count = closed.item_count;
             container.stands_for = closed.attachment(attachment_count);
             container.is_false_placeholder = closed.is_false_placeholder(attachment_count);
@@ -315,7 +318,7 @@ pub(crate) fn measure(text: &str, attachment_count: usize) -> Vec<Container> {
     containers
 }
 
-/// Goes past the rest of a container, and past the measures of those in it.
+/// Skips the rest of a container, and the descriptions of the containers nested in it.
 pub(crate) fn skip(tokens: &mut Tokens<'_>, containers: &mut impl Iterator<Item = Container>) {
     let mut depth = 1_usize;
     while depth > 0 {
@@ -331,8 +334,8 @@ pub(crate) fn skip(tokens: &mut Tokens<'_>, containers: &mut impl Iterator<Item 
     }
 }
 
-/// The arrays and objects around a place in JSON. As in `JSON.parse`, the last of equal names
-/// counts.
+/// The stack of open arrays and objects during a scan of JSON. As in `JSON.parse`, the last
+/// duplicate key wins.
 #[derive(Debug, Default)]
 pub(crate) struct Levels<'a> {
     open: Vec<Level>,
@@ -340,7 +343,7 @@ pub(crate) struct Levels<'a> {
 }
 
 impl<'a> Levels<'a> {
-    /// Goes past a token; at a closing bracket, what it closes.
+    /// Consumes a token. At a closing bracket, returns the container that it closes.
     pub(crate) fn take(&mut self, token: Token<'a>) -> Option<Level> {
         let mut closed = None;
         match token {
@@ -363,8 +366,8 @@ impl<'a> Levels<'a> {
         closed
     }
 
-    /// A value begins: `Some` for numbers and words, `None` for strings, arrays and objects. A
-    /// member's name passes too, while no member is set, and is only counted.
+    /// Records the start of a value. `scalar` is `Some` for numbers and literals, and `None` for
+    /// strings, arrays and objects. A key also passes through here, but is only counted.
     fn note(&mut self, scalar: Option<&str>) {
         let Some(level) = self.open.last_mut() else {
             return;
@@ -384,12 +387,12 @@ impl<'a> Levels<'a> {
     }
 }
 
-/// An array or object, as far as it was read.
+/// What is known so far about an open array or object.
 #[derive(Debug, Default)]
 pub(crate) struct Level {
     /// The member whose value comes next.
     member: Member,
-    /// Values, and names of members.
+    /// The number of values and keys.
     pub(crate) item_count: usize,
     /// `_placeholder` is `true`.
     is_placeholder: bool,
@@ -408,7 +411,7 @@ impl Level {
         is_read_as_one && !is_valid
     }
 
-    /// Which of `count` attachments it stands for, if it is a placeholder of one.
+    /// Returns the attachment number, if this is a placeholder for one of `count` attachments.
     pub(crate) fn attachment(&self, count: usize) -> Option<usize> {
         let number = self.number.filter(|_| self.is_placeholder)?;
         let names_one = number.fract() == 0.0 && number >= 0.0 && number < count as f64;

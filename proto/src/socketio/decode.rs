@@ -1,8 +1,8 @@
-//! Text to [`Packet`], by the rules of the reference decoder (socket.io-parser 4.2.6).
+//! Decodes text to a [`Packet`], following the Node.js decoder (socket.io-parser 4.2.6).
 //!
-//! Stricter than it where it accepts what no client sends: a connect error without payload, an
-//! empty attachment count. An event or ack without payload, and an ack without id, mean nothing to
-//! it; [`crate::socketio::Decoder`] passes over them, too.
+//! It is stricter only for input that no client sends: a connect error without a payload, and an
+//! empty attachment count. The Node.js decoder ignores an event or ack without a payload, and an
+//! ack without an id; so does [`crate::socketio::Decoder`].
 
 use bytes::Bytes;
 
@@ -10,27 +10,27 @@ use crate::error::DecodeError;
 use crate::socketio::packet::{Namespace, Packet};
 use crate::socketio::{args, json, plain};
 
-/// What a peer may send at most.
+/// Limits on the packets that a peer may send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Attachments of one packet; the reference's default is 10 (CVE-2026-33151).
+    /// Attachments per packet. The Node.js default is 10 (CVE-2026-33151).
     pub attachments_max: usize,
-    /// Arrays and objects around a value, the payload's own included.
+    /// Nesting depth of arrays and objects, including the payload itself.
     pub json_depth_max: usize,
     /// Length of a namespace, in bytes.
     pub namespace_bytes_max: usize,
 }
 
 impl Limits {
-    /// What a server takes from clients. The depth leaves room for the arrays and objects that an
-    /// answer wraps around a client's payload, below [`Limits::CLIENT`]'s. A namespace may be
-    /// longer than any that exists, so that its client can be told.
+    /// The limits of a server. The depth is below that of [`Limits::CLIENT`], because a response
+    /// may wrap a client's payload in further arrays and objects. The namespace limit exceeds any
+    /// valid name, so that the client can be sent an error.
     pub const SERVER: Self = Self {
         attachments_max: 10,
         json_depth_max: 100,
         namespace_bytes_max: 4096,
     };
-    /// What our client takes from a server. `serde_json` itself refuses deeper values.
+    /// The limits of Roomcast's own client. `serde_json` itself rejects deeper values.
     pub const CLIENT: Self = Self {
         attachments_max: 256,
         json_depth_max: 127,
@@ -50,11 +50,12 @@ enum Kind {
     BinaryAck,
 }
 
-/// Decodes the content of an Engine.IO message. Payloads share the memory of `text`; they are well
-/// formed JSON of the right kind, without whitespace around them, within `limits`.
+/// Decodes the content of an Engine.IO message. The payload shares the memory of `text`. It is
+/// well-formed JSON of the right type, within `limits` and without surrounding whitespace.
 ///
 /// # Errors
-/// Any [`DecodeError`] that is named for Socket.IO. The reference closes the connection on all.
+/// Any Socket.IO variant of [`DecodeError`]. The Node.js server closes the connection on all of
+/// them.
 pub fn decode(text: Bytes, limits: &Limits) -> Result<Packet, DecodeError> {
     let whole = std::str::from_utf8(&text).map_err(|_| DecodeError::NotUtf8)?;
     let (kind, rest) = take_kind(whole)?;
@@ -63,7 +64,7 @@ pub fn decode(text: Bytes, limits: &Limits) -> Result<Packet, DecodeError> {
         _ => (0, rest),
     };
     let (namespace, rest) = take_namespace(rest, limits)?;
-    // An id on a CONNECT is none, and white space before a payload neither.
+    // An id on a CONNECT is ignored, and so is whitespace before a payload.
     let (id, payload) = take_id(rest)?;
     if id.is_some() && matches!(kind, Kind::Disconnect | Kind::ConnectError) {
         return Err(DecodeError::IdUnexpected);
@@ -116,21 +117,20 @@ pub fn decode(text: Bytes, limits: &Limits) -> Result<Packet, DecodeError> {
     }
 }
 
-/// As [`decode`], but takes what Python's JSON has for numbers that are none, `NaN` and `Infinity`,
-/// as
-/// `null`; also says whether there were any.
-pub(super) fn decode_or_mend(text: Bytes, limits: &Limits) -> Result<(Packet, bool), DecodeError> {
+/// Like [`decode`], but reads `NaN` and `Infinity`, which Python writes in JSON, as `null`. Also
+/// returns whether there were any.
+pub(super) fn decode_lenient(text: Bytes, limits: &Limits) -> Result<(Packet, bool), DecodeError> {
     let decoded = decode(text.clone(), limits);
     if let Err(DecodeError::Json { .. }) = decoded
-        && let Some(text) = mended(&text)
+        && let Some(text) = replace_non_finite(&text)
     {
         return Ok((decode(text, limits)?, true));
     }
     Ok((decoded?, false))
 }
 
-/// The packet with another payload, which is what begins with a bracket.
-fn mended(text: &Bytes) -> Option<Bytes> {
+/// Replaces non-finite numbers in the payload, which starts at the first bracket.
+fn replace_non_finite(text: &Bytes) -> Option<Bytes> {
     let text = std::str::from_utf8(text).ok()?;
     let (head, payload) = text.split_at_checked(text.find(['[', '{'])?)?;
     let payload = plain::without_nan(payload)?;
@@ -158,7 +158,7 @@ fn take_attachments<'a>(text: &'a str, limits: &Limits) -> Result<(usize, &'a st
     if digits.is_empty() {
         return Err(DecodeError::AttachmentCount);
     }
-    // Digits that do not parse are too many for the type, hence too many for the limit.
+    // A count that overflows `usize` also exceeds the limit.
     match digits.parse::<usize>() {
         Ok(count) if count <= limits.attachments_max => Ok((count, rest)),
         _ => Err(DecodeError::TooManyAttachments {
@@ -191,8 +191,8 @@ fn take_id(text: &str) -> Result<(Option<u64>, &str), DecodeError> {
     Ok((Some(id), rest))
 }
 
-/// An event or ack that is refused for what its payload is like, with an empty payload: enough to
-/// tell its sender, and to take the attachments that follow it.
+/// Decodes an event or ack whose payload was rejected, with an empty payload. That is enough to
+/// notify its sender and to consume its attachments.
 pub(crate) fn without_payload(text: &Bytes, limits: &Limits) -> Result<Packet, DecodeError> {
     let whole = std::str::from_utf8(text).map_err(|_| DecodeError::NotUtf8)?;
     let (kind, rest) = take_kind(whole)?;
@@ -225,7 +225,7 @@ fn take_digits(text: &str) -> (&str, &str) {
     text.split_at_checked(end).unwrap_or((text, ""))
 }
 
-/// The payload without trailing whitespace, if it is JSON that begins as `starts` say.
+/// Checks that the payload is JSON that begins with one of `starts`, and trims trailing whitespace.
 fn checked<'a>(
     payload: &'a str,
     starts: &[&str],

@@ -1,6 +1,7 @@
-//! Packets to whole Engine.IO text packets, the leading `4` included, in one allocation each.
+//! Encodes Socket.IO packets as whole Engine.IO text packets, including the leading `4`, with one
+//! allocation each.
 //!
-//! Arguments that are JSON are written as they are: they were checked where they entered.
+//! JSON arguments are written unchanged, because they were checked on input.
 
 use std::fmt::Write as _;
 
@@ -8,12 +9,12 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::socketio::packet::Packet;
 
-/// Room for the head of a packet apart from its namespace: types, counts, ids, an offset.
+/// Capacity for a packet's types, counts, ids and offset.
 const HEAD_BYTES: usize = 80;
 
-/// An event, `42["name",…,"offset"]`, or `45<n>-[…]` with attachments. `offset` becomes the last
-/// element; stock clients store it, so events without `id` have one. (docs/design.md, "Offsets on
-/// every event".)
+/// Encodes an event: `42["name",…,"offset"]`, or `45<n>-[…]` with attachments. `offset` becomes the
+/// last element. Unmodified clients store it, so events without `id` have one (docs/design.md,
+/// "Offsets on every event").
 #[must_use]
 pub fn event(
     namespace: &str,
@@ -42,7 +43,7 @@ pub fn event(
     text.freeze()
 }
 
-/// The answer to event `id`: `43<id>[…]`, or `46<n>-<id>[…]` with attachments.
+/// Encodes the acknowledgement of event `id`: `43<id>[…]`, or `46<n>-<id>[…]` with attachments.
 #[must_use]
 pub fn ack(namespace: &str, id: u64, data_json: &[u8], attachments: usize) -> Bytes {
     let mut text = head(
@@ -86,7 +87,8 @@ pub fn connect_request(namespace: &str, auth_json: Option<&[u8]>) -> Bytes {
     text.freeze()
 }
 
-/// CONNECT_ERROR, `44{"message":…,"data":…}`. A stock client does not come back after it by itself.
+/// CONNECT_ERROR, `44{"message":…,"data":…}`. An unmodified client does not reconnect automatically
+/// after it.
 #[must_use]
 pub fn connect_error(namespace: &str, message: &str, data_json: Option<&[u8]>) -> Bytes {
     let data_length = data_json.map_or(0, <[u8]>::len);
@@ -102,7 +104,8 @@ pub fn connect_error(namespace: &str, message: &str, data_json: Option<&[u8]>) -
     text.freeze()
 }
 
-/// DISCONNECT, `41` or `41/namespace,`. A stock client does not come back after a server's.
+/// DISCONNECT, `41` or `41/namespace,`. An unmodified client does not reconnect after the server
+/// sends it.
 #[must_use]
 pub fn disconnect(namespace: &str) -> Bytes {
     let mut text = head('1', namespace, 0);
@@ -110,7 +113,7 @@ pub fn disconnect(namespace: &str) -> Bytes {
     text.freeze()
 }
 
-/// Any packet, as it was decoded; nothing is appended.
+/// Encodes any decoded packet, without appending an offset.
 #[must_use]
 pub fn packet(packet: &Packet) -> Bytes {
     match packet {
@@ -143,7 +146,7 @@ fn head(kind: char, namespace: &str, payload_length: usize) -> BytesMut {
     text
 }
 
-/// `[<attachments>-][/namespace,][<id>]`; `/` is the namespace that is not written.
+/// Writes `[<attachments>-][/namespace,][<id>]`. The namespace `/` is omitted.
 fn write_after_type(text: &mut BytesMut, namespace: &str, id: Option<u64>, attachments: usize) {
     debug_assert!(
         namespace.starts_with('/') && !namespace.contains(','),
@@ -161,14 +164,15 @@ fn write_after_type(text: &mut BytesMut, namespace: &str, id: Option<u64>, attac
 }
 
 fn write(text: &mut BytesMut, what: std::fmt::Arguments<'_>) {
-    text.write_fmt(what).expect("a BytesMut grows");
+    text.write_fmt(what)
+        .expect("writing to a BytesMut cannot fail");
 }
 
 fn write_string(text: &mut BytesMut, value: &str) {
     serde_json::to_writer(text.writer(), value).expect("a string always serializes");
 }
 
-/// What stands before the array's closing bracket.
+/// Returns the array without its closing bracket.
 fn split_last_bracket(array: &[u8]) -> Option<&[u8]> {
     let open = array.trim_ascii_end().strip_suffix(b"]");
     debug_assert!(open.is_some(), "an event is a checked JSON array");

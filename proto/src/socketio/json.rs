@@ -1,7 +1,7 @@
-//! JSON as far as a carrier of bytes needs it: is it well formed, how deep, which tokens.
+//! Validates and tokenizes JSON without building values.
 //!
-//! `serde_json` judges well-formedness, skipping values without building them. Skipping has no
-//! depth limit of its own and accepts escaped lone surrogates, as `JSON.stringify` writes them.
+//! `serde_json` checks well-formedness by skipping values. Skipping has no depth limit, and accepts
+//! the escaped lone surrogates that `JSON.stringify` writes.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -10,19 +10,19 @@ use serde::de::{Deserializer, Error, IgnoredAny, Visitor};
 
 use crate::error::DecodeError;
 
-/// What JSON calls whitespace.
+/// The whitespace characters of JSON.
 pub(crate) const SPACES: [char; 4] = [' ', '\t', '\n', '\r'];
 
-/// A piece of well-formed JSON, in the order of the text.
+/// A token of well-formed JSON.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Token<'a> {
     /// `{` or `[`.
     Open(Bracket),
     /// `}` or `]`.
     Close,
-    /// The string before it was a member's name.
+    /// `:`. The preceding string was a key.
     Colon,
-    /// A string with its quotes, escapes as they are.
+    /// A string, with its quotes and escapes.
     String(&'a str),
     /// A number, `true`, `false` or `null`.
     Scalar(&'a str),
@@ -37,7 +37,7 @@ pub(crate) enum Bracket {
     Object,
 }
 
-/// Walks over JSON that [`check`] has accepted; of other text it makes tokens without meaning.
+/// Tokenizes JSON that [`check`] has accepted. Other text yields meaningless tokens.
 #[derive(Debug, Clone)]
 pub(crate) struct Tokens<'a> {
     rest: &'a str,
@@ -48,7 +48,7 @@ impl<'a> Tokens<'a> {
         Self { rest: text }
     }
 
-    /// What was not walked over yet.
+    /// Returns the unread text.
     pub(crate) fn rest(&self) -> &'a str {
         self.rest
     }
@@ -92,11 +92,12 @@ impl<'a> Iterator for Tokens<'a> {
     }
 }
 
-/// `text` without trailing whitespace, if it is one JSON value nested no deeper than `depth_max`.
+/// Checks that `text` is one JSON value nested at most `depth_max` deep, and trims trailing
+/// whitespace.
 pub(crate) fn check(text: &str, depth_max: usize) -> Result<&str, DecodeError> {
     serde_json::from_str::<IgnoredAny>(text).map_err(|error| malformed(&error))?;
     let end = text.trim_end_matches(SPACES);
-    // So few brackets nest no deeper, and most events have few.
+    // Fast path: most events have too few brackets to exceed the depth.
     let brackets = text.bytes().filter(|byte| matches!(byte, b'[' | b'{'));
     if brackets.count() <= depth_max {
         return Ok(end);
@@ -115,7 +116,7 @@ pub(crate) fn check(text: &str, depth_max: usize) -> Result<&str, DecodeError> {
     Ok(end)
 }
 
-/// The text of a string token; what is no text of it, half of a surrogate pair, becomes U+FFFD.
+/// Unescapes a string token. A lone surrogate becomes U+FFFD.
 pub(crate) fn string_text(token: &str) -> Cow<'_, str> {
     if !token.contains('\\') {
         let inner = token.strip_prefix('"').and_then(|t| t.strip_suffix('"'));
@@ -128,13 +129,13 @@ pub(crate) fn string_text(token: &str) -> Cow<'_, str> {
         .into()
 }
 
-/// Whether a string token holds half of a surrogate pair alone.
+/// Whether a string token contains a lone surrogate.
 pub(crate) fn has_lone_surrogate(token: &str) -> bool {
     token.contains("\\u") && serde_json::from_str::<String>(token).is_err()
 }
 
-/// The bytes of a string, in which serde_json gives a lone surrogate the three bytes that UTF-8
-/// would give it if it had any.
+/// Reads a string as bytes and replaces lone surrogates, which serde_json encodes as three bytes in
+/// the style of UTF-8.
 struct Surrogates;
 
 impl Visitor<'_> for Surrogates {
@@ -146,9 +147,9 @@ impl Visitor<'_> for Surrogates {
 
     fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<Vec<u8>, E> {
         let mut text = bytes.to_vec();
-        for place in 0..text.len() {
+        for index in 0..text.len() {
             if let Some([first @ 0xed, second @ 0xa0..=0xbf, third]) =
-                text.get_mut(place..place + 3)
+                text.get_mut(index..index + 3)
             {
                 (*first, *second, *third) = (0xef, 0xbf, 0xbd);
             }
@@ -157,7 +158,7 @@ impl Visitor<'_> for Surrogates {
     }
 }
 
-/// Where it is wrong, without a word of what was sent.
+/// Converts an error to its position only, so that no input is quoted.
 pub(crate) fn malformed(error: &serde_json::Error) -> DecodeError {
     DecodeError::Json {
         line: error.line(),
@@ -165,21 +166,22 @@ pub(crate) fn malformed(error: &serde_json::Error) -> DecodeError {
     }
 }
 
-/// Bytes up to and with the closing quote.
+/// Returns the length of a string token, including its closing quote.
 fn string_length(text: &str) -> usize {
     let mut escaped = false;
-    for (place, byte) in text.bytes().enumerate().skip(1) {
+    for (index, byte) in text.bytes().enumerate().skip(1) {
         match byte {
             _ if escaped => escaped = false,
             b'\\' => escaped = true,
-            b'"' => return place + 1,
+            b'"' => return index + 1,
             _ => {}
         }
     }
     text.len()
 }
 
-/// At least one byte, so that a walk over any text ends; a whole character, so that it is a `str`.
+/// Returns the length of a scalar token. It is at least one byte, so that any scan terminates, and
+/// it ends at a character boundary.
 fn scalar_length(text: &str) -> usize {
     text.bytes()
         .position(|byte| {

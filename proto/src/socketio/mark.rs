@@ -1,8 +1,9 @@
-//! What a value was before it was JSON: `undefined`, a date, a number that is none. Whitespace
-//! behind the value says it. JSON allows that and readers skip it: all of them find what
-//! `JSON.stringify` writes, and msgpack gets its own value back.
+//! Marks that preserve JavaScript types which JSON lacks, such as `undefined`, dates and `NaN`.
+//!
+//! A mark is a whitespace sequence after the value. JSON readers skip it and see what
+//! `JSON.stringify` would write. The msgpack encoder uses it to restore the original value.
 
-/// See the module's text.
+/// The original JavaScript type of a JSON value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mark {
     /// `null` was `undefined`.
@@ -19,7 +20,7 @@ pub(crate) enum Mark {
     ArrayBuffer,
 }
 
-/// No printer of JSON ends a value with a tab and a carriage return alone.
+/// The prefix of every mark. No JSON printer follows a value with a tab and a bare carriage return.
 const START: &str = "\t\r";
 
 impl Mark {
@@ -32,7 +33,7 @@ impl Mark {
         Self::ArrayBuffer,
     ];
 
-    /// What stands behind the value.
+    /// Returns the whitespace that follows the value.
     pub(crate) const fn text(self) -> &'static str {
         match self {
             Self::Undefined => "\t\r   ",
@@ -44,8 +45,8 @@ impl Mark {
         }
     }
 
-    /// The mark of the value that `rest` follows.
-    pub(crate) fn behind(rest: &str) -> Option<Self> {
+    /// Reads the mark at the start of `rest`, the text after a value.
+    pub(crate) fn after(rest: &str) -> Option<Self> {
         if !rest.starts_with(START) {
             return None;
         }
@@ -53,7 +54,7 @@ impl Mark {
         all.find(|mark| rest.starts_with(mark.text()))
     }
 
-    /// The mark of a number that JSON has not.
+    /// Returns the mark of a non-finite number.
     pub(crate) fn of_number(number: f64) -> Option<Self> {
         if number.is_nan() {
             Some(Self::NotANumber)

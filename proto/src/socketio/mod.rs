@@ -1,8 +1,18 @@
-//! Socket.IO v5: `<type>[<attachments>-][/namespace,][<id>][json]`, after Engine.IO's `4`.
+//! The Socket.IO v5 wire format: `<type>[<attachments>-][/namespace,][<id>][json]`, after
+//! Engine.IO's `4`.
 //!
-//! Reading order: [`packet`], [`mod@decode`], [`encode`], [`args`], [`binary`], `msgpack`,
-//! [`parser`]; `json` serves them. Payloads are checked where they enter and then carried as the
-//! bytes they are; who reads their values does so by [`plain`].
+//! - [`packet`]: the packet types.
+//! - [`mod@decode`], [`encode`]: packets as text.
+//! - `msgpack`: packets as msgpack.
+//! - [`parser`]: chooses between the two formats.
+//! - [`args`]: the JSON array of an event or ack.
+//! - [`binary`]: attachments and their placeholders.
+//! - [`plain`]: reads values from a client's JSON.
+//! - `json`: validation and tokens.
+//! - `mark`: JavaScript types that JSON lacks.
+//!
+//! Payloads are checked on input and then carried as unchanged bytes. Code that needs their values
+//! must read them with [`plain`].
 
 pub mod args;
 pub mod binary;

@@ -14,7 +14,7 @@ use crate::error::DecodeError;
 /// attachments, which follow as binary messages; see [`crate::socketio::Assembler`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Packet {
-    /// `0`: a client asks for a namespace, or the server grants it.
+    /// `0`: a client requests a namespace, or the server accepts the request.
     Connect {
         /// The namespace.
         namespace: Namespace,
@@ -37,7 +37,7 @@ pub enum Packet {
         /// How many binary messages follow.
         attachments: usize,
     },
-    /// `3` or `6`: the answer to an event.
+    /// `3` or `6`: the acknowledgement of an event.
     Ack {
         /// The namespace.
         namespace: Namespace,
@@ -48,7 +48,7 @@ pub enum Packet {
         /// How many binary messages follow.
         attachments: usize,
     },
-    /// `4`: the server refuses a namespace.
+    /// `4`: the server rejects a connect.
     ConnectError {
         /// The namespace.
         namespace: Namespace,
@@ -80,8 +80,8 @@ impl Packet {
     }
 }
 
-/// A namespace's name, with its leading slash. Cloning never copies text, `/` is never allocated,
-/// and the text is its own: keeping it does not keep the frame in which it came.
+/// A namespace's name, with its leading slash. Clones share the text, and `/` is never allocated.
+/// The text is copied on creation, so it does not pin the frame that it came in.
 #[derive(Clone)]
 pub struct Namespace(Name);
 
@@ -163,7 +163,7 @@ impl Ord for Namespace {
     }
 }
 
-/// As `str` hashes, which [`Borrow`] demands.
+/// Hashes like `str`, as [`Borrow`] requires.
 impl Hash for Namespace {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.as_str().hash(state);

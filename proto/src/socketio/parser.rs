@@ -1,5 +1,6 @@
-//! The parser: how packets are laid out in messages. Both sides of a connection must use the same
-//! one, and nothing on the wire says which. (Socket.IO documentation, "Custom parser".)
+//! The parsers, which define how packets are laid out in messages (Socket.IO documentation, "Custom
+//! parser"). Both sides of a connection must use the same parser; nothing on the wire identifies
+//! it.
 
 use std::borrow::Cow;
 
@@ -8,16 +9,15 @@ use bytes::Bytes;
 use crate::engineio::Messages;
 use crate::error::DecodeError;
 use crate::socketio::binary::{Assembled, Assembler, without_false_placeholders};
-use crate::socketio::decode::{Limits, decode_or_mend, without_payload};
+use crate::socketio::decode::{Limits, decode_lenient, without_payload};
 use crate::socketio::encode;
 use crate::socketio::msgpack;
 use crate::socketio::plain::without_undefined;
 
-/// The parsers that Roomcast knows. What they carry is the same: JSON with placeholders, and
-/// attachments.
+/// The supported parsers. Both carry the same data: JSON with placeholders, plus attachments.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Parser {
-    /// What clients use unless they are told otherwise: text, and a binary message per attachment.
+    /// The default: a text message, and one binary message per attachment.
     #[default]
     Json,
     /// `socket.io-msgpack-parser`: one binary message, which holds the attachments.
@@ -33,17 +33,17 @@ pub struct Outgoing<'a> {
     pub data: &'a [u8],
     /// Becomes the last argument; see [`encode::event`].
     pub offset: Option<&'a str>,
-    /// Present when an ack is wanted.
+    /// Set if an acknowledgement is requested.
     pub id: Option<u64>,
-    /// What the placeholders in `data` stand for.
+    /// The attachments that the placeholders in `data` refer to.
     pub attachments: &'a [Bytes],
 }
 
 impl Parser {
-    /// All of them.
+    /// All parsers.
     pub const ALL: [Self; 2] = [Self::Json, Self::Msgpack];
 
-    /// Its name in a configuration.
+    /// Returns the parser's name in the configuration.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -52,7 +52,7 @@ impl Parser {
         }
     }
 
-    /// An event.
+    /// Encodes an event.
     #[must_use]
     pub fn event(self, event: &Outgoing<'_>) -> Messages {
         match self {
@@ -70,7 +70,7 @@ impl Parser {
         }
     }
 
-    /// The answer to event `id`: a checked JSON array, and what its placeholders stand for.
+    /// Encodes the acknowledgement of event `id`. `data` must be a checked JSON array.
     #[must_use]
     pub fn ack(self, namespace: &str, id: u64, data: &[u8], attachments: &[Bytes]) -> Messages {
         match self {
@@ -128,8 +128,7 @@ impl Parser {
     }
 }
 
-/// Without the members that were `undefined` to a client that speaks msgpack: to one that speaks
-/// JSON they are not there.
+/// Removes the members that a msgpack client sent as `undefined`, which a JSON client must not see.
 fn for_json(data: &[u8]) -> Cow<'_, [u8]> {
     match std::str::from_utf8(data).map(without_undefined) {
         Ok(Cow::Owned(text)) => text.into_bytes().into(),
@@ -144,7 +143,7 @@ fn binary(message: Bytes) -> Messages {
     }
 }
 
-/// Makes packets of one connection's messages.
+/// Decodes the messages of one connection into packets.
 #[derive(Debug)]
 pub struct Decoder {
     parser: Parser,
@@ -152,7 +151,7 @@ pub struct Decoder {
     event_bytes_max: usize,
     /// Where a text packet waits for its attachments.
     assembler: Assembler,
-    /// Packets that were JSON only when mended.
+    /// Packets in which non-finite numbers were replaced.
     mended_count: u64,
 }
 
@@ -163,21 +162,21 @@ impl Decoder {
         self.parser
     }
 
-    /// The message whose attachments are due and those that came, to go on with another decoder:
-    /// given to it in the same order they make the same state. `None` when there is none, or when
-    /// what came was too large and is not kept.
+    /// Returns the incomplete packet and its attachments so far. Feeding them to another decoder in
+    /// order reproduces this state. Returns `None` if there is no such packet, or if it is being
+    /// discarded.
     #[must_use]
     pub fn partial(&self) -> Option<Messages> {
         let (packet, attachments) = self.assembler.partial()?;
         let packet = encode::packet(packet);
         Some(Messages {
-            // Without Engine.IO's type.
+            // Strip the Engine.IO packet type.
             text: packet.slice(packet.len().min(1)..),
             binary: attachments.to_vec(),
         })
     }
 
-    /// For one connection. `event_bytes_max` bounds payload and attachments of a packet together.
+    /// Creates a decoder. `event_bytes_max` limits a packet's payload and attachments together.
     #[must_use]
     pub fn new(parser: Parser, limits: Limits, event_bytes_max: usize) -> Self {
         Self {
@@ -189,23 +188,25 @@ impl Decoder {
         }
     }
 
-    /// How many packets since the last call had numbers that are none, `NaN` or `Infinity`, in
-    /// their JSON, as Python writes it; they were taken as `null`.
+    /// Returns and resets the number of packets whose JSON contained `NaN` or `Infinity`, as Python
+    /// writes them. Those values were read as `null`.
     pub fn take_mended_count(&mut self) -> u64 {
         std::mem::take(&mut self.mended_count)
     }
 
-    /// Takes the content of a text message; yields a packet unless attachments are due. A packet
-    /// that means nothing yields nothing, as in the reference: an event or ack without a payload,
-    /// an ack without an id. One whose JSON is deeper than the limits is [`Assembled::Refused`].
+    /// Takes the content of a text message, and yields a packet unless it waits for attachments.
+    ///
+    /// As in the Node.js server, an event or ack without a payload and an ack without an id are
+    /// ignored. JSON that is nested too deeply yields [`Assembled::Refused`].
     ///
     /// # Errors
-    /// Any [`DecodeError`] that is named for Socket.IO. The reference closes the connection on all.
+    /// Any Socket.IO variant of [`DecodeError`]. The Node.js server closes the connection on all of
+    /// them.
     pub fn text(&mut self, message: Bytes) -> Result<Option<Assembled>, DecodeError> {
         if self.parser == Parser::Msgpack {
             return Err(DecodeError::TextUnexpected);
         }
-        match decode_or_mend(message.clone(), &self.limits) {
+        match decode_lenient(message.clone(), &self.limits) {
             Err(DecodeError::PayloadMissing | DecodeError::IdMissing)
                 if !self.is_pending() && !announces_attachments(&message) =>
             {
@@ -223,7 +224,7 @@ impl Decoder {
         }
     }
 
-    /// Takes a binary message; yields a packet unless more attachments are due.
+    /// Takes a binary message, and yields a packet unless it waits for more attachments.
     ///
     /// # Errors
     /// As [`Decoder::text`].
@@ -236,14 +237,14 @@ impl Decoder {
         }
     }
 
-    /// True while attachments are due.
+    /// Whether a packet is waiting for attachments.
     #[must_use]
     pub fn is_pending(&self) -> bool {
         self.assembler.is_pending()
     }
 }
 
-/// Whether binary messages are to follow this one: then it cannot be passed over.
+/// Whether the packet announces attachments, in which case it cannot be ignored.
 fn announces_attachments(message: &[u8]) -> bool {
     matches!(message.first(), Some(b'5' | b'6'))
 }

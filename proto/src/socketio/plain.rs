@@ -1,5 +1,6 @@
-//! Clients' JSON for strict readers. What is carried as it came may hold more than `serde_json`
-//! takes; here it is read as JavaScript would read and write it, never as nothing.
+//! Normalizes a client's JSON for strict readers. Payloads are carried unchanged and may contain
+//! values that `serde_json` rejects. This module converts them as JavaScript would, instead of
+//! failing.
 
 use std::borrow::Cow;
 
@@ -8,21 +9,22 @@ use serde::de::DeserializeOwned;
 use super::json::{self, Token, Tokens};
 use super::mark::Mark;
 
-/// Reads JSON that a client wrote, as [`plain`] has it.
+/// Deserializes a client's JSON after normalizing it with [`plain`].
 ///
 /// # Errors
-/// It is no JSON, or no `T`.
+/// If the text is not valid JSON or does not match `T`.
 pub fn read<T: DeserializeOwned>(text: &[u8]) -> serde_json::Result<T> {
     match std::str::from_utf8(text) {
         Ok(text) => serde_json::from_str(&plain(text)),
-        // Says where it is wrong.
+        // Let serde_json report the position of the error.
         Err(_) => serde_json::from_slice(text),
     }
 }
 
-/// Well-formed JSON as any reader takes it: half of a surrogate pair, as text cut amid an emoji has
-/// it, is U+FFFD; a number too large for JavaScript is `null`; a member that was `undefined` is
-/// left out. Anything else is as it was.
+/// Normalizes well-formed JSON so that any reader accepts it.
+///
+/// A lone surrogate, as in text cut in the middle of an emoji, becomes U+FFFD. A number too large
+/// for JavaScript becomes `null`. A member that was `undefined` is removed.
 #[must_use]
 pub fn plain(text: &str) -> Cow<'_, str> {
     match without_undefined(text) {
@@ -31,7 +33,7 @@ pub fn plain(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// The same JSON without the members that were `undefined`, as `JSON.stringify` leaves them out.
+/// Removes the members that were `undefined`, as `JSON.stringify` does.
 #[must_use]
 pub fn without_undefined(text: &str) -> Cow<'_, str> {
     if !text.contains(Mark::Undefined.text()) {
@@ -45,18 +47,19 @@ pub fn without_undefined(text: &str) -> Cow<'_, str> {
         match token {
             Token::String(string) if !is_member => name_start = end - string.len(),
             Token::Scalar("null")
-                if is_member && Mark::behind(tokens.rest()) == Some(Mark::Undefined) =>
+                if is_member && Mark::after(tokens.rest()) == Some(Mark::Undefined) =>
             {
                 kept.push_str(text.get(copied..name_start).unwrap_or_default());
                 copied = end + Mark::Undefined.text().len();
-                // One comma goes with it: the one behind the first member, else the one before.
+                // Also remove one comma: the preceding one, or the following one for a first
+                // member.
                 let rest = text.get(copied..).unwrap_or_default();
-                let behind = rest.trim_start_matches(json::SPACES);
+                let after = rest.trim_start_matches(json::SPACES);
                 let before = kept.trim_end_matches(json::SPACES).strip_suffix(',');
                 if let Some(before) = before.map(str::len) {
                     kept.truncate(before);
-                } else if let Some(behind) = behind.strip_prefix(',') {
-                    copied = text.len() - behind.len();
+                } else if let Some(after) = after.strip_prefix(',') {
+                    copied = text.len() - after.len();
                 }
             }
             _ => {}
@@ -67,8 +70,8 @@ pub fn without_undefined(text: &str) -> Cow<'_, str> {
     kept.into()
 }
 
-/// What Python writes for numbers that are none, `NaN` and `Infinity`, as JavaScript writes them:
-/// `null`. `None` when there are none in the text, whatever else is wrong with it.
+/// Replaces Python's `NaN` and `Infinity` with `null`, as JavaScript writes them. Returns `None` if
+/// the text has none, even if it is otherwise malformed.
 pub(crate) fn without_nan(text: &str) -> Option<String> {
     match rewritten(text, finite) {
         Cow::Borrowed(_) => None,
@@ -76,7 +79,7 @@ pub(crate) fn without_nan(text: &str) -> Option<String> {
     }
 }
 
-/// The text with some of its tokens replaced.
+/// Returns the text with some of its tokens replaced.
 fn rewritten(text: &str, replace: impl Fn(Token<'_>) -> Option<Cow<'static, str>>) -> Cow<'_, str> {
     let (mut written, mut copied) = (String::new(), 0);
     let mut tokens = Tokens::new(text);
@@ -95,7 +98,7 @@ fn rewritten(text: &str, replace: impl Fn(Token<'_>) -> Option<Cow<'static, str>
     written.into()
 }
 
-/// What stands for a token that `serde_json` refuses.
+/// Returns the replacement for a token that `serde_json` rejects.
 fn readable(token: Token<'_>) -> Option<Cow<'static, str>> {
     match token {
         Token::String(string) if json::has_lone_surrogate(string) => {
@@ -106,7 +109,7 @@ fn readable(token: Token<'_>) -> Option<Cow<'static, str>> {
     }
 }
 
-/// What stands for a number that is none, or is too large to be one.
+/// Returns the replacement for a number that is not finite or overflows.
 fn finite(token: Token<'_>) -> Option<Cow<'static, str>> {
     let Token::Scalar(scalar) = token else {
         return None;

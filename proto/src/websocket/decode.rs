@@ -1,42 +1,42 @@
-//! Bytes to WebSocket frames to messages: an incremental decoder of what a client sends. Decides
-//! what is a violation of RFC 6455; never reads, writes or answers.
+//! An incremental decoder of a client's WebSocket frames into messages. It detects violations of
+//! RFC 6455 and performs no I/O.
 
 use bytes::{Bytes, BytesMut};
 
-/// What the client sent, as one whole.
+/// A complete message or control frame from the client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
     /// A text message, not yet checked to be UTF-8.
     Text(Bytes),
     /// A binary message.
     Binary(Bytes),
-    /// A ping to answer with this payload.
+    /// A ping, whose payload must be echoed in a pong.
     Ping(Bytes),
-    /// A pong; we send no pings of this kind, so it means nothing.
+    /// A pong. The server sends no WebSocket pings, so it can be ignored.
     Pong,
     /// The client's close frame.
     Close,
 }
 
-/// Why nothing more is decoded of a connection.
+/// A fatal error in a connection's frames.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The client broke a rule of RFC 6455; the text says which.
     #[error("protocol violation: {0}")]
     Violation(&'static str),
-    /// A message larger than allowed, or of more frames.
+    /// A message with too many bytes or fragments.
     #[error("message larger than allowed")]
     TooLarge,
 }
 
-/// What a client may send at most, and what is reserved on its word.
+/// Limits on a client's messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// Largest message, all fragments together, in bytes.
     pub message_bytes_max: usize,
     /// Frames of one message.
     pub fragments_max: u32,
-    /// Bytes reserved for a message on the word of its header alone.
+    /// The most bytes reserved for a message based on its header alone.
     pub reserve_bytes_max: usize,
 }
 
@@ -74,7 +74,7 @@ struct Header {
 struct Body {
     /// Last fragment of its message.
     fin: bool,
-    /// The mask, turned so that its first byte is for the next byte of payload.
+    /// The mask, rotated so that its first byte applies to the next payload byte.
     mask: [u8; 4],
     /// Bytes still to come.
     remaining: usize,
@@ -83,24 +83,23 @@ struct Body {
 /// Decoder of one connection.
 #[derive(Debug)]
 pub struct Decoder {
-    /// What the client may send.
     limits: Limits,
-    /// Received bytes; those before `at` are decoded. Without memory while idle.
+    /// Received bytes; those before `at` are decoded. It holds no allocation while idle.
     input: Vec<u8>,
     /// How much of `input` is decoded.
     at: usize,
-    /// The data frame under way.
+    /// The data frame in progress.
     body: Option<Body>,
-    /// Kind of the message under way.
+    /// The kind of the message in progress.
     kind: Option<Kind>,
-    /// Frames of the message under way.
+    /// The number of frames of the message in progress.
     fragments: u32,
-    /// Unmasked payload of the message under way.
+    /// The unmasked payload of the message in progress.
     message: BytesMut,
 }
 
 impl Decoder {
-    /// `received` is what arrived together with the handshake.
+    /// Creates a decoder. `received` holds the bytes that arrived together with the handshake.
     #[must_use]
     pub fn new(limits: Limits, received: &[u8]) -> Self {
         Self {
@@ -114,7 +113,7 @@ impl Decoder {
         }
     }
 
-    /// Takes received bytes in.
+    /// Appends received bytes.
     pub fn feed(&mut self, bytes: &[u8]) {
         if self.at > 0 {
             self.input.drain(..self.at);
@@ -123,15 +122,16 @@ impl Decoder {
         self.input.extend_from_slice(bytes);
     }
 
-    /// What was taken in and not decoded; between two messages, so that another decoder can go on.
+    /// Returns the undecoded bytes, so that another decoder can continue. Call it only between
+    /// messages.
     #[must_use]
     pub fn rest(&self) -> Bytes {
-        debug_assert!(self.kind.is_none(), "a message is under way");
+        debug_assert!(self.kind.is_none(), "a message is in progress");
         Bytes::copy_from_slice(self.input.get(self.at..).unwrap_or_default())
     }
 
-    /// When only payload is missing, and `least` bytes of it or more: where it may be read to
-    /// directly, and how much at most. What was read is then to be given to [`Decoder::filled`].
+    /// If at least `least` bytes of a frame's payload are missing, returns the buffer to read them
+    /// into directly, and the most bytes to read. Call [`Decoder::filled`] after the read.
     pub fn direct(&mut self, least: usize) -> Option<(&mut BytesMut, usize)> {
         let body = self.body.filter(|body| body.remaining >= least)?;
         debug_assert!(
@@ -142,19 +142,19 @@ impl Decoder {
         Some((&mut self.message, body.remaining))
     }
 
-    /// `len` bytes were read to the end of the message directly.
+    /// Records that `len` bytes were read into the buffer from [`Decoder::direct`].
     pub fn filled(&mut self, len: usize) {
-        let body = self.body.as_mut().expect("direct() was asked before");
+        let body = self.body.as_mut().expect("direct() was called before");
         let start = self.message.len() - len;
         let filled = self.message.get_mut(start..).unwrap_or_default();
         unmask(filled, &mut body.mask);
         body.remaining -= len;
     }
 
-    /// The next event of what was taken in; `None` when more bytes are needed.
+    /// Decodes the next event. Returns `None` if more bytes are needed.
     ///
     /// # Errors
-    /// [`FrameError`]; the connection is not to be read any further.
+    /// [`FrameError`]; the connection must not be read any further.
     #[allow(
         clippy::should_implement_trait,
         reason = "no iterator: `None` means that more bytes are needed"
@@ -213,8 +213,8 @@ impl Decoder {
         Ok(())
     }
 
-    /// Reserves for `remaining` more bytes: exactly when that is little or the client has shown
-    /// that it means it.
+    /// Reserves space for `remaining` more bytes. The reservation is capped until the client has
+    /// really sent `reserve_bytes_max`.
     fn reserve(&mut self, remaining: usize) {
         let trusted = self.limits.reserve_bytes_max;
         let more = if self.message.len() >= trusted {
@@ -225,8 +225,8 @@ impl Decoder {
         self.message.reserve(more);
     }
 
-    /// Moves payload from the input; `None` when more is needed, else whether the message is
-    /// complete.
+    /// Moves payload from the input to the message. Returns `None` if more bytes are needed,
+    /// otherwise whether the message is complete.
     fn take_payload(&mut self) -> Option<bool> {
         let body = self.body.as_mut().expect("checked by the caller");
         let available = self.input.get(self.at..).unwrap_or_default();
@@ -265,7 +265,7 @@ impl Decoder {
         Some(payload.freeze())
     }
 
-    /// Gives the input's memory back once all of it is decoded.
+    /// Frees the input buffer once all of it is decoded.
     fn release(&mut self) {
         if self.at == self.input.len() {
             self.input = Vec::new();
@@ -288,7 +288,7 @@ fn close_event(payload: &[u8]) -> Result<Event, FrameError> {
         [] => Ok(Event::Close),
         [_] => Err(FrameError::Violation("close frame with half a code")),
         [high, low, reason @ ..] => {
-            if !may_be_sent(u16::from_be_bytes([*high, *low])) {
+            if !is_valid_close_code(u16::from_be_bytes([*high, *low])) {
                 return Err(FrameError::Violation("close code that is not to be sent"));
             }
             if std::str::from_utf8(reason).is_err() {
@@ -299,9 +299,9 @@ fn close_event(payload: &[u8]) -> Result<Event, FrameError> {
     }
 }
 
-/// Close codes of the standard's registry that may stand in a frame, and those of applications
-/// (RFC 6455, 7.4).
-fn may_be_sent(code: u16) -> bool {
+/// Whether a close code may appear in a frame: a registered code or an application's (RFC 6455,
+/// 7.4).
+fn is_valid_close_code(code: u16) -> bool {
     matches!(code, 1000..=1003 | 1007..=1014 | 3000..=4999)
 }
 
@@ -362,8 +362,8 @@ fn big_endian(bytes: &[u8]) -> u64 {
         .fold(0, |value, &byte| value << 8 | u64::from(byte))
 }
 
-/// Unmasks in place and turns the mask for the bytes that follow. Eight bytes at a time: a simple
-/// loop over bytes costs several times as much on large messages.
+/// Unmasks in place and rotates the mask for the following bytes. It works on eight bytes at a
+/// time, because a byte loop costs several times as much on large messages.
 fn unmask(bytes: &mut [u8], mask: &mut [u8; 4]) {
     let [a, b, c, d] = *mask;
     let wide = u64::from_ne_bytes([a, b, c, d, a, b, c, d]);

@@ -1,7 +1,9 @@
-//! WebSocket frames (RFC 6455), as a server reads them: our own instead of a library's for one
-//! reason, memory. A library's reader keeps its buffer for the life of the connection, grown to the
-//! largest message, and hands out messages that pin it; here an idle connection holds no buffer and
-//! a message holds its own bytes only. Tests and fuzzing compare the two.
+//! Server-side decoding of WebSocket frames (RFC 6455).
+//!
+//! Roomcast has its own decoder to save memory. A library's reader keeps its buffer, grown to the
+//! largest message, for the life of the connection, and returns messages that pin it. Here an idle
+//! connection holds no buffer, and a message holds only its own bytes. Tests and fuzzing compare
+//! the two decoders.
 
 pub mod decode;
 

@@ -196,7 +196,10 @@ const _: () = assert!(
         && SOCKET_EVENTS_HELD_MAX <= OUTBOX_FRAMES_MAX / 2,
     "events held for a socket must fit an outbox that is half full"
 );
-const _: () = assert!(READ_CHUNK_BYTES >= 14, "a frame header must fit in a read chunk");
+const _: () = assert!(
+    READ_CHUNK_BYTES >= 14,
+    "a frame header must fit in a read chunk"
+);
 
 // --- Between sockets and the log ---
 

@@ -1,6 +1,6 @@
-//! A JavaScript `Date` as `JSON.stringify` writes it. Knows the calendar, not the time.
+//! Converts between a JavaScript `Date` and the text that `JSON.stringify` writes for it.
 
-/// What a `Date` can hold on both sides of 1970, in milliseconds. (ECMAScript, "Time Values".)
+/// The range of a `Date` on either side of 1970, in milliseconds (ECMAScript, "Time Values").
 const MILLISECONDS_MAX: u64 = 8_640_000_000_000_000;
 const DAY: i64 = 86_400_000;
 
@@ -23,8 +23,8 @@ pub(super) fn iso_8601(milliseconds: i64) -> Option<String> {
     ))
 }
 
-/// Year, month and day of a day counted from 1970-01-01: eras of 400 years that begin on a first of
-/// March, so that the leap day is the last of its year.
+/// Converts days since 1970-01-01 to year, month and day. It uses 400-year eras that start on 1
+/// March, so that a leap day is the last day of its year.
 fn civil(days: i64) -> (i64, i64, i64) {
     let days = days + 719_468;
     let (era, day_of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
@@ -38,7 +38,7 @@ fn civil(days: i64) -> (i64, i64, i64) {
     (year, month, day)
 }
 
-/// What [`iso_8601`] was made of; `None` for any other text.
+/// The inverse of [`iso_8601`]. Returns `None` for any text that it does not write.
 pub(super) fn from_iso_8601(text: &str) -> Option<i64> {
     let year_length = if text.starts_with(['+', '-']) { 7 } else { 4 };
     let (year, rest) = text.split_at_checked(year_length)?;
@@ -46,7 +46,7 @@ pub(super) fn from_iso_8601(text: &str) -> Option<i64> {
     let day = days(year.parse().ok()?, part(1, 3)?, part(4, 6)?);
     let time = part(7, 9)? * 3_600_000 + part(10, 12)? * 60_000 + part(13, 15)? * 1000;
     let milliseconds = day * DAY + time + part(16, 19)?;
-    // Whatever is written in another way is another text.
+    // Accept only the canonical form.
     (iso_8601(milliseconds)? == text).then_some(milliseconds)
 }
 

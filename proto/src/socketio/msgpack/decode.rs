@@ -1,7 +1,7 @@
-//! A binary message to a packet with its attachments.
+//! Decodes a msgpack message to a packet with its attachments.
 //!
-//! Stricter than the reference where it accepts what no client sends: a field given twice, numbers
-//! that are not written as integers, an ack without id, an id on other packets.
+//! It is stricter than the Node.js parser only for input that no client sends: duplicate fields,
+//! numbers that are not written as integers, an ack without an id, and an id on other packets.
 
 use bytes::Bytes;
 
@@ -13,11 +13,11 @@ use crate::socketio::binary::Assembled;
 use crate::socketio::decode::Limits;
 use crate::socketio::packet::{Namespace, Packet};
 
-/// Decodes the content of a binary Engine.IO message. Payloads are JSON as from
-/// [`crate::socketio::decode()`]; JSON and attachments of a packet have `event_bytes_max` together.
+/// Decodes the content of a binary Engine.IO message. The payload is JSON, as from
+/// [`crate::socketio::decode()`]. `event_bytes_max` limits the JSON and the attachments together.
 ///
 /// # Errors
-/// Any [`DecodeError`] that is named for Socket.IO or msgpack.
+/// Any Socket.IO or msgpack variant of [`DecodeError`].
 pub(crate) fn decode(
     message: &Bytes,
     limits: &Limits,
@@ -39,7 +39,7 @@ pub(crate) fn decode(
                 extract.value(item, &mut reader, 0)?;
                 once(&mut fields.data, "data", (item, extract.finish()?))?;
             }
-            // Clients send their `options` along.
+            // Clients also send their `options`.
             Item::String(_) => reader.skip()?,
             _ => return Err(DecodeError::MsgpackValue),
         }
@@ -48,13 +48,13 @@ pub(crate) fn decode(
     fields.packet(limits)
 }
 
-/// A packet's map, as it came.
+/// The unvalidated fields of a packet's map.
 #[derive(Debug, Default)]
 struct Fields<'a> {
     kind: Option<Item<'a>>,
     namespace: Option<Item<'a>>,
     id: Option<Item<'a>>,
-    /// The item that begins it, and all of it.
+    /// The first item of `data`, and the whole extracted value.
     data: Option<(Item<'a>, Extracted)>,
 }
 
@@ -69,7 +69,7 @@ impl Fields<'_> {
             Some(Item::Unsigned(id)) => Some(id),
             Some(_) => return Err(DecodeError::PacketField("id")),
         };
-        // Python says `None` where JavaScript says nothing.
+        // Python sends `None` where JavaScript omits the field.
         let given = |(item, _): &(Item<'_>, _)| !matches!(item, Item::Undefined | Item::Nil);
         let data = Data(self.data.filter(given));
         if id.is_some() && !matches!(kind, 2 | 3) {
@@ -166,7 +166,7 @@ impl Data<'_> {
     }
 }
 
-/// A field that is given twice has no value.
+/// Sets a field, and rejects a duplicate.
 fn once<T>(field: &mut Option<T>, name: &'static str, value: T) -> Result<(), DecodeError> {
     match field.replace(value) {
         None => Ok(()),
@@ -186,7 +186,8 @@ fn namespace(item: Option<Item<'_>>, limits: &Limits) -> Result<Namespace, Decod
     }
 }
 
-/// CONNECT and CONNECT_ERROR are kept as JSON alone, and refused when they are too large for that.
+/// Returns the JSON of a CONNECT or CONNECT_ERROR, which must have no attachments and must not be
+/// too large.
 fn without_attachments(data: Extracted) -> Result<Bytes, DecodeError> {
     if !data.attachments.is_empty() || data.is_too_large {
         return Err(DecodeError::TooManyAttachments { max: 0 });

@@ -1,4 +1,4 @@
-//! Packets to whole binary messages, in one allocation each when the text is plain.
+//! Encodes packets as msgpack messages, with one allocation each if their strings have no escapes.
 
 use bytes::Bytes;
 
@@ -6,7 +6,7 @@ use super::insert;
 use super::writer::Writer;
 use crate::socketio::parser::Outgoing;
 
-/// Room for a packet's map apart from namespace and data.
+/// Capacity for a packet's map, excluding namespace and data.
 const HEAD_BYTES: usize = 64;
 
 /// See [`crate::socketio::encode::event`].
@@ -81,7 +81,7 @@ pub(crate) fn disconnect(namespace: &str) -> Bytes {
     writer.finish()
 }
 
-/// What is written before `data`.
+/// The fields that precede `data`.
 struct Packet<'a> {
     kind: u64,
     namespace: &'a str,
@@ -97,7 +97,7 @@ impl<'a> Packet<'a> {
         }
     }
 
-    /// All but the value of `data`, which comes last.
+    /// Writes everything except the value of `data`, which comes last.
     fn with_data(&self, length: usize) -> Writer {
         let mut writer = Writer::with_capacity(HEAD_BYTES + self.namespace.len() + length);
         self.head(&mut writer, 1);
@@ -105,7 +105,7 @@ impl<'a> Packet<'a> {
         writer
     }
 
-    /// The map up to what comes `after` these fields.
+    /// Writes the map header and these fields. `after` more fields will follow.
     fn head(&self, writer: &mut Writer, after: usize) {
         writer.map(2 + usize::from(self.id.is_some()) + after);
         writer.string("type");

@@ -1,6 +1,5 @@
-//! msgpack to JSON text: binary becomes attachments with placeholders; anything else that JSON
-//! cannot hold becomes what `JSON.stringify` would make of it, with a [`Mark`] that tells what it
-//! was.
+//! Converts msgpack to JSON text. Binary values become attachments with placeholders. Other values
+//! that JSON lacks become what `JSON.stringify` would write, followed by a [`Mark`].
 
 use std::io;
 
@@ -13,10 +12,10 @@ use crate::error::DecodeError;
 use crate::socketio::decode::Limits;
 use crate::socketio::mark::Mark;
 
-/// The member by which the reader of JSON knows a placeholder.
+/// The key that identifies a placeholder.
 const PLACEHOLDER: &str = "_placeholder";
 
-/// Takes one value out of a message.
+/// Converts one value of a message.
 #[derive(Debug)]
 pub(super) struct Extract<'a> {
     /// The message; attachments share its memory.
@@ -26,22 +25,22 @@ pub(super) struct Extract<'a> {
     text: Bounded,
     /// Binary found so far.
     attachments: Vec<Bytes>,
-    /// How many, also when they are not kept.
+    /// The number of attachments, including discarded ones.
     attachment_count: usize,
-    /// A map was found that a reader of JSON would take for a placeholder.
+    /// Whether a map was found that a JSON client would mistake for a placeholder.
     has_false_placeholder: bool,
 }
 
-/// A value that was taken out.
+/// A converted value.
 #[derive(Debug)]
 pub(super) struct Extracted {
     /// JSON; empty when it is too large.
     pub(super) json: Bytes,
-    /// What its placeholders stand for.
+    /// The attachments, indexed by placeholder number.
     pub(super) attachments: Vec<Bytes>,
-    /// What both come to.
+    /// The size of the JSON and the attachments together.
     pub(super) bytes: usize,
-    /// More than allowed: nothing of it was kept.
+    /// Whether the value exceeded the limit and was discarded.
     pub(super) is_too_large: bool,
 }
 
@@ -62,7 +61,7 @@ impl<'a> Extract<'a> {
         }
     }
 
-    /// Takes the value that `item` begins, with all in it; `depth` containers are around it.
+    /// Converts the value that starts with `item`, which is nested in `depth` containers.
     pub(super) fn value(
         &mut self,
         item: Item<'a>,
@@ -75,7 +74,7 @@ impl<'a> Extract<'a> {
             Item::Bool(value) => self.scalar(&value),
             Item::Unsigned(value) => self.scalar(&value),
             Item::Negative(value) => self.scalar(&value),
-            // serde_json writes null for what is no number, as `JSON.stringify` does.
+            // serde_json writes a non-finite number as null, as `JSON.stringify` does.
             Item::Float(value) => self.marked(&value, Mark::of_number(value)),
             Item::String(value) => self.scalar(value),
             Item::Date(milliseconds) => {
@@ -87,7 +86,7 @@ impl<'a> Extract<'a> {
                 self.attachment(bytes)?;
                 self.text.put(Mark::ArrayBuffer.text().as_bytes());
             }
-            // The pair that `notepack.io` reads it as.
+            // `notepack.io` reads an unknown extension as this pair.
             Item::Extension(kind, bytes) => {
                 self.deeper(depth)?;
                 self.text.put(format!("[{kind},").as_bytes());
@@ -100,11 +99,11 @@ impl<'a> Extract<'a> {
         Ok(())
     }
 
-    /// What was taken.
+    /// Returns the converted value.
     ///
     /// # Errors
-    /// [`DecodeError::Placeholder`]: beside attachments, a map that only looks like a placeholder
-    /// could name one that is not there, and every client with the other parser would close on it.
+    /// [`DecodeError::Placeholder`] if there are attachments and a map looks like a placeholder. It
+    /// could name a missing attachment, which would make every JSON client disconnect.
     pub(super) fn finish(self) -> Result<Extracted, DecodeError> {
         if self.has_false_placeholder && self.attachment_count > 0 {
             return Err(DecodeError::Placeholder);
@@ -133,8 +132,8 @@ impl<'a> Extract<'a> {
         depth: usize,
     ) -> Result<(), DecodeError> {
         self.text.put(b"[");
-        for place in 0..count {
-            if place > 0 {
+        for index in 0..count {
+            if index > 0 {
                 self.text.put(b",");
             }
             let item = reader.next()?;
@@ -151,15 +150,15 @@ impl<'a> Extract<'a> {
         depth: usize,
     ) -> Result<(), DecodeError> {
         self.text.put(b"{");
-        for place in 0..count {
+        for index in 0..count {
             let name = reader.next()?;
             let item = reader.next()?;
-            if place > 0 {
+            if index > 0 {
                 self.text.put(b",");
             }
             match name {
                 Item::String(name) => self.scalar(name),
-                // JavaScript and Python make text of them for JSON.
+                // JavaScript and Python convert integer keys to strings in JSON.
                 Item::Unsigned(number) => self.scalar(&number.to_string()),
                 Item::Negative(number) => self.scalar(&number.to_string()),
                 _ => return Err(DecodeError::MsgpackValue),
@@ -203,11 +202,11 @@ impl<'a> Extract<'a> {
     }
 }
 
-/// Text up to a bound; beyond it only counts, and keeps nothing.
+/// A buffer with a size limit. Above the limit it discards its contents and only counts.
 #[derive(Debug)]
 struct Bounded {
     kept: BytesMut,
-    /// All that was put or counted.
+    /// The bytes written or counted.
     bytes: usize,
     bytes_max: usize,
 }

@@ -1,5 +1,5 @@
-//! JSON text with placeholders to msgpack with binary in their places. The text was checked where
-//! it entered; no value is built of it, and nesting costs no stack.
+//! Converts JSON text to msgpack, replacing placeholders with their attachments. The text was
+//! checked on input. The conversion builds no values and does not recurse.
 
 use bytes::Bytes;
 
@@ -9,9 +9,9 @@ use crate::socketio::binary::{measure, skip};
 use crate::socketio::json::{self, Bracket, Token, Tokens};
 use crate::socketio::mark::Mark;
 
-/// Writes `text`. A placeholder becomes its attachment where it stands first; again it becomes nil,
-/// as one without attachment does: otherwise a few bytes of JSON could become megabytes, over and
-/// over.
+/// Writes `text` as msgpack. Only the first placeholder of an attachment is replaced with it;
+/// repeats and unknown placeholders become nil. Otherwise a few bytes of JSON could expand to many
+/// megabytes.
 pub(super) fn json(writer: &mut Writer, text: &[u8], attachments: &[Bytes]) {
     write(writer, text, attachments, None);
 }
@@ -23,7 +23,7 @@ pub(super) fn array_and(writer: &mut Writer, text: &[u8], attachments: &[Bytes],
 
 fn write(writer: &mut Writer, text: &[u8], attachments: &[Bytes], last: Option<&str>) {
     let text = std::str::from_utf8(text).unwrap_or_default();
-    debug_assert!(!text.is_empty(), "checked JSON comes in here");
+    debug_assert!(!text.is_empty(), "the input is checked JSON");
     let containers = measure(text, attachments.len());
     let mut containers = containers.into_iter();
     let mut attachments: Vec<Option<&Bytes>> = attachments.iter().map(Some).collect();
@@ -36,7 +36,7 @@ fn write(writer: &mut Writer, text: &[u8], attachments: &[Bytes], last: Option<&
                 if let Some(number) = container.stands_for {
                     skip(&mut tokens, &mut containers);
                     let bytes = attachments.get_mut(number).and_then(Option::take);
-                    match (bytes, Mark::behind(tokens.rest())) {
+                    match (bytes, Mark::after(tokens.rest())) {
                         (Some(bytes), Some(Mark::ArrayBuffer)) => writer.array_buffer(bytes),
                         (Some(bytes), _) => writer.binary(bytes),
                         (None, _) => writer.nil(),
@@ -51,13 +51,13 @@ fn write(writer: &mut Writer, text: &[u8], attachments: &[Bytes], last: Option<&
             Token::Close | Token::Colon => {}
             Token::String(token) => {
                 let text = json::string_text(token);
-                let is_date = Mark::behind(tokens.rest()) == Some(Mark::Date);
+                let is_date = Mark::after(tokens.rest()) == Some(Mark::Date);
                 match from_iso_8601(&text).filter(|_| is_date) {
                     Some(milliseconds) => writer.date(milliseconds),
                     None => writer.string(&text),
                 }
             }
-            Token::Scalar("null") => write_null(writer, Mark::behind(tokens.rest())),
+            Token::Scalar("null") => write_null(writer, Mark::after(tokens.rest())),
             Token::Scalar("true") => writer.boolean(true),
             Token::Scalar("false") => writer.boolean(false),
             Token::Scalar(number) => write_number(writer, number),
@@ -68,7 +68,7 @@ fn write(writer: &mut Writer, text: &[u8], attachments: &[Bytes], last: Option<&
     }
 }
 
-/// What was written as `null`.
+/// Writes the original value of a `null`.
 fn write_null(writer: &mut Writer, mark: Option<Mark>) {
     match mark {
         Some(Mark::Undefined) => writer.undefined(),
@@ -79,14 +79,14 @@ fn write_null(writer: &mut Writer, mark: Option<Mark>) {
     }
 }
 
-/// What JavaScript counts as an integer stays one where msgpack has a form for it.
+/// Writes a number, as an integer if msgpack can represent it as one.
 fn write_number(writer: &mut Writer, number: &str) {
     if let Ok(value) = number.parse::<u64>() {
         writer.unsigned(value);
     } else if let (Ok(value), true) = (number.parse::<i64>(), number != "-0") {
         writer.integer(value);
     } else {
-        // Too large a number becomes infinite, as in `JSON.parse`.
+        // A number that is too large becomes infinite, as in `JSON.parse`.
         writer.float(number.parse().unwrap_or(f64::NAN));
     }
 }

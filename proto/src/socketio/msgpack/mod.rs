@@ -1,10 +1,15 @@
-//! Socket.IO packets as msgpack, by the rules of `socket.io-msgpack-parser` 3.0 (over
-//! `notepack.io`): one binary message per packet, a map of `type`, `nsp`, `data` and `id`, with
-//! binary arguments in their places.
+//! Socket.IO packets as msgpack, following `socket.io-msgpack-parser` 3.0 (which uses
+//! `notepack.io`).
 //!
-//! Inside, an event stays what it is with the other parser: JSON text with placeholders, and
-//! attachments. Reading order: `reader`, `extract` (msgpack to JSON), `decode`; `writer`, `insert`
-//! (JSON to msgpack), `encode`; `date` serves the first.
+//! - `reader`, `writer`: single msgpack items.
+//! - `extract`: msgpack to JSON.
+//! - `insert`: JSON to msgpack.
+//! - `decode`, `encode`: whole packets.
+//! - `date`: JavaScript dates.
+//!
+//! Each packet is one binary message: a map of `type`, `nsp`, `data` and `id`, with binary
+//! arguments inline. Inside the server, an event has the same form as with the JSON parser: JSON
+//! text with placeholders, plus attachments.
 
 pub(super) mod decode;
 pub(super) mod encode;

@@ -1,12 +1,12 @@
-//! msgpack, one item at a time: a scalar whole, of an array or a map only its head. Copies nothing;
-//! a claimed length is believed when the bytes are there.
+//! Reads msgpack one item at a time: a whole scalar, or the header of an array or map. It copies
+//! nothing, and checks every declared length against the remaining bytes.
 
 use crate::error::DecodeError;
 
-/// The extension type that `notepack.io` uses for what JavaScript has beyond msgpack.
+/// The extension type that `notepack.io` uses for JavaScript values that msgpack lacks.
 pub(super) const JAVASCRIPT: i8 = 0;
 
-/// What comes next.
+/// One msgpack item.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Item<'a> {
     Nil,
@@ -14,27 +14,27 @@ pub(super) enum Item<'a> {
     Undefined,
     Bool(bool),
     Unsigned(u64),
-    /// Below zero.
+    /// A negative integer.
     Negative(i64),
     Float(f64),
     String(&'a str),
     Binary(&'a [u8]),
     /// JavaScript's `ArrayBuffer`.
     ArrayBuffer(&'a [u8]),
-    /// An extension type that means nothing to JavaScript, and its bytes.
+    /// An unknown extension type and its bytes.
     Extension(i8, &'a [u8]),
     /// JavaScript's `Date`, in milliseconds from 1970.
     Date(i64),
-    /// So many items follow.
+    /// An array header; this many items follow.
     Array(usize),
-    /// So many pairs of items follow.
+    /// A map header; this many pairs follow.
     Map(usize),
 }
 
-/// Walks over the bytes of one message.
+/// A cursor over one message.
 #[derive(Debug)]
 pub(super) struct Reader<'a> {
-    /// Length of the whole message, to say where it is wrong.
+    /// The length of the whole message, for error positions.
     length: usize,
     rest: &'a [u8],
 }
@@ -94,7 +94,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// Goes past one value with all that is in it, without recursion.
+    /// Skips one whole value, without recursion.
     pub(super) fn skip(&mut self) -> Result<(), DecodeError> {
         let mut due = 1_usize;
         while due > 0 {
@@ -108,7 +108,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Nothing may follow.
+    /// Checks that no bytes remain.
     pub(super) fn end(self) -> Result<(), DecodeError> {
         if self.rest.is_empty() {
             return Ok(());
@@ -155,7 +155,7 @@ impl<'a> Reader<'a> {
         Ok(Item::String(text))
     }
 
-    /// An element has one byte at least: more of them than bytes are left is a lie.
+    /// Checks an array's count against the remaining bytes; each element takes at least one.
     fn elements(&mut self, count: usize) -> Result<Item<'a>, DecodeError> {
         if count > self.rest.len() {
             return Err(self.malformed());
@@ -170,7 +170,7 @@ impl<'a> Reader<'a> {
         Ok(Item::Map(count))
     }
 
-    /// With a length of its own.
+    /// Reads an extension with an explicit length.
     fn extension(&mut self, size: u8) -> Result<Item<'a>, DecodeError> {
         let length = self.length_of(size)?;
         let kind = i8::from_be_bytes(self.array()?);
@@ -181,7 +181,8 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// Of 1 to 16 bytes; JavaScript's of 1 is `undefined`, of 8 a `Date`.
+    /// Reads a fixed-size extension of 1 to 16 bytes. For JavaScript's type, 1 byte is `undefined`
+    /// and 8 bytes are a `Date`.
     fn fixed_extension(&mut self, head: u8) -> Result<Item<'a>, DecodeError> {
         let kind = i8::from_be_bytes(self.array()?);
         Ok(match (head, kind) {

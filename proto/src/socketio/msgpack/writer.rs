@@ -1,4 +1,4 @@
-//! msgpack, one item at a time, each in its shortest form.
+//! Writes msgpack one item at a time, each in its shortest form.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -103,7 +103,7 @@ impl Writer {
         self.0.put_slice(bytes);
     }
 
-    /// So many items follow.
+    /// Writes the header of an array of `count` items.
     pub(super) fn array(&mut self, count: usize) {
         match count {
             0..0x10 => self.0.put_u8(0x90 | count as u8),
@@ -111,7 +111,7 @@ impl Writer {
         }
     }
 
-    /// So many pairs of items follow.
+    /// Writes the header of a map of `count` pairs.
     pub(super) fn map(&mut self, count: usize) {
         match count {
             0..0x10 => self.0.put_u8(0x80 | count as u8),
@@ -119,7 +119,8 @@ impl Writer {
         }
     }
 
-    /// A head and a length of 1, 2 or 4 bytes; no head, no such form.
+    /// Writes a type byte and a length of 1, 2 or 4 bytes. `heads` has the type byte of each form,
+    /// or `None` if the form does not exist.
     fn length(&mut self, length: usize, heads: [Option<u8>; 3]) {
         match (length, heads) {
             (0..0x100, [Some(head), _, _]) => {
@@ -131,7 +132,7 @@ impl Writer {
                 self.0.put_u16(length as u16);
             }
             (_, [_, _, head]) => {
-                let length = u32::try_from(length).expect("an event has some megabytes at most");
+                let length = u32::try_from(length).expect("an event is smaller than 4 GiB");
                 self.0.put_u8(head.unwrap_or_default());
                 self.0.put_u32(length);
             }
