@@ -226,7 +226,7 @@ mod tests {
             let kept = write(Writer::default()).finish();
             let digest = |seed| write(Writer::digesting(seed)).digest();
             assert_eq!(digest(0).digest128(), xxh3_128(&kept), "{count}");
-            // Earlier versions, with which states are compared, hash the kept bytes.
+            // Earlier versions hash the encoded bytes, and replicas compare digests.
             assert_eq!(digest(7).digest(), xxh3_64_with_seed(&kept, 7), "{count}");
         }
     }

@@ -1,4 +1,4 @@
-//! A state that goes on as another log, and one whose log has lost something.
+//! Tests of restoring a state as a new log, and of losing log entries.
 
 use bytes::Bytes;
 use prost::Message;
@@ -16,7 +16,7 @@ const OLD_EPOCH: u64 = 7;
 const NEW_EPOCH: u64 = 8;
 const ROOM: &str = "r";
 
-/// A group with one node, which comes back after its end under another incarnation.
+/// A group with one node, which registers a new incarnation after a restore.
 struct Log {
     state: GroupState,
     incarnation: u64,
@@ -103,7 +103,7 @@ impl Log {
         }))
     }
 
-    /// Where the replay of a resume starts, by what its client has.
+    /// Resumes from the client's offset, and returns where the replay starts.
     fn resume(&mut self, number: u8, epoch: u64, at: Position) -> Result<Position, ResumeRefusal> {
         let offset = Offset {
             epoch,

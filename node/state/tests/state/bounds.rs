@@ -1,4 +1,5 @@
-//! What is bounded stays bounded, and what this build cannot know stops it.
+//! Tests that the state stays within its limits, and that it rejects entries that this build cannot
+//! interpret.
 
 use bytes::Bytes;
 use prost::Message;
@@ -11,7 +12,7 @@ use roomcast_state::{
 
 use crate::script;
 
-/// A founded group with producer 10, and a batch after another for it.
+/// A bootstrapped group that applies consecutive batches of producer 10.
 struct Group {
     state: GroupState,
     index: u64,
@@ -80,10 +81,10 @@ fn a_client_that_joins_and_leaves_without_end_costs_itself_a_resume_only() {
         group.ops(&round);
     }
     let bytes = group.state.encode().len();
-    // 1,500 events of some 12 bytes each, 1,024 intervals of some 15, 3,000 records of some 25.
+    // 1,500 events of about 12 bytes each, 1,024 intervals of about 15, 3,000 records of about 25.
     assert!(bytes < 120_000, "{bytes}");
     let last = group.index;
-    // From the very first, from just before the oldest interval kept, and from its end.
+    // Resume from the start, from just before the oldest retained interval, and from its end.
     let results = group.ops(&["resume p1 /chat"]);
     assert_eq!(results, [refused(ResumeRefusal::Dropped)]);
     let given_up = last - 1024;
@@ -146,7 +147,7 @@ fn namespaces_rest_until_too_many_do_and_only_then_look_incomplete() {
     }
     group.line("tick +600000");
     assert_eq!(group.state.counts().namespaces, 64);
-    // The one that would be next to go is in use when another comes to rest.
+    // The namespace that would be deleted next is in use when another becomes dormant.
     group.ops(&["connect s1 pid=p1 /n0"]);
     let wake = group.state.clone();
     group.ops(&["publish server /n64 to=a x", "publish server /n65 to=a x"]);
@@ -300,12 +301,12 @@ fn a_namespace_more_than_the_limit_is_refused_until_one_is_empty() {
     assert_eq!(group.state.counts().namespaces, 2, "nothing was made");
     let known = group.ops(&["connect s3 pid=p3 /a", "publish server /b to=r y"]);
     assert_eq!(known, done);
-    // An away session is there; an ended one is not.
+    // An away session keeps its namespace alive; an ended one does not.
     group.ops(&["away s1#1", "disconnect s3#1"]);
     assert_eq!(group.ops(&["connect s2 pid=p2 /c"]), [full]);
     group.line("tick +120000");
     assert_eq!(group.ops(&["connect s2 pid=p2 /c"]), [OpResult::Done]);
-    // The events of /b go; what rests of it takes no place, and coming back needs one.
+    // The events of /b expire. A dormant namespace does not count, but reviving it does.
     group.line("tick +600000");
     assert_eq!(group.ops(&["connect s4 pid=p4 /d"]), [OpResult::Done]);
     assert_eq!(
@@ -340,7 +341,7 @@ fn early_drops_are_spread_over_entries() {
         group.line("tick");
     }
     assert_eq!(kept(&group), unacknowledged);
-    // The next look is one that all namespaces have in common.
+    // The next early-drop check is aligned across all namespaces.
     assert_eq!(group.state.next_due(), Some(5_000_000));
 }
 
@@ -376,13 +377,13 @@ fn names_are_charged_like_the_bytes_they_take() {
     assert_eq!(charged(&group), 64 + 33 + 1);
     group.ops(&[&publish]);
     assert_eq!(charged(&group), 64 + 33 + 1 + 64 + 1_000 * 40 + 1);
-    // Such events leave when their names are too much, not their payload.
+    // These events leave retention because of their names' size, not their payload's.
     group.line("configure retention_bytes=100000");
     for _ in 0..10 {
         group.ops(&[&publish]);
     }
     assert_eq!(group.state.counts().events, 2);
-    // Named twice is named once.
+    // A duplicate name is charged once.
     group.ops(&["publish server / to=a,a except=b,b x"]);
     assert_eq!(charged(&group), 2 * (64 + 40_000 + 1) + 64 + 33 + 33 + 1);
 }

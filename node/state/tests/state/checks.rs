@@ -1,4 +1,4 @@
-//! Every question that the state answers, asked of the reference model too.
+//! Compares every query of the state with the reference model.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::steps::{NAMESPACES, ROOMS};
 use crate::world::World;
 
 impl World {
-    /// Every question, for everything there is.
+    /// Runs every query for every namespace, room and session.
     pub(crate) fn check(&self, salt: u64) {
         let sessions: BTreeSet<_> = self.model.sessions.keys().copied().collect();
         assert_eq!(self.told.keys().copied().collect::<BTreeSet<_>>(), sessions);
@@ -91,7 +91,7 @@ impl World {
             owed.lost || !self.model.lost_exactly(model, after),
             "a hole was hidden"
         );
-        // Page by page, as a reader goes on.
+        // Read page by page, as a replay does.
         let mut positions = Vec::new();
         while owed.through < self.state.position() {
             positions.append(&mut owed.positions);

@@ -1,4 +1,4 @@
-//! What followers are told, against the reference model: everything once, or that there is a gap.
+//! Compares follow streams with the reference model: each item arrives once, or a gap is reported.
 
 use roomcast_core::ids::Position;
 use roomcast_state::{FollowItem, FollowPage, FollowQuery, GroupState};
@@ -10,10 +10,10 @@ use crate::script::{self, Words};
 use crate::steps::NAMESPACES;
 use crate::world::World;
 
-/// What a follower is told from a position on.
+/// What a stream consumer receives from a position on.
 #[derive(Debug, PartialEq, Eq)]
 struct Told {
-    /// Where it goes on, where it cannot go on as it wanted.
+    /// Where the stream continues after a gap.
     gap: Option<Position>,
     items: Vec<(Position, String)>,
 }
@@ -56,7 +56,7 @@ impl World {
             .filter(|_| query.events)
             .filter(of_query);
         for event in events.clone() {
-            // Of a whole namespace, what is kept for its subscribers alone is not told.
+            // A stream of a whole namespace omits events that are only pinned for subscribers.
             if event.dropped || (event.beyond && query.rooms.is_empty()) {
                 complete_after = complete_after.max(event.position);
             }
@@ -89,7 +89,7 @@ impl World {
     }
 }
 
-/// Page by page to the end; then in an order that does not tell one position's items apart.
+/// Reads all pages, and sorts the items so that their order within a position does not matter.
 fn read(state: &GroupState, query: &FollowQuery<'_>, after: Position) -> Told {
     let (mut gap, mut items) = (None, Vec::new());
     let mut cursor = state.follow_cursor(after);

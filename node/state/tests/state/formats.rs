@@ -1,12 +1,12 @@
-//! Snapshots of earlier formats, as earlier builds wrote them, are still read.
+//! Tests that snapshots written by earlier builds can still be read.
 
 use roomcast_state::{GroupState, Settings};
 
 use crate::script;
 
-/// Up to the table of buckets, without the magic word and the format's number.
+/// The bytes after the magic and the version, up to the bucket table.
 const HEAD: &str = "04000107008008";
-/// The settings of format 1; format 2 has `namespaces_max` behind them.
+/// The settings of format 1. Format 2 appends `namespaces_max`.
 const SETTINGS: &str = "c0cf248080808001c0843dc0a907e0a712a08d06c0843de80780088827";
 const NAMESPACES_MAX: &str = "904e";
 /// Sessions 1 in `/a` and 2, away, in `/b`; two events in `/a`, one in `/b`; a key.
@@ -44,7 +44,7 @@ fn earlier_formats_have_the_defaults_of_what_they_lack() {
             cursors,
             ["3.0", "3.1"].map(|text| Some(script::position(text)))
         );
-        // Each namespace has one session, and nobody has acknowledged anything yet.
+        // Each namespace has one session, and nothing has been acknowledged yet.
         assert_eq!(state.acknowledged("/a"), cursors[0]);
         assert_eq!(state.acknowledged("/b"), cursors[1]);
         let new = state.encode();

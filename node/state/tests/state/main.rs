@@ -1,5 +1,5 @@
-//! The replicated state from outside: readable transcripts, a reference model under random
-//! commands, and snapshots in the middle of everything.
+//! Black-box tests of the replicated state: readable transcripts, and random commands checked
+//! against a reference model, with snapshots taken along the way.
 
 mod bounds;
 mod checks;

@@ -1,5 +1,5 @@
-//! The same rules once more, naively: every event and every membership is kept for ever, and each
-//! question is answered by looking at all of them. Nothing here shares code with the state.
+//! A naive reference model of the state. It keeps every event and membership forever, and answers
+//! each query with a full scan. It shares no code with the state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,17 +22,17 @@ pub(crate) struct ModelSession {
     pub(crate) owner: u64,
     pub(crate) away_until_us: Option<u64>,
     pub(crate) cursor: Position,
-    /// As what durable subscriber.
+    /// Its name, if it is a durable subscriber.
     pub(crate) subscriber: Option<String>,
     /// Only its `ack` moves its cursor.
     pub(crate) manual: bool,
-    /// Where its client's view of it began.
+    /// Where its client's view of the session starts.
     pub(crate) start: Position,
-    /// Where it was attached or last listed as an exception: reports up to here are not about it.
+    /// Where it was attached or last listed as an exception. Reports up to here do not apply to it.
     pub(crate) held: Position,
-    /// Room, from, to: all there ever were.
+    /// Every membership that it ever had: room, from, to.
     pub(crate) intervals: Vec<(String, Position, Option<Position>)>,
-    /// Room and beginning of those that the server decided.
+    /// The room and start of each membership that the server made.
     pub(crate) by_server: BTreeSet<(String, Position)>,
     pub(crate) token: Option<command::Token>,
 }
@@ -47,15 +47,15 @@ pub(crate) struct ModelEvent {
     pub(crate) at_us: u64,
     pub(crate) bytes: u64,
     pub(crate) dropped: bool,
-    /// It left retention before any limit took it.
+    /// It left retention by an early drop.
     pub(crate) early: bool,
     /// It has left retention.
     pub(crate) beyond: bool,
-    /// Durable subscribers that were owed it then, and have not acknowledged it since.
+    /// The durable subscribers that pin it.
     pub(crate) spared_for: Option<BTreeSet<SocketId>>,
 }
 
-/// An idempotency key: namespace, whose, key; body, first position, when.
+/// An idempotency key and the publish that first used it.
 #[derive(Debug, Clone)]
 pub(crate) struct ModelKey {
     pub(crate) name: (String, String, String),
@@ -73,28 +73,28 @@ pub(crate) struct Model {
     /// The sessions that were in the latest backup; `None` in a log that was never restored.
     pub(crate) backed_up: Option<BTreeSet<(SocketId, Position)>>,
     pub(crate) settings: Settings,
-    /// Namespaces and how long their events are kept: what a name means, and what beginnings do.
+    /// Retention overrides: the pattern and its retention times.
     pub(crate) overrides: Vec<(String, u64, u64)>,
     pub(crate) now_us: u64,
-    /// Incarnation: node, last sequence.
+    /// The node and last sequence number of each incarnation.
     pub(crate) producers: BTreeMap<u64, (u64, u64)>,
-    /// Incarnation: up to where it has reported its sessions.
+    /// The position that each incarnation has reported for its sessions.
     pub(crate) reported: BTreeMap<u64, Position>,
-    /// Namespace: log time before which it is not looked at for early drops.
+    /// The earliest log time of each namespace's next early-drop check.
     pub(crate) look_after_us: BTreeMap<String, u64>,
     pub(crate) retired: BTreeSet<u64>,
     pub(crate) sessions: BTreeMap<SocketId, ModelSession>,
     pub(crate) expired: BTreeSet<Vec<u8>>,
-    /// Namespace, identity and name of subscribers that came to a limit.
+    /// Namespace, identity and name of the subscribers that exceeded a limit.
     pub(crate) limited: BTreeSet<(String, Option<String>, String)>,
     pub(crate) events: Vec<ModelEvent>,
     pub(crate) keys: Vec<ModelKey>,
-    /// The present entry.
+    /// The current entry.
     pub(crate) index: u64,
     pub(crate) records: ModelRecords,
-    /// The sessions as the records have them, where an operation has written some by itself.
+    /// The sessions as last recorded, if an operation has already written records itself.
     pub(crate) noted: Option<BTreeMap<SocketId, ModelSession>>,
-    /// Revocations, and until when they count, in log time.
+    /// Revocations, with their expiry in log time.
     pub(crate) revoked: Vec<(command::Revoke, u64)>,
 }
 
@@ -104,7 +104,7 @@ impl ModelSession {
         open.map(|(room, ..)| room.clone()).collect()
     }
 
-    /// The server wants it in these rooms, in which it is.
+    /// Marks its memberships in these rooms as made by the server.
     pub(crate) fn keep_in(&mut self, rooms: &[String]) {
         let open = self.intervals.iter().filter(|(_, _, to)| to.is_none());
         let kept = open.filter(|(room, ..)| rooms.contains(room));
@@ -118,7 +118,7 @@ impl ModelSession {
             .any(|(name, from, to)| name == room && *from < at && to.is_none_or(|to| at < to))
     }
 
-    /// Owed, not looking at excepts.
+    /// Whether an event is addressed to it, ignoring exclusions.
     pub(crate) fn reached_by(&self, event: &ModelEvent) -> bool {
         let reached = event.rooms.is_empty()
             || event
@@ -177,7 +177,7 @@ impl Model {
         offset.epoch == self.epoch || self.inherited.contains(&(offset.epoch, offset.index))
     }
 
-    /// Other overrides are proposed: all are taken, or none.
+    /// Applies proposed overrides: all of them or none.
     pub(crate) fn overrides(&mut self, proposed: Option<command::RetentionOverrides>) {
         let Some(proposed) = proposed else {
             return;
@@ -191,7 +191,7 @@ impl Model {
         }
     }
 
-    /// At least, and at most.
+    /// Returns the minimum and maximum retention.
     fn retention_us(&self, namespace: &str) -> (u64, u64) {
         let common = self.settings.retention_min_ms;
         let times = |(_, ms, min): &(String, u64, u64)| {
@@ -212,7 +212,7 @@ impl Model {
         found
     }
 
-    /// Log time passes; what is due happens.
+    /// Advances log time and fires the due timers.
     pub(crate) fn pass(&mut self, elapsed_us: u64) {
         self.now_us += elapsed_us;
         let now = self.now_us;
@@ -241,7 +241,7 @@ impl Model {
         self.judge();
     }
 
-    /// Up to where all sessions of a namespace have everything, but durable subscribers.
+    /// Returns the lowest cursor of a namespace's sessions, excluding durable subscribers.
     pub(crate) fn acknowledged(&self, namespace: &str) -> Option<Position> {
         let sessions = self.sessions.values();
         let sessions = sessions.filter(|session| session.namespace == namespace);
@@ -255,7 +255,7 @@ impl Model {
         sessions.map(|session| session.cursor).min()
     }
 
-    /// Who is spared what has left retention, and who still needs it.
+    /// Updates which subscribers pin each event that has left retention.
     pub(crate) fn judge(&mut self) {
         let sessions = &self.sessions;
         let open = self.events.iter_mut().filter(|e| e.beyond && !e.dropped);
@@ -280,7 +280,7 @@ impl Model {
         }
     }
 
-    /// What is spared for a session alone or with others.
+    /// Returns the events pinned for a session.
     pub(crate) fn spared(&self, id: &SocketId) -> Vec<&ModelEvent> {
         let is_spared = |event: &&ModelEvent| {
             let spared_for = event.spared_for.as_ref();
@@ -314,7 +314,7 @@ impl Model {
         }
     }
 
-    /// Age of the oldest kept event that somebody has not acknowledged.
+    /// Returns the age of the oldest retained event that some session has not acknowledged.
     pub(crate) fn lag_us(&self) -> u64 {
         let lags = self.events.iter().filter(|event| !event.dropped);
         let lags = lags.filter(|e| Some(e.position) > self.acknowledged_by_all(&e.namespace));
@@ -324,8 +324,8 @@ impl Model {
             .unwrap_or(0)
     }
 
-    /// Drops what everybody has acknowledged and is older than the minimum, in namespaces whose
-    /// turn it is.
+    /// Drops the events that all sessions have acknowledged and that are older than the minimum, in
+    /// namespaces whose check is due.
     pub(crate) fn drop_early(&mut self) {
         const LOOK_EVERY_US: u64 = 5_000_000;
         let now = self.now_us;
@@ -431,9 +431,9 @@ impl Model {
         self.note(at, &model.sessions, "disconnected (node lost)");
     }
 
-    /// Was anything that reached the session after `start` dropped? Excepts are not looked at, and
-    /// a room that was left counts as dropped with its last event inside, spared for others or not:
-    /// the documented conservative cases.
+    /// Whether an event addressed to the session after `start` was dropped. It includes the
+    /// documented conservative cases: exclusions are ignored, and a left room counts as dropped
+    /// once its last event in the interval has left retention, even if that is pinned for others.
     pub(crate) fn lost(&self, session: &ModelSession, start: Position) -> bool {
         let last_left = |(room, from, to): &(String, Position, Option<Position>)| {
             let mut of_room = self
@@ -455,7 +455,7 @@ impl Model {
             .any(|event| session.reached_by(event))
     }
 
-    /// The same, to the letter: an event that the session was excepted from is not owed.
+    /// Like [`Self::lost`], but exact: events that excluded the session do not count.
     pub(crate) fn lost_exactly(&self, session: &ModelSession, start: Position) -> bool {
         let later = |event: &&ModelEvent| event.position > start && event.dropped;
         let owed = |event: &ModelEvent| session.reached_by(event) && !session.is_excepted(event);

@@ -1,4 +1,4 @@
-//! What sessions have acknowledged, by the reference model.
+//! The reference model of acknowledgements.
 
 use roomcast_core::ids::Position;
 use roomcast_proto::command;
@@ -24,7 +24,7 @@ impl Model {
         Ok(OpResult::Done)
     }
 
-    /// Every session of the incarnation is moved one by one.
+    /// Advances every session of the incarnation individually.
     pub(crate) fn acknowledge_all(
         &mut self,
         incarnation: u64,

@@ -1,4 +1,4 @@
-//! Tokens and crowds, by the reference model: it looks at every session.
+//! The reference model of token revocation and session eviction.
 
 use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command::{self, revoke::Whose};
@@ -56,7 +56,7 @@ impl Model {
             self.end(at, id, "disconnected (token revoked)");
         }
         let until_us = self.now_us + revoke.kept_ms * 1000;
-        // Of the same tokens the further one counts, in both.
+        // Two revocations of the same tokens merge to the later issue time and the later expiry.
         let (mut revoke, mut until_us) = (revoke.clone(), until_us);
         let now_us = self.now_us;
         self.revoked.retain(|(before, before_until_us)| {
@@ -71,7 +71,7 @@ impl Model {
         Ok(OpResult::Done)
     }
 
-    /// Who gives way to a new session.
+    /// Chooses the sessions to evict for a new one.
     pub(crate) fn crowded_out(
         &self,
         connect: &command::Connect,
@@ -103,7 +103,7 @@ impl Model {
         Ok(own.into_iter().take(excess).map(|(_, id)| id).collect())
     }
 
-    /// Ends a session in its place among the records.
+    /// Ends a session and writes its records in order.
     pub(crate) fn end(&mut self, at: Position, id: SocketId, ending: &str) {
         let before = self.sessions.clone();
         self.sessions.remove(&id);

@@ -1,4 +1,4 @@
-//! The operations, by the reference model.
+//! The reference model of the operations.
 
 use std::collections::BTreeSet;
 
@@ -84,7 +84,7 @@ impl Model {
         found.map(|(id, _)| *id)
     }
 
-    /// Makes room for a subscriber of this name; `None` when it is to be none.
+    /// Frees the name for a new subscriber. Returns `None` for an ordinary session.
     fn subscribe(
         &mut self,
         at: Position,
@@ -193,7 +193,7 @@ impl Model {
         Ok(OpResult::Done)
     }
 
-    /// Namespaces exist while anything is in them.
+    /// A namespace exists while it is not empty.
     fn check_namespace_count(&self, name: &str) -> Result<(), Refusal> {
         let sessions = self.sessions.values().map(|session| &session.namespace);
         let events = self.events.iter().filter(|event| !event.dropped);
@@ -388,7 +388,7 @@ impl Model {
         Ok((id, start))
     }
 
-    /// A session without what its client has lost, and of which anything could be replayed.
+    /// Returns the session without the replayable memberships that are no longer allowed.
     fn restricted(&self, id: SocketId, resume: &command::Resume) -> ModelSession {
         let mut session = self.sessions[&id].clone();
         let Some(allowed) = &resume.allowed else {

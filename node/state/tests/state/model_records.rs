@@ -1,4 +1,5 @@
-//! What became of sessions, by the reference model: it compares all sessions before and after.
+//! The reference model of lifecycle records. It derives them by comparing all sessions before and
+//! after a change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,33 +9,33 @@ use roomcast_proto::command::{self, op::Kind};
 use crate::model::{Model, ModelSession};
 use crate::print;
 
-/// Records that an entry drops beside as many as it writes.
+/// How many more records an entry may drop than it writes.
 const DROPPED_MAX: usize = 1_024;
 
-/// One record, kept or not.
+/// One record, retained or not.
 #[derive(Debug, Clone)]
 pub(crate) struct ModelRecord {
     pub(crate) position: Position,
     pub(crate) at_us: u64,
     pub(crate) namespace: String,
     pub(crate) socket: SocketId,
-    /// As [`print::record`] has it.
+    /// As formatted by [`print::record`].
     pub(crate) text: String,
     /// Rooms that it concerns.
     pub(crate) rooms: BTreeSet<String>,
 }
 
-/// All records there ever were, and which of them are kept.
+/// Every record ever written, and which of them are retained.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ModelRecords {
     pub(crate) all: Vec<ModelRecord>,
-    /// Of the present entry.
+    /// The records of the current entry.
     fresh: Vec<ModelRecord>,
     pub(crate) dropped: usize,
 }
 
 impl ModelRecords {
-    /// Where the last one stands that is not kept.
+    /// Returns the position of the last dropped record.
     pub(crate) fn complete_after(&self) -> Position {
         let dropped = self.all[..self.dropped].last();
         dropped.map_or(Position::ZERO, |record| record.position)
@@ -42,7 +43,7 @@ impl ModelRecords {
 }
 
 impl Model {
-    /// Writes down what differs from `before`; who is gone has ended as `ending` says.
+    /// Records the differences from `before`. Sessions that are gone ended with `ending`.
     pub(crate) fn note(
         &mut self,
         at: Position,

@@ -1,4 +1,4 @@
-//! What the server does to many sockets, by the reference model: one session after the other.
+//! The reference model of the server's operations on many sockets.
 
 use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command;
@@ -7,7 +7,7 @@ use roomcast_state::{OpResult, Refusal};
 use crate::model::Model;
 
 impl Model {
-    /// Whom an operation means, connected or not.
+    /// Returns the sessions that a selector matches, connected or not.
     pub(crate) fn selected(&self, selector: Option<&command::Selector>) -> Vec<SocketId> {
         let selector = selector.expect("a selector");
         let mut ids = Vec::new();

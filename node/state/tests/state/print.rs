@@ -1,4 +1,4 @@
-//! Effects and answers as one reads them.
+//! Formats effects and query results for transcripts.
 
 use roomcast_core::ids::{Position, SocketId};
 use roomcast_state::{
@@ -77,7 +77,7 @@ pub(crate) fn effect(effect: &Effect) -> String {
     }
 }
 
-/// How a socket loses its connection.
+/// Formats an effect that ends a socket's connection.
 fn parting(effect: &Effect) -> String {
     match effect {
         Effect::Fenced {
@@ -126,7 +126,7 @@ fn parting(effect: &Effect) -> String {
     }
 }
 
-/// What became of a session, on one line.
+/// Formats a lifecycle record on one line.
 pub(crate) fn record(record: &LifecycleRecord) -> String {
     let what = match &record.kind {
         LifecycleKind::Connected => "connected".to_owned(),
@@ -155,7 +155,7 @@ fn ending(expired: bool, limit: Option<SubscriberLimit>) -> String {
     }
 }
 
-/// What is not about one socket.
+/// Formats an effect that does not concern a single socket.
 fn batch_effect(effect: &Effect) -> String {
     match effect {
         Effect::Expired {

@@ -1,5 +1,5 @@
-//! Random commands against the reference model; snapshots in the middle; batches repeated and out
-//! of turn.
+//! Property tests: random commands against the reference model, with snapshots, repeated batches
+//! and out-of-order batches.
 
 use proptest::prelude::*;
 use roomcast_state::GroupState;

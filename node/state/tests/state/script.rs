@@ -1,4 +1,4 @@
-//! Commands as one reads them: a line each, operations of a batch on indented lines.
+//! Parses the commands of a transcript: one per line, with a batch's operations on indented lines.
 
 use bytes::Bytes;
 use prost::Message;
@@ -346,7 +346,7 @@ fn acknowledge_all(words: &mut Words<'_>) -> command::AcknowledgeAll {
     }
 }
 
-/// One command with the operations that follow it; `None` for a line that is no command.
+/// Parses one command with its operations. Returns `None` if the line is not a command.
 pub(crate) fn command(line: &str, operations: &[&str]) -> Option<command::Command> {
     let mut words = Words::new(line);
     let body = match words.word() {

@@ -1,4 +1,4 @@
-//! Random steps, and how they become operations: mostly sensible, sometimes odd.
+//! Generates random steps and turns them into operations, mostly valid and sometimes not.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -11,7 +11,7 @@ pub(crate) const EPOCH: u64 = 7;
 pub(crate) const ROOMS: [&str; 4] = ["a", "b", "c", "d"];
 pub(crate) const NAMESPACES: [&str; 2] = ["/", "/x"];
 
-/// Small limits, so that everything is reached often.
+/// Small limits, so that each is reached often.
 pub(crate) const SETTINGS: Settings = Settings {
     retention_ms: 12_000,
     retention_min_ms: 1_500,
@@ -55,11 +55,11 @@ pub(crate) enum Step {
         elapsed_ms: u64,
         acts: Vec<Act>,
     },
-    /// What a gateway says of all its sessions.
+    /// A node's `AcknowledgeAll`.
     Report {
         producer: usize,
         back: u64,
-        /// Which session, and how far its own cursor is back.
+        /// Each exception's session, and how far its cursor lags.
         except: Vec<(usize, u64)>,
         more: bool,
         odd: bool,
@@ -78,7 +78,7 @@ pub(crate) enum Step {
 #[derive(Debug, Clone)]
 pub(crate) struct Act {
     pub(crate) kind: u8,
-    /// Which session; 0 may be anybody's.
+    /// Selects the session; 0 may select one of another node.
     pub(crate) pick: usize,
     pub(crate) rooms: Vec<usize>,
     pub(crate) except: Vec<usize>,
@@ -198,7 +198,7 @@ impl World {
         command::Op { kind: Some(kind) }
     }
 
-    /// What a gateway says of its sessions, some way back.
+    /// Builds a node's `AcknowledgeAll` for a slightly earlier position.
     pub(crate) fn report(
         &self,
         incarnation: u64,
@@ -231,7 +231,7 @@ impl World {
     }
 
     fn connect(&mut self, act: &Act) -> Kind {
-        // Ids of sessions that ended never come back.
+        // The ids of ended sessions are never reused.
         let connected = self.model.sessions.iter();
         let connected = connected.filter(|(_, session)| session.away_until_us.is_none());
         let taken = connected.map(|(id, _)| id.0).nth(act.pick % 3);
@@ -314,7 +314,7 @@ impl World {
         (self.model.epoch - back).max(EPOCH)
     }
 
-    /// An offset some way back, rarely ahead.
+    /// Returns a slightly earlier offset, or rarely a future one.
     fn offset(&self, epoch: u64, number: u64) -> command::Offset {
         let back = (number / 8) % 12;
         let op = if number.is_multiple_of(7) {
@@ -330,7 +330,7 @@ impl World {
     }
 }
 
-/// None, or one of a few.
+/// Returns no token, or one of a few.
 fn token(number: u64) -> Option<command::Token> {
     let id = match number % 4 {
         0 => return None,
@@ -353,7 +353,8 @@ fn revoke(act: &Act) -> Kind {
     })
 }
 
-/// Something to many sockets; seldom to a whole namespace, or little would be left.
+/// Builds an operation on many sockets. It rarely selects a whole namespace, or few sessions would
+/// remain.
 fn sockets(
     act: &Act,
     namespace: String,
@@ -396,7 +397,7 @@ fn publish(
         .number
         .is_multiple_of(5)
         .then(|| format!("k{}", act.number % 3));
-    // Publishes with a key are few and alike, so that they meet.
+    // Publishes with a key have few variants, so that they collide.
     let length = if key.is_some() {
         act.number % 2
     } else {

@@ -1,5 +1,5 @@
-//! Transcripts: commands in, effects and answers out, as files that a reviewer reads. Run with
-//! `ROOMCAST_REWRITE_TRANSCRIPTS=1` to rewrite what is expected, then read the difference.
+//! Transcript tests: readable files of commands with their effects and query results. Run with
+//! `ROOMCAST_REWRITE_TRANSCRIPTS=1` to rewrite the expected output, then review the diff.
 
 use std::fs;
 use std::path::Path;
@@ -42,8 +42,8 @@ fn transcripts_are_as_written() {
     }
 }
 
-/// The text with everything after `>` computed anew. Each transcript also passes through a snapshot
-/// after each command.
+/// Returns the text with all output after `>` recomputed. The state also round-trips through a
+/// snapshot after each command.
 fn run(text: &str) -> String {
     let lines: Vec<&str> = text.lines().filter(|line| !line.starts_with('>')).collect();
     let mut state = GroupState::new();

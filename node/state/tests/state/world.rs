@@ -1,5 +1,5 @@
-//! State, reference model, a twin from a snapshot and a gateway's view of the effects, moved
-//! together.
+//! Drives the state, the reference model, a twin restored from a snapshot and a gateway's replica
+//! in lockstep.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,25 +13,25 @@ use crate::model::Model;
 use crate::script;
 use crate::steps::{Act, EPOCH, SETTINGS, Step};
 
-/// State, model and a gateway's view of the effects, moved together.
+/// The state and everything that it is compared with.
 #[derive(Debug)]
 pub(crate) struct World {
     pub(crate) state: GroupState,
     pub(crate) model: Model,
-    /// Restored from a snapshot on the way; must go on just like `state`.
+    /// Restored from a snapshot during the run; it must stay equal to `state`.
     pub(crate) twin: Option<GroupState>,
-    /// Follows as node 2, which is a gateway: without the payloads of events for others.
+    /// The replica of node 2, a gateway, which gets no payloads of events for other nodes.
     pub(crate) gateway: GroupState,
-    /// Hears of every session by itself where the others are told of all at once.
+    /// Receives one `Acknowledge` per session where the others receive an `AcknowledgeAll`.
     pub(crate) plain: Option<GroupState>,
-    /// What the plain one hears as the next entry.
+    /// The next entry for `plain`, if it differs.
     instead: Option<Body>,
     pub(crate) index: u64,
     pub(crate) next_incarnation: u64,
     pub(crate) next_socket: u8,
     /// Batches that were accepted: incarnation, sequence, bytes.
     pub(crate) sent: Vec<(u64, Bytes)>,
-    /// Rooms by socket, as effects tell.
+    /// Each socket's rooms, according to the effects.
     pub(crate) told: BTreeMap<SocketId, BTreeSet<String>>,
 }
 
@@ -109,7 +109,7 @@ impl World {
         effects
     }
 
-    /// What a gateway makes of the effects.
+    /// Tracks the effects as a node's fan-out would.
     fn listen(&mut self, effects: &[Effect]) {
         for effect in effects {
             match effect {
@@ -209,7 +209,7 @@ impl World {
         }
     }
 
-    /// Restores every state from itself. Its first leader founds it, and both nodes register.
+    /// Restores every state from itself. A first leader bootstraps it, and both nodes register.
     fn restore(&mut self, unconfirmed: u64) {
         let shared_through = self.index - unconfirmed;
         self.index += 1;
@@ -324,10 +324,10 @@ impl World {
         let Some(incarnation) = self.pick(producer) else {
             return;
         };
-        // Ids are chosen with the state before the batch in view, as a gateway would.
+        // Ids are chosen from the state before the batch, as a node would choose them.
         let ops = acts.iter().map(|act| self.operation(incarnation, act));
         let mut ops: Vec<command::Op> = ops.collect();
-        // Behind the first operation an id that was taken may be free, and ids never come back.
+        // After the first operation a used id may be free again, but ids must never be reused.
         let mut number = 0;
         ops.retain(|op| {
             number += 1;
@@ -344,7 +344,7 @@ impl World {
         taken.any(|id| id.0[..] == connect.id[..])
     }
 
-    /// The producer's next batch; its results are those of the model.
+    /// Applies the producer's next batch, and checks its results against the model.
     fn send(&mut self, incarnation: u64, elapsed_ms: u64, ops: Vec<command::Op>) {
         let last = self.model.producers[&incarnation].1;
         let bytes = script::batch(incarnation, last + 1, ops.clone());
@@ -372,7 +372,7 @@ impl World {
     }
 }
 
-/// None are proposed, or none at all, or some for one namespace, for both, or twice for one.
+/// Returns no proposal, an empty list, or overrides for one namespace, for both, or twice for one.
 fn overrides(pick: u64, ms: u64) -> Option<command::RetentionOverrides> {
     let some: &[(&str, u64, u64)] = match pick % 6 {
         0 => return None,
