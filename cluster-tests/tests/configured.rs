@@ -91,7 +91,7 @@ async fn a_restart_with_an_old_file_changes_nothing() {
     }
     let said = cluster.nodes[1].output();
     assert!(
-        said.contains("differs from what is in force key=\"retention\" here=\"10m\""),
+        said.contains("differs from the value in effect key=\"retention\" here=\"10m\""),
         "{said}"
     );
     assert!(

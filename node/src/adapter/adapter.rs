@@ -1,4 +1,4 @@
-//! All groups of this node, and which of them holds a namespace.
+//! Starts and owns this node's Raft groups, and maps each namespace to its group.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -39,31 +39,32 @@ use roomcast_raft::peers::{Outside, PeerAddress, PeerHandler};
 use roomcast_raft::{Config, Consensus, StartError, StateMachine};
 use roomcast_state::{Event, bucket_of};
 
-/// What the adapter needs to start.
+/// The parameters of [`Adapter::start`].
 #[derive(Debug)]
 pub struct Start {
-    /// Consensus: addresses, disks, timings.
+    /// The consensus configuration: addresses, disks and timeouts.
     pub consensus: Config,
-    /// The peer port.
+    /// The listener of the peer port.
     pub peer: TcpListener,
-    /// Entries after which a group's state is written as a snapshot.
+    /// The number of applied entries after which a group takes a snapshot.
     pub snapshot_every_entries: u64,
-    /// Proposed when this node founds a log; never used directly.
+    /// The cluster settings that this node proposes when it bootstraps a group. They take effect
+    /// only through the Raft log.
     pub settings: Settings,
-    /// Propose `settings` to a cluster that has others.
+    /// Whether to also propose `settings` to an existing cluster whose settings differ.
     pub propose_settings: bool,
-    /// How the clients of this node speak.
+    /// The packet encoding that this node's clients use.
     pub parser: Parser,
-    /// The one source of random numbers.
+    /// The node's only source of random numbers.
     pub entropy: Entropy,
 }
 
 impl Start {
-    /// A whole cluster of one node with the default settings, for tests and first steps (see
-    /// [`Config::small`]). Whoever wants something else sets it.
+    /// Parameters for a single-node cluster with default settings, for tests and first steps (see
+    /// [`Config::small`]).
     ///
     /// # Panics
-    /// When the peer port's listener has no address.
+    /// If the peer listener has no local address.
     #[must_use]
     pub fn single_node(data_dir: impl Into<PathBuf>, peer: TcpListener) -> Self {
         let address = peer.local_addr().expect("a bound listener has an address");
@@ -84,7 +85,7 @@ impl Start {
     }
 }
 
-/// All groups of this node.
+/// Connects this node's sockets to its Raft groups.
 #[derive(Debug)]
 pub struct Adapter {
     groups: Vec<Arc<Group>>,
@@ -96,7 +97,7 @@ pub struct Adapter {
     relay: Relay,
     digests: Digests,
     peers: Arc<Peers>,
-    /// One permit per follower.
+    /// One permit per consumer of a namespace's event stream.
     followers: Arc<Semaphore>,
     settings: Late<Arc<Keeper>>,
     leaders: Leaders,
@@ -104,15 +105,16 @@ pub struct Adapter {
 }
 
 impl Adapter {
-    /// Starts consensus and every group. Returns when this node is a member of a cluster.
+    /// Starts consensus and every group. Returns once this node has joined a cluster.
     ///
     /// # Errors
-    /// Founding, the data directory, or the peer port: see [`StartError`].
+    /// If bootstrap fails, or the data directory or peer port is unusable: see [`StartError`].
     pub async fn start(start: Start) -> Result<Arc<Self>, StartError> {
         Self::start_seen(start, Outside::default()).await
     }
 
-    /// The same for a node that others may find elsewhere, and whose start somebody watches.
+    /// Like [`Adapter::start`], with advertised addresses and a way to observe what startup is
+    /// waiting for.
     ///
     /// # Errors
     /// See [`Adapter::start`].
@@ -120,7 +122,7 @@ impl Adapter {
         Self::starting(start, outside).await
     }
 
-    /// Boxed, so that consensus is compiled here, and not again in each crate that starts it.
+    /// Boxes the future, so that consensus is compiled here and not again in each calling crate.
     #[inline(never)]
     fn starting(
         start: Start,
@@ -208,8 +210,8 @@ impl Adapter {
         }
     }
 
-    /// From now on this node proposes what changed in its own configuration since it last did, and
-    /// knows whose settings are in force.
+    /// Starts the task that proposes changes in this node's configuration, and that tracks which
+    /// node set each cluster setting.
     pub fn keep_settings(self: &Arc<Self>, own: OwnSettings, memory: SettingsMemory) {
         let keeper = Arc::new(Keeper::new(own, memory));
         if self.settings.set(Arc::clone(&keeper)) {
@@ -217,22 +219,22 @@ impl Adapter {
         }
     }
 
-    /// This node's configuration was read anew.
+    /// Passes on this node's reloaded configuration.
     pub(crate) fn change_settings(&self, own: OwnSettings) {
         if let Some(keeper) = self.settings.get() {
             keeper.change(own);
         }
     }
 
-    /// The cluster settings in force, in the order of their keys; none before
-    /// [`Self::keep_settings`].
+    /// The cluster settings in effect, in the order of their keys. Empty until
+    /// [`Self::keep_settings`] is called.
     #[must_use]
     pub fn settings_in_force(&self) -> Vec<SettingInForce> {
         let keeper = self.settings.get();
         keeper.map_or_else(Vec::new, |keeper| keeper.in_force(self))
     }
 
-    /// Largest event that some group takes.
+    /// The largest event size that any group accepts.
     #[must_use]
     pub fn event_bytes_max(&self) -> usize {
         let groups = self.groups.iter().map(|group| group.event_bytes_max());
@@ -243,7 +245,7 @@ impl Adapter {
     #[must_use]
     pub fn group_of(&self, namespace: &str) -> &Arc<Group> {
         let bucket = bucket_of(namespace);
-        // Every group's state holds the same table; before founding, the default one.
+        // Every group's state holds the same table. Before bootstrap, use the default mapping.
         let group = self.groups[0].look(|state| state.group_of_bucket(bucket));
         let index = group.unwrap_or(bucket % self.groups.len() as u32) as usize;
         &self.groups[index.min(self.groups.len() - 1)]
@@ -255,62 +257,62 @@ impl Adapter {
         &self.groups
     }
 
-    /// Group by number, when there is one.
+    /// The group with this id, if it exists.
     pub(crate) fn group(&self, id: GroupId) -> Option<&Arc<Group>> {
         self.groups.get(id as usize)
     }
 
-    /// The last hash of a group's state that somebody asked for.
+    /// The most recently computed hash of a group's state.
     #[must_use]
     pub fn last_digest(&self, group: GroupId) -> Option<Digest> {
         self.digests.last(group)
     }
 
-    /// Hashes a group's state: that takes as long as a snapshot. `None` when there is no such
-    /// group, or the node ends.
+    /// Hashes a group's state, which takes as long as a snapshot. Returns `None` if the group does
+    /// not exist or the node is shutting down.
     pub async fn digest(&self, group: GroupId) -> Option<Digest> {
         self.digests.now(self.group(group)?).await
     }
 
-    /// Consensus.
+    /// The handle to the Raft layer.
     #[must_use]
     pub fn consensus(&self) -> &Consensus {
         &self.consensus
     }
 
-    /// From now on requests that other nodes forward for sessions of `engine` are answered.
+    /// Starts to serve the requests that other nodes forward for the connections of `engine`.
     pub fn serve_sessions(&self, engine: &Arc<Engine>) {
         self.peers.serve_sessions(engine);
     }
 
-    /// From now on other nodes learn of the backends here, and reach them.
+    /// Makes this node's backends visible and reachable to other nodes.
     pub(crate) fn serve_backends(&self, backends: Arc<dyn BackendPeers>) {
         self.peers.serve_backends(backends);
     }
 
-    /// From now on this node answers what operators ask other nodes about it.
+    /// Starts to serve the API requests that other nodes forward to this node.
     pub(crate) fn serve_asked(&self, asked: Arc<dyn Asked>) {
         self.peers.serve_asked(asked);
     }
 
-    /// From now on the log is told once per `every`, the ping interval, what the clients of this
-    /// node have for sure.
+    /// Starts the task that records in the Raft log which events this node's clients have received.
+    /// `every` is the ping interval.
     pub fn acknowledge(self: &Arc<Self>, every: Duration) {
         tokio::spawn(acknowledge::run(Arc::clone(self), every));
     }
 
-    /// A place for one follower more, if there is one.
+    /// Reserves a slot for a stream consumer; `None` at the limit.
     pub(crate) fn place_for_follower(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.followers).try_acquire_owned().ok()
     }
 
-    /// How the clients of this node speak.
+    /// The packet encoding that this node's clients use.
     #[must_use]
     pub fn parser(&self) -> Parser {
         self.parser
     }
 
-    /// The one source of random numbers.
+    /// The node's only source of random numbers.
     #[must_use]
     pub fn entropy(&self) -> &Entropy {
         &self.entropy
@@ -320,29 +322,30 @@ impl Adapter {
         &self.requests
     }
 
-    /// Whether a client had better connect here than elsewhere: some group's lease is held.
+    /// Whether this node holds its lease in at least one group. If not, clients should connect to
+    /// another node.
     #[must_use]
     pub fn has_lease(&self) -> bool {
         self.groups.iter().any(|group| group.holds_lease())
     }
 
-    /// Ready: this node's disk has room and keeps up, and in every group it holds its lease and has
-    /// or just had a leader.
+    /// Checks readiness. The disk must be neither full nor stalled, and in every group this node
+    /// must hold its lease and know a current or very recent leader.
     ///
     /// # Errors
-    /// What is missing, for people.
+    /// A human-readable reason why the node is not ready.
     pub fn ready(&self) -> Result<(), String> {
         match self.consensus.disk_trouble() {
             Some(trouble) => return Err(trouble),
             None => self.serves()?,
         }
         match self.consensus.awaited_vote() {
-            Some(what) => Err(format!("this node waits for {what}")),
+            Some(what) => Err(format!("this node is waiting for {what}")),
             None => Ok(()),
         }
     }
 
-    /// The same, however much room the disk has: work is accepted.
+    /// Checks that this node accepts work. Unlike [`Self::ready`], it ignores disk space.
     pub(crate) fn serves(&self) -> Result<(), String> {
         if let Some(doubt) = self.consensus.doubt() {
             return Err(doubt);
@@ -359,18 +362,18 @@ impl Adapter {
         Ok(())
     }
 
-    /// What this node knows of who should lead.
+    /// The state of leader balancing.
     pub(crate) fn leaders(&self) -> &Leaders {
         &self.leaders
     }
 
-    /// Hands every group that this node leads to another member, so that none waits for an
-    /// election, and takes none any more. Done when the others lead.
+    /// Transfers leadership of every group that this node leads, so that no group waits for an
+    /// election. The node declines leadership from then on. Returns when other members lead.
     pub async fn hand_over(&self) {
         self.leaders.leave(self).await;
     }
 
-    /// Waits, a moment at most, until what this node has proposed has its outcome.
+    /// Waits briefly until the outcomes of this node's pending operations are known.
     pub async fn settle(&self) {
         let deadline = tokio::time::Instant::now() + limits::SETTLE_DEADLINE;
         while self.groups.iter().any(|group| group.is_busy())
@@ -380,7 +383,7 @@ impl Adapter {
         }
     }
 
-    /// Emits an event that is not logged: on every node, unless it is local.
+    /// Emits an unlogged event on every node, or only on this node if its class is local.
     pub(crate) fn emit(&self, group: &Group, event: Event, class: UnloggedClass) {
         let event = Arc::new(event);
         if class != UnloggedClass::Local {
@@ -389,7 +392,7 @@ impl Adapter {
         group.emit(event, class);
     }
 
-    /// Links to peers that were opened.
+    /// The number of open relay links.
     #[cfg(test)]
     pub(crate) fn relay_links(&self) -> usize {
         self.relay.links()
@@ -399,7 +402,8 @@ impl Adapter {
         &self.server_events
     }
 
-    /// Runs this node's application for an event of another node's, and answers if that asks.
+    /// Runs the application's handler for a server event from another node, and sends the
+    /// acknowledgement if one was requested.
     pub(crate) fn server_event(self: &Arc<Self>, from: NodeId, event: peer::ServerEvent) {
         let peer::ServerEvent {
             namespace,
@@ -415,13 +419,14 @@ impl Adapter {
             });
     }
 
-    /// Sends an event to the application on every other node, without a promise.
+    /// Sends an event to the application on every other node, with best-effort delivery.
     pub(crate) fn emit_to_servers(&self, event: &ServerEvent) {
         let nodes = self.other_nodes();
         self.relay.server_event(&nodes, event, None);
     }
 
-    /// The same, and waits until all have answered, or for `timeout`.
+    /// Sends an event to the application on every other node, and waits up to `timeout` for their
+    /// acknowledgements.
     pub(crate) async fn ask_servers(
         &self,
         event: &ServerEvent,
@@ -434,13 +439,13 @@ impl Adapter {
         self.relay.server_event(&nodes, event, Some(request.number));
         let all = tokio::time::timeout(timeout, request.answered());
         if all.await.is_err() {
-            tracing::debug!("not every node has answered in time");
+            tracing::debug!("some nodes did not acknowledge a server event in time");
         }
         let (answers, missing) = request.close().unwrap_or_default();
         ServerAnswers { answers, missing }
     }
 
-    /// Brings a client's answer to the node that asked.
+    /// Routes a client's acknowledgement to the node that requested it.
     pub(crate) fn answer(&self, number: u64, socket: SocketId, answer: Answer) {
         let asker = Requests::asker(number);
         if asker == self.consensus.node_id() {

@@ -1,4 +1,4 @@
-//! One group on this node, put together: replica, proposer, fan-out, leadership, lease.
+//! Wires up one Raft group on this node: replica, proposer, fan-out, leadership and lease.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -33,27 +33,27 @@ use roomcast_core::limits;
 use roomcast_raft::Consensus;
 use roomcast_state::{Event, GroupState};
 
-/// One group on this node.
+/// One Raft group on this node.
 #[derive(Debug)]
 pub struct Group {
-    /// Its number.
+    /// The group id.
     pub id: GroupId,
     pub(crate) replica: Arc<Replica>,
     pub(crate) leadership: Arc<Leadership>,
     pub(crate) lease: Arc<Lease>,
     pub(crate) pending: Arc<Pending>,
     pub(crate) history: History,
-    /// Why the group's leader writes no new events, for people.
+    /// A human-readable reason why the group's leader rejects new events, if it does.
     refuses_events: RwLock<Option<String>>,
     progress: Arc<Progress>,
     submissions: Arc<Submissions>,
     asks: mpsc::Sender<Ask>,
 }
 
-/// What the groups of a node have in common when they start.
+/// The startup parameters that all groups of a node share.
 pub(crate) struct GroupSetup {
     pub(crate) node: NodeId,
-    /// Where the others reach this node, if it is a gateway; else empty.
+    /// This node's peer address if it is a gateway; otherwise empty.
     pub(crate) address: String,
     pub(crate) groups: u32,
     pub(crate) consensus: Consensus,
@@ -141,34 +141,34 @@ impl Group {
         })
     }
 
-    /// A frozen view of the group's state on this node.
+    /// An immutable view of the group's state on this node.
     #[must_use]
     pub fn view(&self) -> GroupState {
         self.replica.view()
     }
 
-    /// Looks one thing up in that state; apply waits meanwhile.
+    /// Reads the group's state while blocking apply.
     pub(crate) fn look<T>(&self, at: impl FnOnce(&GroupState) -> T) -> T {
         self.replica.look(at)
     }
 
-    /// Tells the index of every entry that this node applies; a view taken then has it.
+    /// Subscribes to the applied index. A view taken after a notification includes that entry.
     pub(crate) fn applied(&self) -> watch::Receiver<u64> {
         self.replica.applied()
     }
 
-    /// Largest event, payload and attachments together, as the replicated settings say.
+    /// The maximum size of an event, including attachments, from the cluster settings.
     #[must_use]
     pub fn event_bytes_max(&self) -> usize {
         self.look(|state| state.settings().event_bytes_max as usize)
     }
 
-    /// Who changed the replicated settings.
+    /// Which node last changed each cluster setting.
     pub(super) fn setting_changes(&self) -> &Changes {
         self.replica.changes()
     }
 
-    /// The log's epoch; 0 before it was founded.
+    /// The Raft log's epoch; 0 before bootstrap.
     #[must_use]
     pub fn epoch(&self) -> u64 {
         self.replica.epoch()
@@ -179,8 +179,8 @@ impl Group {
         self.progress.position()
     }
 
-    /// Hands an operation to the proposer. Without a lease it fails at once, and so does an event
-    /// when the leader's disk has no space for it.
+    /// Submits an operation to the proposer. It fails immediately without a lease. A publish also
+    /// fails immediately if the leader's disk is full.
     pub(crate) fn submit(&self, kind: Kind, completion: Completion) {
         let is_refused = matches!(kind, Kind::Publish(_)) && self.refuses_new_events();
         if !self.holds_lease() || is_refused {
@@ -190,46 +190,46 @@ impl Group {
         self.submissions.submit(kind, completion);
     }
 
-    /// Hands over an operation that speaks for the node, to stand in the log in its place among the
-    /// others, or not at all: false when there is no room now.
+    /// Submits a report about this node, in order with its other operations. Returns false, and
+    /// drops the report, if there is no lease or the queue is full.
     pub(crate) fn submit_report(&self, kind: Kind) -> bool {
         self.lease.holds() && self.submissions.try_submit(kind)
     }
 
-    /// Tells the log how a socket has left this node.
+    /// Records in the Raft log that a socket has left this node.
     pub(crate) fn disconnect(&self, socket: &LocalSocket, how: &Disconnection) {
         self.submissions.submit_surely(how.operation(socket));
     }
 
-    /// Brings one command that belongs to no producer to the leader; once, without a promise.
+    /// Sends a command that belongs to no producer to the leader, once and with best effort.
     pub(crate) async fn propose_plain(&self, command: bytes::Bytes) {
         let consensus = self.history.consensus.clone();
         let mut leader = LeaderLink::new(self.id, consensus, Arc::clone(&self.leadership));
         leader.send(command).await;
     }
 
-    /// The sockets that this node owns in the group; `None` while that cannot be said.
+    /// The sockets that this node owns in the group; `None` while the list would be incomplete.
     pub(crate) async fn owned_sockets(&self) -> Option<OwnedSockets> {
         let (reply, owned) = oneshot::channel();
         self.asks.send(Ask::OwnedSockets(reply)).await.ok()?;
         owned.await.ok()?
     }
 
-    /// A socket of this node.
+    /// Looks up a socket of this node.
     pub(crate) async fn socket(&self, id: SocketId) -> Option<Arc<LocalSocket>> {
         let (reply, socket) = oneshot::channel();
         self.asks.send(Ask::Socket(id, reply)).await.ok()?;
         socket.await.ok()?
     }
 
-    /// Whether this node may accept work for the group, and speak for it.
+    /// Whether this node may accept work for the group and act on its behalf.
     #[must_use]
     pub fn holds_lease(&self) -> bool {
         self.lease.holds() && self.history.consensus.takes_entries(self.id)
     }
 
-    /// Whether the group's leader has no room for new events. What another leader said is known
-    /// from the last renewal; of its own disk this node knows at once.
+    /// Whether the group's leader has no disk space for new events. If another node leads, this is
+    /// known from the last lease renewal.
     fn refuses_new_events(&self) -> bool {
         let consensus = &self.history.consensus;
         let has_refused = self.refuses_events.read().is_some();
@@ -241,14 +241,14 @@ impl Group {
             }
     }
 
-    /// The group's leader writes no new events, for this reason, or does.
+    /// Records why the group's leader rejects new events; `None` if it accepts them.
     pub(crate) fn leader_refuses(&self, reason: Option<String>) {
         if *self.refuses_events.read() != reason {
             *self.refuses_events.write() = reason;
         }
     }
 
-    /// Why an event was refused as unavailable, for people; `None` when it is no disk's fault.
+    /// The disk problem, if any, because of which events are rejected as unavailable.
     #[must_use]
     pub fn trouble(&self) -> Option<String> {
         let own = || self.history.consensus.disk_trouble();
@@ -256,20 +256,19 @@ impl Group {
         leader.or_else(own)
     }
 
-    /// Whether operations of this node are on their way to the log.
+    /// Whether this node has operations that are queued or in flight.
     pub(crate) fn is_busy(&self) -> bool {
         self.lease.holds() && (!self.submissions.is_empty() || self.pending.is_busy())
     }
 
-    /// Delivers an event that is not logged to this node's sockets; dropped when the fan-out is
-    /// busy.
+    /// Delivers an unlogged event to this node's sockets. Drops it if the fan-out's queue is full.
     pub(crate) fn emit(&self, event: Arc<Event>, class: UnloggedClass) {
         if self.asks.try_send(Ask::Emit(event, class)).is_err() {
             class.count_dropped(1);
         }
     }
 
-    /// Closes every socket of this group here: the lease is lost.
+    /// Closes all of this node's sockets in the group, after the lease was lost.
     pub(crate) async fn close_sockets(&self) {
         if self.asks.send(Ask::CloseSockets).await.is_err() {
             tracing::debug!(group = self.id, "fan-out has stopped");
@@ -277,7 +276,7 @@ impl Group {
     }
 }
 
-/// Starts catch-ups, and ends sockets whose connection has gone before they were in place.
+/// Starts catch-ups, and ends sockets whose connection closed before they were attached.
 #[derive(Debug)]
 struct Starter {
     group: GroupId,
@@ -313,7 +312,7 @@ impl Sockets for Starter {
     }
 }
 
-/// The lease's length as the replicated settings say.
+/// The lease duration from the cluster settings.
 pub(crate) fn lease_length(view: &GroupState) -> Duration {
     Duration::from_millis(view.settings().lease_ms)
 }

@@ -1,7 +1,12 @@
-//! Between sockets and the log: operations go in through a group's proposer, effects come out
-//! through its fan-out. In reading order: what there is for each group, the road into the log, the
-//! road out to the sockets, what the nodes say to each other beside the log, and what a node does
-//! by itself.
+//! Connects sockets to the Raft log: operations enter through a group's proposer, and their effects
+//! leave through its fan-out.
+//!
+//! - `adapter`: all groups of this node.
+//! - `group`: one group and its tasks.
+//! - `log`: the path from an operation into the Raft log.
+//! - `delivery`: the path from the Raft log to the sockets.
+//! - `nodes`: traffic between nodes that bypasses the Raft log.
+//! - `maintenance`: background tasks.
 
 mod adapter;
 mod group;

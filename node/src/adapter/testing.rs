@@ -1,4 +1,4 @@
-//! What the tests of this floor share: sessions without a transport, sockets, events.
+//! Shared test fixtures: sessions without a transport, sockets and events.
 
 use std::sync::Arc;
 
@@ -22,14 +22,14 @@ pub(crate) fn session(frames_max: usize) -> SessionHandle {
     SessionHandle::new(sid, limits, Arc::new(Counters::default()), None)
 }
 
-/// Takes what waits in a session's outbox; control frames are none.
+/// Drains a session's outbox, without control frames.
 pub(super) fn outbox(session: &SessionHandle) -> Vec<Arc<Frames>> {
     let mut batch = std::collections::VecDeque::new();
     session.outbox().try_take(&mut batch, 0);
     batch.into()
 }
 
-/// The texts of what waits in a session's outbox.
+/// Drains a session's outbox and returns the packet texts.
 pub(crate) fn texts(session: &SessionHandle) -> Vec<String> {
     let frames = outbox(session);
     let text = |frames: &Arc<Frames>| String::from_utf8(frames.packets().0.to_vec()).unwrap();
@@ -41,7 +41,7 @@ pub(super) fn id(n: u8) -> SocketId {
     SocketId([n; 16])
 }
 
-/// A transport that takes what it is told to.
+/// A transport that reads only when the test tells it to.
 pub(super) struct Reader {
     pub(super) session: SessionHandle,
     taken: Batch,
@@ -53,7 +53,7 @@ impl Reader {
         Self { session, taken }
     }
 
-    /// Writes up to so many frames out: their texts.
+    /// Takes up to `count` frames as written, and returns their texts.
     pub(super) fn read(&mut self, count: usize) -> Vec<String> {
         let mut read = Vec::new();
         while read.len() < count {
@@ -69,7 +69,7 @@ impl Reader {
     }
 }
 
-/// Notes where catch-ups begin, and runs none.
+/// Records where catch-ups would start, without running them.
 #[derive(Debug, Default)]
 pub(super) struct Begun {
     pub(super) starts: Mutex<Vec<Position>>,
@@ -101,14 +101,14 @@ pub(super) fn identity(n: u8) -> Identity {
     }
 }
 
-/// A live socket from the log's beginning on, and its session.
+/// A socket that is live from the start of the log, and its session.
 pub(super) fn live(n: u8) -> (Arc<LocalSocket>, SessionHandle) {
     let session = session(1000);
     let socket = LocalSocket::live(identity(n), session.clone(), Position::ZERO);
     (Arc::new(socket), session)
 }
 
-/// Frames of any text.
+/// Frames with arbitrary text.
 pub(super) fn text(text: impl Into<String>) -> Arc<Frames> {
     Frames::text(Bytes::from(text.into()))
 }

@@ -1,6 +1,8 @@
-//! Brings a socket that resumed or fell behind from its position to the fan-out's: page by page, at
-//! the pace of its transport, each event judged by rooms and excepts at the event's own position.
-//! Holds a page of positions and a few entries while it reads, and nothing while it waits for the
+//! Replays events from the Raft log to a socket that resumed or fell behind.
+//!
+//! The replay runs page by page, at the pace of the transport, until it reaches the fan-out. Each
+//! event is matched against the socket's rooms as they were at the event's position. The task holds
+//! one page of positions and a few entries while it reads, and nothing while it waits for the
 //! transport.
 
 use std::sync::Arc;
@@ -16,10 +18,10 @@ use roomcast_core::limits;
 use roomcast_engine::CloseReason;
 use roomcast_state::GroupState;
 
-/// Pause when the fan-out has seen an event that its published position does not cover yet.
+/// The pause when the fan-out has seen an event but has not yet published its new position.
 const PROGRESS_PAUSE: Duration = Duration::from_micros(200);
 
-/// One socket's catch-up.
+/// The catch-up task of one socket.
 pub(crate) struct CatchUp {
     pub(crate) group: GroupId,
     pub(crate) replica: Arc<Replica>,
@@ -29,8 +31,7 @@ pub(crate) struct CatchUp {
 }
 
 impl CatchUp {
-    /// Runs to the end; closes the transport when the replay cannot be completed, never plays
-    /// short.
+    /// Runs the replay. If it cannot be completed, closes the transport rather than skip events.
     pub(crate) async fn run(self, start: Position) {
         let catching_up = roomcast_base::metrics::catching_up();
         catching_up.increment(1.0);
@@ -40,7 +41,7 @@ impl CatchUp {
             tracing::info!(
                 group = self.group,
                 ?reason,
-                "a replay cannot go on: closing the transport"
+                "closing the transport because the replay cannot continue"
             );
             self.socket.session.close(reason);
         }
@@ -50,7 +51,7 @@ impl CatchUp {
         let mut cursor = start;
         let mut wanted = 0;
         loop {
-            // Whoever never reads is waited for here: it costs a cursor and its full outbox.
+            // A client that never reads waits here. It costs only a cursor and its full outbox.
             self.socket.space(wanted).await?;
             wanted = match self.step(&mut cursor).await {
                 Ok(Advanced::Live) => return Ok(()),
@@ -61,24 +62,24 @@ impl CatchUp {
         }
     }
 
-    /// One page, as far as it fits the outbox now.
+    /// Replays one page, or as much of it as fits into the outbox.
     async fn step(&self, cursor: &mut Position) -> Result<Advanced, Interrupted> {
         let advanced = self.socket.advance(*cursor)?;
         let Advanced::Behind { after, through } = advanced else {
             return Ok(advanced);
         };
         *cursor = after;
-        // Never beyond the fan-out: answers up to its position are held or sent already. Nor beyond
-        // what the log counts as applied, which follows a moment later.
+        // Do not pass the fan-out: only acknowledgements up to its position are already buffered or
+        // sent. Do not pass the Raft log's applied index either, which trails it slightly.
         let readable = Position::new(self.history.applied(), u32::MAX);
         let through = self.progress.position().min(readable).min(through);
         let view = self.replica.view();
         let (id, generation) = (&self.socket.id, self.socket.generation);
         let owed = view.owed(id, generation, after, limits::REPLAY_PAGE_EVENTS);
-        // Taken over, away or ended: this socket gets nothing more.
+        // The session was taken over, disconnected or ended, so this socket gets nothing more.
         let owed = owed.ok_or(Interrupted::Stopped)?;
         if owed.lost {
-            // Retention took an event before it was replayed.
+            // Retention removed an event before it was replayed.
             return Err(Interrupted::Failed(CloseReason::SlowConsumer));
         }
         let mut due = owed.positions;
@@ -99,7 +100,7 @@ impl CatchUp {
         Ok(advanced)
     }
 
-    /// Plays these, and moves the cursor with each.
+    /// Delivers the events at these positions, and advances the cursor after each one.
     async fn play(
         &self,
         view: &GroupState,
@@ -107,7 +108,7 @@ impl CatchUp {
         cursor: &mut Position,
     ) -> Result<(), Interrupted> {
         let events = self.history.events(due).await;
-        // Neither this node nor another one has their bytes.
+        // Neither this node nor a peer has the events.
         let events = events.map_err(|_| Interrupted::Failed(CloseReason::NoQuorum))?;
         for event in events {
             if view.is_excepted(&self.socket.id, &event.except, event.position) {
@@ -123,7 +124,7 @@ impl CatchUp {
     }
 }
 
-/// How many of the ascending positions lie in the first `count` entries.
+/// Counts how many of the ascending positions lie in the first `count` entries.
 fn in_entries(positions: &[Position], count: usize) -> usize {
     let entries = positions.chunk_by(|a, b| a.index == b.index);
     entries.take(count).map(<[Position]>::len).sum()

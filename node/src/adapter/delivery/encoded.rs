@@ -1,4 +1,4 @@
-//! One event, encoded once per encoding: all sockets of the node share the bytes.
+//! Encodes an event once per variant, so that all sockets of the node share the bytes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use roomcast_core::ids::Position;
 use roomcast_engine::Frames;
 use roomcast_state::Event;
 
-/// The encodings of one logged event, made when first asked for.
+/// The lazily built encodings of one logged event.
 #[derive(Debug)]
 pub(crate) struct Encoded<'a> {
     event: &'a Event,
@@ -18,7 +18,7 @@ pub(crate) struct Encoded<'a> {
     parser: Parser,
     stamped: Option<Arc<Frames>>,
     plain: Option<Arc<Frames>>,
-    /// Of an event that wants an answer, by ack id: each socket counts its own.
+    /// The encodings of an ack request, by ack id. Each socket has its own sequence of ack ids.
     asking: BTreeMap<u32, Arc<Frames>>,
 }
 
@@ -49,8 +49,8 @@ impl<'a> Encoded<'a> {
         .clone()
     }
 
-    /// The frames for a socket that is to answer under this id. They carry no offset: a stock
-    /// client would hand it to the handler as an argument.
+    /// The frames of an ack request with this ack id. They carry no offset, because an unmodified
+    /// Socket.IO client would pass it to the handler as an argument.
     pub(crate) fn asking(&mut self, ack_id: u32) -> Arc<Frames> {
         let frames = self.asking.entry(ack_id);
         frames
@@ -59,7 +59,7 @@ impl<'a> Encoded<'a> {
     }
 }
 
-/// A position of a log as clients see it.
+/// Converts a log position to the offset that clients see.
 pub(crate) fn offset(epoch: u64, position: Position) -> Offset {
     Offset {
         epoch,

@@ -1,5 +1,11 @@
-//! Delivers a group's committed log to the sockets of this node, in log order: one task per group,
-//! the only writer of its index. It never waits for a socket.
+//! Delivers a group's committed entries to this node's sockets, in log order.
+//!
+//! - `arrivals`: attaches sockets after a connect or resume.
+//! - `departures`: removes sockets.
+//! - `latency`: measures the time from apply to delivery.
+//!
+//! Each group has one fan-out task, which is the only writer of its index. The task never waits for
+//! a socket.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -31,33 +37,33 @@ mod pace;
 
 pub(crate) use pace::Pace;
 
-/// After so long a turn takes nothing further, for its writes wait for its end.
+/// A batch takes no more items after this time, because its writes are deferred until it ends.
 const TURN_TIME_MAX: Duration = Duration::from_millis(1);
-/// Nor after so many.
+/// The maximum number of items in a batch, not counting the first.
 const TURN_FURTHER_MAX: usize = 15;
 
-/// What others ask of the fan-out.
+/// A request to the fan-out task.
 #[derive(Debug)]
 pub(crate) enum Ask {
-    /// To deliver an event that is not logged.
+    /// Deliver an unlogged event.
     Emit(Arc<Event>, UnloggedClass),
-    /// To list the sockets that this node owns. `None` while it has no lease: the list would not be
-    /// complete.
+    /// List the sockets that this node owns. The reply is `None` without a lease, because the list
+    /// would be incomplete.
     OwnedSockets(oneshot::Sender<Option<OwnedSockets>>),
-    /// To give a socket of this node, if it has it.
+    /// Look up one socket of this node.
     Socket(SocketId, oneshot::Sender<Option<Arc<LocalSocket>>>),
-    /// To close every socket: the lease is lost, and nothing more may be delivered to them.
+    /// Close every socket, because the lease is lost and nothing more may be delivered.
     CloseSockets,
 }
 
-/// What the fan-out reports upward about sockets it started or stopped.
+/// Callbacks through which the fan-out reports on its sockets.
 pub(crate) trait Sockets: CatchUps {
-    /// A socket was attached, but its connection does not wait for it any more: its session is away
-    /// from here on.
+    /// Called if a socket was attached after its connection stopped waiting. The session must be
+    /// marked as disconnected.
     fn abandoned(&self, socket: &LocalSocket);
 }
 
-/// How far the fan-out has come; shared with catch-up.
+/// The fan-out's position, shared with the catch-up tasks.
 #[derive(Debug, Default)]
 pub(crate) struct Progress(Mutex<Position>);
 
@@ -71,7 +77,7 @@ impl Progress {
 /// The fan-out task of one group.
 pub(crate) struct Fanout<S> {
     pub(crate) group: GroupId,
-    /// How the clients of this node speak.
+    /// The packet encoding that this node's clients use.
     pub(crate) parser: Parser,
     pub(crate) replica: Arc<Replica>,
     pub(crate) pending: Arc<Pending>,
@@ -82,11 +88,11 @@ pub(crate) struct Fanout<S> {
     pub(crate) progress: Arc<Progress>,
     pub(crate) sockets: Arc<S>,
     pub(crate) index: Index,
-    /// Rooms of sockets whose connect is being applied: their join precedes their attach.
+    /// The rooms of sockets whose connect is being applied. The join effect precedes the attach.
     pub(crate) arriving: Vec<(SocketId, Vec<Arc<str>>)>,
     pub(crate) deliveries: metrics::Counter,
     pub(crate) live: metrics::Gauge,
-    /// How long events take from being applied.
+    /// Measures the time from apply to delivery.
     pub(crate) pace: Pace,
 }
 
@@ -104,15 +110,15 @@ impl<S: Sockets> Fanout<S> {
                 Some(first) = applied.recv() => self.turn(first, &mut applied, Self::applied),
                 else => return,
             };
-            // As if each had been waited for: in a burst those who write must get their turns.
+            // Charge the task budget for each extra item, so that writer tasks run during a burst.
             for _ in 0..further {
                 consume_budget().await;
             }
         }
     }
 
-    /// Does one thing, and those that wait behind it while that is little work: a socket gets all
-    /// their events by one write. Answers how many further ones it took.
+    /// Processes `first` and a bounded number of queued items as one batch, so that a socket gets
+    /// all their events in one write. Returns the number of extra items.
     fn turn<T>(
         &mut self,
         first: T,
@@ -137,12 +143,12 @@ impl<S: Sockets> Fanout<S> {
             Ask::Emit(event, class) => self.emit(event, class),
             Ask::OwnedSockets(reply) => {
                 if reply.send(self.owned_sockets()).is_err() {
-                    tracing::trace!("nobody waits for the list any more");
+                    tracing::trace!("the caller no longer waits for the socket list");
                 }
             }
             Ask::Socket(id, reply) => {
                 if reply.send(self.index.get(id).cloned()).is_err() {
-                    tracing::trace!("nobody waits for the socket any more");
+                    tracing::trace!("the caller no longer waits for the socket lookup");
                 }
             }
             Ask::CloseSockets => self.close_all(CloseReason::NoQuorum),
@@ -171,9 +177,8 @@ impl<S: Sockets> Fanout<S> {
                 *self.progress.0.lock() = Position::new(index, u32::MAX);
             }
             Applied::Restored => {
-                // What happened in between was not seen here, neither events nor the outcome of
-                // open operations. A new life detaches the sessions of this one; its sockets
-                // resume.
+                // The snapshot skipped events and the outcomes of pending operations. End this
+                // incarnation: the next one detaches its sessions, and their clients resume.
                 let incarnation = self.pending.incarnation();
                 self.end_life(incarnation, Failure::UnknownOutcome, CloseReason::NoQuorum);
                 *self.progress.0.lock() = self.replica.view().position();
@@ -210,7 +215,7 @@ impl<S: Sockets> Fanout<S> {
                 self.complete(completion, incarnation, position, result);
             }
             Effect::Registered { incarnation, .. } if self.pending.registered(incarnation) => {
-                // Detached by this entry, if an older life left any.
+                // This entry detaches any sockets that an earlier incarnation left.
                 self.close_all(CloseReason::Fenced);
             }
             Effect::Detached { incarnation, .. } | Effect::UnknownProducer { incarnation, .. } => {
@@ -220,8 +225,8 @@ impl<S: Sockets> Fanout<S> {
         }
     }
 
-    /// Everything that this node owned as `incarnation` goes: nothing after this position is
-    /// delivered. If that is its present life, the life ends.
+    /// Closes every socket that this node owns as `incarnation`, so that nothing after this
+    /// position is delivered. If it is the current incarnation, it ends.
     fn end_life(&mut self, incarnation: Incarnation, failure: Failure, reason: CloseReason) {
         for id in self.index.owned_by(incarnation) {
             if let Some(socket) = self.remove(id) {
@@ -233,13 +238,13 @@ impl<S: Sockets> Fanout<S> {
             tracing::warn!(
                 group = self.group,
                 ?reason,
-                "this node's sockets are cut off"
+                "this node's registration in the group has ended: closing its sockets there"
             );
             self.lease.revoke();
         }
     }
 
-    /// Whether an effect is about a socket as this node owns it.
+    /// Whether this node has the socket, and owns it as incarnation `owner`.
     fn has(&self, socket: SocketId, owner: Incarnation) -> bool {
         self.index
             .get(socket)
@@ -278,7 +283,7 @@ impl<S: Sockets> Fanout<S> {
         let mut stamped = Stamped::new(Arc::clone(&event), self.replica.epoch(), self.parser);
         let (mut delivered, mut dropped) = (0_u64, 0_u64);
         self.index.each_target(&event, |socket| match class {
-            // It counts for itself what it drops: it may also hold an event.
+            // The socket counts its own drops, because it may buffer the event instead.
             UnloggedClass::Transient => {
                 delivered += u64::from(socket.deliver_transient(&mut stamped))
             }
@@ -328,7 +333,7 @@ impl<S: Sockets> Fanout<S> {
     }
 }
 
-/// Gives a socket an event of the log: one that wants an answer with an ack id of the socket's own.
+/// Delivers a logged event to a socket. An ack request gets the socket's next ack id.
 fn deliver_to(socket: &Arc<LocalSocket>, event: &Event, encoded: &mut Encoded<'_>) -> bool {
     let request = event.request.as_ref().map(|request| request.number);
     socket.deliver(event.position, request, |ack_id| match ack_id {

@@ -1,5 +1,7 @@
-//! Events read back from the log by position: from this node's log, or from a peer's when this one
-//! has a hole there. All or nothing: never short.
+//! Reads events back from the Raft log by position.
+//!
+//! Entries that are missing from this node's log are read from a peer. A read returns all requested
+//! events or fails.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,27 +23,27 @@ pub(crate) struct History {
     pub(crate) consensus: Consensus,
 }
 
-/// Some event could not be read, here or elsewhere.
+/// An event could not be read from any node.
 #[derive(Debug, thiserror::Error)]
-#[error("the log has no event at {0}, here or at a peer")]
+#[error("no node's Raft log has the event at {0}")]
 pub(crate) struct Unreadable(pub(crate) Position);
 
 impl History {
-    /// Entries up to here can be read.
+    /// The index of the last readable entry.
     pub(crate) fn applied(&self) -> u64 {
         self.consensus.status(self.group).applied
     }
 
-    /// Waits until entries up to here are applied; false when that takes too long.
+    /// Waits until the entry at `index` is applied. Returns false on timeout.
     pub(crate) async fn reaches(&self, index: u64) -> bool {
         let reached = self.consensus.reaches(self.group, index);
         let reached = tokio::time::timeout(limits::READ_WAIT_DEADLINE, reached);
         reached.await.unwrap_or(false)
     }
 
-    /// The events at `positions`, in that order. Positions are in ascending order.
+    /// Reads the events at `positions`, which must be in ascending order.
     pub(crate) async fn events(&self, positions: &[Position]) -> Result<Vec<Event>, Unreadable> {
-        // A view may be ahead of what the log counts as applied, which follows a moment later.
+        // A view of the state can be slightly ahead of the Raft log's applied index.
         if let Some(last) = positions.last()
             && !self.reaches(last.index).await
         {
@@ -75,15 +77,16 @@ impl History {
         match self.consensus.read_anywhere(self.group, indexes).await {
             Ok(entries) => entries.into_iter().collect(),
             Err(error) => {
-                tracing::warn!(group = self.group, %error, "no peer has the entries");
+                tracing::warn!(group = self.group, %error,
+                    "cannot read Raft log entries from this node or any peer");
                 BTreeMap::new()
             }
         }
     }
 }
 
-/// One entry, decoded as far as its last event that was asked for: however much a batch holds, an
-/// event costs no more than to step over what stands before it.
+/// An entry that is decoded only up to the last requested event. Reading an event costs no more
+/// than skipping the operations before it, however large the batch is.
 struct Decoded {
     wall_ms: u64,
     ops: Ops,
@@ -98,7 +101,7 @@ fn decode(command: &Bytes) -> Option<Decoded> {
 }
 
 impl Decoded {
-    /// The event at a position of this entry, later than those asked for before.
+    /// Decodes the event at `position`, which must follow all positions requested earlier.
     fn event(&mut self, position: Position) -> Option<Event> {
         match self.ops.advance_to(position.op)? {
             Op {

@@ -1,5 +1,7 @@
-//! Which sockets of this node are in which rooms, as of the fan-out's position. Owned by the
-//! fan-out alone, so it needs no lock. Ordered maps: delivery order does not depend on hashing.
+//! The room membership of this node's sockets, as of the fan-out's position.
+//!
+//! Only the fan-out uses the index, so it needs no lock. Members are stored in ordered maps, so
+//! delivery order does not depend on hashing.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -10,13 +12,13 @@ use roomcast_state::Event;
 
 type Members = BTreeMap<SocketId, Arc<LocalSocket>>;
 
-/// See the module's text.
+/// This node's sockets in one group, by id and by room.
 #[derive(Debug, Default)]
 pub(crate) struct Index {
     sockets: HashMap<SocketId, Entry>,
     namespaces: HashMap<Arc<str>, Rooms>,
-    /// How many sockets each life of this node has. The log tells of the end of every node's lives,
-    /// and nobody is to look through all sockets for those of another one.
+    /// The number of sockets per incarnation of this node. The Raft log reports the end of every
+    /// node's incarnations, and this avoids a scan of all sockets for those of other nodes.
     owners: HashMap<Incarnation, usize>,
 }
 
@@ -37,7 +39,7 @@ impl Index {
         self.sockets.get(&id).map(|entry| &entry.socket)
     }
 
-    /// The sockets of one life of this node as a producer.
+    /// The sorted ids of the sockets that `incarnation` owns.
     pub(crate) fn owned_by(&self, incarnation: Incarnation) -> Vec<SocketId> {
         if !self.owners.contains_key(&incarnation) {
             return Vec::new();
@@ -53,7 +55,7 @@ impl Index {
         ids
     }
 
-    /// The same, themselves and in no order.
+    /// The sockets that `incarnation` owns, in arbitrary order.
     pub(crate) fn sockets_of(&self, incarnation: Incarnation) -> Vec<Arc<LocalSocket>> {
         let sockets = self.sockets.values().map(|entry| &entry.socket);
         sockets
@@ -65,7 +67,7 @@ impl Index {
     pub(crate) fn insert(&mut self, socket: Arc<LocalSocket>) {
         debug_assert!(
             !self.sockets.contains_key(&socket.id),
-            "the old one is removed first"
+            "a socket with the same id must be removed first"
         );
         let rooms = self
             .namespaces
@@ -82,8 +84,8 @@ impl Index {
         );
     }
 
-    /// Adds a socket to rooms; its own room needs no entry. Unknown sockets are ignored: their
-    /// rooms come with their attach.
+    /// Adds a socket to rooms. Its own room needs no entry. An unknown socket is ignored, because
+    /// it gets its rooms when it is attached.
     pub(crate) fn join(&mut self, id: SocketId, rooms: &[Arc<str>]) {
         let Some(entry) = self.sockets.get_mut(&id) else {
             return;
@@ -142,12 +144,12 @@ impl Index {
             .collect()
     }
 
-    /// Calls `deliver` once for each socket of this node that the event is for.
+    /// Calls `deliver` once for each recipient of the event on this node.
     pub(crate) fn each_target(&self, event: &Event, mut deliver: impl FnMut(&Arc<LocalSocket>)) {
         let Some(namespace) = self.namespaces.get(&event.namespace) else {
             return;
         };
-        // Once for the event, not for each socket.
+        // Resolve the excluded rooms once per event, not once per socket.
         let excepts = event.except.iter();
         let excepts: Vec<_> = excepts
             .map(|room| (namespace.rooms.get(room), SocketId::parse(room)))
@@ -186,7 +188,7 @@ impl Index {
         }
     }
 
-    /// The members of a room; a socket's own room holds that socket.
+    /// The members of a room. A room named after a socket's id includes that socket.
     fn members<'a>(
         &'a self,
         namespace: &'a Rooms,

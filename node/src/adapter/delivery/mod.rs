@@ -1,5 +1,14 @@
-//! The road from a group's log to the sockets of this node: live by the fan-out, and from the log
-//! for those that have to catch up.
+//! Delivers events from a group's Raft log to this node's sockets.
+//!
+//! - `replica`: the state machine, which applies entries and reports their effects.
+//! - `fanout`: delivers the effects to live sockets.
+//! - `encoded`: encodes an event once for all sockets.
+//! - `index`: the room membership of this node's sockets.
+//! - `recent_requests`: recent ack requests, for sockets that move to this node.
+//! - `socket`: the delivery state of one socket.
+//! - `catch_up`: replays the log to a socket that resumed or fell behind.
+//! - `history`: reads events back from the log.
+//! - `unlogged`: transient, volatile and local events.
 
 pub(super) mod replica;
 

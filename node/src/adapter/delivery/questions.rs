@@ -1,6 +1,8 @@
-//! A group's last questions: events that expect an acknowledgement. One that was asked while its
-//! socket moved here reached neither node: the old one had stopped the socket, and no replay brings
-//! questions. So the new one asks.
+//! Retains a group's recent ack requests, which are events that expect an acknowledgement.
+//!
+//! If a request is published while its socket moves to this node, neither node delivers it: the old
+//! node has stopped the socket, and replays omit ack requests. The new node therefore delivers it
+//! from this buffer.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,10 +13,10 @@ use roomcast_core::ids::{Position, SocketId};
 use roomcast_core::limits;
 use roomcast_state::Event;
 
-/// Sockets that are looked up for each client that comes.
+/// The maximum number of sockets to look up for each connecting client.
 const LOOKED_AT_MAX: usize = 256;
 
-/// See the module's text.
+/// A bounded buffer of ack requests, oldest first.
 #[derive(Debug, Default)]
 pub(in crate::adapter) struct Questions {
     recent: VecDeque<Arc<Event>>,
@@ -22,7 +24,7 @@ pub(in crate::adapter) struct Questions {
 }
 
 impl Questions {
-    /// Keeps an event if it wants answers; above the bound the oldest one is forgotten.
+    /// Retains the event if it is an ack request. Evicts the oldest requests when over the limit.
     pub(in crate::adapter) fn note(&mut self, event: &Arc<Event>) {
         if event.request.is_none() {
             return;
@@ -37,8 +39,8 @@ impl Questions {
         }
     }
 
-    /// Whether a client may still answer one of them on another connection: somebody was asked who
-    /// is not here any more. Too many to look at count as that.
+    /// Whether a client may still acknowledge one of the requests on a new connection. This is the
+    /// case if a recipient is no longer connected, and is assumed if there are too many to check.
     pub(in crate::adapter) fn may_be_owed(&self, is_here: impl Fn(&SocketId) -> bool) -> bool {
         let requests = self
             .recent
@@ -48,7 +50,7 @@ impl Questions {
         asked.by_ref().take(LOOKED_AT_MAX).any(|id| !is_here(id)) || asked.next().is_some()
     }
 
-    /// What a socket was asked after `start`, oldest first.
+    /// The requests to `socket` after `start`, oldest first.
     pub(in crate::adapter) fn after(
         &self,
         start: Position,

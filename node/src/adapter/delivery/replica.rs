@@ -1,6 +1,6 @@
-//! One group's replicated state on this node: applies what Raft commits and hands the effects to
-//! the group's fan-out. Readers clone a view under a short lock; building a snapshot never stops
-//! apply.
+//! Applies committed entries to one group's state, and passes their effects to the fan-out.
+//!
+//! Readers clone a view under a short lock, so building a snapshot never blocks apply.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -17,20 +17,20 @@ use roomcast_core::limits;
 use roomcast_raft::{Committed, FrozenState, RestoreError, StateMachine};
 use roomcast_state::{Effect, GroupState};
 
-/// Exit code when this node cannot go on applying the log (`EX_SOFTWARE`).
+/// The exit code when a committed entry cannot be applied (`EX_SOFTWARE`).
 const EXIT_CANNOT_APPLY: i32 = 70;
 
-/// What the fan-out reads, in log order.
+/// A message to the fan-out. Messages are in log order.
 #[derive(Debug)]
 pub(crate) enum Applied {
-    /// One entry and what it caused.
+    /// One entry and its effects.
     Entry {
         index: u64,
         effects: Vec<Effect>,
         /// When it was applied.
         at: Instant,
     },
-    /// A snapshot replaced the state. The entries between the two were not seen here.
+    /// A snapshot replaced the state. This node did not see the entries that it skipped.
     Restored,
 }
 
@@ -38,19 +38,20 @@ pub(crate) enum Applied {
 pub(crate) struct Replica {
     group: GroupId,
     state: RwLock<GroupState>,
-    /// The log's epoch, 0 before the founding entry.
+    /// The Raft log's epoch; 0 before the bootstrap entry.
     epoch: AtomicU64,
     effects: mpsc::Sender<Applied>,
-    /// Whether the fan-out listens. What is replayed at start concerns no socket of this process.
+    /// Whether the fan-out is listening. Entries replayed at startup concern no socket of this
+    /// process.
     listening: AtomicBool,
     entries_applied: metrics::Counter,
     /// Bytes of commands applied by this process.
     bytes_applied: AtomicU64,
-    /// Snapshots that replaced the state.
+    /// The number of snapshots that have replaced the state.
     restores: AtomicU64,
-    /// Who changed the group's settings.
+    /// Which node last changed each of the group's settings.
     changes: Changes,
-    /// The index of the last entry applied, for whoever waits for the next one.
+    /// The index of the last applied entry.
     applied: watch::Sender<u64>,
 }
 
@@ -78,17 +79,17 @@ impl Replica {
         }
     }
 
-    /// Tells of every entry that is applied; a view taken then has it.
+    /// Subscribes to the applied index. A view taken after a notification includes that entry.
     pub(crate) fn applied(&self) -> watch::Receiver<u64> {
         self.applied.subscribe()
     }
 
-    /// From here on effects are reported.
+    /// Starts to report effects to the fan-out.
     pub(crate) fn listen(&self) {
         self.listening.store(true, Ordering::Release);
     }
 
-    /// Registered gateways, where they are reached, and how many clients of theirs live here.
+    /// The id, address and connected client count of each gateway registered in this group.
     pub(crate) fn gateways(&self) -> Vec<(NodeId, Arc<str>, usize)> {
         let state = self.state.read();
         let gateways = state.gateways();
@@ -97,7 +98,7 @@ impl Replica {
             .collect()
     }
 
-    /// Who changed the group's settings.
+    /// Which node last changed each of the group's settings.
     pub(crate) fn changes(&self) -> &Changes {
         &self.changes
     }
@@ -107,8 +108,8 @@ impl Replica {
         self.bytes_applied.load(Ordering::Relaxed)
     }
 
-    /// How often a snapshot has replaced the state, the one at start included: after that the log
-    /// may lack what the state needs.
+    /// How often a snapshot has replaced the state, including at startup. After a restore, the Raft
+    /// log may lack entries that the state refers to.
     pub(crate) fn restores(&self) -> u64 {
         self.restores.load(Ordering::Acquire)
     }
@@ -119,19 +120,19 @@ impl Replica {
         }
     }
 
-    /// A frozen view of the present state: cheap to take, cheap to hold.
+    /// An immutable view of the current state. It is cheap to take and to hold.
     #[must_use]
     pub(crate) fn view(&self) -> GroupState {
         self.state.read().clone()
     }
 
-    /// Looks one thing up while apply waits. Cheaper than a view, beside which apply has to copy
-    /// what it changes.
+    /// Reads the state while blocking apply. This is cheaper than a view, which forces apply to
+    /// copy the data that it changes.
     pub(crate) fn look<T>(&self, at: impl FnOnce(&GroupState) -> T) -> T {
         at(&self.state.read())
     }
 
-    /// The log's epoch; 0 before it was founded.
+    /// The Raft log's epoch; 0 before bootstrap.
     #[must_use]
     pub(crate) fn epoch(&self) -> u64 {
         self.epoch.load(Ordering::Acquire)
@@ -150,8 +151,8 @@ impl Replica {
             }
             Err(error) => {
                 tracing::error!(group = self.group, index = committed.index, %error,
-                    "cannot apply a committed entry: this node stops, so that its state cannot \
-                     differ from the others'; was the log written by a newer version?");
+                    "cannot apply a committed entry, so this node exits rather than diverge from \
+                     the other replicas; the Raft log may have been written by a newer version");
                 std::process::exit(EXIT_CANNOT_APPLY);
             }
         }
@@ -181,7 +182,7 @@ impl StateMachine for Replica {
     }
 
     async fn restore(&self, snapshot: Bytes) -> Result<(), RestoreError> {
-        // Of a large state it takes long: not on a worker that others wait for.
+        // Decoding a large state is slow, so keep it off the async workers.
         let decoded = tokio::task::spawn_blocking(move || {
             GroupState::decode(&snapshot).map_err(|error| RestoreError(error.to_string()))
         });
@@ -202,7 +203,7 @@ impl StateMachine for Replica {
     fn for_gateway(&self, gateway: NodeId, command: &Bytes) -> Option<Bytes> {
         let bytes_min = limits::OMITTED_BYTES_MIN;
         let may_be_less = command.len() >= bytes_min;
-        // Not under the lock: apply would wait.
+        // Use a view, because holding the lock would block apply.
         may_be_less.then(|| self.view().for_gateway(gateway, command, bytes_min))?
     }
 }

@@ -1,5 +1,4 @@
-//! Events that never stand in the log: their classes, their stamps, and the few that are held for a
-//! socket that catches up. (docs/design.md, "Classes of events".)
+//! Events that bypass the Raft log. (docs/design.md, "Classes of events".)
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,19 +11,19 @@ use roomcast_core::limits;
 use roomcast_engine::Frames;
 use roomcast_state::Event;
 
-/// How an event that is not logged is delivered.
+/// How an unlogged event is delivered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum UnloggedClass {
-    /// On every node, in order per origin, queued like any frame.
+    /// On every node, in order per origin, queued like any other frame.
     Transient,
-    /// On every node, where the transport is writable now.
+    /// On every node, but only to transports that are currently writable.
     Volatile,
-    /// On this node alone, where the transport is writable now.
+    /// On this node only, and only to transports that are currently writable.
     Local,
 }
 
 impl UnloggedClass {
-    /// One of these events reached nobody, or one socket less.
+    /// Counts drops of this class. A drop affects either a whole event or one socket's copy.
     pub(crate) fn count_dropped(self, count: u64) {
         match self {
             Self::Transient => roomcast_base::metrics::transient_dropped().increment(count),
@@ -35,8 +34,8 @@ impl UnloggedClass {
     }
 }
 
-/// One such event on its way to this node's sockets. Each gets the position up to which it has
-/// everything, so the bytes are shared by those that stand equally far.
+/// An unlogged event, which is stamped with each recipient's delivered position. Consecutive
+/// recipients at the same position share the bytes.
 #[derive(Debug)]
 pub(crate) struct Stamped {
     event: Arc<Event>,
@@ -55,8 +54,8 @@ impl Stamped {
         }
     }
 
-    /// The frames for a socket that has everything up to `position`: the stamp of a recoverable
-    /// one.
+    /// The frames for a socket that has every event up to `position`. Only a recoverable socket
+    /// gets the stamp.
     pub(crate) fn frames(&mut self, recoverable: bool, position: Position) -> Arc<Frames> {
         let stamp = recoverable.then_some(position);
         match &self.made {
@@ -70,7 +69,7 @@ impl Stamped {
         }
     }
 
-    /// The same event, to be stamped later.
+    /// A copy of the event, to be stamped later.
     fn later(&self) -> Self {
         Self::new(Arc::clone(&self.event), self.epoch, self.parser)
     }
@@ -81,7 +80,7 @@ impl Stamped {
     }
 }
 
-/// Transient events of a socket that catches up, in their order.
+/// The transient events buffered for a socket that is catching up, in order.
 #[derive(Debug, Default)]
 pub(in crate::adapter) struct HeldTransients {
     queue: VecDeque<Stamped>,
@@ -89,7 +88,7 @@ pub(in crate::adapter) struct HeldTransients {
 }
 
 impl HeldTransients {
-    /// Keeps an event, or drops it at the bound.
+    /// Buffers an event, or drops it at the limit.
     pub(in crate::adapter) fn hold(&mut self, event: &Stamped) {
         let bytes = self.bytes + event.bytes();
         if self.queue.len() == limits::SOCKET_TRANSIENTS_HELD_MAX
@@ -101,7 +100,7 @@ impl HeldTransients {
         self.queue.push_back(event.later());
     }
 
-    /// Takes all of them.
+    /// Takes all buffered events.
     pub(in crate::adapter) fn take(&mut self) -> VecDeque<Stamped> {
         std::mem::take(self).queue
     }

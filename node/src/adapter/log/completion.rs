@@ -1,5 +1,6 @@
-//! What happens on this node when an operation's outcome is known: executed by the fan-out, at the
-//! operation's position among the effects.
+//! The outcome of an operation, and the action that runs on this node once it is known.
+//!
+//! The fan-out runs each completion in log order, at the operation's position among the effects.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,26 +16,26 @@ use roomcast_state::{Refusal, ResumeRefusal};
 /// The outcome of an operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    /// The operation stands in the log.
+    /// The operation was applied at this offset.
     Applied(Offset),
-    /// The operation is a publish whose idempotency key was seen: the first one's offset.
+    /// The publish repeated an idempotency key. This is the offset of the original.
     Duplicate(Offset),
-    /// Apply refused the operation.
+    /// The state machine rejected the operation.
     Refused(Refusal),
-    /// The operation did not reach the log, or this node cannot know.
+    /// The operation did not reach the Raft log, or its outcome is unknown.
     Failed(Failure),
 }
 
-/// Why an operation has no position.
+/// Why an operation has no log position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Failure {
-    /// The operation was surely not written: no leader in time, or this node has no lease.
+    /// Not applied: no leader was available in time, or this node has no lease.
     Unavailable,
-    /// The operation may have been written.
+    /// The operation may or may not have been applied.
     UnknownOutcome,
-    /// The operation was surely not written: a queue of this node is full.
+    /// Not applied: a queue on this node is full.
     Overloaded,
-    /// The operation was surely not written: it is larger than an entry of the log may be.
+    /// Not applied: the operation exceeds the maximum size of a log entry.
     TooLarge,
 }
 
@@ -42,10 +43,10 @@ pub enum Failure {
 pub(crate) enum Completion {
     /// A connect or resume: makes the socket live on this node.
     Attach(Box<Attach>),
-    /// A call, for any other operation. It runs in the fan-out task, so it MUST be short and never
-    /// wait.
+    /// A callback, for any other operation. It runs in the fan-out task, so it MUST be short and
+    /// never block.
     Call(Box<dyn FnOnce(Outcome) + Send>),
-    /// Nothing: nobody waits for the outcome.
+    /// No caller waits for the outcome.
     Nothing,
 }
 
@@ -60,7 +61,7 @@ impl fmt::Debug for Completion {
 }
 
 impl Completion {
-    /// Ends it with a failure.
+    /// Completes with a failure.
     pub(crate) fn fail(self, failure: Failure) {
         match self {
             Self::Attach(attach) => {
@@ -80,9 +81,9 @@ pub(crate) struct Attach {
     pub(crate) identity: Option<Arc<str>>,
     pub(crate) recoverable: bool,
     pub(crate) pid: Pid,
-    /// The new socket's id; a resume's comes with the verdict.
+    /// The id of a new socket. For a resume, the id comes with the result.
     pub(crate) id: Option<SocketId>,
-    /// What the client is told first.
+    /// What the client receives first.
     pub(crate) opening: Opening,
     pub(crate) reply: oneshot::Sender<Attached>,
 }
@@ -90,19 +91,19 @@ pub(crate) struct Attach {
 /// How a socket begins on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Opening {
-    /// Its client gets CONNECT. A resume may have been tried before.
+    /// The client receives CONNECT, possibly after a failed resume.
     Connect {
-        /// Why the resume was refused.
+        /// Why the resume was rejected.
         resume_refused: Option<ResumeRefusal>,
     },
-    /// Its client gets nothing: it has had CONNECT from the node that its session came from.
+    /// The connection moved here. The client already received CONNECT from the previous node.
     Moved {
-        /// What the client has not answered, oldest first.
+        /// The ack requests that the client has not acknowledged, oldest first.
         asked: Vec<Asked>,
     },
 }
 
-/// How an attach ended.
+/// The result of an attach.
 #[derive(Debug)]
 pub(crate) enum Attached {
     /// The socket is live; its CONNECT is in the outbox.
@@ -110,16 +111,16 @@ pub(crate) enum Attached {
         socket: Arc<LocalSocket>,
         recovered: bool,
     },
-    /// A resume was refused: the client starts anew.
+    /// The resume was rejected, so the client starts a new session.
     NotRecovered(ResumeRefusal),
-    /// The connect was refused by apply.
+    /// The state machine rejected the connect.
     Refused(Refusal),
     /// The connect or resume has no outcome in the log.
     Failed(Failure),
 }
 
 impl Attach {
-    /// Tells the connection; false when it no longer waits.
+    /// Sends the result to the connection. Returns false if the connection stopped waiting.
     pub(crate) fn finish(self, attached: Attached) -> bool {
         self.reply.send(attached).is_ok()
     }

@@ -1,13 +1,13 @@
-//! How a socket leaves its node, as the log is told.
+//! Builds the operation that records that a socket has left its node.
 
 use roomcast_proto::command::{Away, Disconnect, SocketRef, op::Kind};
 
 use crate::adapter::delivery::socket::LocalSocket;
 
-/// How a socket leaves its node.
+/// Why a socket leaves its node.
 #[derive(Debug, Clone)]
 pub(crate) enum Disconnection {
-    /// Its connection is gone. The session is away and waits for a resume.
+    /// The connection was lost. The session remains and can be resumed.
     Away,
     /// Its client has left. The session ends, unless it is a durable subscriber's.
     ByClient { reason: &'static str },
@@ -29,7 +29,7 @@ impl Disconnection {
     }
 }
 
-/// How the log names a socket of this node.
+/// The reference by which operations identify a socket of this node.
 pub(crate) fn socket_ref(socket: &LocalSocket) -> SocketRef {
     SocketRef {
         id: socket.id.0.to_vec().into(),

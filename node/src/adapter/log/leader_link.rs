@@ -1,5 +1,7 @@
-//! Brings commands to the leader of a group, in order: by a call when this node leads, else over
-//! one stream per leader. It promises order, not arrival: the proposer sends again.
+//! Sends commands to a group's leader, in order.
+//!
+//! The link makes a direct call if this node leads, and otherwise uses one stream per leader. It
+//! guarantees order but not delivery, so the proposer resends.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -16,23 +18,23 @@ use roomcast_core::limits;
 use roomcast_raft::Consensus;
 use roomcast_raft::peers::Class;
 
-/// A group's leader as its proposer reaches it: commands keep their order, and may be lost.
+/// The proposer's view of a group's leader. Commands keep their order but may be lost.
 pub(crate) trait Leader: Send + 'static {
-    /// Sends a command on its way.
+    /// Sends a command without waiting for its outcome.
     fn send(&mut self, command: Bytes) -> impl Future<Output = ()> + Send;
-    /// Resolves when something that was sent may not have arrived.
+    /// Resolves when a command may have been lost.
     fn troubled(&self) -> impl Future<Output = ()> + Send;
     /// The longest measured round trip to another member, or zero if none is known.
     fn round_trip(&self) -> Duration;
 }
 
-/// See the module's text.
+/// The link from this node to the current leader of one group.
 #[derive(Debug)]
 pub(crate) struct LeaderLink {
     group: GroupId,
     consensus: Consensus,
     leadership: Arc<Leadership>,
-    /// To the last leader that was another node.
+    /// The stream to the most recent remote leader.
     stream: Option<Stream>,
     trouble: Arc<Notify>,
 }
@@ -75,9 +77,13 @@ impl LeaderLink {
         };
         match stream.requests.try_send(request) {
             Ok(()) => {}
-            // It goes out again when its time has come.
+            // The proposer resends the command after its timeout.
             Err(mpsc::error::TrySendError::Full(_)) => {
-                tracing::debug!(group = self.group, leader, "propose stream is full");
+                tracing::debug!(
+                    group = self.group,
+                    leader,
+                    "the proposal stream to the leader is full"
+                );
             }
             Err(mpsc::error::TrySendError::Closed(_)) => {
                 self.stream = None;
@@ -101,7 +107,8 @@ impl LeaderLink {
                         }
                     }
                 }
-                Err(status) => tracing::debug!(group, leader, %status, "propose stream refused"),
+                Err(status) => tracing::debug!(group, leader, %status,
+                    "cannot open the proposal stream"),
             }
             trouble.notify_one();
         });

@@ -1,5 +1,7 @@
-//! What the leader of a group does beside Raft: it stamps commands with log time, founds the log,
-//! keeps the leases of the group's producers in memory, and writes ticks when something is due.
+//! The duties of a group's leader in addition to Raft.
+//!
+//! The leader stamps commands with log time, bootstraps the log, tracks the producers' leases in
+//! memory, and proposes a tick when a timer in the state is due.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,12 +20,12 @@ use roomcast_core::ids::{Entropy, GroupId, Incarnation, NodeId};
 use roomcast_raft::{Consensus, ProposeError};
 use roomcast_state::FEATURE_LEVEL;
 
-/// How often the leader looks whether something is due.
+/// How often the leader checks for due work.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// The clock moves at most this far per look, so that a process that was paused, or a machine that
-/// slept, does not expire what it could not serve.
+/// The clock advances by at most this much per sample. A paused process or suspended machine
+/// therefore does not expire leases and sessions that it could not serve.
 const STEP_MAX: Duration = Duration::from_millis(500);
-/// How long to wait before proposing the same remedy again.
+/// How long the leader waits before it repeats one of its own proposals.
 const REPEAT_AFTER: Duration = Duration::from_secs(1);
 
 /// One group's leadership duties; idle while another node leads.
@@ -36,19 +38,19 @@ pub(crate) struct Leadership {
     settings: Settings,
     entropy: Entropy,
     clock: Mutex<LogClock>,
-    /// Keeps stamping and proposing in one order.
+    /// Ensures that commands are proposed in the order in which they were stamped.
     order: tokio::sync::Mutex<()>,
     renewals: Mutex<Renewals>,
 }
 
-/// The leader's own measure of time: monotonic, and standing still while the process does.
+/// The leader's monotonic clock, which stops while the process is paused.
 #[derive(Debug)]
 struct LogClock {
     sampled: Instant,
     now: Duration,
     /// The term in which `stamped` was taken; 0 while this node does not lead.
     term: u64,
-    /// Up to where the log has this term's time.
+    /// How much of this term's time the Raft log already contains.
     stamped: Duration,
 }
 
@@ -69,8 +71,8 @@ impl LogClock {
         self.now
     }
 
-    /// Time since the previous stamp of this term, or since this node was first seen to lead in it:
-    /// a leader that nobody gives anything to write must still notice that something is due.
+    /// The time since the previous stamp in this term, or since this node was first seen to lead in
+    /// it. An idle leader must still notice due timers.
     fn elapsed(&mut self, term: u64) -> Duration {
         let now = self.sample();
         if self.term != term {
@@ -80,14 +82,14 @@ impl LogClock {
         now.saturating_sub(self.stamped)
     }
 
-    /// The log has taken `elapsed`; news of a term that is over.
+    /// Records that `elapsed` was written to the log. Ignored if `term` is over.
     fn stamp(&mut self, term: u64, elapsed: Duration) {
         if self.term == term {
             self.stamped += elapsed;
         }
     }
 
-    /// This node does not lead now: what passes meanwhile is not log time.
+    /// Records that this node does not lead, so the time that passes is not log time.
     fn rest(&mut self) {
         self.term = 0;
     }
@@ -115,7 +117,7 @@ impl Leadership {
         }
     }
 
-    /// Stamps a command and proposes it; commands of one caller keep their order.
+    /// Stamps a command and proposes it. The commands of one caller keep their order.
     pub(crate) async fn propose(&self, command: &Bytes) -> Result<(), ProposeError> {
         let _ordered = self.order.lock().await;
         let status = self.consensus.status(self.group);
@@ -123,7 +125,8 @@ impl Leadership {
             return Err(ProposeError::NotLeader(status.leader));
         }
         if !self.consensus.takes_entries(self.group) {
-            // What its disk does not take must not fill its memory; it hands the group over.
+            // Entries that the disk cannot take must not pile up in memory. This node is about to
+            // transfer leadership.
             return Err(ProposeError::NotLeader(None));
         }
         let elapsed = self.clock.lock().elapsed(status.term);
@@ -141,7 +144,8 @@ impl Leadership {
         Ok(())
     }
 
-    /// Renews a lease, if this node leads and knows the incarnation. Its node understands `level`.
+    /// Renews a lease, if this node leads and knows the incarnation. `level` is the feature level
+    /// that the producer's node supports.
     pub(crate) fn renew(&self, incarnation: Incarnation, level: u32) -> bool {
         let status = self.consensus.status(self.group);
         let sequence = self
@@ -168,7 +172,7 @@ impl Leadership {
             if !status.leading {
                 self.clock.lock().rest();
                 acted = None;
-                // Nothing wakes a node that follows until it leads.
+                // A follower sleeps until it becomes the leader.
                 if statuses.wait_for(|status| status.leading).await.is_err() {
                     return;
                 }
@@ -182,18 +186,18 @@ impl Leadership {
                 for command in body {
                     if let Err(error) = self.propose(&command).await {
                         let group = self.group;
-                        tracing::debug!(group, %error, "leader's own proposal refused");
+                        tracing::debug!(group, %error, "the leader's own proposal was rejected");
                     }
                 }
             }
         }
     }
 
-    /// What the leader has to write now.
+    /// The commands that the leader must propose now.
     fn due(&self, term: u64, now: Duration) -> Option<Vec<Bytes>> {
         let view = self.replica.view();
         if view.epoch().is_none() {
-            tracing::info!(group = self.group, "founding the group's log");
+            tracing::info!(group = self.group, "bootstrapping the group's Raft log");
             return Some(vec![encode(Body::Founding(self.founding()))]);
         }
         let lease = Duration::from_millis(view.settings().lease_ms);
@@ -203,7 +207,7 @@ impl Leadership {
             tracing::info!(
                 group = self.group,
                 count = expired.len(),
-                "nodes have lost their lease: their sessions count as away until they resume"
+                "node leases expired: their sessions count as disconnected until they resume"
             );
             roomcast_base::metrics::detaches().increment(expired.len() as u64);
             let detach = |incarnation| encode(Body::Detach(Detach { incarnation }));
@@ -218,7 +222,7 @@ impl Leadership {
         due.then(|| vec![encode_tick()])
     }
 
-    /// The level to raise the group to, once every node understands a higher one.
+    /// The feature level to raise the group to, once every node supports a higher one.
     fn raise(&self, present: u32, producers: &[(NodeId, Incarnation)]) -> Option<RaiseLevel> {
         if present >= FEATURE_LEVEL {
             return None;
@@ -230,7 +234,11 @@ impl Leadership {
             return None;
         }
         let group = self.group;
-        tracing::info!(group, feature_level, "every node understands this level");
+        tracing::info!(
+            group,
+            feature_level,
+            "raising the feature level: every node supports it"
+        );
         Some(RaiseLevel { feature_level })
     }
 
@@ -268,7 +276,7 @@ mod tests {
         tokio::time::advance(time).await;
     }
 
-    /// Time passes while the process runs: it looks at its clock again and again.
+    /// Advances time as in a running process, which samples its clock regularly.
     async fn run(clock: &mut LogClock, time: Duration) {
         for _ in 0..time.as_millis() / STEP.as_millis() {
             pass(STEP).await;
@@ -320,7 +328,7 @@ mod tests {
         for _ in 0..10 {
             run(&mut clock, Duration::from_millis(300)).await;
             let elapsed = clock.elapsed(1);
-            // A refused proposal is not stamped: its time is still to come.
+            // A rejected proposal is not stamped, so its time carries over.
             assert_eq!(clock.elapsed(1), elapsed);
             clock.stamp(1, elapsed);
             sum += elapsed;

@@ -1,6 +1,7 @@
-//! The lease of this node in one group, as this node counts it. (docs/design.md, "Leases".) It is
-//! held at the group's leader; here it only decides when to stop accepting. Safety never rests on
-//! it.
+//! This node's local view of its lease in one group. (docs/design.md, "Leases".)
+//!
+//! The group's leader has the authoritative lease. The local view only decides when to stop
+//! accepting work, and safety never depends on it.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -9,10 +10,10 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// Renewals that wait for this node to catch up; further ones are not looked at.
+/// The maximum number of renewals that wait for this node to catch up. Further ones are ignored.
 const OPEN_MAX: usize = 64;
 
-/// See the module's text.
+/// This node's lease in one group.
 #[derive(Debug)]
 pub(crate) struct Lease {
     held: Mutex<Held>,
@@ -21,12 +22,12 @@ pub(crate) struct Lease {
 
 #[derive(Debug)]
 struct Held {
-    /// When this node had what the leader had, for the last time that is known; none while there
-    /// is no lease.
+    /// The last time at which this node is known to have been current with the leader; `None`
+    /// without a lease.
     renewed: Option<Instant>,
-    /// Renewals, oldest first, each of which counts once this node has applied what its leader had.
+    /// Waiting renewals, oldest first. Each takes effect once this node reaches its applied index.
     open: VecDeque<Renewal>,
-    /// As the replicated settings say; none before the first look at them.
+    /// The lease duration from the cluster settings; `None` until they are first read.
     length: Option<Duration>,
 }
 
@@ -40,7 +41,7 @@ pub(crate) struct Renewal {
 }
 
 impl Held {
-    /// Nothing has renewed it for four fifths of its length.
+    /// Whether four fifths of the lease duration have passed without a renewal.
     fn is_overdue(&self) -> bool {
         let (Some(last), Some(length)) = (self.renewed, self.length) else {
             return false;
@@ -62,15 +63,15 @@ impl Lease {
         }
     }
 
-    /// Our incarnation is registered: a full lease begins.
+    /// Starts a full lease, after this node's incarnation was registered.
     pub(crate) fn granted(&self) {
         let mut held = self.held.lock();
         held.renewed = Some(Instant::now());
         held.open.clear();
     }
 
-    /// A renewal succeeded. A node that lags behind its leader is not renewed by it until it has
-    /// what the leader had: else one to which no entries come would serve old data for ever.
+    /// Records a successful renewal. It takes effect only once this node has applied as much as the
+    /// leader had. Otherwise a node that receives no entries would serve stale data forever.
     pub(crate) fn renewed(&self, renewal: Renewal, applied: u64) {
         {
             let mut held = self.held.lock();
@@ -81,7 +82,7 @@ impl Lease {
         self.caught_up(applied);
     }
 
-    /// This node has applied so much.
+    /// Activates the waiting renewals that the `applied` index satisfies.
     pub(crate) fn caught_up(&self, applied: u64) {
         let mut held = self.held.lock();
         while let Some(open) = held.open.front().copied()
@@ -92,20 +93,20 @@ impl Lease {
         }
     }
 
-    /// Whether this node may accept work for the group. Looks at the time itself: a process that
-    /// was paused is asked before it has looked at anything.
+    /// Whether this node may accept work for the group. It checks the clock itself, because after a
+    /// process pause it can run before the renewal task does.
     pub(crate) fn holds(&self) -> bool {
         let held = self.held.lock();
         held.renewed.is_some() && !held.is_overdue()
     }
 
-    /// Whether this node had what the leader had, so recently.
+    /// Whether this node was current with the leader less than `within` ago.
     pub(crate) fn is_fresh(&self, within: Duration) -> bool {
         let renewed = self.held.lock().renewed;
         renewed.is_some_and(|last| last.elapsed() < within)
     }
 
-    /// Gives the lease up if it is overdue; true when it was held.
+    /// Gives up the lease if it is overdue. Returns whether it did.
     pub(crate) fn expire(&self, length: Duration) -> bool {
         let mut held = self.held.lock();
         held.length = Some(length);
@@ -117,15 +118,15 @@ impl Lease {
         overdue
     }
 
-    /// Gives the lease up now.
+    /// Gives up the lease immediately.
     pub(crate) fn revoke(&self) {
         self.held.lock().renewed = None;
         self.lost.notify_one();
     }
 
-    /// Resolves when there is no lease. One at a time waits.
+    /// Resolves when there is no lease. Supports only one waiter at a time.
     pub(crate) async fn lost(&self) {
-        // The notice may be of a lease before this one.
+        // The notification may belong to an earlier lease.
         while self.held.lock().renewed.is_some() {
             self.lost.notified().await;
         }

@@ -1,5 +1,15 @@
-//! The road into a group's log: what is asked of it is batched, brought to the leader and waited
-//! for, until this node has applied it. The lease says whether this node may ask at all.
+//! Proposes operations to a group's Raft log, and tracks them until this node has applied them.
+//!
+//! - `completion`: outcomes, and the actions that wait for them.
+//! - `disconnection`: the operation for a socket that leaves.
+//! - `submissions`: the bounded queue in front of the proposer.
+//! - `proposer`: batches operations, and resends them until they are applied.
+//! - `pending`: the batches in flight.
+//! - `leader_link`: sends commands to the leader.
+//! - `leadership`: the leader's duties: log time, bootstrap, lease expiry.
+//! - `lease_table`: the leader's record of lease renewals.
+//! - `lease`: this node's lease, without which it accepts no work.
+//! - `renewal`: the task that renews this node's leases.
 
 pub(super) mod completion;
 pub(super) mod disconnection;

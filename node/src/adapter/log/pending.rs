@@ -1,5 +1,4 @@
-//! The batches of this node that are on their way, and who waits for their operations. Shared by
-//! the proposer, which adds, and the fan-out, which completes in log order.
+//! Tracks this node's in-flight batches and the completions of their operations.
 
 use std::collections::BTreeMap;
 
@@ -9,14 +8,14 @@ use tokio::sync::Notify;
 use super::completion::{Completion, Failure};
 use roomcast_core::ids::Incarnation;
 
-/// Between two lives; never drawn for one.
+/// Marks the time between two incarnations. It is never used for a real one.
 const NO_LIFE: Incarnation = 0;
 
-/// See the module's text.
+/// The in-flight batches. The proposer adds them, and the fan-out completes them in log order.
 #[derive(Debug, Default)]
 pub(crate) struct Pending {
     inner: Mutex<Inner>,
-    /// Something changed that the proposer acts on.
+    /// Wakes the proposer after a change that it must act on.
     pub(crate) changed: Notify,
 }
 
@@ -34,7 +33,8 @@ struct Batch {
 }
 
 impl Pending {
-    /// A new life begins: what is left of the old one is failed by the caller.
+    /// Starts a new incarnation. Returns the completions of the old one, which the caller must
+    /// fail.
     pub(crate) fn begin(&self, incarnation: Incarnation) -> Vec<Completion> {
         let mut inner = self.inner.lock();
         inner.incarnation = incarnation;
@@ -61,17 +61,17 @@ impl Pending {
             .insert(sequence, Batch { completions, open });
     }
 
-    /// Whether any batch still waits for its operations.
+    /// Whether any batch is still in flight.
     pub(crate) fn is_busy(&self) -> bool {
         !self.inner.lock().batches.is_empty()
     }
 
-    /// Whether a batch still waits for its operations.
+    /// Whether this batch is still in flight.
     pub(crate) fn contains(&self, sequence: u64) -> bool {
         self.inner.lock().batches.contains_key(&sequence)
     }
 
-    /// The fan-out reached an operation of ours.
+    /// Takes the completion of an operation that the fan-out has reached.
     pub(crate) fn take(&self, incarnation: Incarnation, sequence: u64, op: u32) -> Completion {
         let mut inner = self.inner.lock();
         if inner.incarnation != incarnation {
@@ -92,9 +92,9 @@ impl Pending {
         completion
     }
 
-    /// The outcome of a batch is unknown after its deadline: its askers are told, the batch goes
-    /// on. Attaches stay: the connection stops waiting by itself, and a socket that is attached
-    /// after that becomes away at once.
+    /// Fails the callbacks of an overdue batch with an unknown outcome. The batch stays in flight.
+    /// Attaches are kept: the connection has its own timeout, and a socket that is attached after
+    /// that is immediately marked as disconnected.
     pub(crate) fn give_up(&self, sequence: u64) {
         let completions: Vec<Completion> = {
             let mut inner = self.inner.lock();
@@ -114,7 +114,7 @@ impl Pending {
         }
     }
 
-    /// The fan-out saw our registration; true when it is news.
+    /// Records that the fan-out saw this node's registration. Returns true the first time.
     pub(crate) fn registered(&self, incarnation: Incarnation) -> bool {
         let mut inner = self.inner.lock();
         if inner.incarnation != incarnation || inner.registered {
@@ -125,15 +125,15 @@ impl Pending {
         true
     }
 
-    /// The fan-out saw the end of this life, if it is the present one. What is open fails: it was
-    /// surely not written when every entry up to the end was seen here.
+    /// Ends the incarnation, if it is the current one, and fails its pending operations. They were
+    /// certainly not applied if this node saw every entry up to the end.
     pub(crate) fn end(&self, incarnation: Incarnation, failure: Failure) -> bool {
         let left = {
             let mut inner = self.inner.lock();
             if inner.incarnation != incarnation {
                 return false;
             }
-            // A repeated registration must not bring it back before the proposer has looked.
+            // A duplicate registration must not revive it before the proposer has noticed the end.
             inner.incarnation = NO_LIFE;
             inner.registered = false;
             std::mem::take(&mut inner.batches)
@@ -190,7 +190,7 @@ mod tests {
         pending
     }
 
-    /// Takes a completion and runs it, if it is one.
+    /// Takes a completion and runs it if it is a callback.
     fn run(completion: Completion) -> bool {
         match completion {
             Completion::Call(call) => call(Outcome::Refused(Refusal::Stale)),

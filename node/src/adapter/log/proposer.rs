@@ -1,7 +1,9 @@
-//! Brings this node's operations into a group's log: batched, in order, exactly once.
-//! (docs/design.md, "Producers".) While batches are in flight the next one collects. A batch is
-//! sent again until this node's own log shows its outcome, so neither a lost answer nor a new
-//! leader loses or doubles it.
+//! Proposes this node's operations to a group's Raft log: batched, in order, exactly once.
+//! (docs/design.md, "Producers".)
+//!
+//! The next batch fills while earlier batches are in flight. A batch is resent until this node's
+//! own log shows its outcome, so neither a lost response nor a leader change loses or duplicates
+//! it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -26,7 +28,7 @@ use roomcast_core::limits;
 /// How long a batch may be in flight without an outcome before it is sent again, in addition to
 /// the two round trips that it needs: one to the leader, and one from the leader to a quorum.
 const RESEND_AFTER: Duration = Duration::from_millis(700);
-/// How long to wait after a refusal before trying again.
+/// The pause before resending after a rejection.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 struct InFlight {
@@ -40,7 +42,7 @@ struct InFlight {
 /// The proposer task of one group.
 pub(crate) struct Proposer<L> {
     pub(crate) node: NodeId,
-    /// Where the others reach this node, if it is a gateway; else empty.
+    /// This node's peer address if it is a gateway; otherwise empty.
     pub(crate) address: String,
     pub(crate) entropy: Entropy,
     pub(crate) pending: Arc<Pending>,
@@ -50,14 +52,14 @@ pub(crate) struct Proposer<L> {
     pub(crate) queue: VecDeque<Submission>,
     in_flight: VecDeque<InFlight>,
     next_sequence: u64,
-    /// [`RESEND_AFTER`] plus the round trips; updated whenever it has run out.
+    /// [`RESEND_AFTER`] plus the round trips. Recomputed each time it expires.
     resend_after: Duration,
-    /// Until when a crowd gathers, behind a batch that had one.
+    /// After a batch with many connects or disconnects, more of them are collected until this time.
     crowd_until: Option<Instant>,
     metrics: Metrics,
 }
 
-/// Handles of the metrics that a proposer counts in.
+/// The proposer's metric handles.
 struct Metrics {
     sent: Counter,
     sent_again: Counter,
@@ -80,11 +82,11 @@ impl Metrics {
     }
 }
 
-/// Why a life as a producer ended.
+/// Why an incarnation of the producer ended.
 enum Ended {
-    /// The log has detached this life, or its lease was lost. The next one begins.
+    /// The Raft log detached the incarnation, or its lease was lost. A new one begins.
     Life,
-    /// The node stops, so no other life begins.
+    /// The node is shutting down.
     Process,
 }
 
@@ -114,12 +116,12 @@ impl<L: Leader> Proposer<L> {
         }
     }
 
-    /// The same of a gateway, which registers with its address.
+    /// Sets the address with which a gateway registers.
     pub(crate) fn at(self, address: String) -> Self {
         Self { address, ..self }
     }
 
-    /// Runs until the node stops: one life as a producer after the other.
+    /// Runs one incarnation after another until the node stops.
     pub(crate) async fn run(mut self) {
         loop {
             let incarnation = self.entropy.bits64();
@@ -183,7 +185,7 @@ impl<L: Leader> Proposer<L> {
                     Some(submission) => self.enqueue(submission),
                     None => return Ended::Process,
                 },
-                // Last: without a leader there is trouble all the time, but deadlines pass.
+                // Polled last: without a leader it is always ready, and would starve the deadlines.
                 () = self.leader.troubled() => {
                     tokio::time::sleep(RETRY_PAUSE).await;
                     self.resend().await;
@@ -211,8 +213,8 @@ impl<L: Leader> Proposer<L> {
         }
     }
 
-    /// Whether the next batch goes out. While one is in flight, another one has to be worth its own
-    /// way through the log: an entry costs more than most operations in it.
+    /// Whether to send the next batch now. While a batch is in flight, the next must be large
+    /// enough to justify its own log entry, because an entry costs more than most operations do.
     fn may_send(&self) -> bool {
         let waiting = self.queue.len();
         match self.in_flight.len() {
@@ -292,7 +294,7 @@ impl<L: Leader> Proposer<L> {
         self.in_flight.push_back(batch);
     }
 
-    /// Everything in flight goes out again, in order: apply ignores what it has seen.
+    /// Resends all in-flight batches in order. The state machine ignores duplicates.
     async fn resend(&mut self) {
         for batch in &mut self.in_flight {
             batch.sent = Instant::now();
@@ -311,7 +313,7 @@ impl<L: Leader> Proposer<L> {
             .iter()
             .filter_map(|batch| batch.deadline)
             .min();
-        // Every deadline is the same time after its submission: the first one is the earliest.
+        // All submissions have the same timeout, so the first deadline is the earliest.
         let expire = self.queue.iter().find_map(|submission| submission.deadline);
         let far = Instant::now() + Duration::from_secs(60);
         [resend, give_up, expire, self.crowd_until]
@@ -355,7 +357,7 @@ impl<L: Leader> Proposer<L> {
     }
 }
 
-/// Whether an operation is one that comes in crowds, when many clients come or go at once.
+/// Whether the operation occurs in bursts when many clients connect or disconnect at once.
 fn is_of_crowds(op: &Op) -> bool {
     use Kind::{Away, Connect, Disconnect, Join, Resume};
     matches!(
@@ -364,7 +366,7 @@ fn is_of_crowds(op: &Op) -> bool {
     )
 }
 
-/// A command without its time fields, which the leader stamps.
+/// Encodes a command without its time fields, which the leader adds.
 pub(crate) fn encode(body: Body) -> Bytes {
     let command = Command {
         version: roomcast_state::COMMAND_VERSION,

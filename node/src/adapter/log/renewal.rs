@@ -1,5 +1,5 @@
-//! Renews this node's leases at the leaders of its groups, and gives a group's sockets up when that
-//! fails for too long. (docs/design.md, "Leases".)
+//! Renews this node's leases with the group leaders, and closes a group's sockets if renewal fails
+//! for too long. (docs/design.md, "Leases".)
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use roomcast_core::ids::NodeId;
 use roomcast_raft::peers::Class;
 use roomcast_state::FEATURE_LEVEL;
 
-/// How often leases are renewed, and looked at.
+/// How often leases are renewed and checked.
 const RENEW_EVERY: Duration = Duration::from_millis(500);
-/// A gateway whose lease was not renewed for so long may follow a replica that is cut off. It still
-/// has time to go to another one before the lease is lost.
+/// After this long without a renewal, a gateway suspects that its upstream replica is partitioned.
+/// It still has time to switch to another replica before the lease expires.
 const DOUBT_AFTER: Duration = Duration::from_millis(1500);
 /// How long one renewal may take.
 const RENEW_DEADLINE: Duration = Duration::from_millis(1500);
@@ -33,8 +33,8 @@ pub(crate) async fn run(adapter: Arc<Adapter>) {
             if group.lease.expire(group.look(lease_length)) {
                 tracing::warn!(
                     group = group.id,
-                    "no leader has renewed this node's lease: its clients in this group go to \
-                     other nodes; `roomcast status` says why"
+                    "no leader renewed this node's lease, so its clients in this group must \
+                     reconnect to other nodes; run `roomcast status` to see why"
                 );
                 group.close_sockets().await;
             }
@@ -101,14 +101,14 @@ async fn renew_at(adapter: Arc<Adapter>, leader: NodeId, groups: Vec<Arc<Group>>
     let sent = Instant::now();
     let answer = tokio::time::timeout(RENEW_DEADLINE, client.renew(request)).await;
     let Ok(Ok(response)) = answer else {
-        tracing::debug!(leader, "a renewal was not answered");
+        tracing::debug!(leader, "the leader did not respond to a lease renewal");
         return;
     };
     let peer::RenewResponse {
         renewed,
         refuses_events,
     } = response.into_inner();
-    // In the leader's words "this node" is the leader.
+    // In the leader's message, "this node" means the leader.
     let refuses_events = refuses_events.replace("this node's", &format!("node {leader}'s"));
     let refuses = Some(refuses_events).filter(|reason| !reason.is_empty());
     for group in &groups {

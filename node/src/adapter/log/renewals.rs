@@ -1,15 +1,15 @@
-//! What the leader of a group knows of its producers, in memory: when each has renewed its lease,
-//! and which feature level its node understands (docs/design.md, "Leases", "Rolling updates").
+//! The leader's in-memory record of each producer's last lease renewal and supported feature level
+//! (docs/design.md, "Leases", "Rolling updates").
 
 use std::collections::HashMap;
 use std::time::Duration;
 
 use roomcast_core::ids::{Incarnation, NodeId};
 
-/// See the module's text.
+/// The last renewal of each producer in a group.
 #[derive(Debug, Default)]
 pub(super) struct Renewals {
-    /// In which they were heard of.
+    /// The term in which the renewals were received.
     term: u64,
     known: HashMap<Incarnation, Known>,
 }
@@ -17,17 +17,17 @@ pub(super) struct Renewals {
 #[derive(Debug, Clone, Copy)]
 struct Known {
     renewed: Duration,
-    /// 0 until it has said so.
+    /// 0 until the producer has reported its level.
     level: u32,
 }
 
 impl Renewals {
-    /// A producer has renewed its lease, and says what it understands.
+    /// Records a renewal and the feature level that the producer supports.
     pub(super) fn renew(&mut self, incarnation: Incarnation, renewed: Duration, level: u32) {
         self.known.insert(incarnation, Known { renewed, level });
     }
 
-    /// The producers that have not renewed their leases for too long.
+    /// The producers whose leases have expired.
     pub(super) fn expired(
         &mut self,
         term: u64,
@@ -36,7 +36,7 @@ impl Renewals {
         producers: &[(NodeId, Incarnation)],
     ) -> Vec<Incarnation> {
         if self.term != term {
-            // A new leader knows nothing of renewals before it: everybody gets a full lease.
+            // A new leader does not know earlier renewals, so every producer gets a full lease.
             *self = Self {
                 term,
                 known: HashMap::new(),
@@ -58,8 +58,8 @@ impl Renewals {
         expired
     }
 
-    /// What all members understand, and the gateways that are there; 0 while one of them has not
-    /// said so.
+    /// The highest feature level that all members and registered gateways support; 0 until each of
+    /// them has reported one.
     pub(super) fn common_level(
         &self,
         members: impl Iterator<Item = NodeId>,

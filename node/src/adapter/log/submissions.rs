@@ -1,4 +1,4 @@
-//! The queue before a group's proposer: what may wait in it, and what is refused.
+//! The bounded queue in front of a group's proposer.
 
 use std::sync::Arc;
 
@@ -17,20 +17,20 @@ const _: () = assert!(
     "every batch must fit an entry"
 );
 
-/// An operation on its way to the proposer.
+/// A queued operation.
 #[derive(Debug)]
 pub(crate) struct Submission {
     pub(crate) op: Op,
     pub(crate) completion: Completion,
-    /// When to tell the asker that it failed; none for what must happen sooner or later.
+    /// When to fail the operation; `None` if it must be applied eventually.
     pub(crate) deadline: Option<Instant>,
-    /// Its share of the bytes that may wait; given back when it goes into a batch. None for what is
-    /// small and bounded by the sockets.
+    /// The operation's share of the queue's byte limit, released when it enters a batch. `None` for
+    /// small operations whose number is bounded by the number of sockets.
     pub(crate) room: Option<OwnedSemaphorePermit>,
 }
 
 impl Submission {
-    /// Of an operation that nobody waits for.
+    /// A submission whose outcome no caller waits for.
     fn unattended(kind: Kind) -> Self {
         Self {
             op: Op { kind: Some(kind) },
@@ -41,24 +41,24 @@ impl Submission {
     }
 }
 
-/// See the module's text.
+/// The sending side of the queue.
 #[derive(Debug)]
 pub(crate) struct Submissions {
     queue: mpsc::Sender<Submission>,
-    /// Bytes of operations that may still wait for a batch.
+    /// The remaining byte capacity of the queue.
     room: Arc<Semaphore>,
 }
 
 impl Submissions {
-    /// The queue, and the proposer's end of it.
+    /// Creates the queue and the proposer's receiver.
     pub(crate) fn new() -> (Self, mpsc::Receiver<Submission>) {
         let (queue, submitted) = mpsc::channel(limits::SUBMISSIONS_MAX);
         let room = Arc::new(Semaphore::new(limits::SUBMISSION_BYTES_MAX));
         (Self { queue, room }, submitted)
     }
 
-    /// Queues an operation that somebody waits for. It fails at once when it is too large, or the
-    /// queue is full.
+    /// Queues an operation with a completion. It fails immediately if it is too large or the queue
+    /// is full.
     pub(crate) fn submit(&self, kind: Kind, completion: Completion) {
         let op = Op { kind: Some(kind) };
         let bytes = op.encoded_len();
@@ -66,7 +66,7 @@ impl Submissions {
             completion.fail(Failure::TooLarge);
             return;
         }
-        let bytes = u32::try_from(bytes).expect("below the limit");
+        let bytes = u32::try_from(bytes).expect("an operation within the size limit fits in a u32");
         let Ok(room) = Arc::clone(&self.room).try_acquire_many_owned(bytes) else {
             completion.fail(Failure::Overloaded);
             return;
@@ -82,25 +82,28 @@ impl Submissions {
         }
     }
 
-    /// Queues an operation that nobody waits for, if there is room now.
+    /// Queues an operation without a completion. Returns false if the queue is full.
     pub(crate) fn try_submit(&self, kind: Kind) -> bool {
         self.queue.try_send(Submission::unattended(kind)).is_ok()
     }
 
-    /// Queues an operation that must happen sooner or later: waits for room instead of refusing.
+    /// Queues an operation that must be applied eventually. If the queue is full, a background task
+    /// waits for space.
     pub(crate) fn submit_surely(&self, kind: Kind) {
         let submission = Submission::unattended(kind);
         if let Err(mpsc::error::TrySendError::Full(submission)) = self.queue.try_send(submission) {
             let queue = self.queue.clone();
             tokio::spawn(async move {
                 if queue.send(submission).await.is_err() {
-                    tracing::debug!("the proposer has stopped: the lease will end the session");
+                    tracing::debug!(
+                        "the proposer has stopped: lease expiry will disconnect the session"
+                    );
                 }
             });
         }
     }
 
-    /// Whether nothing waits for the proposer.
+    /// Whether the queue is empty.
     pub(crate) fn is_empty(&self) -> bool {
         self.queue.capacity() == self.queue.max_capacity()
     }

@@ -1,5 +1,4 @@
-//! What operators ask one node about another: a request to the API port of one is answered by the
-//! other. What it means is a floor's above, which answers through [`Asked`].
+//! Forwards an API request to another node, so that operators can query any node through any other.
 
 use std::time::Duration;
 
@@ -12,32 +11,32 @@ use crate::adapter::adapter::Adapter;
 use roomcast_core::ids::NodeId;
 use roomcast_raft::peers::Class;
 
-/// Who answers what other nodes pass on; set by the floor above.
+/// Handles API requests that other nodes forward. Implemented by a higher layer.
 #[async_trait]
 pub(crate) trait Asked: Send + Sync + 'static {
-    /// Whoever asks may: the other node has seen to that.
+    /// Handles one request. The forwarding node has already authorized it.
     async fn answer(&self, path: String, body: Option<Bytes>) -> AskResponse;
 }
 
-/// Why another node does not answer.
+/// Why a request to another node failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Unasked {
-    /// There is none with this id.
+    /// No node has this id.
     #[error("there is no node {0}")]
     Unknown(NodeId),
-    /// It is of a version that cannot be asked.
-    #[error("node {0} is of an earlier version, which cannot be asked by way of another node")]
+    /// The node's version does not support forwarded API requests.
+    #[error("node {0} runs an earlier version that does not support forwarded API requests")]
     Older(NodeId),
-    /// It may answer later.
-    #[error("node {0} does not answer: {1}")]
+    /// The node did not respond. A retry may succeed.
+    #[error("node {0} does not respond: {1}")]
     Silent(NodeId, String),
 }
 
 impl Adapter {
-    /// Asks another node.
+    /// Sends an API request to another node.
     ///
     /// # Errors
-    /// When it gives no answer within `timeout`.
+    /// If the node is unknown, is too old, or does not respond within `timeout`.
     pub(crate) async fn ask_node(
         &self,
         node: NodeId,
@@ -53,7 +52,7 @@ impl Adapter {
         match tokio::time::timeout(timeout, client.ask(request)).await {
             Ok(Ok(answer)) => Ok(answer.into_inner()),
             Ok(Err(status)) => Err(unasked(node, &status)),
-            Err(_) => Err(Unasked::Silent(node, "no answer in time".to_owned())),
+            Err(_) => Err(Unasked::Silent(node, "the request timed out".to_owned())),
         }
     }
 }

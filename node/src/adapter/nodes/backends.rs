@@ -1,5 +1,7 @@
-//! Calls to programs outside the cluster that serve namespaces, between nodes: routing and bytes.
-//! What they mean is a floor's above, which answers through [`BackendPeers`].
+//! Routes calls for backends between nodes.
+//!
+//! This module only transports the messages. A higher layer interprets them through
+//! [`BackendPeers`].
 
 use std::sync::Arc;
 
@@ -16,16 +18,16 @@ use crate::adapter::adapter::Adapter;
 use roomcast_core::ids::NodeId;
 use roomcast_raft::peers::{BackendStream, BackendsStream, Class};
 
-/// Who answers other nodes about the backends here; set by the floor above.
+/// Serves other nodes' requests for this node's backends. Implemented by a higher layer.
 #[async_trait]
 pub(crate) trait BackendPeers: Send + Sync + 'static {
-    /// A node follows the list of the backends here, and says which version it has.
+    /// Streams the list of this node's backends to another node, which confirms each version.
     async fn follow(
         self: Arc<Self>,
         from: NodeId,
         seen: BoxStream<'static, Result<BackendsSeen, Status>>,
     ) -> Result<BackendsStream, Status>;
-    /// A node has calls for a backend here.
+    /// Serves another node's calls to a backend on this node.
     async fn serve(
         self: Arc<Self>,
         from: NodeId,
@@ -40,10 +42,10 @@ impl Adapter {
         self.consensus().others()
     }
 
-    /// Follows the backends at another node; versions that were taken in go into `seen`.
+    /// Subscribes to another node's list of backends. Send each processed version to `seen`.
     ///
     /// # Errors
-    /// When the node does not answer.
+    /// If the node does not respond.
     pub(crate) async fn follow_backends(
         &self,
         node: NodeId,
@@ -62,10 +64,10 @@ impl Adapter {
         client.backends(seen).await.map(tonic::Response::into_inner)
     }
 
-    /// Opens the way to a backend at another node.
+    /// Opens a stream to a backend on another node.
     ///
     /// # Errors
-    /// When the node does not answer, or has no such backend.
+    /// If the node does not respond, or has no such backend.
     pub(crate) async fn reach_backend(
         &self,
         node: NodeId,
@@ -85,6 +87,6 @@ impl Adapter {
 
     fn backend_client(&self, node: NodeId) -> Result<PeerClient<Channel>, Status> {
         let client = self.consensus().peers().client(node, Class::Backend);
-        client.ok_or_else(|| Status::not_found("no address of that node is known"))
+        client.ok_or_else(|| Status::not_found("the address of the backend's node is unknown"))
     }
 }

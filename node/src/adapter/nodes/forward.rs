@@ -1,6 +1,8 @@
-//! Requests of polling clients between nodes: to the owner of a session, and as the owner. One call
-//! per request on a connection of their own; a client that leaves drops the call, which drops the
-//! request at the owner.
+//! Forwards long-polling requests to the node that owns their Engine.IO session, and serves them on
+//! the owner.
+//!
+//! Each request is one call on a dedicated peer connection. If the client disconnects, the call is
+//! dropped, which cancels the request on the owner.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,19 +21,20 @@ use roomcast_engine::{Engine, Forwarded, Owners, RequestError, Sid};
 use roomcast_raft::Consensus;
 use roomcast_raft::peers::Class;
 
-/// Reaches the owners of sessions.
+/// Forwards requests and upgrades to the nodes that own their sessions.
 #[derive(Debug)]
 pub struct Forwarder {
-    /// None while this node waits for its cluster: then it knows no owner.
+    /// Unset until this node has joined its cluster. Until then, no owner can be reached.
     consensus: Late<Consensus>,
-    /// Requests and upgrades under way.
+    /// Limits the requests and upgrades in flight.
     places: Arc<Semaphore>,
-    /// Longer than any GET waits.
+    /// The timeout of a forwarded request. It exceeds the longest wait of a polling GET.
     deadline: Duration,
 }
 
 impl Forwarder {
-    /// `heartbeat` is the longest that a session says nothing: ping interval and timeout together.
+    /// Creates a forwarder. `heartbeat` is the longest time that a session can be silent: the ping
+    /// interval plus the ping timeout.
     #[must_use]
     pub fn new(heartbeat: Duration) -> Arc<Self> {
         Arc::new(Self {
@@ -41,7 +44,7 @@ impl Forwarder {
         })
     }
 
-    /// From now on owners are reached through `consensus`.
+    /// Starts to reach owners through `consensus`.
     pub fn connect(&self, consensus: Consensus) {
         self.consensus.set(consensus);
     }
@@ -71,7 +74,8 @@ impl Forwarder {
                 read_outcome(response.outcome()).map(|()| response.payload)
             }
             Ok(Err(status)) => {
-                tracing::debug!(owner, %status, "a session's owner did not answer");
+                tracing::debug!(owner, %status,
+                    "the session's owner did not respond to a forwarded request");
                 Err(RequestError::Unknown)
             }
             Err(_) => Err(RequestError::Unknown),
@@ -109,14 +113,14 @@ impl Owners for Forwarder {
     }
 }
 
-/// Answers as the owner.
+/// Serves a forwarded request on the session's owner.
 pub(in crate::adapter) async fn answer(
     engine: &Engine,
     request: ForwardRequest,
 ) -> Result<ForwardResponse, Status> {
     let kind = request.kind();
     let sid = Sid::parse(&request.sid);
-    let sid = sid.ok_or_else(|| Status::invalid_argument("no id of a session"))?;
+    let sid = sid.ok_or_else(|| Status::invalid_argument("invalid session id"))?;
     let request = match kind {
         ForwardKind::Get => {
             let stamp = String::from_utf8(request.body.to_vec());
@@ -124,7 +128,7 @@ pub(in crate::adapter) async fn answer(
         }
         ForwardKind::Post => Forwarded::Post(request.body),
         ForwardKind::BrokenPost => Forwarded::BrokenPost,
-        ForwardKind::Unspecified => return Err(Status::invalid_argument("no kind of request")),
+        ForwardKind::Unspecified => return Err(Status::invalid_argument("missing request kind")),
     };
     let (outcome, payload) = match engine.answer_forwarded(&sid, request).await {
         Ok(payload) => (ForwardOutcome::Done, payload),

@@ -1,5 +1,7 @@
-//! Where the gateways are: each has registered with its address in the log of every group. Who
-//! loses its lease in one group is still known by the others.
+//! Looks up the addresses of gateways.
+//!
+//! Each gateway registers its address in every group's Raft log. A gateway that loses its lease in
+//! one group can still be found through the others.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,10 +13,10 @@ use roomcast_core::ids::NodeId;
 use roomcast_raft::peers::{Directory, PeerAddress, Waits};
 use roomcast_state::LEVEL_OF_GATEWAYS;
 
-/// How often a gateway looks whether the cluster knows of gateways.
+/// How often a starting gateway checks whether the cluster supports gateways.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-/// See the module's text.
+/// A directory of the gateways that are registered in any of these replicas.
 #[derive(Debug)]
 pub(in crate::adapter) struct Registered(pub(in crate::adapter) Vec<Arc<Replica>>);
 
@@ -29,7 +31,7 @@ impl Directory for Registered {
 }
 
 impl Registered {
-    /// Their addresses, and how many clients each has in all groups.
+    /// Each gateway's address, and its client count summed over all groups.
     fn seen(&self) -> BTreeMap<NodeId, (Arc<str>, usize)> {
         let mut gateways = BTreeMap::new();
         for (id, address, connected) in self.0.iter().flat_map(|replica| replica.gateways()) {
@@ -52,12 +54,12 @@ impl Adapter {
     }
 }
 
-/// Waits until every node of the cluster has a version that knows of gateways: before that nobody
-/// would find this one.
+/// Waits until every node runs a version that supports gateways. Before that, the other nodes could
+/// not find this gateway.
 pub(in crate::adapter) async fn are_known(replicas: &[Arc<Replica>], waits: &Waits) {
     for replica in replicas {
         while replica.view().feature_level() < LEVEL_OF_GATEWAYS {
-            waits.set("every node of the cluster to have a version that knows gateways");
+            waits.set("every node of the cluster to run a version that supports gateways");
             tokio::time::sleep(LOOK_EVERY).await;
         }
     }

@@ -1,6 +1,15 @@
-//! What nodes say to each other beside the log: events that are not in it, answers of clients,
-//! requests and upgrades of sessions that another node owns, and calls for backends. And where
-//! gateways are, members that come and go, and what operators ask one node about another.
+//! Traffic between nodes that bypasses the Raft log.
+//!
+//! - `peer_service`: handles incoming peer requests other than Raft's own.
+//! - `gateways`: looks up the addresses of gateways.
+//! - `relay`: sends unlogged events and acknowledgements to other nodes.
+//! - `requests`: collects the acknowledgements of a broadcast.
+//! - `server_events`: events between the applications on different nodes.
+//! - `forward`: forwards long-polling requests to a session's owner.
+//! - `upgrade`: WebSocket upgrades of sessions that another node owns.
+//! - `backends`: routes calls for backends.
+//! - `members`: membership changes.
+//! - `api_requests`: forwards API requests to another node.
 
 pub(super) mod gateways;
 pub(super) mod peers;

@@ -1,4 +1,5 @@
-//! What other nodes ask of this one, beside Raft: proposals, renewals, relayed events.
+//! Handles incoming peer requests other than Raft's own, such as proposals, lease renewals and
+//! relayed events.
 
 use std::future::ready;
 use std::sync::{Arc, Weak};
@@ -32,7 +33,7 @@ use roomcast_raft::peers::{
 };
 use roomcast_state::{COMMAND_VERSION, Event};
 
-/// See the module's text. What is asked of a part that has not started is refused as unavailable.
+/// Dispatches peer requests. A request for a component that has not started fails as unavailable.
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
     adapter: Late<Weak<Adapter>>,
@@ -42,22 +43,22 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
-    /// From now on requests are answered.
+    /// Starts to serve requests for the adapter.
     pub(crate) fn serve(&self, adapter: &Arc<Adapter>) {
         self.adapter.set(Arc::downgrade(adapter));
     }
 
-    /// From now on requests for sessions are answered.
+    /// Starts to serve requests for Engine.IO sessions.
     pub(crate) fn serve_sessions(&self, engine: &Arc<Engine>) {
         self.engine.set(Arc::downgrade(engine));
     }
 
-    /// From now on requests about the backends here are answered.
+    /// Starts to serve requests for this node's backends.
     pub(crate) fn serve_backends(&self, backends: Arc<dyn BackendPeers>) {
         self.backends.set(backends);
     }
 
-    /// From now on what operators ask other nodes about this one is answered.
+    /// Starts to serve forwarded API requests.
     pub(crate) fn serve_asked(&self, asked: Arc<dyn Asked>) {
         self.asked.set(asked);
     }
@@ -93,7 +94,7 @@ impl PeerHandler for Peers {
             let adapter = Arc::clone(&adapter);
             async move { propose(&adapter, request?).await }
         });
-        // The sender sees in its own log what was accepted: an answer would only wake it.
+        // The sender sees accepted commands in its own log, so a response would only wake it.
         let refusals = answers.try_filter(|answer| ready(!answer.accepted));
         Ok(refusals.boxed())
     }
@@ -217,8 +218,8 @@ async fn propose(adapter: &Adapter, request: ProposeRequest) -> Result<ProposeRe
         .group(request.group)
         .ok_or_else(|| Status::invalid_argument("no such group"))?;
     if !is_understood(&request.command) {
-        // In the log it would stop every node.
-        return Err(Status::invalid_argument("not a command of this version"));
+        // Once in the Raft log, the command would stop every node.
+        return Err(Status::invalid_argument("invalid or unsupported command"));
     }
     let leader = match group.leadership.propose(&request.command).await {
         Ok(()) => None,
@@ -247,7 +248,8 @@ fn is_understood(command: &Bytes) -> bool {
     }
 }
 
-/// A kind that is known, and no event without its payload: the log is where that has to be.
+/// Whether the operation has a known kind and, for a publish, includes the payload. The Raft log
+/// must hold the payload.
 fn is_whole(op: &Op) -> bool {
     match &op.kind {
         Some(Operation::Publish(publish)) => publish.omitted.is_none(),

@@ -1,6 +1,7 @@
-//! Node to node, outside the log: events that are not logged, and answers. One stream and one
-//! bounded queue per peer, which keeps their order; a full queue drops events (they promise no
-//! arrival) and answers (counted as unanswered).
+//! Sends unlogged events and acknowledgements to other nodes.
+//!
+//! Each peer has one stream and one bounded queue, which preserves order. A full queue drops
+//! events, which have no delivery guarantee, and acknowledgements, which then count as missing.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -25,7 +26,7 @@ use roomcast_state::Event;
 /// Pause before a broken stream is opened again.
 const REOPEN_PAUSE: Duration = Duration::from_millis(200);
 
-/// See the module's text.
+/// The outgoing relay streams of this node.
 #[derive(Debug)]
 pub(crate) struct Relay {
     consensus: Consensus,
@@ -40,7 +41,7 @@ impl Relay {
         }
     }
 
-    /// Sends an event that is not logged to every other node.
+    /// Sends an unlogged event to every other node.
     pub(crate) fn emit(&self, group: GroupId, event: &Event, class: UnloggedClass) {
         let strings = |names: &[Arc<str>]| names.iter().map(|n| n.to_string()).collect();
         let emit = Emit {
@@ -57,8 +58,8 @@ impl Relay {
         }
     }
 
-    /// Sends a client's answer to the node that asked. Clients choose the number, hence the node:
-    /// what is no node of the cluster gets no link.
+    /// Sends a client's acknowledgement to the requesting node. The target derives from client
+    /// input, so a target that is not a node of the cluster gets no link.
     pub(crate) fn answer(&self, to: NodeId, number: u64, socket: SocketId, answer: Answer) {
         if !self.consensus.others().contains(&to) {
             roomcast_base::metrics::relay_dropped("answer").increment(1);
@@ -73,7 +74,7 @@ impl Relay {
         self.send(to, Kind::Answer(answer));
     }
 
-    /// Sends an event of the application to the application on these nodes.
+    /// Sends a server event to the application on these nodes.
     pub(crate) fn server_event(&self, nodes: &[NodeId], event: &ServerEvent, request: Option<u64>) {
         for node in nodes {
             let event = peer::ServerEvent {
@@ -85,12 +86,12 @@ impl Relay {
         }
     }
 
-    /// Sends what the application said to such an event.
+    /// Sends the application's acknowledgement of a server event.
     pub(crate) fn server_answer(&self, to: NodeId, request: u64, data: Bytes) {
         self.send(to, Kind::ServerAnswer(peer::ServerAnswer { request, data }));
     }
 
-    /// Links that were opened.
+    /// The number of open links.
     #[cfg(test)]
     pub(in crate::adapter) fn links(&self) -> usize {
         self.links.lock().len()
@@ -107,7 +108,7 @@ impl Relay {
         let mut links = self.links.lock();
         let link = match links.entry(to) {
             Entry::Occupied(known) => known.into_mut(),
-            // Clients choose the number of what they answer, hence the node: only nodes get a link.
+            // The target can derive from client input, so only known nodes get a link.
             Entry::Vacant(new) => match self.open(to) {
                 Some(link) => new.insert(link),
                 None => return roomcast_base::metrics::relay_dropped(word).increment(1),
@@ -128,7 +129,7 @@ impl Relay {
         }
     }
 
-    /// `None` for a node that is not known.
+    /// Opens a link; `None` if the node is unknown.
     fn open(&self, to: NodeId) -> Option<mpsc::Sender<RelayRequest>> {
         let peers = self.consensus.peers();
         let mut client = peers.client(to, peers::Class::Traffic)?;
@@ -137,7 +138,7 @@ impl Relay {
             if let Err(status) = client.relay(ReceiverStream::new(receiver)).await {
                 tracing::debug!(to, %status, "relay stream ended");
             }
-            // The sender notices that this one is closed and opens another.
+            // The sender notices that this stream is closed and opens a new one.
             tokio::time::sleep(REOPEN_PAUSE).await;
         });
         Some(sender)

@@ -1,4 +1,4 @@
-//! Questions that this node has asked of many, sockets or nodes, and who has answered.
+//! Collects the acknowledgements for requests that this node sent to many sockets or nodes.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,11 +9,11 @@ use tokio::sync::oneshot;
 
 use roomcast_core::ids::{NodeId, SocketId};
 
-/// A request number says which node asked. On the wire each socket counts for itself: see
-/// [`crate::adapter::delivery::socket::Asked`].
+/// A request number is the requesting node's id, followed by a counter with this many bits. Clients
+/// see a per-socket ack id instead: see [`crate::adapter::delivery::socket::Asked`].
 const COUNTER_BITS: u32 = 40;
 
-/// An answer: a JSON array and its attachments.
+/// An acknowledgement: a JSON array and its attachments.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer {
     /// JSON array: the arguments of the acknowledgement.
@@ -22,25 +22,25 @@ pub struct Answer {
     pub attachments: Vec<Bytes>,
 }
 
-/// What came back of a broadcast with acknowledgements. The two together are the connected members
-/// at the event's position, whatever became of them or their nodes later.
+/// The result of a broadcast with acknowledgements. Together, the two fields cover the room members
+/// that were connected at the event's position, whatever happened to them later.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Answers {
-    /// Answers, one per socket at most.
+    /// The acknowledgements, at most one per socket.
     pub answers: BTreeMap<SocketId, Answer>,
-    /// Who has not answered in time, by id.
+    /// The sockets that did not acknowledge in time, sorted by id.
     pub missing: Vec<SocketId>,
 }
 
 impl Answers {
-    /// Connected members at the event's position.
+    /// The number of room members that were connected at the event's position.
     #[must_use]
     pub fn expected_count(&self) -> usize {
         self.answers.len() + self.missing.len()
     }
 }
 
-/// See the module's text. Unless it says otherwise, it is sockets that are asked.
+/// This node's open requests. By default, the recipients are sockets.
 #[derive(Debug)]
 pub(crate) struct Requests<Who = SocketId, Said = Answer> {
     node: NodeId,
@@ -50,16 +50,16 @@ pub(crate) struct Requests<Who = SocketId, Said = Answer> {
 
 #[derive(Debug)]
 struct Open<Who, Said> {
-    /// Who has not answered; known once the question has been asked.
+    /// The recipients that have not acknowledged; `None` until the recipients are known.
     missing: Option<BTreeSet<Who>>,
-    /// Answers of those who are expected; until that is known, of all.
+    /// The acknowledgements so far. Until the recipients are known, any sender is accepted.
     answers: BTreeMap<Who, Said>,
     done: Option<oneshot::Sender<()>>,
 }
 
 impl<Who: Copy + Ord, Said> Requests<Who, Said> {
-    /// Of this node, numbered from `first` on: a random one, for an answer may still come to what
-    /// the process before this one has asked.
+    /// Numbers this node's requests from `first` on. `first` should be random, because
+    /// acknowledgements for the previous process's requests may still arrive.
     pub(crate) fn new(node: NodeId, first: u64) -> Self {
         Self {
             node,
@@ -68,7 +68,7 @@ impl<Who: Copy + Ord, Said> Requests<Who, Said> {
         }
     }
 
-    /// Opens a request, to be asked under its number.
+    /// Opens a request and assigns its number.
     pub(crate) fn open(&self) -> Request<'_, Who, Said> {
         let count = self.counter.fetch_add(1, Ordering::Relaxed) & ((1 << COUNTER_BITS) - 1);
         let number = (self.node << COUNTER_BITS) | count;
@@ -86,7 +86,7 @@ impl<Who: Copy + Ord, Said> Requests<Who, Said> {
         }
     }
 
-    /// The question has been asked: these are expected to answer, and no others.
+    /// Sets the recipients of a request. Acknowledgements from other senders are discarded.
     pub(crate) fn expect(&self, number: u64, expected: &[Who]) {
         if let Some(open) = self.open.lock().get_mut(&number) {
             let mut missing: BTreeSet<Who> = expected.iter().copied().collect();
@@ -96,7 +96,7 @@ impl<Who: Copy + Ord, Said> Requests<Who, Said> {
         }
     }
 
-    /// Somebody answered; the first answer of each counts.
+    /// Records an acknowledgement. Only the first one from each recipient counts.
     pub(crate) fn answer(&self, number: u64, who: Who, said: Said) {
         if let Some(open) = self.open.lock().get_mut(&number) {
             let counts = match &mut open.missing {
@@ -111,7 +111,7 @@ impl<Who: Copy + Ord, Said> Requests<Who, Said> {
     }
 }
 
-/// An open request. It is forgotten with this: who asks may leave before the answers are there.
+/// A handle to an open request. Dropping it removes the request, so a caller can give up early.
 #[derive(Debug)]
 pub(crate) struct Request<'a, Who = SocketId, Said = Answer> {
     pub(crate) number: u64,
@@ -120,13 +120,14 @@ pub(crate) struct Request<'a, Who = SocketId, Said = Answer> {
 }
 
 impl<Who: Ord, Said> Request<'_, Who, Said> {
-    /// Waits until everybody has answered.
+    /// Waits until every recipient has acknowledged.
     pub(crate) async fn answered(&mut self) {
         let done = (&mut self.done).await;
-        done.expect("the other end is in the book until this is dropped");
+        done.expect("the sender stays registered until the request is dropped");
     }
 
-    /// What came, and who is missing; none when it was never known who is asked.
+    /// Returns the acknowledgements and the missing recipients; `None` if the recipients were never
+    /// set.
     pub(crate) fn close(self) -> Option<(BTreeMap<Who, Said>, Vec<Who>)> {
         let open = self.book.open.lock().remove(&self.number)?;
         Some((open.answers, open.missing?.into_iter().collect()))
@@ -140,7 +141,7 @@ impl<Who, Said> Drop for Request<'_, Who, Said> {
 }
 
 impl Requests {
-    /// The node that asked for `number`.
+    /// The node that opened the request with this number.
     pub(crate) fn asker(number: u64) -> NodeId {
         number >> COUNTER_BITS
     }
@@ -152,7 +153,7 @@ impl<Who, Said> Open<Who, Said> {
             && let Some(done) = self.done.take()
             && done.send(()).is_err()
         {
-            tracing::trace!("nobody waits for the answers any more");
+            tracing::trace!("the caller no longer waits for the acknowledgements");
         }
     }
 }
@@ -267,7 +268,7 @@ mod tests {
 
     #[test]
     fn numbers_name_their_asker() {
-        // The count begins anew where its bits end.
+        // The counter wraps around.
         let requests: Requests = Requests::new(roomcast_core::limits::NODE_ID_MAX, u64::MAX);
         let (first, second) = (requests.open(), requests.open());
         assert_ne!(first.number, second.number);

@@ -1,5 +1,7 @@
-//! From the application on one node to the application on the others, outside the log: an event
-//! that a full queue or a broken stream loses is lost, and its answer is missed by name.
+//! Events from the application on one node to the application on the other nodes.
+//!
+//! They bypass the Raft log, so a full queue or a broken stream loses them. The affected node is
+//! then reported as missing.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -23,34 +25,34 @@ pub(crate) struct ServerEvent {
     pub(crate) event: Bytes,
 }
 
-/// Who runs this node's application; set by the floor above.
+/// Runs this node's application handlers. Implemented by a higher layer.
 pub(crate) trait Application: fmt::Debug + Send + Sync + 'static {
-    /// Runs its handler; the answer is a JSON array.
+    /// Runs the handler of a server event. Returns the acknowledgement as a JSON array.
     fn on_server_event(self: Arc<Self>, event: ServerEvent) -> BoxFuture<'static, Bytes>;
 
-    /// What its handlers share, by type.
+    /// The state that the handlers share, keyed by type.
     fn state(&self) -> &http::Extensions;
 
-    /// Runs its handler for a session that ended while it was away.
+    /// Runs the handler for a session that expired while it was disconnected.
     fn on_expired(self: Arc<Self>, session: ExpiredSession) -> BoxFuture<'static, ()>;
 }
 
-/// What came back from the other nodes.
+/// The other nodes' acknowledgements of a server event.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ServerAnswers {
     /// JSON arrays, by node.
     pub answers: BTreeMap<NodeId, Bytes>,
-    /// Nodes that have not answered in time.
+    /// The nodes that did not acknowledge in time.
     pub missing: Vec<NodeId>,
 }
 
-/// This node's application, and what it has asked of the others.
+/// Dispatches incoming server events, and tracks the acknowledgements of outgoing ones.
 #[derive(Debug)]
 pub(crate) struct ServerEvents {
     application: Late<Weak<dyn Application>>,
-    /// One permit per handler at work.
+    /// One permit per running handler.
     running: Arc<Semaphore>,
-    /// What the applications of other nodes were asked.
+    /// The open requests to the applications on other nodes.
     pub(crate) asked: Requests<NodeId, Bytes>,
 }
 
@@ -63,18 +65,18 @@ impl ServerEvents {
         }
     }
 
-    /// From now on events of other nodes are handled.
+    /// Starts to handle events from other nodes.
     pub(crate) fn serve(&self, application: Weak<dyn Application>) {
         self.application.set(application);
     }
 
-    /// The application, once there is one.
+    /// The application, once it is registered.
     pub(crate) fn application(&self) -> Option<Arc<dyn Application>> {
         self.application.get().and_then(Weak::upgrade)
     }
 
-    /// Runs the application's handler beside whatever else it does, and then what comes `after`.
-    /// Above the bound, or before there is an application, the event is dropped.
+    /// Spawns the application's handler and passes its acknowledgement to `after`. Drops the event
+    /// if too many handlers are running or no application is registered.
     pub(crate) fn handle(&self, event: ServerEvent, after: impl FnOnce(Bytes) + Send + 'static) {
         let application = self.application();
         let permit = Arc::clone(&self.running).try_acquire_owned();

@@ -1,6 +1,7 @@
-//! Tells the log what the clients of this node have for sure: once per ping interval and group, all
-//! of them in one operation, those that lag as its exceptions. What moves nothing is not written,
-//! so that idle clients cost nothing.
+//! Reports to the Raft log which events this node's clients have received.
+//!
+//! Once per ping interval and group, one operation covers all sockets and lists the lagging ones as
+//! exceptions. A report that would advance no cursor is skipped, so idle clients cost nothing.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,29 +18,29 @@ use roomcast_core::ids::{Incarnation, Position};
 use roomcast_core::limits;
 use roomcast_state::ACKNOWLEDGE_EXCEPT_MAX;
 
-/// Sockets looked at in one go; then other tasks get their turn.
+/// The number of sockets to examine before yielding to other tasks.
 const LOOK_SOCKETS: usize = 1024;
 
 /// The sockets that this node owns in a group, as the group's fan-out knows them.
 #[derive(Debug)]
 pub(crate) struct OwnedSockets {
-    /// The life in which it owns them.
+    /// The incarnation that owns the sockets.
     pub(crate) incarnation: Incarnation,
-    /// The list is complete up to here: it has every session that was attached by then and that the
-    /// life still owns.
+    /// The list includes every session that was attached up to here and that the incarnation still
+    /// owns.
     pub(crate) through: Position,
-    /// The sockets, those that are leaving too.
+    /// The sockets, including those that are disconnecting.
     pub(crate) sockets: Vec<Arc<LocalSocket>>,
 }
 
-/// What was reported in one group.
+/// The reporting state of one group.
 #[derive(Debug, Default)]
 struct Reporter {
-    /// The life in which it was.
+    /// The incarnation that this state belongs to.
     incarnation: Incarnation,
-    /// The last event when each of the last periods ended, oldest first.
+    /// The position of the last event at the end of each recent period, oldest first.
     events: VecDeque<Position>,
-    /// Up to where all were reported.
+    /// The position of the last report that covered all sockets.
     reported: Position,
 }
 
@@ -65,7 +66,7 @@ impl Reporter {
         let Some(through) = self.period(owned.incarnation, owned.through, last_event) else {
             return;
         };
-        // The log reads the same whatever the order of hashing was.
+        // Sort, so that the log entry does not depend on hash order.
         owned.sockets.sort_unstable_by_key(|socket| socket.id);
         let moves = through > self.reported;
         let mut exceptions = Vec::new();
@@ -86,7 +87,7 @@ impl Reporter {
         }
         for operation in operations(owned.incarnation, through, &exceptions) {
             if !group.submit_report(Kind::AcknowledgeAll(operation)) {
-                // Without the last operation only the exceptions are moved; they are listed again.
+                // Without the last operation, only the exceptions advance. They are listed again.
                 return;
             }
         }
@@ -101,8 +102,9 @@ impl Reporter {
         }
     }
 
-    /// Notes the end of a period. Answers up to where clients that keep up have everything by now:
-    /// the last event of some periods ago. Nothing while this life has not lasted as long.
+    /// Records the end of a period. Returns the position that clients that keep up have reached by
+    /// now, which is the last event of a few periods ago. Returns `None` while the incarnation is
+    /// younger than that.
     fn period(
         &mut self,
         incarnation: Incarnation,
@@ -114,7 +116,7 @@ impl Reporter {
                 incarnation,
                 ..Self::default()
             };
-            // Whatever the last event was, who resumes here may have missed it.
+            // A client that resumes here may have missed the last event, wherever it was.
             self.events.push_back(through);
         }
         let before = self.events.back().copied().unwrap_or_default();
@@ -132,16 +134,16 @@ impl Reporter {
 enum Mention {
     /// The socket is listed, with a cursor of its own.
     Exception,
-    /// The socket is not listed: like all others it has everything up to the report's position.
+    /// The socket is not listed, which means that it has every event up to the report's position.
     Included,
-    /// The report does not concern the socket: the log knows already what is known of it.
+    /// The report does not affect the socket, because the Raft log is already up to date on it.
     Absent,
 }
 
-/// How to mention a socket in a report on all up to `through`, which `moves` their cursors beyond
-/// the last report or does not.
+/// Decides how a report up to `through` mentions a socket. `moves` is whether `through` is past the
+/// previous report.
 fn mention(receipt: &Receipt, through: Position, moves: bool) -> Mention {
-    // Apply does not move a session that was attached later, unless it is listed.
+    // The state machine does not advance a session that was attached later, unless it is listed.
     let is_moved = moves && receipt.attached <= through;
     let has_all = receipt.arrived >= through;
     if is_moved && has_all {
@@ -155,7 +157,7 @@ fn mention(receipt: &Receipt, through: Position, moves: bool) -> Mention {
     }
 }
 
-/// The report, in as many operations as its list needs.
+/// Splits the report into as many operations as its exceptions need.
 fn operations(
     incarnation: Incarnation,
     through: Position,

@@ -1,6 +1,8 @@
-//! Closes the holes that a snapshot leaves: the state came from another node, the events that it
-//! still needs did not. They are fetched in the background, the newest first, for which resumes are
-//! most likely to ask; until then such a resume reads them from another node.
+//! Fetches the retained events that are missing from this node's log after a snapshot install.
+//!
+//! A snapshot contains the state but not the events that the state refers to. They are fetched in
+//! the background, newest first, because resumes are most likely to need those. Until then, a
+//! resume reads them from another node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,14 +13,14 @@ use roomcast_core::ids::GroupId;
 use roomcast_core::limits;
 use roomcast_raft::Consensus;
 
-/// How often it is looked whether a snapshot has come.
+/// How often to check whether a snapshot was installed.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Pause before the next look for what no other node had, or did not give.
+/// The pause before retrying entries that no other node provided.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// Runs until the node stops.
 pub(crate) async fn run(adapter: Arc<Adapter>) {
-    // Per group, the restore of the state after which nothing is lacking.
+    // For each group, the restore count at which its log was last complete.
     let mut filled = vec![0; adapter.groups().len()];
     loop {
         let mut pause = LOOK_EVERY;
@@ -29,14 +31,19 @@ pub(crate) async fn run(adapter: Arc<Adapter>) {
             }
             match fill(adapter.consensus(), group).await {
                 Ok(Some(0)) => *filled = restores,
-                // The log has not been told yet that it begins behind the snapshot.
+                // The log's first index has not been moved past the snapshot yet.
                 Ok(None) => {}
                 Ok(Some(holes)) => {
-                    tracing::info!(group = group.id, holes, "events that no other node gave");
+                    tracing::info!(
+                        group = group.id,
+                        holes,
+                        "backfill is incomplete: no other node provided some entries"
+                    );
                     pause = RETRY_AFTER;
                 }
                 Err(error) => {
-                    tracing::warn!(group = group.id, %error, "events could not be fetched");
+                    tracing::warn!(group = group.id, %error,
+                        "backfill failed: cannot fetch missing events");
                     pause = RETRY_AFTER;
                 }
             }
@@ -51,7 +58,7 @@ pub(crate) async fn run(adapter: Arc<Adapter>) {
     }
 }
 
-/// Fetches what a group lacks; how many entries remain. `None` when it is too early for it.
+/// Fetches a group's missing entries. Returns how many remain, or `None` if it is too early.
 async fn fill(consensus: &Consensus, group: &Group) -> std::io::Result<Option<usize>> {
     let view = group.view();
     let needed = tokio::task::spawn_blocking(move || view.needed_entries()).await;
@@ -71,7 +78,11 @@ async fn fill(consensus: &Consensus, group: &Group) -> std::io::Result<Option<us
     }
     if !lacking.is_empty() && holes == 0 {
         let entries = lacking.len();
-        tracing::info!(group = group.id, entries, "the history is complete again");
+        tracing::info!(
+            group = group.id,
+            entries,
+            "backfill finished: the history is complete again"
+        );
     }
     Ok(Some(holes))
 }

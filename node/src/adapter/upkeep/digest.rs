@@ -1,6 +1,7 @@
-//! Hashes of the groups' states: equal on all replicas at one entry. Each costs as much as a
-//! snapshot, so it is made only for whoever asks, away from the runtime's threads, one at a time on
-//! a node, and once for an entry.
+//! Computes hashes of the groups' states, which are equal on all replicas at the same index.
+//!
+//! A hash costs as much as a snapshot. It is therefore computed only on request, on a blocking
+//! thread, one at a time per node, and at most once per index.
 
 use std::sync::Arc;
 
@@ -18,11 +19,11 @@ pub struct Digest {
     pub hash: u128,
 }
 
-/// The last one of each group.
+/// The most recent digest of each group.
 #[derive(Debug)]
 pub(in crate::adapter) struct Digests {
     known: Arc<Vec<Mutex<Option<Digest>>>>,
-    /// Whoever has it makes one.
+    /// Held while a digest is being computed.
     turn: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -35,13 +36,13 @@ impl Digests {
         }
     }
 
-    /// The last one that was asked for.
+    /// The group's most recent digest.
     pub(in crate::adapter) fn last(&self, group: GroupId) -> Option<Digest> {
         *self.known.get(group as usize)?.lock()
     }
 
-    /// Of everything that is applied now, or of a little more: those who wait for a turn share what
-    /// was made meanwhile. `None` when the runtime ends.
+    /// A digest at the current applied index or slightly later. Callers that wait for the lock
+    /// share a digest that was computed meanwhile. Returns `None` if the runtime is shutting down.
     pub(in crate::adapter) async fn now(&self, group: &Arc<Group>) -> Option<Digest> {
         let wanted = group.view().position().index;
         let turn = Arc::clone(&self.turn).lock_owned().await;
@@ -57,7 +58,7 @@ impl Digests {
                 hash: view.hash(),
             };
             *known[id].lock() = Some(digest);
-            // Held to the end, though whoever asked may be gone.
+            // Hold the lock until the work is done, even if the caller has gone.
             drop(turn);
             digest
         });

@@ -1,6 +1,7 @@
-//! Sessions that have expired, on their way to this node's application: one node of the cluster is
-//! told of each, which the log has chosen. At most once: what a full queue or the end of the node
-//! loses is lost, and who must not miss one follows the lifecycle.
+//! Passes expired sessions to this node's application.
+//!
+//! The Raft log selects one node to handle each expiry. Delivery is at most once: a full queue or a
+//! shutdown loses it. An application that needs every expiry must follow the lifecycle records.
 
 use std::sync::{Arc, Weak};
 
@@ -11,7 +12,7 @@ use roomcast_base::metrics;
 use roomcast_core::limits;
 use roomcast_state::ExpiredSession;
 
-/// Where the fan-outs put expired sessions; never waits.
+/// The queue into which the fan-outs put expired sessions without blocking.
 #[derive(Debug, Clone)]
 pub(crate) struct Expiries(mpsc::Sender<ExpiredSession>);
 
@@ -21,7 +22,7 @@ impl Expiries {
         (Self(queue), expired)
     }
 
-    /// Drops it when too many wait.
+    /// Queues a session, or drops it if the queue is full.
     pub(crate) fn push(&self, session: ExpiredSession) {
         if self.0.try_send(session).is_err() {
             metrics::expiries_dropped().increment(1);
@@ -29,7 +30,7 @@ impl Expiries {
     }
 }
 
-/// Has the application handle them, some at a time, until the adapter is gone.
+/// Runs the application's expiry handler, with bounded concurrency, until the adapter is dropped.
 pub(crate) async fn run(adapter: Weak<Adapter>, mut expired: mpsc::Receiver<ExpiredSession>) {
     let running = Arc::new(Semaphore::new(limits::EXPIRIES_RUNNING_MAX));
     while let Some(session) = expired.recv().await {

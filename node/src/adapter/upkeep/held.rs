@@ -1,5 +1,7 @@
-//! Keeps the events of all groups in this node's log while somebody reads them there who takes
-//! longer than they may be kept: a backup. One at a time, so that it is bounded what they cost.
+//! Pins the events of all groups in this node's log while a backup reads them.
+//!
+//! A backup can take longer than the retention period. Only one pin exists at a time, which bounds
+//! the disk space that it costs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,13 +21,13 @@ use roomcast_state::GroupState;
 /// The pause before a barrier that failed is submitted again.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// What is held; shared with whoever removes files.
+/// The pinned states, shared with the task that reclaims log files.
 pub(in crate::adapter) type Held = Arc<Mutex<Option<Vec<GroupState>>>>;
 
-/// The states of all groups at one moment. What they need stays readable until this is dropped.
+/// The states of all groups at one moment. Their events stay readable until this is dropped.
 #[derive(Debug)]
 pub(crate) struct HeldEvents {
-    /// By group.
+    /// Indexed by group id.
     pub(crate) views: Vec<GroupState>,
     held: Held,
 }
@@ -37,17 +39,17 @@ impl Drop for HeldEvents {
 }
 
 impl Adapter {
-    /// Everything that was acknowledged before the call, and what it needs of the log.
+    /// Pins a state that includes everything acknowledged before the call, and its events.
     ///
     /// # Errors
-    /// Why not now, for people.
+    /// A human-readable reason why this is not possible now.
     pub(crate) async fn hold_events(&self) -> Result<HeldEvents, String> {
         self.catch_up().await?;
         let mut held = self.held.lock();
         if held.is_some() {
-            return Err("a backup of this node is under way".to_owned());
+            return Err("a backup of this node is already in progress".to_owned());
         }
-        // Under the lock: whoever removes files after this knows of them.
+        // Take the views under the lock, so that any later reclaim sees them.
         let views: Vec<GroupState> = self.groups().iter().map(|group| group.view()).collect();
         *held = Some(views.clone());
         Ok(HeldEvents {
@@ -70,8 +72,8 @@ impl Adapter {
     }
 }
 
-/// Sends an operation without an effect through the log, and waits until this node has applied it.
-/// A leader's word would not be enough: it may have been replaced without knowing it yet.
+/// Sends a no-op through the Raft log, and waits until this node has applied it. Querying the
+/// leader would not be enough, because it may have been replaced without knowing it yet.
 async fn pass_barrier(group: &Group) {
     loop {
         let (reply, outcome) = oneshot::channel();

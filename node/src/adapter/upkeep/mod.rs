@@ -1,7 +1,13 @@
-//! What a node does by itself: it says how far its clients have come, lets go of what nobody is
-//! owed, fetches the history that it lacks, hands expired sessions to its application, proposes its
-//! part of the settings, hashes its state for whoever compares nodes, and gives groups to other
-//! leaders.
+//! The background tasks of a node.
+//!
+//! - `acknowledge`: reports which events the clients have received.
+//! - `pinned`: pins events while a backup reads them.
+//! - `retention`: takes snapshots, purges the log and reclaims files.
+//! - `backfill`: fetches the events that are missing after a snapshot install.
+//! - `expiries`: passes expired sessions to the application.
+//! - `settings`: proposes and tracks cluster settings.
+//! - `digest`: hashes the state, to compare replicas.
+//! - `leaders`: balances group leadership.
 
 pub(super) mod acknowledge;
 pub(super) mod held;

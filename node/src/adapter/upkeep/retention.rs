@@ -1,6 +1,8 @@
-//! Keeps the log's files from growing: snapshots when enough was written, a purge pointer behind
-//! them, and files that go when nothing in them is needed, by Raft or as history. Groups take
-//! turns, so that disks are not hit at once.
+//! Bounds the size of the Raft log on disk.
+//!
+//! The task takes a snapshot after enough writes, advances the purge index, and reclaims files that
+//! neither Raft nor the event history needs. It handles one group at a time to spread the disk
+//! load.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -16,40 +18,40 @@ use roomcast_core::limits;
 use roomcast_raft::{Needs, Part, SnapshotError};
 use roomcast_state::GroupState;
 
-/// How often one group is looked at.
+/// The interval between two checks. Each check covers one group.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// The same on a low disk, where publishes wait for space to be freed.
+/// The interval while the disk is low and publishes wait for free space.
 const LOOK_EVERY_LOW: Duration = Duration::from_secs(1);
-/// A node that applies no more than [`REST_BYTES`] for so long is at rest: what its groups' logs
-/// hold for nodes that were away goes, as far as it is worth a snapshot for them.
+/// A node is idle if it applies at most [`REST_BYTES`] in this time. An idle node purges the
+/// entries that it kept for lagging nodes, if there are enough to justify a snapshot.
 const REST_AFTER: Duration = Duration::from_secs(60);
 const REST_BYTES: u64 = 1024 * 1024;
 
-/// What was done for one group.
+/// The last two snapshots of one group.
 #[derive(Debug, Default, Clone, Copy)]
 struct Kept {
-    /// The newest snapshot made here.
+    /// The newest snapshot taken on this node.
     snapshot: Mark,
-    /// The one before it: what came later stays in the log for nodes that were away.
+    /// The previous snapshot. Later entries stay in the log for lagging nodes.
     purge: Mark,
 }
 
-/// Where a snapshot was made.
+/// The point at which a snapshot was taken.
 #[derive(Debug, Default, Clone, Copy)]
 struct Mark {
-    /// Last entry in it.
+    /// The snapshot's last entry.
     index: u64,
-    /// Bytes that the node had applied by then, of all groups: they share the log's files, and an
-    /// entry of a quiet one holds all that was written around it.
+    /// The bytes that the node had applied by then, over all groups. Groups share log files, so one
+    /// entry of a quiet group keeps everything around it on disk.
     bytes: u64,
 }
 
-/// What the node has applied.
+/// Tracks how much the node applies, to detect that it is idle.
 #[derive(Debug)]
 struct Pace {
-    /// Bytes, of all groups.
+    /// The applied bytes of all groups.
     bytes: u64,
-    /// They were as many as this when it last wrote more than little, then.
+    /// The value of `bytes` and the time when the node was last busy.
     busy: (u64, Instant),
 }
 
@@ -78,7 +80,7 @@ impl Pace {
     }
 }
 
-/// Runs until the node stops; `every_entries` is how many entries make a snapshot due.
+/// Runs until the node stops. A snapshot is due after `every_entries` entries.
 pub(crate) async fn run(adapter: Arc<Adapter>, every_entries: u64) {
     let mut every = tokio::time::interval(LOOK_EVERY);
     let mut kept = vec![Kept::default(); adapter.groups().len()];
@@ -99,8 +101,8 @@ pub(crate) async fn run(adapter: Arc<Adapter>, every_entries: u64) {
 async fn look(adapter: &Adapter, group: &Group, kept: &mut Kept, pace: &Pace, every_entries: u64) {
     let consensus = adapter.consensus();
     let status = consensus.status(group.id);
-    // What a disk that is nearly full can give back it gives back, though a node that was away may
-    // then need a snapshot: else a small disk would stay full of what only Raft may still want.
+    // On a nearly full disk, free as much as possible, even if a lagging node then needs a
+    // snapshot. Otherwise a small disk would stay full of entries that only Raft might need.
     let low = !consensus.has_space();
     let every_bytes = match low {
         true => limits::SNAPSHOT_LOW_SPACE_BYTES,
@@ -108,7 +110,7 @@ async fn look(adapter: &Adapter, group: &Group, kept: &mut Kept, pace: &Pace, ev
     };
     let rests = pace.is_at_rest(Instant::now())
         && pace.bytes - kept.purge.bytes >= u64::from(limits::LOG_SEGMENT_BYTES);
-    // After a restart it is not known how much of the log the snapshot on disk covers.
+    // After a restart, it is unknown how much of the log the snapshot on disk covers.
     let due = rests
         || (low && kept.snapshot.index == 0)
         || pace.bytes - kept.snapshot.bytes >= every_bytes
@@ -122,12 +124,12 @@ async fn look(adapter: &Adapter, group: &Group, kept: &mut Kept, pace: &Pace, ev
                     purge: kept.snapshot,
                 };
             }
-            // It is said where it was tried.
+            // The snapshot code has already logged this.
             Err(SnapshotError::NoRoom) => {}
             Err(error) => tracing::warn!(group = group.id, %error, "snapshot failed"),
         }
     }
-    // Raft's pointer only: what a replay may still need stays readable.
+    // This moves only Raft's purge index. Events that a replay may need stay readable.
     let purge = if low { kept.snapshot } else { kept.purge };
     if purge.index > status.first
         && let Err(error) = consensus.purge(group.id, purge.index).await
@@ -136,7 +138,7 @@ async fn look(adapter: &Adapter, group: &Group, kept: &mut Kept, pace: &Pace, ev
     }
 }
 
-/// The last entry of a new snapshot, or of the newest one when nothing was applied since.
+/// Takes a snapshot, unless nothing was applied since the newest one. Returns its last index.
 async fn snapshot(
     adapter: &Adapter,
     group: &Group,
@@ -151,17 +153,18 @@ async fn snapshot(
     Ok(index)
 }
 
-/// Bytes applied after which snapshots are due: where little is retained, little beyond it is kept.
+/// The applied bytes after which a snapshot is due. It scales with the size of the retained events,
+/// so that the log stays small if little is retained.
 fn every_bytes(groups: &[Arc<Group>]) -> u64 {
     let retained = groups.iter().map(|group| group.view().counts().event_bytes);
     let most = limits::SNAPSHOT_EVERY_BYTES * groups.len() as u64;
     (retained.sum::<u64>() / 2).clamp(limits::SNAPSHOT_EVERY_BYTES_MIN, most)
 }
 
-/// What is needed as history, as of now. What came after a view was taken is not judged by it.
+/// The entries that the event history needs. Entries newer than a view are always needed.
 struct Needed {
     now: Vec<GroupState>,
-    /// States of earlier whose events somebody still reads; none, or of all groups.
+    /// The states that a backup has pinned: either none, or one per group.
     held: Vec<GroupState>,
 }
 
@@ -207,7 +210,7 @@ impl Needs for Needed {
 async fn reclaim(adapter: &Adapter) {
     let now = adapter.groups().iter().map(|group| group.view());
     let now = now.collect();
-    // Looked at last: what is held from here on needs no more of the log than `now` does.
+    // Read the pins last. A pin taken after this needs no more of the log than `now` does.
     let held = adapter.held.lock().clone().unwrap_or_default();
     let needed = Needed { now, held };
     let consensus = adapter.consensus();
@@ -216,7 +219,7 @@ async fn reclaim(adapter: &Adapter) {
             roomcast_base::metrics::log_reclaimed_bytes().increment(reclaimed.bytes);
             roomcast_base::metrics::log_copied_bytes().increment(reclaimed.copied);
         }
-        Err(error) => tracing::warn!(%error, "space could not be reclaimed"),
+        Err(error) => tracing::warn!(%error, "cannot reclaim disk space from the Raft log"),
     }
 }
 
@@ -250,7 +253,7 @@ mod tests {
         assert!(!look(22 * REST_BYTES, 145), "it writes again");
     }
 
-    /// A group with one event; then it keeps none.
+    /// A group with one event, and the same group after it retains none.
     fn before_and_after() -> (GroupState, GroupState) {
         let mut state = GroupState::new();
         let mut apply = |index, body| {

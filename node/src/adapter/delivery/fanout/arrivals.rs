@@ -1,4 +1,4 @@
-//! How a socket begins on this node: its connect or resume has its place in the log.
+//! Attaches a socket to this node when its connect or resume is applied.
 
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -34,7 +34,8 @@ impl<S: Sockets> Fanout<S> {
                 let id = attach.id.expect("a connect carries its socket's id");
                 let identity = self.identity(&attach, owner, id, 1);
                 let socket = LocalSocket::live(identity, attach.session.clone(), position);
-                // Clients that do not resume come back as new ones.
+                // A client that does not resume reconnects as a new socket, and may still send old
+                // acks.
                 if self.owes_answers() {
                     socket.skip_ack_ids(position);
                 }
@@ -71,8 +72,8 @@ impl<S: Sockets> Fanout<S> {
         }
     }
 
-    /// CONNECT is the first frame of a socket, unless its client had it at another node; replay and
-    /// live events follow it.
+    /// Adds the socket to the index and starts delivery. CONNECT is the first frame, unless another
+    /// node already sent it. Replayed and live events follow.
     fn begin(
         &mut self,
         attach: Attach,

@@ -1,4 +1,4 @@
-//! How a socket ends on this node because the log says so.
+//! Removes a socket from this node when an applied entry ends it or moves it elsewhere.
 
 use super::{Fanout, Sockets};
 use roomcast_core::ids::SocketId;
@@ -6,7 +6,7 @@ use roomcast_engine::CloseReason;
 use roomcast_state::Effect;
 
 impl<S: Sockets> Fanout<S> {
-    /// What becomes of a socket that leaves, if this node has it.
+    /// Handles an effect that removes a socket, if this node has that socket.
     pub(super) fn depart(&mut self, effect: Effect) {
         match effect {
             Effect::Fenced {
@@ -49,7 +49,7 @@ impl<S: Sockets> Fanout<S> {
                     roomcast_base::metrics::subscribers_ended(limit.word()).increment(1);
                 }
                 if self.has(socket, owner) {
-                    // It has not kept up with what it is owed, and is owed nothing more.
+                    // A limit ends a subscriber that fell too far behind.
                     self.end(socket, limit.map(|_| CloseReason::SlowConsumer));
                 }
             }
@@ -57,8 +57,8 @@ impl<S: Sockets> Fanout<S> {
         }
     }
 
-    /// A session has no transport any more, or is at its end; with a reason its client does not
-    /// know yet.
+    /// Stops a socket whose session is disconnected or has ended. With a `reason`, also closes the
+    /// transport, because the client does not know yet.
     fn end(&mut self, id: SocketId, reason: Option<CloseReason>) {
         let Some(socket) = self.remove(id) else {
             return;

@@ -1,4 +1,4 @@
-//! How long events take from being applied here to being in all outboxes, for metric and traces.
+//! Measures the time from applying an entry until its events are in all outboxes.
 
 use std::time::Instant;
 
@@ -7,12 +7,12 @@ use roomcast_proto::offset::Offset;
 use roomcast_base::traces;
 use roomcast_state::Event;
 
-/// See the module's text.
+/// Records the fan-out latency in a histogram and in traces.
 pub(crate) struct Pace {
     taken: metrics::Histogram,
-    /// When the present entry was applied.
+    /// When the current entry was applied.
     applied: Instant,
-    /// Whether it has events.
+    /// Whether the current entry has events.
     has_events: bool,
 }
 
@@ -25,13 +25,13 @@ impl Pace {
         }
     }
 
-    /// The next entry begins.
+    /// Starts timing the next entry.
     pub(super) fn entry(&mut self, applied: Instant) {
         self.applied = applied;
         self.has_events = false;
     }
 
-    /// An event of it went to so many sockets.
+    /// Records that an event of the current entry was delivered to `sockets` sockets.
     pub(super) fn delivered(&mut self, offset: Offset, event: &Event, sockets: u64) {
         self.has_events = true;
         if let Some(trace) = traces::of_event(offset) {
@@ -40,7 +40,7 @@ impl Pace {
         }
     }
 
-    /// The entry is through.
+    /// Finishes timing the current entry.
     pub(super) fn end(&self) {
         if self.has_events {
             self.taken.record(self.applied.elapsed());

@@ -1,4 +1,4 @@
-//! Effects in, frames out: a fan-out without consensus.
+//! Tests the fan-out without consensus, from effects to frames.
 
 mod asked;
 mod costs;
@@ -313,8 +313,8 @@ fn our_detachment_fails_what_is_in_flight_and_closes_every_socket() {
 #[test]
 fn no_socket_of_an_older_life_outlives_its_detachment() {
     let mut fanout = fanout();
-    // The lease was lost, its sockets were closed, and then the log brought one more of that life,
-    // before the proposer began the next.
+    // The lease was lost and the sockets were closed. Then the log attached another socket of that
+    // incarnation, before the proposer began the next one.
     fanout.ask(Ask::CloseSockets);
     let (session, socket) = attached(&mut fanout, 1);
     fanout.pending.begin(THEIRS);

@@ -1,4 +1,4 @@
-//! Events out of entries, whole and trimmed for an archive: the same.
+//! Tests that whole entries and entries trimmed for an archive yield the same events.
 
 mod costs;
 
@@ -8,7 +8,7 @@ use roomcast_proto::kept::trim;
 use super::*;
 use roomcast_state::{COMMAND_VERSION, GroupState, Payload};
 
-/// What a frame has beside its payload.
+/// The overhead of a frame in addition to its payload.
 const FRAME_BYTES: usize = 32;
 
 /// A group with a producer, and its log.
@@ -59,7 +59,7 @@ impl Group {
         self.entry(Body::Batch(batch.encode_to_vec().into()));
     }
 
-    /// What an archive holds of an entry, and about how many bytes the state takes that for.
+    /// The trimmed form of an entry, and the state's estimate of its size.
     fn archived(&self, index: u64) -> (Bytes, u64) {
         let payloads = self.state.payloads(index..=index);
         let numbers: Vec<u32> = payloads.iter().map(|payload| payload.position.op).collect();
@@ -78,7 +78,7 @@ fn publish(namespace: &str, bytes: usize) -> Publish {
     }
 }
 
-/// The events at these positions, written out.
+/// The events at these positions, as text.
 fn events(entry: &Bytes, positions: &[Position]) -> Vec<Option<String>> {
     let mut decoded = decode(entry).unwrap();
     let event = |position: &Position| Some(format!("{:?}", decoded.event(*position)?));
@@ -101,7 +101,7 @@ fn an_archive_of_a_mixed_batch_has_what_is_wanted_exactly() {
         }));
     }
     let whole_bytes: usize = group.entries.values().map(Bytes::len).sum();
-    // The limits of `/chat` alone take its events.
+    // Only the limits of `/chat` remove its events.
     let all = group.state.payloads(0..=100);
     let settings = roomcast_proto::command::Settings {
         retention_bytes: 40_000,
@@ -134,7 +134,7 @@ fn an_archive_of_a_mixed_batch_has_what_is_wanted_exactly() {
     assert!(archived_bytes > 60 * 100);
 }
 
-/// Else archives that hold nothing but what is wanted would be written again and again.
+/// Otherwise an archive that holds only needed events would be rewritten repeatedly.
 #[test]
 fn what_is_wanted_is_not_taken_for_less_than_half_of_its_archive() {
     let names = ["/", "/a", &format!("/{}", "n".repeat(200))];
@@ -149,7 +149,7 @@ fn what_is_wanted_is_not_taken_for_less_than_half_of_its_archive() {
             let publish = |number: usize| Publish {
                 rooms: (0..rooms).map(|room| format!("{room}")).collect(),
                 except: (0..rooms / 2).map(|room| format!("e{room}")).collect(),
-                // A place for each attachment is in the text.
+                // The text has a placeholder for each attachment.
                 event: vec![b'x'; bytes + 28 * attachments].into(),
                 attachments: vec![Bytes::new(); attachments],
                 key: Some(format!("{}{number}", "k".repeat(200))),
@@ -163,7 +163,7 @@ fn what_is_wanted_is_not_taken_for_less_than_half_of_its_archive() {
                 2 * (estimate + FRAME_BYTES) >= archived.len() + FRAME_BYTES,
                 "{estimate} for {context}"
             );
-            // Nor for much more, or too little is seen that could go.
+            // The estimate must not be much higher either, or reclaimable space is overlooked.
             let more = count * (16 + 32 * (rooms / 2));
             assert!(
                 estimate <= archived.len() + more,

@@ -1,6 +1,7 @@
-//! Answers to events of a socket's client: where they stand in its stream, and the operations that
-//! they wait for. None of it is in the log, so it is held in memory while the outbox is full; at
-//! the bound the transport is closed.
+//! Orders the acknowledgements that the server sends to a socket's client.
+//!
+//! Acknowledgements are not in the Raft log, so they are buffered in memory while the outbox is
+//! full. If the buffer overflows, the transport is closed.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,29 +12,29 @@ use super::quota::Quota;
 use roomcast_core::ids::Position;
 use roomcast_engine::{CloseReason, Frames, PushError};
 
-/// Operations that handlers have issued for a socket, and the answers that wait for them: an answer
-/// leaves after the operations that were issued before it.
+/// Tracks the operations that handlers have issued for a socket. An acknowledgement is sent only
+/// after the operations that were issued before it have completed.
 #[derive(Debug, Default)]
 pub(super) struct Operations {
     issued: u64,
-    /// How many of them have their outcome. Invariant: `completed <= issued`.
+    /// How many operations have an outcome. Invariant: `completed <= issued`.
     completed: u64,
-    /// Answers, each with how many operations must be completed before it leaves; in their order.
+    /// Waiting acknowledgements in order, each with the value that `completed` must reach first.
     answers: VecDeque<(u64, Arc<Frames>)>,
 }
 
 impl Operations {
-    /// Whether every operation has its outcome.
+    /// Whether every operation has an outcome.
     pub(super) fn are_completed(&self) -> bool {
         self.completed >= self.issued
     }
 
-    /// Drops the answers that wait.
+    /// Drops the waiting acknowledgements.
     pub(super) fn drop_answers(&mut self) {
         self.answers = VecDeque::new();
     }
 
-    /// Takes the next answer that has nothing more to wait for.
+    /// Takes the next acknowledgement whose operations have completed.
     fn pop_answer(&mut self) -> Option<Arc<Frames>> {
         let (issued, _) = self.answers.front()?;
         if *issued > self.completed {
@@ -44,8 +45,8 @@ impl Operations {
 }
 
 impl LocalSocket {
-    /// Puts an answer into the stream at its position: after the events before it, before those
-    /// after.
+    /// Sends an acknowledgement in log order: after the events before `position`, and before later
+    /// events.
     pub(crate) fn answer_at(self: &Arc<Self>, position: Position, frames: Arc<Frames>) {
         let delivery = &mut *self.delivery.lock();
         if delivery.is_live() {
@@ -57,7 +58,7 @@ impl LocalSocket {
         self.hold_at(delivery, position, frames);
     }
 
-    /// Sends an answer as soon as the operations issued so far are completed.
+    /// Sends an acknowledgement as soon as the operations issued so far have completed.
     pub(crate) fn answer_after_issued(self: &Arc<Self>, frames: Arc<Frames>) {
         let delivery = &mut *self.delivery.lock();
         if delivery.is_closed() {
@@ -71,7 +72,7 @@ impl LocalSocket {
         }
     }
 
-    /// Sends a frame now, whatever the mode: for answers that have no place in the log.
+    /// Sends frames that have no log position, without waiting for a catch-up to finish.
     pub(crate) fn answer_now(self: &Arc<Self>, frames: &Arc<Frames>) {
         let delivery = &mut *self.delivery.lock();
         if !delivery.is_closed() {
@@ -79,12 +80,12 @@ impl LocalSocket {
         }
     }
 
-    /// An operation was issued for this socket.
+    /// Records that an operation was issued for this socket.
     pub(crate) fn operation_issued(&self) {
         self.delivery.lock().operations.issued += 1;
     }
 
-    /// An operation of this socket has its outcome; answers that waited for it leave.
+    /// Records that an operation has completed, and sends the acknowledgements that waited for it.
     pub(crate) fn operation_completed(self: &Arc<Self>) {
         let delivery = &mut *self.delivery.lock();
         delivery.operations.completed += 1;
@@ -94,23 +95,23 @@ impl LocalSocket {
         }
     }
 
-    /// Whether every operation that was issued for this socket has its outcome.
+    /// Whether every operation issued for this socket has an outcome.
     pub(crate) fn has_completed_operations(&self) -> bool {
         self.delivery.lock().operations.are_completed()
     }
 
-    /// A handler has an event of this socket to answer.
+    /// Records that a handler has yet to acknowledge an event from this socket.
     pub(crate) fn answer_opened(&self) {
         self.delivery.lock().answers_due += 1;
     }
 
-    /// The event was answered, or will not be.
+    /// Records that the event was acknowledged, or never will be.
     pub(crate) fn answer_closed(&self) {
         self.delivery.lock().answers_due -= 1;
     }
 
-    /// Pushes an answer without a place in the log, or holds it until the catch-up finds space:
-    /// none overtakes another.
+    /// Pushes an acknowledgement that has no log position, or buffers it until the catch-up finds
+    /// space. These acknowledgements keep their order.
     fn send(self: &Arc<Self>, delivery: &mut Delivery, frames: Arc<Frames>) {
         let is_next = match &delivery.mode {
             Mode::CatchingUp(backlog) => backlog.answers.is_empty(),
@@ -129,8 +130,7 @@ impl LocalSocket {
         }
     }
 
-    /// Holds a question or an answer of a socket that catches up until the replay has reached its
-    /// place.
+    /// Buffers an ack request or acknowledgement until the socket's replay reaches `position`.
     pub(super) fn hold_at(&self, delivery: &mut Delivery, position: Position, frames: Arc<Frames>) {
         if let Mode::CatchingUp(backlog) = &mut delivery.mode
             && self.reserve(&mut delivery.quota, &frames)
@@ -139,8 +139,8 @@ impl LocalSocket {
         }
     }
 
-    /// Takes room for frames that no replay brings. Without room the transport is closed: they
-    /// cannot be dropped.
+    /// Reserves quota for frames that cannot be replayed. They must not be dropped, so the
+    /// transport is closed if the quota is exhausted.
     fn reserve(&self, quota: &mut Quota, frames: &Frames) -> bool {
         let has_room = quota.try_acquire(frames);
         if !has_room {

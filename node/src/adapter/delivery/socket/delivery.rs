@@ -1,4 +1,4 @@
-//! Where a socket's deliveries stand: everything behind its one lock.
+//! The mutable delivery state of a socket, which one lock protects.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,75 +13,75 @@ use roomcast_core::ids::Position;
 use roomcast_core::limits;
 use roomcast_engine::Frames;
 
-/// Room for what no replay brings.
+/// The quota for frames that cannot be replayed.
 const HELD: Quota = Quota::new(
     limits::SOCKET_ANSWERS_HELD_MAX,
     limits::SOCKET_ANSWERS_HELD_BYTES_MAX,
 );
 
-/// Where a socket's deliveries stand. (docs/design.md, "Live and catching up".)
+/// The delivery state of a socket. (docs/design.md, "Live and catching up".)
 ///
-/// In its group's log, near the end of a replay:
+/// Its positions in the group's log, near the end of a replay:
 ///
 /// ```text
-///        at the client        in the outbox      to be replayed      held in memory
+///        at the client        in the outbox      to be replayed    buffered in memory
 /// log ─────────────────────┬─────────────────┬──────────────────┬──────────────────┬──▶
 ///                   receipt.arrived      delivered         replay_until     the fan-out
 /// ```
 ///
-/// Before that no events are held, and `replay_until` is the last one that the fan-out saw for the
-/// socket. Questions and answers later than `delivered` are held all the time. A live socket is
-/// owed nothing after `delivered`: it has got all that the fan-out has seen for it.
+/// Earlier in a replay, no events are buffered, and `replay_until` is the last event that the
+/// fan-out saw for the socket. Ack requests and acknowledgements after `delivered` are always
+/// buffered. A live socket has no pending events: it has every event that the fan-out saw for it.
 #[derive(Debug)]
 pub(super) struct Delivery {
-    /// Who puts events into the outbox.
+    /// Which task puts events into the outbox.
     pub(super) mode: Mode,
-    /// Everything owed up to here was put into the outbox. Never moves back.
+    /// The socket's events up to here were put into the outbox. Never decreases.
     pub(super) delivered: Position,
-    /// What of that has arrived at the client.
+    /// How much of that has reached the client.
     pub(super) receipt: Receipt,
-    /// What the client was asked and has not answered.
+    /// The ack requests that the client has not acknowledged.
     pub(super) questions: OpenQuestions,
-    /// Events of the client that its handlers have not answered.
+    /// The number of client events that handlers have not acknowledged.
     pub(super) answers_due: usize,
-    /// What handlers want of the log for this socket, and the answers that wait for it.
+    /// The operations issued for this socket, and the acknowledgements that wait for them.
     pub(super) operations: Operations,
-    /// Room for the questions and answers that wait in `operations` and in the [`Backlog`].
+    /// Limits the ack requests and acknowledgements in `operations` and in the [`Backlog`].
     pub(super) quota: Quota,
 }
 
-/// Who puts events into a socket's outbox.
+/// Which task puts events into a socket's outbox.
 #[derive(Debug)]
 pub(super) enum Mode {
-    /// The fan-out does.
+    /// The fan-out.
     Live,
-    /// The socket's catch-up task does.
+    /// The socket's catch-up task.
     CatchingUp(Box<Backlog>),
-    /// Nobody does: the socket was stopped.
+    /// None, because the socket was stopped.
     Closed,
 }
 
-/// What a socket that catches up must get before it is live.
+/// What a socket must receive before it becomes live.
 #[derive(Debug)]
 pub(super) struct Backlog {
-    /// How far the replay has to come at least: the position of the resume, then of the last event
-    /// that the fan-out saw for this socket and that is not held. Never moves back.
+    /// The position that the replay must reach. It starts at the resume, and then follows the last
+    /// unbuffered event that the fan-out saw for this socket. Never decreases.
     pub(super) replay_until: Position,
-    /// Answers without a place in the log. They leave first, as soon as there is space.
+    /// Acknowledgements without a log position. They are sent first, as soon as there is space.
     pub(super) answers: VecDeque<Arc<Frames>>,
-    /// What leaves when the replay has reached its place.
+    /// Frames that are sent when the replay reaches their position.
     pub(super) early: ReorderBuffer,
-    /// What leaves when the socket turns live.
+    /// Events that are sent when the socket becomes live.
     pub(super) transients: HeldTransients,
 }
 
 impl Delivery {
-    /// Of a socket that is live from `position` on.
+    /// The state of a socket that is live from `position` on.
     pub(super) fn live(position: Position) -> Self {
         Self::new(Mode::Live, position, position)
     }
 
-    /// Of a socket that was resumed at `resumed` and has everything up to `start`.
+    /// The state of a socket that resumed at `resumed` and has every event up to `start`.
     pub(super) fn catching_up(start: Position, resumed: Position) -> Self {
         Self::new(Mode::catching_up(resumed), start, resumed)
     }
@@ -106,10 +106,10 @@ impl Delivery {
         matches!(self.mode, Mode::Closed)
     }
 
-    /// Whether nothing is under way that only this node can finish.
+    /// Whether there is no work in progress that only this node can finish.
     pub(super) fn is_quiet(&self) -> bool {
-        // A question leaves before the replay has passed its place. Until then another node would
-        // ask it again.
+        // An ack request is sent before the replay has passed its position. Until the replay has,
+        // another node would send the request again.
         let is_passed = match self.mode {
             Mode::CatchingUp(_) => self.questions.last <= self.delivered,
             Mode::Live | Mode::Closed => true,
@@ -120,7 +120,7 @@ impl Delivery {
             && is_passed
     }
 
-    /// Nothing is delivered from here on, and nothing waits any more.
+    /// Stops delivery and drops all buffered frames.
     pub(super) fn close(&mut self) {
         self.mode = Mode::Closed;
         self.operations.drop_answers();
@@ -129,7 +129,7 @@ impl Delivery {
 }
 
 impl Mode {
-    /// Everything up to `replay_until` is to be read from the log.
+    /// The mode of a socket that must replay the log up to `replay_until`.
     pub(super) fn catching_up(replay_until: Position) -> Self {
         Self::CatchingUp(Box::new(Backlog {
             replay_until,
@@ -140,11 +140,11 @@ impl Mode {
     }
 }
 
-/// A socket that was stopped to go on at another node.
+/// The state of a socket that was stopped in order to move to another node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Frozen {
-    /// Everything owed up to here was delivered.
+    /// The socket's events up to here were delivered.
     pub(crate) delivered: Position,
-    /// What the client has not answered, oldest first.
+    /// The ack requests that the client has not acknowledged, oldest first.
     pub(crate) asked: Vec<Asked>,
 }

@@ -1,5 +1,6 @@
-//! A socket that the server disconnects by an entry of the log: its client is told at once, and the
-//! socket's holder as soon as there is one.
+//! Disconnects a socket on the server's behalf, when a Raft log entry says so.
+//!
+//! The client is notified immediately, and the socket's listener as soon as one is registered.
 
 use std::fmt;
 use std::sync::{Arc, Weak};
@@ -7,27 +8,27 @@ use std::sync::{Arc, Weak};
 use super::local::LocalSocket;
 use roomcast_engine::Frames;
 
-/// What has a socket on the floor above.
+/// Receives a socket's server-side disconnect. Implemented by the Socket.IO layer.
 pub(crate) trait Holder: fmt::Debug + Send + Sync + 'static {
-    /// The server disconnected the socket; with `close`, the connection that carries it as well.
-    /// Called by the fan-out, which never waits.
+    /// Called when the server has disconnected the socket. With `close`, the connection must be
+    /// closed too. The fan-out calls this, so it must not block.
     fn kicked(self: Arc<Self>, close: bool);
 }
 
-/// Whether the server has disconnected a socket, and who is told.
+/// Whether the server has disconnected a socket, and which listener to notify.
 #[derive(Debug, Default)]
 pub(super) enum Ending {
-    /// The socket is open and nobody listens for its end.
+    /// The socket is open and has no listener.
     #[default]
     Unwatched,
-    /// The socket is open, and this holder is told when it ends.
+    /// The socket is open, and this listener is notified of a disconnect.
     Watched(Weak<dyn Holder>),
-    /// The socket has ended. A holder that comes after that is told at once.
+    /// The socket was disconnected. A listener that registers now is notified immediately.
     Kicked { close: bool },
 }
 
 impl LocalSocket {
-    /// From now on `holder` is told when the socket ends; at once, if it has.
+    /// Registers the listener, and notifies it immediately if the socket is already disconnected.
     pub(crate) fn set_holder(&self, holder: Weak<dyn Holder>) {
         let before = {
             let mut ending = self.ending.lock();
@@ -38,7 +39,7 @@ impl LocalSocket {
         }
     }
 
-    /// The server disconnects the socket: its client gets DISCONNECT, and nothing after it.
+    /// Disconnects the socket. DISCONNECT is the last packet that its client receives.
     pub(crate) fn kick(self: &Arc<Self>, close: bool) {
         self.answer_now(&Frames::of(self.parser.disconnect(&self.namespace)));
         self.stop();

@@ -1,4 +1,4 @@
-//! A socket as the node that owns it sees it: who it is, and what the fan-out gives it.
+//! A socket that this node owns, and the methods through which the fan-out delivers to it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,50 +14,50 @@ use roomcast_base::metrics;
 use roomcast_core::ids::{Incarnation, Pid, Position, SocketId};
 use roomcast_engine::{Frames, PushError, SessionHandle};
 
-/// One socket of this node. The fan-out pushes into it while it is live; its catch-up task while
-/// not.
+/// A socket on this node. The fan-out delivers to it while it is live; otherwise its catch-up task
+/// does.
 #[derive(Debug)]
 pub struct LocalSocket {
-    /// Its id.
+    /// The socket id.
     pub id: SocketId,
-    /// Its id's text, which is also the name of its own room.
+    /// The id as text, which is also the name of the socket's own room.
     pub id_text: Arc<str>,
-    /// The bearer secret of its session; never in lists or logs.
+    /// The session's bearer secret. It must never appear in listings or logs.
     pub(crate) pid: Pid,
-    /// Namespace, with its leading slash.
+    /// The namespace, with its leading slash.
     pub namespace: Arc<str>,
-    /// Who it is, when authentication said so.
+    /// The authenticated identity, if any.
     pub identity: Option<Arc<str>>,
     /// Whether its events carry offsets and its session outlives its transport.
     pub recoverable: bool,
-    /// How its client speaks.
+    /// The packet encoding that the client uses.
     pub(crate) parser: Parser,
     /// The generation under which this node owns the session.
     pub generation: u64,
-    /// The life of this node as a producer in which it does.
+    /// The incarnation of this node's producer that owns the session.
     pub(crate) owner: Incarnation,
     /// The Engine.IO session that carries it.
     pub(crate) session: SessionHandle,
-    /// Asked when it falls behind.
+    /// Starts a catch-up when the socket falls behind.
     pub(super) catch_ups: Arc<dyn CatchUps>,
-    /// Tells its catch-up that it was stopped.
+    /// Notifies the catch-up task that the socket was stopped.
     pub(super) stopped: Notify,
-    /// Where its deliveries stand.
+    /// The delivery state.
     pub(super) delivery: Mutex<Delivery>,
     /// Whether the server has disconnected it.
     pub(super) ending: Mutex<Ending>,
 }
 
-/// Who brings sockets what they missed. Asked under a socket's lock: never waits, and does not
-/// touch the socket.
+/// Starts catch-up tasks. It is called under a socket's lock, so it must not block or access the
+/// socket.
 pub(crate) trait CatchUps: fmt::Debug + Send + Sync + 'static {
     /// Everything up to here has been fanned out.
     fn fanned_out(&self) -> Position;
-    /// A socket has to catch up from `start`.
+    /// Starts a catch-up of `socket` from `start`.
     fn catch_up(&self, socket: Arc<LocalSocket>, start: Position);
 }
 
-/// Everything about a new local socket that does not change.
+/// The immutable attributes of a new socket.
 pub(crate) struct Identity {
     pub(crate) id: SocketId,
     pub(crate) pid: Pid,
@@ -76,9 +76,8 @@ impl LocalSocket {
         Self::new(identity, session, Delivery::live(position))
     }
 
-    /// A socket resumed at `resumed` that has everything up to `start`. It stays in catch-up at
-    /// least until it has what it is owed up to `resumed`: the fan-out delivers only what comes
-    /// later.
+    /// A socket that resumed at `resumed` and has every event up to `start`. It catches up at least
+    /// to `resumed`, because the fan-out delivers only later events.
     pub(crate) fn catching_up(
         identity: Identity,
         session: SessionHandle,
@@ -107,9 +106,11 @@ impl LocalSocket {
         }
     }
 
-    /// Delivers an event of the log, from the fan-out. While the socket catches up, it is held or
-    /// left to the replay; one with a `request` for an answer is always held, for no replay brings
-    /// it. `frames` takes the ack id of such a one. False if the socket does not get it from here.
+    /// Delivers a logged event from the fan-out. Returns false if this call neither sent nor
+    /// buffered it.
+    ///
+    /// During a catch-up, the event is buffered or left to the replay. An ack request (`request` is
+    /// set) is always buffered, because replays omit it. `frames` receives the request's ack id.
     pub(crate) fn deliver(
         self: &Arc<Self>,
         position: Position,
@@ -139,7 +140,7 @@ impl LocalSocket {
         pushed.is_ok()
     }
 
-    /// An event of the log that this node does not have, from the fan-out: a replay brings it.
+    /// Leaves an event to the replay, because this node did not receive its payload.
     pub(crate) fn miss(self: &Arc<Self>, position: Position) {
         let delivery = &mut *self.delivery.lock();
         if delivery.is_live() && position > delivery.delivered {
@@ -151,7 +152,8 @@ impl LocalSocket {
         }
     }
 
-    /// Holds an event for a socket that catches up; false if the replay has to bring it.
+    /// Buffers an event for a socket that is catching up. Returns false if it is left to the
+    /// replay.
     fn hold_or_replay(
         &self,
         delivery: &mut Delivery,
@@ -173,22 +175,23 @@ impl LocalSocket {
         is_held
     }
 
-    /// The outbox of a live socket is full: from here on its events come from the log. What is in
-    /// the outbox stays and is written in order. It is bounded, and its bytes are shared with the
-    /// other sockets; to drop it one would have to tell, frame by frame, what the log can bring
-    /// back from what it cannot: answers, questions, frames of the connection's other sockets.
+    /// Switches a live socket to catch-up, because its outbox is full.
+    ///
+    /// The frames in the outbox stay and are written in order. The outbox is bounded and shares its
+    /// bytes with other sockets. Dropping it would require sorting replayable frames from the rest:
+    /// acknowledgements, ack requests, and frames of the connection's other sockets.
     pub(super) fn fall_behind(self: &Arc<Self>, delivery: &mut Delivery) {
         metrics::fell_behind().increment(1);
-        // Of what was fanned out it has got all that it is owed.
+        // A live socket has every event that was fanned out and addressed to it.
         let start = delivery.delivered.max(self.catch_ups.fanned_out());
         delivery.delivered = start;
         delivery.mode = Mode::catching_up(start);
         self.catch_ups.catch_up(Arc::clone(self), start);
     }
 
-    /// Delivers a volatile event, stamped with what this socket surely has, or drops it: the
-    /// transport is not writable now, or the socket is catching up. (docs/design.md, "Offsets on
-    /// every event".)
+    /// Delivers a volatile event, stamped with the socket's delivered position. Drops it if the
+    /// transport is not writable or the socket is catching up. (docs/design.md, "Offsets on every
+    /// event".)
     pub(crate) fn deliver_volatile(&self, event: &mut Stamped) -> bool {
         let delivery = self.delivery.lock();
         if !delivery.is_live() || !self.session.is_writable() {
@@ -198,8 +201,8 @@ impl LocalSocket {
         self.session.try_push(&frames).is_ok()
     }
 
-    /// Delivers a transient event: queued like any frame. While the socket is catching up it is
-    /// held, for it is stamped with what the socket has when it leaves.
+    /// Queues a transient event like any other frame. During a catch-up the event is buffered,
+    /// because it is stamped with the socket's position at the time it is sent.
     pub(crate) fn deliver_transient(&self, event: &mut Stamped) -> bool {
         let delivery = &mut *self.delivery.lock();
         match &mut delivery.mode {
@@ -212,38 +215,38 @@ impl LocalSocket {
         }
     }
 
-    /// The last position up to which everything owed is in the outbox.
+    /// The position up to which all of the socket's events were put into the outbox.
     #[must_use]
     pub fn delivered(&self) -> Position {
         self.delivery.lock().delivered
     }
 
-    /// The last position up to which everything owed has arrived at its client.
+    /// The position up to which all of the socket's events have reached the client.
     #[must_use]
     pub fn arrived(&self) -> Position {
         self.delivery.lock().receipt.arrived
     }
 
-    /// Whether events go to it as they come; else it catches up from the log, or has ended.
+    /// Whether the socket receives events live. If not, it is catching up or has ended.
     #[must_use]
     pub fn is_live(&self) -> bool {
         self.delivery.lock().is_live()
     }
 
-    /// Whether nothing is under way that only this node can finish: operations, answers.
+    /// Whether no operation or acknowledgement is in progress that only this node can finish.
     pub(crate) fn is_quiet(&self) -> bool {
         self.delivery.lock().is_quiet()
     }
 
-    /// Stops a quiet socket, to go on at another node; `None` if it is stopped already or something
-    /// is under way. The fan-out had reached `progress` before.
+    /// Stops the socket so that it can move to another node. Returns `None` if it is already
+    /// stopped or has work in progress. `progress` is the fan-out's position, read before the call.
     pub(crate) fn freeze(&self, progress: Position) -> Option<Frozen> {
         let delivery = &mut *self.delivery.lock();
         if !delivery.is_quiet() {
             return None;
         }
         let delivered = match &mut delivery.mode {
-            // Of what was fanned out it has got all that it is owed.
+            // A live socket has every event that was fanned out and addressed to it.
             Mode::Live => {
                 let given = delivery.delivered.max(delivery.questions.last);
                 given.max(progress)
@@ -260,7 +263,7 @@ impl LocalSocket {
         Some(Frozen { delivered, asked })
     }
 
-    /// Nothing is delivered from here on.
+    /// Stops delivery.
     pub(crate) fn stop(&self) {
         self.delivery.lock().close();
         self.stopped.notify_waiters();
@@ -272,7 +275,7 @@ impl LocalSocket {
         self.delivery.lock().is_closed()
     }
 
-    /// A full outbox drops the event: its socket is slow, and it would not be replayed either.
+    /// Pushes a transient event, or drops it if the outbox is full. It is never replayed.
     pub(super) fn push_transient(&self, event: &mut Stamped, delivered: Position) -> bool {
         let pushed = self
             .session

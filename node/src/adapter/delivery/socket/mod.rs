@@ -1,15 +1,23 @@
-//! A socket as the node that owns it sees it: who it is, where it stands in the log, and its
-//! outbox. One lock holds all that changes, so that replay and live delivery meet without a gap or
-//! a double.
+//! The delivery state of a socket that this node owns.
+//!
+//! - `local`: the socket, and live delivery.
+//! - `delivery`: the state that the socket's lock protects.
+//! - `replay`: delivery during a catch-up.
+//! - `quota`: limits on buffered frames.
+//! - `reorder_buffer`: frames that wait for the replay.
+//! - `acks`: acknowledgements to the client.
+//! - `ack_requests`: events that the client has yet to acknowledge.
+//! - `disconnect`: server-side disconnects.
+//! - `receipt`: which events have reached the client.
+//!
+//! One lock protects all mutable state, so the switch from replay to live delivery neither skips
+//! nor repeats an event.
 //!
 //! While its client keeps up, a socket is *live*: the fan-out puts events into its outbox. After a
-//! resume, or once its outbox was full, it *catches up*: a task of its own reads what it is owed
-//! from the log. Meanwhile frames that the log cannot bring are *held* in memory until their turn
-//! comes, and near the end of the replay live events are, too. A *question* is an event that
-//! expects an acknowledgement, an *answer* is the acknowledgement.
-//!
-//! In reading order: what the fan-out does, what the lock holds, what a catch-up does; how much is
-//! held, and where; answers and questions; how a socket ends, and what its client has for sure.
+//! resume, or once its outbox is full, it *catches up*: a dedicated task replays its events from
+//! the Raft log. Meanwhile, frames that cannot be replayed are buffered in memory. Near the end of
+//! the replay, live events are buffered too. An *ack request* is an event that expects an
+//! acknowledgement.
 
 mod local;
 

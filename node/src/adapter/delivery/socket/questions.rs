@@ -1,5 +1,4 @@
-//! What a socket's client was asked and has not answered: each question has an ack id of this
-//! socket's own.
+//! Tracks the ack requests that a socket's client has not acknowledged, and assigns their ack ids.
 
 use std::collections::VecDeque;
 
@@ -7,28 +6,28 @@ use super::local::LocalSocket;
 use roomcast_core::ids::Position;
 use roomcast_core::limits;
 
-/// Clients in Java, C++, .NET and Rust read an ack id as a signed number of 32 bits.
+/// Clients in Java, C++, .NET and Rust read an ack id as a signed 32-bit integer.
 const ACK_ID_MAX: u32 = i32::MAX as u32;
 
-/// Ack ids that each entry of the log has to itself.
+/// Each log entry reserves this many bits of ack ids.
 const ENTRY_IDS_BITS: u32 = 8;
 
-/// A question that a client has not answered.
+/// An ack request that a client has not acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Asked {
-    /// The ack id that its client knows.
+    /// The ack id that was sent to the client.
     pub(crate) id: u64,
-    /// The request that it stands for, which names the node that asked.
+    /// The request number, which identifies the requesting node.
     pub(crate) request: u64,
 }
 
-/// See the module's text.
+/// The unacknowledged ack requests of one socket.
 #[derive(Debug)]
 pub(super) struct OpenQuestions {
-    /// Oldest first; above the bound the oldest counts as unanswered.
+    /// Oldest first. At the limit, the oldest request is dropped and counts as unacknowledged.
     open: VecDeque<Asked>,
     next_ack_id: u32,
-    /// Where the last question stands in the log that this socket was given.
+    /// The log position of the last ack request given to this socket.
     pub(super) last: Position,
 }
 
@@ -41,7 +40,7 @@ impl OpenQuestions {
         }
     }
 
-    /// Notes a question of the log, and gives it its ack id.
+    /// Records an ack request and returns its ack id.
     pub(super) fn ask(&mut self, position: Position, request: u64) -> u32 {
         let id = self.next_ack_id;
         self.next_ack_id = (id + 1) & ACK_ID_MAX;
@@ -60,29 +59,28 @@ impl OpenQuestions {
         self.open.push_back(asked);
     }
 
-    /// Takes all of them, oldest first.
+    /// Takes all open requests, oldest first.
     pub(super) fn take(&mut self) -> Vec<Asked> {
         self.open.drain(..).collect()
     }
 }
 
 impl LocalSocket {
-    /// The request that an ack of the client answers, if it was asked under this id and has not
-    /// answered yet.
+    /// Removes the open request with this ack id, and returns its request number.
     pub(crate) fn take_asked(&self, ack_id: u64) -> Option<u64> {
         let open = &mut self.delivery.lock().questions.open;
         let found = open.iter().position(|asked| asked.id == ack_id)?;
         open.remove(found).map(|asked| asked.request)
     }
 
-    /// From here on its ack ids are later than those of any question before `position`: a client
-    /// that was asked on an earlier connection may answer on this one.
+    /// Advances the ack ids past those of any request before `position`. The client may use this
+    /// connection to acknowledge a request from an earlier connection.
     pub(crate) fn skip_ack_ids(&self, position: Position) {
         let next = (position.index << ENTRY_IDS_BITS) as u32 & ACK_ID_MAX;
         self.delivery.lock().questions.next_ack_id = next;
     }
 
-    /// Takes over what the client was asked at another node, and has not answered there.
+    /// Takes over the open requests of a socket that moved here from another node.
     pub(crate) fn adopt_questions(&self, asked: &[Asked]) {
         let questions = &mut self.delivery.lock().questions;
         asked.iter().for_each(|asked| questions.push(*asked));

@@ -1,8 +1,8 @@
-//! How much memory frames may take that are held for a socket.
+//! Limits the memory used by the frames that are buffered for a socket.
 
 use roomcast_engine::Frames;
 
-/// A bound on frames and bytes, and what is taken of it.
+/// A limit on frames and bytes, with the current usage.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Quota {
     frames: usize,
@@ -21,8 +21,8 @@ impl Quota {
         }
     }
 
-    /// Takes room for one more; false when there is none. One that is larger than the bound is
-    /// taken when nothing else is held, as by an outbox.
+    /// Reserves space for one message; false if it does not fit. Like an outbox, an unused quota
+    /// accepts a message of any size.
     pub(super) fn try_acquire(&mut self, frames: &Frames) -> bool {
         let bytes = self.bytes + frames.len();
         let fits = self.frames < self.frames_max && bytes <= self.bytes_max;
@@ -34,13 +34,13 @@ impl Quota {
         true
     }
 
-    /// Gives the room of one back.
+    /// Releases the space of one message.
     pub(super) fn release(&mut self, frames: &Frames) {
         self.frames -= 1;
         self.bytes -= frames.len();
     }
 
-    /// Whether nothing is held.
+    /// Whether nothing is reserved.
     pub(super) fn is_unused(&self) -> bool {
         self.frames == 0
     }

@@ -1,35 +1,37 @@
-//! Up to where a socket's client surely has everything (P6): what PONGs prove, position by
-//! position. Errs on one side only: late, never beyond what arrived.
+//! Derives from PONGs the position up to which a client has received every event (P6).
+//!
+//! The position may lag, but it never passes what has really arrived.
 
 use super::LocalSocket;
 use super::delivery::Mode;
 use roomcast_core::ids::Position;
 
-/// What a socket's client has for sure, and what the log knows of it.
+/// What a client is known to have received, and how much of that was reported to the Raft log.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Receipt {
-    /// Where this node came to own the socket: its connect or resume.
+    /// The position of the connect or resume with which this node took ownership of the socket.
     pub(crate) attached: Position,
-    /// Everything owed up to here has arrived. Never moves back, but for a socket that moved here.
+    /// The socket's events up to here have arrived. Never decreases, except when the socket has
+    /// moved here.
     pub(crate) arrived: Position,
-    /// The log was told that everything up to here has arrived. Never moves back either.
+    /// The last value of `arrived` that was reported to the Raft log. Never decreases.
     pub(crate) reported: Position,
-    /// What a later PONG may prove. Whoever drops messages from an outbox MUST take it away before
-    /// the session counts on: what was counted will not be written any more.
+    /// What a later PONG may prove. Code that drops messages from an outbox MUST clear this before
+    /// the connection counts more messages, because the counted ones will never be written.
     pub(super) checkpoint: Option<Checkpoint>,
 }
 
-/// Where a socket and its session stood at one moment.
+/// A connection's message count and a socket's position, taken at the same moment.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Checkpoint {
-    /// Messages that the session had been given.
+    /// The number of messages pushed to the connection.
     pub(crate) pushed: u64,
-    /// Everything that the socket was owed up to here was among them.
+    /// Those messages include all of the socket's events up to here.
     pub(crate) delivered: Position,
 }
 
 impl Receipt {
-    /// Of a socket that was attached at `attached` and has everything up to `start`.
+    /// The receipt of a socket that was attached at `attached` and has every event up to `start`.
     pub(crate) fn new(start: Position, attached: Position) -> Self {
         Self {
             attached,
@@ -39,9 +41,10 @@ impl Receipt {
         }
     }
 
-    /// A PONG proved that the session's first `count` messages have arrived; `now` is where the
-    /// delivery stands. If nothing was pushed beyond those, all that was delivered has arrived;
-    /// else what was delivered at an earlier PONG may have, and the next checkpoint is set here.
+    /// Handles a PONG that proves that the connection's first `count` messages have arrived.
+    ///
+    /// If nothing was pushed after those, everything up to `now` has arrived. Otherwise the PONG
+    /// may prove the previous checkpoint, and `now` becomes the next one.
     pub(crate) fn ponged(&mut self, count: u64, now: Checkpoint) {
         let proven = [Some(now), self.checkpoint]
             .into_iter()
@@ -58,12 +61,12 @@ impl Receipt {
 }
 
 impl LocalSocket {
-    /// A PONG proved that the first `count` messages of the session have arrived. The fan-out had
-    /// reached `progress` before.
+    /// Handles a PONG that proves that the connection's first `count` messages have arrived.
+    /// `progress` is the fan-out's position, read before the call.
     pub(crate) fn ponged(&self, count: u64, progress: Position) {
         let mut delivery = self.delivery.lock();
         let delivered = match delivery.mode {
-            // Of what was fanned out it has got all that it is owed.
+            // A live socket has every event that was fanned out and addressed to it.
             Mode::Live => delivery.delivered.max(progress),
             Mode::CatchingUp(_) => delivery.delivered,
             Mode::Closed => return,
@@ -73,18 +76,18 @@ impl LocalSocket {
         delivery.receipt.ponged(count, now);
     }
 
-    /// The socket moved here: what another node had put out may not have arrived.
+    /// Resets the receipt after a move, because the previous node's output may not have arrived.
     pub(crate) fn forget_receipt(&self) {
         let receipt = &mut self.delivery.lock().receipt;
         *receipt = Receipt::new(Position::ZERO, receipt.attached);
     }
 
-    /// What has arrived at the client.
+    /// A copy of the current receipt.
     pub(crate) fn receipt(&self) -> Receipt {
         self.delivery.lock().receipt
     }
 
-    /// Notes that a report to the log says: everything up to `position` has arrived.
+    /// Records that arrival up to `position` was reported to the Raft log.
     pub(crate) fn mark_reported(&self, position: Position) {
         let reported = &mut self.delivery.lock().receipt.reported;
         *reported = position.max(*reported);

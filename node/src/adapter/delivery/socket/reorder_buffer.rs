@@ -1,6 +1,6 @@
-//! Frames that came before their turn: the replay of their socket has not reached their place in
-//! the log. They wait here in its order, as early segments wait in the reorder buffer of a TCP
-//! receiver.
+//! Buffers frames until a socket's replay reaches their log position.
+//!
+//! The frames wait in log order, like early segments in the reorder buffer of a TCP receiver.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -9,42 +9,42 @@ use super::quota::Quota;
 use roomcast_core::ids::Position;
 use roomcast_engine::Frames;
 
-/// Frames and their place.
+/// Buffered frames and their log position.
 #[derive(Debug)]
 pub(super) struct Early {
     pub(super) position: Position,
     pub(super) frames: Arc<Frames>,
-    /// Whether a replay can bring them as well: events, but neither questions nor answers.
+    /// True for events; false for ack requests and acknowledgements, which replays omit.
     pub(super) is_replayable: bool,
 }
 
-/// See the module's text.
+/// Frames that are ahead of the replay, in log order.
 #[derive(Debug, Default)]
 pub(super) struct ReorderBuffer {
     queue: VecDeque<Early>,
-    /// Room for events; none while they are left to the replay.
+    /// The quota for events; `None` while events are left to the replay.
     events: Option<Quota>,
 }
 
 impl ReorderBuffer {
-    /// From here on events are held as well, within this quota.
+    /// Starts to buffer events too, within this quota.
     pub(super) fn hold_events(&mut self, quota: Quota) {
         self.events.get_or_insert(quota);
     }
 
-    /// Whether events are held.
+    /// Whether events are being buffered.
     pub(super) fn holds_events(&self) -> bool {
         self.events.is_some()
     }
 
-    /// From here on events are left to the replay, those held so far too.
+    /// Stops buffering events, and leaves the ones already buffered to the replay.
     pub(super) fn leave_events(&mut self) {
         self.events = None;
         self.queue.retain(|early| !early.is_replayable);
     }
 
-    /// Takes an event; false when it is left to the replay. When the quota is used up, the events
-    /// held so far are left to it as well.
+    /// Buffers an event. Returns false if it is left to the replay. When the quota is exhausted,
+    /// the events already buffered are left to the replay too.
     pub(super) fn push_event(
         &mut self,
         position: Position,
@@ -66,7 +66,7 @@ impl ReorderBuffer {
         true
     }
 
-    /// Takes a question or an answer; how many there may be is the caller's concern.
+    /// Buffers an ack request or an acknowledgement. The caller enforces their limit.
     pub(super) fn push(&mut self, position: Position, frames: Arc<Frames>) {
         self.queue.push_back(Early {
             position,

@@ -1,5 +1,6 @@
-//! What a catch-up does to its socket: it delivers events of the log and what is held, at the pace
-//! of the transport, and turns the socket live. Only the one catch-up task of a socket calls this.
+//! The socket methods that a catch-up uses to deliver frames and to make the socket live.
+//!
+//! Only the socket's single catch-up task calls them.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -11,46 +12,46 @@ use roomcast_core::ids::Position;
 use roomcast_core::limits;
 use roomcast_engine::{CloseReason, Frames, PushError};
 
-/// Room for live events that are held near the end of a replay.
+/// The quota for live events that are buffered near the end of a replay.
 const EVENTS_HELD: Quota = Quota::new(
     limits::SOCKET_EVENTS_HELD_MAX,
     limits::SOCKET_EVENTS_HELD_BYTES_MAX,
 );
 
-/// Where a socket stands after a step of its catch-up.
+/// A socket's state after one step of its catch-up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Advanced {
     /// The socket is live, and its catch-up is over.
     Live,
-    /// The socket is owed events that are only in the log.
+    /// The socket has pending events that must be read from the Raft log.
     Behind {
-        /// They are later than this.
+        /// The pending events follow this position.
         after: Position,
-        /// Those that are later than this are held, and not to be read.
+        /// Events after this position are buffered and must not be read.
         through: Position,
     },
 }
 
-/// Why a catch-up cannot go on.
+/// Why a catch-up cannot continue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Interrupted {
-    /// The outbox has no space for so many bytes now.
+    /// The outbox currently has no space for this many bytes.
     Full(usize),
-    /// The socket was stopped: it was taken over, is away or has ended.
+    /// The socket was stopped: its session was taken over, disconnected or ended.
     Stopped,
-    /// The rest cannot be delivered. The transport is to be closed for this reason.
+    /// The remaining events cannot be delivered. The transport must be closed with this reason.
     Failed(CloseReason),
 }
 
 impl LocalSocket {
-    /// Waits until the transport has taken most of what it was given and `bytes` more fit.
+    /// Waits until the transport has drained most of the outbox and `bytes` more fit.
     ///
     /// # Errors
     /// [`Interrupted::Stopped`].
     pub(crate) async fn space(&self, bytes: usize) -> Result<(), Interrupted> {
         let mut stopped = pin!(self.stopped.notified());
         stopped.as_mut().enable();
-        // The transport may go on without this socket, even with a newer one of its namespace.
+        // The transport can outlive this socket, and may even carry a newer one in its namespace.
         if self.is_stopped() {
             return Err(Interrupted::Stopped);
         }
@@ -61,10 +62,10 @@ impl LocalSocket {
         }
     }
 
-    /// Delivers an event that was read from the log, after what is held up to its position.
+    /// Delivers a replayed event, after the buffered frames up to its position.
     ///
     /// # Errors
-    /// [`Interrupted`]; what left before that is not to be repeated.
+    /// [`Interrupted`]. Frames that were sent before the error must not be repeated.
     pub(crate) fn deliver_replayed(
         &self,
         position: Position,
@@ -77,12 +78,12 @@ impl LocalSocket {
         Ok(())
     }
 
-    /// Everything that the socket is owed up to `cursor` was read from the log. Turns it live if
-    /// the fan-out has seen nothing later for it that is not held; in one step, so that nothing
-    /// falls between replay and live delivery.
+    /// Records that the replay has reached `cursor`. Makes the socket live if all later events that
+    /// the fan-out saw for it are buffered. Both happen under one lock, so no event falls between
+    /// replay and live delivery.
     ///
     /// # Errors
-    /// [`Interrupted`]; what left before that is not to be repeated.
+    /// [`Interrupted`]. Frames that were sent before the error must not be repeated.
     pub(crate) fn advance(&self, cursor: Position) -> Result<Advanced, Interrupted> {
         let delivery = &mut *self.delivery.lock();
         self.deliver_held(delivery, cursor)?;
@@ -106,8 +107,8 @@ impl LocalSocket {
         Ok(Advanced::Live)
     }
 
-    /// The last of what the socket is owed is about to be read from the log: from here on live
-    /// events are held, so that the end of the replay stands still while it comes nearer.
+    /// Starts to buffer live events before the last page is read, so that the end of the replay
+    /// stops moving.
     pub(crate) fn hold_live(&self) {
         self.hold_live_within(EVENTS_HELD);
     }
@@ -118,7 +119,7 @@ impl LocalSocket {
         }
     }
 
-    /// Delivers answers without a place in the log, then what is held up to `through`.
+    /// Delivers the acknowledgements without a log position, then buffered frames up to `through`.
     fn deliver_held(&self, delivery: &mut Delivery, through: Position) -> Result<(), Interrupted> {
         let Mode::CatchingUp(backlog) = &mut delivery.mode else {
             return Err(Interrupted::Stopped);

@@ -1,4 +1,4 @@
-//! Answers, modes, and moves.
+//! Tests a socket's acknowledgements, delivery modes and moves.
 
 mod meeting;
 mod slow;
@@ -24,7 +24,7 @@ const fn at(index: u64) -> Position {
     Position::new(index, 0)
 }
 
-/// The log is to be read from there to its end.
+/// The replay must read from this position to the end of the log.
 fn behind(after: u64) -> Result<Advanced, Interrupted> {
     let (after, through) = (at(after), Position::MAX);
     Ok(Advanced::Behind { after, through })
@@ -42,7 +42,7 @@ fn live_from(position: Position, frames_max: usize) -> (Arc<LocalSocket>, Sessio
     (Arc::new(socket), session)
 }
 
-/// An event of this name that is not logged.
+/// An unlogged event with this name.
 fn unlogged(name: &str) -> Stamped {
     let mut event = event(Position::ZERO, &[], &[]);
     event.event = format!("[\"{name}\"]").into();
@@ -296,7 +296,7 @@ fn a_replay_passes_the_questions_that_left_before_it_until_the_socket_freezes() 
     assert!(socket.freeze(at(7)).is_some());
 }
 
-/// Notes each end that it is told of.
+/// Records each disconnect.
 #[derive(Debug, Default)]
 struct NotingHolder(parking_lot::Mutex<Vec<bool>>);
 
@@ -312,7 +312,7 @@ fn a_socket_that_the_log_ends_tells_its_client_and_its_holder_once() {
         let noted = Arc::new(NotingHolder::default());
         let holder: Arc<dyn Holder> = Arc::<NotingHolder>::clone(&noted);
         let (socket, session) = live_from(at(5), 10);
-        // It may end before anybody holds it.
+        // A socket can be disconnected before it has a listener.
         if early {
             socket.kick(true);
             assert_eq!(*noted.0.lock(), [false; 0]);

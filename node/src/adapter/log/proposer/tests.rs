@@ -1,4 +1,4 @@
-//! A proposer with a leader that only notes what it is sent; time moves when the test says so.
+//! Tests the proposer against a leader that only records commands, with paused time.
 
 use parking_lot::Mutex;
 use roomcast_proto::command::{Join, Publish};
@@ -118,7 +118,7 @@ impl Rig {
         }
     }
 
-    /// A proposer whose registration was seen in the log.
+    /// A proposer whose registration has been applied.
     async fn registered() -> Self {
         let rig = Self::start();
         settle().await;
@@ -144,7 +144,7 @@ impl Rig {
         settle().await;
     }
 
-    /// An operation that is worth a batch beside another one.
+    /// An operation that is large enough to be sent while another batch is in flight.
     async fn submit_large(&self, name: &str) {
         let deadline = Some(Instant::now() + limits::OPERATION_DEADLINE);
         self.submit_sized(name, deadline, limits::BATCH_BYTES_WORTHWHILE);
@@ -168,7 +168,7 @@ impl Rig {
         self.submissions.try_send(submission).unwrap();
     }
 
-    /// The fan-out reaches a batch of `op_count` operations: they are done.
+    /// Completes a batch of `op_count` operations, as the fan-out would.
     async fn apply(&self, sequence: u64, op_count: u32) {
         for op in 0..op_count {
             let incarnation = self.pending.incarnation();
@@ -178,12 +178,12 @@ impl Rig {
         settle().await;
     }
 
-    /// What left since the last look.
+    /// The commands sent since the last call.
     fn left(&self) -> Vec<Left> {
         std::mem::take(&mut *self.post.left.lock())
     }
 
-    /// Sequences and operations of the batches that left since the last look.
+    /// The sequence numbers and operations of the batches sent since the last call.
     fn batches(&self) -> Vec<(u64, String)> {
         let batch = |left| match left {
             Left::Batch { sequence, ops, .. } => (sequence, ops.join(" ")),
@@ -205,7 +205,7 @@ impl Rig {
     }
 }
 
-/// Lets every task do what it can without time passing.
+/// Runs every task until it blocks, without advancing time.
 async fn settle() {
     for _ in 0..50 {
         tokio::task::yield_now().await;
@@ -448,7 +448,7 @@ async fn a_lost_lease_ends_a_life_with_unknown_outcomes() {
 async fn a_lease_lost_in_an_earlier_life_does_not_end_this_one() {
     let rig = Rig::registered().await;
     pass(SECOND).await;
-    // Both at once: the detachment is noticed first, the lost lease is stale news by then.
+    // Both happen at once. The detach is noticed first, which makes the lost lease stale.
     assert!(rig.lease.expire(SECOND));
     assert!(
         rig.pending

@@ -1,4 +1,4 @@
-//! The side of the node where the WebSocket landed.
+//! The side of an upgrade that runs on the node that accepted the WebSocket.
 
 use async_trait::async_trait;
 use roomcast_proto::peer::{UpgradeRequest, UpgradeResponse, upgrade_request, upgrade_response};
@@ -16,15 +16,15 @@ use roomcast_engine::{RequestError, Sid};
 use roomcast_raft::Consensus;
 use roomcast_raft::peers::Class;
 
-/// An upgrade under way with the session's owner.
+/// An upgrade in progress with the session's owner.
 struct Upgrade {
     steps: mpsc::Sender<UpgradeRequest>,
     answers: Streaming<UpgradeResponse>,
-    /// One of the forwarded requests under way.
+    /// Counts towards the limit of forwarded requests in flight.
     _place: OwnedSemaphorePermit,
 }
 
-/// Asks the owner of `sid` for its session.
+/// Starts an upgrade with the owner of `sid`.
 pub(in crate::adapter) async fn begin(
     consensus: &Consensus,
     sid: Sid,
@@ -39,7 +39,9 @@ pub(in crate::adapter) async fn begin(
         sid: sid.reveal(),
         step: None,
     };
-    steps.try_send(first).expect("an empty queue takes one");
+    steps
+        .try_send(first)
+        .expect("a new queue has space for one message");
     let beginning = async {
         let answers = client.upgrade(ReceiverStream::new(taken)).await?;
         let mut answers = answers.into_inner();
@@ -49,7 +51,7 @@ pub(in crate::adapter) async fn begin(
     let (answers, begun) = match timeout(limits::UPGRADE_BEGIN_DEADLINE, beginning).await {
         Ok(Ok(begun)) => begun,
         Ok(Err(status)) => {
-            tracing::debug!(owner, %status, "a session's owner did not answer");
+            tracing::debug!(owner, %status, "the session's owner did not respond to an upgrade");
             return Err(RequestError::Unknown);
         }
         Err(_) => return Err(RequestError::Unknown),
@@ -100,12 +102,13 @@ impl RemoteSession for Upgrade {
 
     async fn in_place(self: Box<Self>) {
         let Ok(()) = self.say(upgrade_request::Step::Taken(true)).await else {
-            return tracing::debug!("the owner of a moved session is gone");
+            return tracing::debug!("the previous owner of a moved session is unreachable");
         };
-        // Until the owner has read it: ending the stream before would take it back.
+        // Keep the stream open until the owner has read the step. Ending it earlier would cancel
+        // it.
         let Self { mut answers, .. } = *self;
         if let Ok(Some(_)) = answers.message().await {
-            tracing::debug!("an owner went on about a session it gave up");
+            tracing::debug!("unexpected message from the previous owner of a moved session");
         }
     }
 

@@ -1,9 +1,11 @@
-//! Upgrades from polling whose WebSocket landed on another node than their session: the session
-//! moves there, or its bytes are carried. One stream per upgrade, on the connection of forwarded
-//! requests; it ends with the move, or with the WebSocket.
+//! Upgrades a polling session whose WebSocket arrived at a node other than the session's owner.
 //!
-//! In reading order: what both sides share (here), the session's owner, the node that the WebSocket
-//! came to.
+//! - `owner`: the side of the session's owner.
+//! - `arrival`: the side of the node that accepted the WebSocket.
+//!
+//! Either the session moves to the WebSocket's node, or that node tunnels the bytes to the owner.
+//! Each upgrade uses one stream on the peer connection for forwarded requests. The stream ends with
+//! the move, or when the WebSocket closes.
 
 mod owner;
 
@@ -26,7 +28,7 @@ use roomcast_core::limits;
 use roomcast_engine::moving::{Due, MovingSession};
 use roomcast_engine::{Frames, RequestError};
 
-/// What an owner answers to a request that it does not take.
+/// Converts the owner's error to its wire form.
 pub(in crate::adapter) fn outcome_of(error: RequestError) -> ForwardOutcome {
     match error {
         RequestError::Upgraded => ForwardOutcome::Upgraded,
@@ -37,7 +39,7 @@ pub(in crate::adapter) fn outcome_of(error: RequestError) -> ForwardOutcome {
     }
 }
 
-/// What an owner's answer means here.
+/// Converts the owner's wire outcome to a result.
 pub(in crate::adapter) fn read_outcome(outcome: ForwardOutcome) -> Result<(), RequestError> {
     match outcome {
         ForwardOutcome::Done => Ok(()),
@@ -84,7 +86,7 @@ fn from_wire(session: MovedSession) -> MovingSession {
     }
 }
 
-/// Runs both directions of a carried WebSocket; when one has ended, the other has little time left.
+/// Runs both directions of a tunnelled WebSocket. After one ends, the other gets a short deadline.
 async fn carry_both(one: impl Future<Output = ()>, other: impl Future<Output = ()>) {
     let (mut one, mut other) = (pin!(one), pin!(other));
     let late = tokio::select! {
@@ -92,11 +94,11 @@ async fn carry_both(one: impl Future<Output = ()>, other: impl Future<Output = (
         () = &mut other => timeout(limits::CARRY_END_DEADLINE, one).await,
     };
     if late.is_err() {
-        tracing::debug!("a carried connection is cut off");
+        tracing::debug!("a tunnelled connection did not close in time");
     }
 }
 
-/// Sends what arrives on a byte stream, in pieces, until it ends or nobody takes them.
+/// Sends the bytes of a stream in chunks, until the stream ends or the receiver is dropped.
 async fn send_bytes<M>(
     mut read: impl AsyncRead + Unpin,
     to: &mpsc::Sender<M>,
@@ -111,18 +113,18 @@ async fn send_bytes<M>(
     }
 }
 
-/// Writes pieces to a byte stream until there are no more.
+/// Writes all chunks to a byte stream, then shuts it down.
 async fn write_bytes(
     mut write: impl AsyncWrite + Unpin,
     mut pieces: impl Stream<Item = Bytes> + Unpin,
 ) {
     while let Some(piece) = pieces.next().await {
         if let Err(error) = write.write_all(&piece).await {
-            return tracing::debug!(%error, "a carried connection is gone");
+            return tracing::debug!(%error, "cannot write to a tunnelled connection");
         }
     }
     if let Err(error) = write.shutdown().await {
-        tracing::debug!(%error, "a carried connection was gone before its end");
+        tracing::debug!(%error, "cannot shut down a tunnelled connection");
     }
 }
 

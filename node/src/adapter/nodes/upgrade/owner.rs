@@ -1,4 +1,4 @@
-//! The owner's side of an upgrade that landed elsewhere.
+//! The side of an upgrade that runs on the session's owner.
 
 use std::sync::Arc;
 
@@ -18,18 +18,18 @@ use roomcast_engine::moving::{Confirmed, Left, MovingSession, RemoteProbe};
 use roomcast_engine::{Engine, Sid};
 use roomcast_raft::peers::UpgradeStream;
 
-/// The steps of the node where the WebSocket landed.
+/// The messages from the node that accepted the WebSocket.
 type Steps = BoxStream<'static, Result<UpgradeRequest, Status>>;
-/// The answers to it.
+/// The responses to that node.
 type Answers = mpsc::Sender<Result<UpgradeResponse, Status>>;
 
-/// Answers an upgrade, as the owner of `sid`.
+/// Serves an upgrade as the owner of `sid`.
 pub(in crate::adapter) fn serve(
     engine: &Arc<Engine>,
     sid: &str,
     steps: Steps,
 ) -> Result<UpgradeStream, Status> {
-    let sid = Sid::parse(sid).ok_or_else(|| Status::invalid_argument("no id of a session"))?;
+    let sid = Sid::parse(sid).ok_or_else(|| Status::invalid_argument("invalid session id"))?;
     let (answers, answered) = mpsc::channel(limits::UPGRADE_QUEUE_MAX);
     let begun = |outcome: ForwardOutcome| upgrade_response::Step::Begun(outcome.into());
     match engine.probe_from_elsewhere(&sid) {
@@ -42,7 +42,9 @@ pub(in crate::adapter) fn serve(
         }
         Err(error) => {
             let refused = Ok(response(begun(outcome_of(error))));
-            answers.try_send(refused).expect("an empty queue takes one");
+            answers
+                .try_send(refused)
+                .expect("a new queue has space for one message");
         }
     }
     Ok(ReceiverStream::new(answered).boxed())
@@ -65,7 +67,7 @@ async fn run(probe: RemoteProbe, mut steps: Steps, answers: Answers) {
     }
 }
 
-/// Follows the probe; whether the client confirmed.
+/// Runs the probe. Returns whether the client confirmed the upgrade.
 async fn confirmed(probe: &RemoteProbe, steps: &mut Steps) -> bool {
     let probed = next(steps).await;
     if !matches!(probed, Some(upgrade_request::Step::Probed(_))) {
@@ -78,8 +80,8 @@ async fn confirmed(probe: &RemoteProbe, steps: &mut Steps) -> bool {
     }
 }
 
-/// The session is the other node's once it says that all sockets are in place; until then `left`
-/// ends it when it is dropped.
+/// Moves the session. The other node owns it once it reports that all sockets are attached. Until
+/// then, dropping `left` ends the session.
 async fn hand_over(
     session: MovingSession,
     left: Box<dyn Left>,
@@ -95,7 +97,7 @@ async fn hand_over(
     }
 }
 
-/// The session stays, and its WebSocket is the stream from now on.
+/// Keeps the session on this node, and tunnels its WebSocket through the stream.
 async fn carry(probe: RemoteProbe, steps: Steps, answers: Answers) {
     if !answer(&answers, upgrade_response::Step::Carried(true)).await {
         return;
@@ -121,7 +123,7 @@ async fn next(steps: &mut Steps) -> Option<upgrade_request::Step> {
     steps.next().await?.ok()?.step
 }
 
-/// Whether the answer was taken.
+/// Sends a response. Returns false if the stream is closed.
 async fn answer(answers: &Answers, step: upgrade_response::Step) -> bool {
     answers.send(Ok(response(step))).await.is_ok()
 }

@@ -1,4 +1,4 @@
-//! Whom a report mentions, and what has arrived.
+//! Tests which sockets a report mentions, and which events count as arrived.
 
 use super::*;
 use crate::adapter::delivery::socket::Advanced;
@@ -9,7 +9,7 @@ fn at(index: u64) -> Position {
     Position::new(index, 0)
 }
 
-/// Attached at 10, with everything up to `arrived`; the log knows of `reported`.
+/// A receipt of a socket that was attached at 10.
 fn receipt(arrived: u64, reported: u64) -> Receipt {
     let mut receipt = Receipt::new(at(arrived), at(10));
     receipt.reported = at(reported);
@@ -69,7 +69,7 @@ fn a_report_is_of_events_that_are_some_periods_old() {
     let mut reporter = Reporter::default();
     assert_eq!(reporter.period(7, at(50), at(40)), None);
     assert_eq!(reporter.period(7, at(51), at(40)), None);
-    // The first is where this life began to look: whatever was before it.
+    // The first result is the position at which this incarnation began.
     assert_eq!(reporter.period(7, at(90), at(80)), Some(at(50)));
     assert_eq!(reporter.period(7, at(91), at(80)), Some(at(50)));
     assert_eq!(reporter.period(7, at(92), at(80)), Some(at(50)));
@@ -77,7 +77,7 @@ fn a_report_is_of_events_that_are_some_periods_old() {
     assert_eq!(reporter.period(7, at(94), at(99)), Some(at(80)));
     assert_eq!(reporter.period(7, at(95), at(99)), Some(at(80)));
     assert_eq!(reporter.period(7, at(100), at(99)), Some(at(80)));
-    // Never beyond what the fan-out knew; and a new life starts anew.
+    // The result never passes the fan-out, and a new incarnation starts over.
     assert_eq!(reporter.period(7, at(101), at(99)), Some(at(94)));
     assert_eq!(reporter.period(8, at(102), at(99)), None);
 }
@@ -94,7 +94,7 @@ fn a_live_socket_is_owed_nothing_more_up_to_where_the_fan_out_is() {
     let (socket, session) = live(1);
     socket.ponged(session.pushed_count(), at(20));
     assert_eq!(socket.receipt().arrived, at(20));
-    // An event is put out and never written: this PONG says nothing of it.
+    // An event is queued but never written, so this PONG does not cover it.
     let written = session.pushed_count();
     socket.deliver(at(30), None, |_| text("42[]"));
     for progress in [30, 31, 32] {

@@ -1,7 +1,11 @@
-//! Spreads the groups' leaders over the nodes, and takes groups away from a node that is to lead
-//! none: its disk is low, hangs or is in doubt, the others cannot call it, or it ends.
-//! (docs/design.md, "Leaders".) Each node decides for the groups that it leads; what it knows of
-//! the others they say when they renew their leases.
+//! Balances group leadership across the nodes. (docs/design.md, "Leaders".)
+//!
+//! - `rule`: the pure balancing rule.
+//! - `backoff`: how long a node declines leadership after it lost an election.
+//!
+//! A node transfers all its groups if its disk is low, stalled or possibly outdated, if its peers
+//! cannot connect to it, or if it shuts down. Each node decides for the groups that it leads. It
+//! learns about the other nodes from their lease renewals.
 
 mod rule;
 mod shyness;
@@ -23,34 +27,34 @@ use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_core::limits;
 use roomcast_raft::ProposeError;
 
-/// How often a node looks at who leads.
+/// How often a node checks the distribution of leaders.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// A node says something twice a second: one that was silent for so long is away.
+/// A node renews twice a second. After this long without a renewal, it counts as absent.
 const SILENT_MAX: Duration = Duration::from_secs(2);
 
-/// Who answers a leader and has not called it for so long cannot.
+/// A follower that responds to the leader but sends no renewal for this long cannot connect to it.
 const UNCALLED_MAX: Duration = Duration::from_secs(3);
-/// Why a node gives its groups away that the others cannot call.
+/// The transfer reason of a leader that its peers cannot connect to.
 const UNREACHABLE: &str = "unreachable";
 
-/// Who has lost a group so long after giving it away has lost it for another reason.
+/// Losing leadership more than this long after a transfer is not attributed to the transfer.
 const GIVEN_MAX: Duration = Duration::from_secs(5);
 
-/// What a node knows of who should lead, beside what Raft tells.
+/// The state that leader balancing needs in addition to Raft's.
 #[derive(Debug, Default)]
 pub(crate) struct Leaders {
     others: Mutex<BTreeMap<NodeId, Said>>,
-    /// An operator has placed a group by way of this node.
+    /// Balancing is paused until this time, because an operator moved a leader on this node.
     rest: Mutex<Option<Instant>>,
-    /// This node could not keep a group.
+    /// Set after this node lost leadership involuntarily.
     shy: Mutex<Option<Shyness>>,
-    /// When this node has given a group away last.
+    /// When this node last transferred each group.
     given: Mutex<BTreeMap<GroupId, Instant>>,
-    /// This node ends.
+    /// Whether this node is shutting down.
     leaves: AtomicBool,
 }
 
-/// What another node has said last.
+/// What another node reported in its last lease renewal.
 #[derive(Debug, Clone, Copy)]
 struct Said {
     at: Instant,
@@ -59,7 +63,7 @@ struct Said {
 }
 
 impl Leaders {
-    /// Another node renews its leases here.
+    /// Records another node's lease renewal.
     pub(crate) fn heard(&self, from: NodeId, request: &RenewRequest) {
         let at = Instant::now();
         let rest = Duration::from_millis(request.leaders_rest_ms.into());
@@ -71,13 +75,13 @@ impl Leaders {
         self.others.lock().insert(from, said);
     }
 
-    /// Whether this node is to lead no group at present.
+    /// Whether this node currently declines to lead any group.
     pub(crate) fn declines(&self, adapter: &Adapter) -> bool {
         let is_shy = self.shy.lock().is_some_and(|shy| shy.lasts());
         is_shy || self.leaves.load(Relaxed) || adapter.ready().is_err()
     }
 
-    /// How long leaders are to stay where they are, for what an operator has done here.
+    /// How many milliseconds balancing stays paused because of an operator's transfer on this node.
     pub(crate) fn rest_ms(&self) -> u32 {
         let until = *self.rest.lock();
         let left = until.map(|until| until.saturating_duration_since(Instant::now()));
@@ -91,7 +95,7 @@ impl Leaders {
         self.rest_ms() > 0 || self.others.lock().values().any(|said| now < said.rest)
     }
 
-    /// Who leads and who may, as this node sees it; and whether a voter is away.
+    /// This node's view of the leaders and eligible nodes, and whether any voter is absent.
     fn picture(&self, adapter: &Adapter) -> (Picture, bool) {
         let consensus = adapter.consensus();
         let groups = adapter.groups().iter().map(|group| group.id);
@@ -114,7 +118,7 @@ impl Leaders {
         (picture, !voters.iter().all(is_here))
     }
 
-    /// Hands a group over, and waits until another node leads it, within a bound.
+    /// Transfers leadership of a group, and waits up to a deadline until another node leads it.
     async fn hand(
         &self,
         adapter: &Adapter,
@@ -129,12 +133,12 @@ impl Leaders {
         roomcast_base::metrics::leaders_moved(reason).increment(1);
         let led = status.wait_for(|status| status.leader.is_some_and(|leader| leader != own));
         let is_led = matches!(timeout(limits::HAND_OVER_DEADLINE, led).await, Ok(Ok(_)));
-        tracing::info!(group, to, reason, is_led, "a group gets another leader");
+        tracing::info!(group, to, reason, is_led, "leadership transfer requested");
         Ok(())
     }
 
-    /// Gives every group away that this node leads: the nodes that say they may lead come first,
-    /// then any that answers.
+    /// Transfers every group that this node leads. Prefers nodes that accept leadership. If this
+    /// node is shutting down or unreachable, falls back to any node that responds.
     async fn relieve(&self, adapter: &Adapter, reason: &'static str) {
         let own = adapter.consensus().node_id();
         let (mut picture, _) = self.picture(adapter);
@@ -148,7 +152,7 @@ impl Leaders {
             let behind = BTreeSet::from_iter(adapter.consensus().behind(group));
             let mut choice = picture.clone();
             choice.fit = &(&picture.fit & &can) - &behind;
-            // Of who cannot say it here, nobody knows whether it may.
+            // A node that cannot connect to this one cannot report whether it accepts leadership.
             let takes_any = self.leaves.load(Relaxed) || reason == UNREACHABLE;
             if choice.fit.is_empty() && takes_any {
                 choice.fit = can;
@@ -164,22 +168,22 @@ impl Leaders {
             picture = picture.after(made);
             handing.push(self.hand(adapter, made, reason));
         }
-        // All at once: a disk that hangs may keep one from being seen to go.
+        // Transfer concurrently, because a stalled disk can hide the completion of a transfer.
         for handed in join_all(handing).await {
             if let Err(error) = handed {
-                tracing::warn!(%error, "leadership was not handed over");
+                tracing::warn!(%error, "leadership transfer failed");
             }
         }
     }
 
-    /// This node ends: it gives all groups away and takes none.
+    /// Transfers all groups at shutdown, and declines leadership from then on.
     pub(crate) async fn leave(&self, adapter: &Adapter) {
         self.leaves.store(true, Relaxed);
         self.relieve(adapter, "end").await;
     }
 
-    /// Whether the others had better lead a group without this node, which has led something for
-    /// `led`: they answer it, and cannot call it to renew their leases.
+    /// Whether this node should give up a group because its followers respond to it but cannot
+    /// connect to it to renew their leases. `led` is how long this node has been a leader.
     fn is_unreachable(&self, adapter: &Adapter, group: GroupId, led: Duration) -> bool {
         let voters = adapter.consensus().voters(group).len();
         let answering = adapter.consensus().successors(group);
@@ -192,7 +196,7 @@ impl Leaders {
         led >= UNCALLED_MAX && rule::is_cut_off(voters, answering.len(), calling)
     }
 
-    /// Notes that groups were lost which this node had not given away.
+    /// Starts a backoff if this node lost a group that it had not transferred.
     fn note_lost(&self, adapter: &Adapter, led: &mut BTreeSet<GroupId>) {
         for group in adapter.groups().iter().map(|group| group.id) {
             let status = adapter.consensus().status(group);
@@ -203,7 +207,7 @@ impl Leaders {
                 if given.is_none_or(|at| at.elapsed() > GIVEN_MAX) {
                     let mut shy = self.shy.lock();
                     *shy = Some(Shyness::after(*shy));
-                    tracing::info!(group, "others have elected another leader than this node");
+                    tracing::info!(group, "this node lost leadership in an election");
                 }
             }
         }
@@ -211,8 +215,8 @@ impl Leaders {
 }
 
 impl Adapter {
-    /// An operator wants this node to lead a group. The other leaders stay where they are for a
-    /// while, too: else the nodes would undo at once what somebody has arranged.
+    /// Transfers leadership of a group to `to` at an operator's request. Also pauses balancing,
+    /// which would otherwise undo the transfer immediately.
     pub(crate) async fn place_leader(
         &self,
         group: GroupId,
@@ -274,7 +278,7 @@ pub(crate) async fn run(adapter: Arc<Adapter>) {
             continue;
         }
         if let Err(error) = leaders.hand(&adapter, next, "spread").await {
-            tracing::debug!(%error, "the node stops");
+            tracing::debug!(%error, "cannot transfer leadership: the node is stopping");
         }
     }
 }

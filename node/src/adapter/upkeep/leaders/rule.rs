@@ -1,21 +1,22 @@
-//! Who should lead what, given who leads and who is fit to. Pure: nodes that see the same come to
-//! the same move, and only the node that has the group makes it.
+//! The pure rule that balances leaders.
+//!
+//! Nodes with the same view compute the same transfer, and only the group's leader executes it.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use roomcast_core::ids::{GroupId, NodeId};
 
-/// What a node sees of the leaders.
+/// A node's view of the leaders.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Picture {
-    /// Of each group, by its number; `None` while nobody is known to lead it.
+    /// The leader of each group, indexed by group id; `None` if unknown.
     pub(super) leaders: Vec<Option<NodeId>>,
-    /// The voters that may lead.
+    /// The voters that are eligible to lead.
     pub(super) fit: BTreeSet<NodeId>,
 }
 
-/// A group that is to get another leader.
+/// A leadership transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Move {
     pub(super) group: GroupId,
@@ -29,7 +30,7 @@ impl Picture {
         leaders.filter(|leader| **leader == node).count()
     }
 
-    /// Who gets the next group: whoever has the fewest, the lowest id among equals.
+    /// The eligible node, other than `but`, with the fewest groups. The lowest id breaks a tie.
     pub(super) fn least(&self, but: NodeId) -> Option<NodeId> {
         let others = self.fit.iter().copied().filter(|node| *node != but);
         others.min_by_key(|node| (self.count(*node), *node))
@@ -41,8 +42,8 @@ impl Picture {
         led.next().map(|(_, group)| group)
     }
 
-    /// The next step towards leaders that are spread: from the fit node with the most groups to the
-    /// one with the fewest, as long as that makes a difference. None while a group has no leader.
+    /// The next transfer, from the eligible node with the most groups to the one with the fewest.
+    /// `None` if that would not improve the balance, or while a group has no leader.
     pub(super) fn spread(&self) -> Option<Move> {
         if self.leaders.contains(&None) {
             return None;
@@ -54,15 +55,15 @@ impl Picture {
         (self.count(from) > self.count(to) + 1).then_some(Move { group, from, to })
     }
 
-    /// What comes of a move.
+    /// The view after a transfer.
     pub(super) fn after(mut self, made: Move) -> Self {
         self.leaders[made.group as usize] = Some(made.to);
         self
     }
 }
 
-/// Whether a leader is of no use to a majority that could do without it, by the number of voters,
-/// of the others among them that answer it, and of those that also call it.
+/// Whether a quorum can work without the leader, and the leader cannot serve a quorum. `answering`
+/// counts the other voters that respond to it, and `calling` those of them that can connect to it.
 pub(super) fn is_cut_off(voters: usize, answering: usize, calling: usize) -> bool {
     2 * answering > voters && 2 * (calling + 1) <= voters
 }
@@ -80,7 +81,7 @@ mod tests {
         }
     }
 
-    /// Spreads until nothing is left to do; how many moves it took.
+    /// Balances until no transfer is left. Returns the number of transfers.
     fn settle(mut picture: Picture) -> (Picture, usize) {
         for moves in 0..=picture.leaders.len() {
             match picture.spread() {
@@ -134,7 +135,7 @@ mod tests {
                     now = relieve(now, node);
                     assert_eq!(now.count(node), 0);
                     now.fit.insert(node);
-                    // An operator may be faster than the moves between two restarts.
+                    // An operator may restart the next node before balancing has finished.
                     if node % 2 == 0 {
                         now = settle(now).0;
                     }

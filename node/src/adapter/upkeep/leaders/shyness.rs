@@ -1,6 +1,7 @@
-//! How long a node that could not keep a group gets none. A node that loses leadership again and
-//! again, because its disk or network is slow, would otherwise get it back each time, and each loss
-//! costs its clients a second.
+//! Exponential backoff for a node that lost leadership involuntarily.
+//!
+//! Without it, a node with a slow disk or network would get a group back after each loss. Each loss
+//! costs the group's clients a second.
 
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use tokio::time::Instant;
 
 use roomcast_core::limits;
 
-/// See the module's text.
+/// A period in which this node declines leadership.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Shyness {
     until: Instant,
@@ -16,7 +17,7 @@ pub(super) struct Shyness {
 }
 
 impl Shyness {
-    /// It has lost a group that it had not given away.
+    /// Starts a backoff. It is twice as long as the `earlier` one, if that was recent.
     pub(super) fn after(earlier: Option<Self>) -> Self {
         let now = Instant::now();
         let again = earlier.filter(|earlier| now < earlier.until + limits::LEADERS_REST);

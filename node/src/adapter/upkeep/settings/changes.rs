@@ -1,5 +1,6 @@
-//! Who changed which cluster setting, and when, as this node applied it. The log says so; the state
-//! itself needs only the values.
+//! Tracks which node changed each cluster setting, and when.
+//!
+//! This is derived from the applied entries, because the replicated state holds only the values.
 
 use std::collections::BTreeMap;
 
@@ -13,11 +14,11 @@ use crate::config::SETTINGS;
 use roomcast_core::ids::NodeId;
 use roomcast_state::Settings;
 
-/// How a setting came to its value.
+/// The origin of a setting's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Change {
-    /// Whose configuration it was; `None`: the founding one, or an older version's, which does not
-    /// say.
+    /// The node whose configuration supplied the value. `None` for the bootstrap value, and for a
+    /// change by an older version, which does not record the node.
     pub(crate) node: Option<NodeId>,
     /// Unix milliseconds by the leader's clock.
     pub(crate) at_ms: u64,
@@ -27,14 +28,14 @@ pub(crate) struct Change {
 #[derive(Debug)]
 pub(crate) struct Changes {
     seen: Mutex<Seen>,
-    /// Moves with each change.
+    /// Incremented on each change.
     count: watch::Sender<u64>,
 }
 
 #[derive(Debug)]
 struct Seen {
     settings: Settings,
-    /// By flag; none for what came with a snapshot.
+    /// Keyed by flag. A value that came from a snapshot has no entry.
     last: BTreeMap<&'static str, Change>,
 }
 
@@ -52,7 +53,7 @@ impl Default for Changes {
 }
 
 impl Changes {
-    /// Told of every entry, with the settings after it: cheap when they are as before.
+    /// Called for every entry, with the resulting settings. It is cheap if they are unchanged.
     pub(crate) fn applied(&self, settings: &Settings, entry: &Bytes) {
         let mut seen = self.seen.lock();
         if seen.settings != *settings {
@@ -62,18 +63,18 @@ impl Changes {
         }
     }
 
-    /// A snapshot replaced the state: it has the values, not their stories.
+    /// Called when a snapshot replaced the state. A snapshot has the values but not their origins.
     pub(crate) fn restored(&self, settings: &Settings) {
         self.seen.lock().move_to(settings, None);
         self.count.send_modify(|count| *count += 1);
     }
 
-    /// Told of every change from now on.
+    /// Subscribes to future changes.
     pub(super) fn subscribe(&self) -> watch::Receiver<u64> {
         self.count.subscribe()
     }
 
-    /// How a setting came to its value, if this process has seen it.
+    /// The last change of a setting, if this process has seen it.
     pub(super) fn last(&self, flag: &str) -> Option<Change> {
         self.seen.lock().last.get(flag).copied()
     }

@@ -1,5 +1,7 @@
-//! What a node remembers about cluster settings in its data directory: what it has proposed, so
-//! that a restart proposes nothing anew, and what was in force, so that it can say since when.
+//! Persists what a node knows about cluster settings in its data directory.
+//!
+//! The file records what the node has proposed, so that a restart does not propose it again. It
+//! also records the values in effect, so that the node can report since when they apply.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,11 +15,13 @@ use roomcast_core::ids::NodeId;
 
 const FILE_NAME: &str = "settings.json";
 
-/// Opened before the node joins its cluster: afterwards nobody can tell a new directory from one of
-/// a version that had no such file.
+/// A node's persistent record of cluster settings.
+///
+/// Open it before the node joins its cluster. After that, a new data directory looks the same as
+/// one from a version without this file.
 #[derive(Debug, Clone)]
 pub struct SettingsMemory {
-    /// `None`: nothing outlives the process.
+    /// `None` if nothing is persisted.
     dir: Option<PathBuf>,
     pub(super) content: Content,
 }
@@ -25,20 +29,20 @@ pub struct SettingsMemory {
 /// The content of `settings.json`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Content {
-    /// Texts by flag: what this node's configuration said when it was last proposed. `None`: not
-    /// known; what it says now then counts as proposed, and changes nothing.
+    /// This node's configured values when they were last proposed, by flag. If `None`, the current
+    /// configuration counts as already proposed and changes nothing.
     pub(super) proposed: Option<BTreeMap<String, String>>,
-    /// By flag: what was in force when this node last looked.
+    /// The values in effect when this node last checked, by flag.
     pub(super) in_force: BTreeMap<String, InForce>,
 }
 
-/// One setting in force.
+/// One setting in effect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct InForce {
     pub(super) value: String,
-    /// Whose configuration it was, if that is known.
+    /// The node whose configuration supplied the value, if known.
     pub(super) node: Option<NodeId>,
-    /// Unix milliseconds; `None`: not known.
+    /// Unix milliseconds; `None` if unknown.
     pub(super) since_ms: Option<u64>,
 }
 
@@ -53,15 +57,15 @@ impl InForce {
 }
 
 impl SettingsMemory {
-    /// Reads what a data directory remembers. One that cannot be read costs nothing but that: the
-    /// node then proposes only what changes from now on. Blocks.
+    /// Reads the record from a data directory, with blocking I/O. If the file is unreadable, the
+    /// node proposes only future changes.
     #[must_use]
     pub fn open(dir: &Path) -> Self {
         let read = std::fs::read(dir.join(FILE_NAME));
         let is_missing = matches!(&read, Err(error) if error.kind() == io::ErrorKind::NotFound);
         let content = match read {
             Ok(bytes) => serde_json::from_slice(&bytes).unwrap_or_else(|error| {
-                tracing::warn!(%error, "{FILE_NAME} is damaged: begun anew");
+                tracing::warn!(%error, "{FILE_NAME} is damaged: starting with an empty record");
                 Content::default()
             }),
             Err(_) if is_missing => {
@@ -73,7 +77,7 @@ impl SettingsMemory {
                 }
             }
             Err(error) => {
-                tracing::warn!(%error, "{FILE_NAME} cannot be read: begun anew");
+                tracing::warn!(%error, "cannot read {FILE_NAME}: starting with an empty record");
                 Content::default()
             }
         };
@@ -87,8 +91,8 @@ impl SettingsMemory {
         memory
     }
 
-    /// Of a gateway, which has no disk: what its configuration says when it starts counts as
-    /// proposed.
+    /// An in-memory record for a gateway, which has no disk. The gateway's configuration at startup
+    /// counts as already proposed.
     #[must_use]
     pub fn of_gateway() -> Self {
         Self {
@@ -97,16 +101,18 @@ impl SettingsMemory {
         }
     }
 
-    /// Stores it durably. Without room it is not stored, and the next start knows less. Blocks.
+    /// Writes the record durably, with blocking I/O. A failure, such as a full disk, is only
+    /// logged, and the next start then has an outdated record.
     pub(super) fn store(&self) {
         let Some(dir) = &self.dir else {
             return;
         };
-        let text = serde_json::to_vec_pretty(&self.content).expect("texts and numbers");
+        let text = serde_json::to_vec_pretty(&self.content)
+            .expect("strings and numbers serialize to JSON");
         let stored =
             std::fs::create_dir_all(dir).and_then(|()| replace_file(dir, FILE_NAME, &text));
         if let Err(error) = stored {
-            tracing::warn!(%error, "{FILE_NAME} was not written");
+            tracing::warn!(%error, "cannot write {FILE_NAME}");
         }
     }
 }

@@ -1,8 +1,10 @@
-//! Cluster settings: a node proposes what has changed in its own configuration since it last did,
-//! and says what is in force, by which node and since when. Apply reads the log alone.
+//! Proposes changes in this node's configuration as cluster settings, and reports those in effect.
 //!
-//! In reading order: the two together (here), what a node remembers, how it proposes, who has
-//! changed what.
+//! - `memory`: the record in the data directory.
+//! - `propose`: applies settings to every group.
+//! - `changes`: which node changed each setting, and when.
+//!
+//! The state machine reads settings only from the Raft log, never from the local configuration.
 
 mod memory;
 mod propose;
@@ -26,49 +28,49 @@ use memory::{Content, InForce};
 use roomcast_base::metrics;
 use roomcast_core::ids::NodeId;
 
-/// What this node's configuration says of the cluster's settings.
+/// The cluster settings as given in this node's configuration.
 #[derive(Debug, Clone)]
 pub struct OwnSettings {
-    /// All of them.
+    /// The values of all settings.
     pub settings: Settings,
-    /// Flags of those that somebody gave; the others are defaults.
+    /// The flags that were set explicitly. The other values are defaults.
     pub given: Vec<&'static str>,
 }
 
-/// One setting in force.
+/// One cluster setting in effect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettingInForce {
-    /// Its flag, without dashes.
+    /// The flag's name, without leading dashes.
     pub key: String,
-    /// As people write it.
+    /// The value, in configuration syntax.
     pub value: String,
-    /// Whose configuration it was; `None`: the founding one's, or not known.
+    /// The node whose configuration supplied the value; `None` if it is unknown or from bootstrap.
     pub node: Option<NodeId>,
-    /// Unix milliseconds; `None`: not known.
+    /// When the value took effect, in Unix milliseconds; `None` if unknown.
     pub since_ms: Option<u64>,
-    /// What this node's own configuration says instead.
+    /// This node's configured value, if it differs.
     pub here: Option<String>,
 }
 
-/// Keeps this node's memory of settings.
+/// Proposes this node's settings, and maintains its record of them.
 #[derive(Debug)]
 pub(in crate::adapter) struct Keeper {
     own: watch::Sender<OwnSettings>,
     memory: Mutex<SettingsMemory>,
-    /// Held while the memory is written: the last one wins.
+    /// Held while the record is written, so that the latest version wins.
     storing: tokio::sync::Mutex<()>,
-    /// Keys that were said to differ here; `None` until this node has proposed what it has to.
+    /// The differing keys that were already logged; `None` until the first proposal has finished.
     differing: Mutex<Option<BTreeSet<String>>>,
 }
 
-/// Brings all of these into force, whatever is.
+/// Proposes every setting, regardless of the values in effect.
 pub(in crate::adapter) async fn propose_all(adapter: &Adapter, settings: &Settings) {
     let keys: Vec<_> = SETTINGS.iter().collect();
     propose::propose(adapter, settings, &keys).await;
 }
 
 impl OwnSettings {
-    /// Texts of what somebody gave, by flag.
+    /// The explicitly set values, by flag.
     fn texts(&self) -> BTreeMap<String, String> {
         let given = SETTINGS.iter().filter(|key| self.given.contains(&key.flag));
         given
@@ -76,7 +78,7 @@ impl OwnSettings {
             .collect()
     }
 
-    /// What differs from what was proposed; a key that is gone means its default.
+    /// The settings that differ from what was last proposed. A removed key means its default.
     fn changed(&self, proposed: &BTreeMap<String, String>) -> Vec<&'static Setting> {
         let texts = self.texts();
         let is_changed = |key: &&Setting| match (texts.get(key.flag), proposed.get(key.flag)) {
@@ -98,12 +100,12 @@ impl Keeper {
         }
     }
 
-    /// This node's configuration was read anew.
+    /// Passes on this node's reloaded configuration.
     pub(in crate::adapter) fn change(&self, own: OwnSettings) {
         self.own.send_replace(own);
     }
 
-    /// Proposes what changed here, and follows what changes anywhere, as long as the node runs.
+    /// Proposes local changes and tracks cluster-wide changes until the node stops.
     pub(in crate::adapter) async fn run(self: Arc<Self>, adapter: Arc<Adapter>) {
         let first = &adapter.groups()[0];
         let mut changes = first.setting_changes().subscribe();
@@ -127,8 +129,8 @@ impl Keeper {
         tokio::join!(propose, follow);
     }
 
-    /// A cluster that this node has come to has its settings already, and the file of one whose
-    /// disk was replaced may be an old one: what it says at first counts as proposed.
+    /// Treats the initial configuration of a joining node as already proposed. The cluster has its
+    /// settings, and a node whose disk was replaced may have an outdated configuration file.
     async fn join(&self) {
         self.update(|content| {
             if content.in_force.is_empty() {
@@ -152,7 +154,7 @@ impl Keeper {
         self.warn(adapter);
     }
 
-    /// Takes note of what is in force, and says what has changed.
+    /// Records the settings in effect, and logs those that changed.
     async fn look(&self, adapter: &Adapter) {
         let present = propose::in_force(&adapter.groups()[0]);
         let changes = adapter.groups()[0].setting_changes();
@@ -174,8 +176,8 @@ impl Keeper {
         }
     }
 
-    /// Names each key, once, of which this node's configuration says something else than is in
-    /// force: it would mislead whoever reads it.
+    /// Warns once about each key whose configured value differs from the value in effect, because
+    /// the configuration would mislead its reader.
     fn warn(&self, adapter: &Adapter) {
         let all = self.in_force(adapter);
         let other = all.iter().filter(|setting| setting.here.is_some());
@@ -187,7 +189,7 @@ impl Keeper {
                 here = setting.here,
                 in_force = setting.value,
                 node = setting.node,
-                "this node's configuration differs from what is in force"
+                "this node's configuration differs from the value in effect"
             );
         }
         let keys: BTreeSet<_> = other.map(|setting| setting.key.clone()).collect();
@@ -195,7 +197,7 @@ impl Keeper {
         *differing = Some(keys);
     }
 
-    /// What is in force, in the order of the keys.
+    /// The settings in effect, in the order of their keys.
     pub(in crate::adapter) fn in_force(&self, adapter: &Adapter) -> Vec<SettingInForce> {
         let present = propose::in_force(&adapter.groups()[0]);
         let known = self.memory.lock().content.in_force.clone();
@@ -216,7 +218,7 @@ impl Keeper {
         SETTINGS.iter().map(one).collect()
     }
 
-    /// Changes the memory, and stores it if that made a difference.
+    /// Modifies the record, and stores it if it changed.
     async fn update(&self, change: impl FnOnce(&mut Content)) {
         let is_other = {
             let mut memory = self.memory.lock();
@@ -229,13 +231,13 @@ impl Keeper {
             let memory = self.memory.lock().clone();
             let stored = tokio::task::spawn_blocking(move || memory.store());
             if stored.await.is_err() {
-                tracing::debug!("the node ends: its memory of settings is as it was");
+                tracing::debug!("the settings record was not stored: the node is stopping");
             }
         }
     }
 }
 
-/// A value that came with a snapshot keeps what was known of it, if it is the same.
+/// Records a value. An unchanged value that came from a snapshot keeps its known origin.
 fn remember(content: &mut Content, flag: &'static str, now: InForce) {
     match content.in_force.get(flag) {
         Some(known) if known.value == now.value && now.since_ms.is_none() => return,

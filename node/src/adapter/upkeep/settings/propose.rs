@@ -1,6 +1,7 @@
-//! Brings settings into force in every group. A proposal names only what it means to change, so
-//! that two nodes with different keys both win. Of the same key the first group decides, and the
-//! others are brought to what it has.
+//! Applies settings to every group.
+//!
+//! A proposal names only the keys that it changes, so concurrent proposals for different keys both
+//! succeed. For the same key, the first group decides, and the other groups copy its value.
 
 use std::time::Duration;
 
@@ -11,18 +12,21 @@ use crate::adapter::group::Group;
 use crate::adapter::log::proposer::encode;
 use crate::config::Setting;
 
-/// How often a group is looked at that has no leader yet.
+/// How often to check a group that has no leader yet.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// How long a proposal may take at first, before it is made again: nobody answers it.
+/// The initial wait before a proposal is repeated. Proposals get no response.
 const PAUSE_MIN: Duration = Duration::from_millis(700);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// After this a proposal that another node made at the same time has arrived, too.
+/// The time after which a concurrent proposal from another node has arrived too.
 const SETTLE: Duration = Duration::from_secs(2);
 
-/// Proposes `keys` of `own` until they are in force everywhere, or another node's are that changed
-/// them meanwhile.
+/// Proposes `keys` of `own` until every group has them, or has the values that another node set
+/// meanwhile.
 pub(super) async fn propose(adapter: &Adapter, own: &Settings, keys: &[&'static Setting]) {
-    let (first, others) = adapter.groups().split_first().expect("a node has groups");
+    let (first, others) = adapter
+        .groups()
+        .split_first()
+        .expect("a node has at least one group");
     leader_of(first).await;
     let before = in_force(first);
     let is_open = |key: &&'static Setting| {
@@ -51,7 +55,7 @@ pub(super) async fn propose(adapter: &Adapter, own: &Settings, keys: &[&'static 
     }
 }
 
-/// Whether every group has these settings of `own` already, as one that was founded with them.
+/// Whether every group already has these settings of `own`, for example from bootstrap.
 pub(super) async fn is_in_force(
     adapter: &Adapter,
     own: &Settings,
@@ -67,7 +71,7 @@ pub(super) async fn is_in_force(
     true
 }
 
-/// Proposes what is missing until nothing is.
+/// Proposes the settings that `missing` returns, until it returns `None`.
 async fn bring(group: &Group, node_id: u64, missing: impl Fn() -> Option<Settings>) {
     let mut pause = PAUSE_MIN;
     while let Some(settings) = missing() {
@@ -81,7 +85,7 @@ async fn bring(group: &Group, node_id: u64, missing: impl Fn() -> Option<Setting
     }
 }
 
-/// A command's settings with these keys alone; `None` without any.
+/// A settings message with only these keys; `None` if there are no keys.
 fn partial(keys: impl Iterator<Item = &'static Setting>, from: &Settings) -> Option<Settings> {
     let mut keys = keys.peekable();
     keys.peek()?;
@@ -94,7 +98,7 @@ pub(super) fn in_force(group: &Group) -> Settings {
     group.view().settings().to_command()
 }
 
-/// Waits until the group has a log and this node a part in it.
+/// Waits until the group is bootstrapped and this node holds its lease there.
 pub(super) async fn leader_of(group: &Group) {
     while group.epoch() == 0 || !group.holds_lease() {
         tokio::time::sleep(LOOK_EVERY).await;

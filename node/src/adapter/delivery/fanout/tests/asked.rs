@@ -1,4 +1,4 @@
-//! What sockets are asked, and under which ids.
+//! Tests the delivery of ack requests and their ack ids.
 
 use futures_util::FutureExt;
 
@@ -65,8 +65,8 @@ fn ack_ids_begin_at_zero_for_each_socket_and_fit_32_bits() {
     assert_eq!(socket.take_asked(1), None, "once");
 }
 
-/// Python's and Java's clients come back as new sockets, and answer on the new connection what they
-/// were asked on the old one.
+/// The Python and Java clients reconnect as new sockets, and use the new connection to acknowledge
+/// requests from the old one.
 #[test]
 fn a_late_answer_finds_no_question_of_another_connection() {
     let mut fanout = fanout();
@@ -107,7 +107,7 @@ fn only_our_own_requests_learn_who_is_expected() {
     requests.answer(number, id(1), answer());
     assert!(request.answered().now_or_never().is_none());
     entry(&mut fanout, 6, vec![asked(OURS)]);
-    // Socket 9 is another node's, and its node dies: it is missing all the same.
+    // Socket 9 is on another node, which dies. It is still reported as missing.
     entry(&mut fanout, 7, vec![detached(THEIRS)]);
     assert!(request.answered().now_or_never().is_none());
     let (answers, missing) = request.close().unwrap();

@@ -1,12 +1,12 @@
-//! What it costs to bring events to the sockets of a room.
+//! Measures the cost of delivering events to the sockets of a room.
 
 use super::*;
 use roomcast_core::costs::{OPERATIONS, counted};
 
-/// Sockets of the room.
+/// The number of sockets in the room.
 const SOCKETS: u8 = 100;
 
-/// So many events go to the room that each test counts its deliveries.
+/// Sends a fixed number of events to the room, and checks the number of deliveries.
 fn deliver(except: &[&str], sockets: usize) {
     let mut fanout = fanout();
     let sessions: Vec<_> = (1..=SOCKETS).map(|n| attached(&mut fanout, n)).collect();
@@ -25,7 +25,7 @@ fn an_event_comes_to_a_socket() {
     deliver(&[], usize::from(SOCKETS));
 }
 
-/// As a broadcast of that socket does.
+/// Excludes the sender, as a socket's broadcast does.
 #[test]
 fn an_event_comes_to_a_socket_but_not_to_its_sender() {
     deliver(&[&id(1).to_string()], usize::from(SOCKETS) - 1);

@@ -1,4 +1,4 @@
-//! The fan-out over a real replica, entry by entry, with sessions that nobody writes out.
+//! Tests the fan-out across incarnations, with a real replica and outboxes that are never drained.
 
 use bytes::Bytes;
 use roomcast_proto::command::{
@@ -92,7 +92,7 @@ impl World {
         self.fanout.applied(applied);
     }
 
-    /// A new life of this node, or of another one.
+    /// Registers a new incarnation of this or another node.
     async fn register(&mut self, node_id: u64, incarnation: Incarnation) {
         let register = Register {
             node_id,
@@ -110,7 +110,7 @@ impl World {
         self.fanout.lease.granted();
     }
 
-    /// A batch of this node with one operation, which stands in the log when `written`.
+    /// A batch of this node with one operation. It is appended to the log if `written`.
     async fn operation(&mut self, kind: Kind, completion: Completion, written: bool) {
         self.sequence += 1;
         let batch = Batch {
@@ -162,7 +162,7 @@ impl World {
         (socket(attached), pid)
     }
 
-    /// A socket that continues a session from its beginning, and never gets on with it.
+    /// A socket that resumes a session from its start and never makes progress.
     async fn resume(&mut self, pid: Pid) -> Arc<LocalSocket> {
         let resume = Resume {
             pid: pid.0.to_vec().into(),
@@ -202,10 +202,10 @@ async fn an_installed_snapshot_ends_the_life_and_leaves_outcomes_unknown() {
     assert!(!world.fanout.lease.holds());
     let failed = open.try_recv().unwrap();
     assert!(matches!(failed, Attached::Failed(Failure::UnknownOutcome)));
-    // A registration of the old life that is seen again does not bring it back.
+    // A duplicate registration does not revive the old incarnation.
     world.register(NODE, 5).await;
     assert!(!world.fanout.pending.is_registered());
-    // The new one takes the sessions of the old one out of the connected.
+    // The new incarnation disconnects the sessions of the old one.
     world.begin_life(6).await;
     assert_eq!(world.fanout.replica.view().connected_count(), 0);
     assert_eq!(world.fanout.replica.view().away_count(), 1);

@@ -1,4 +1,4 @@
-//! What it costs to bring events back to those who missed them.
+//! Measures the cost of reading events back for a replay.
 
 use super::*;
 use roomcast_core::costs::{OPERATIONS, counted};

@@ -1,5 +1,5 @@
-//! Where replay meets live delivery: any order of their steps and of the transport's, over the real
-//! socket.
+//! Tests the switch from replay to live delivery on a real socket, with arbitrary interleavings of
+//! the fan-out, the replay and the transport.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,28 +17,28 @@ use roomcast_core::ids::Position;
 enum Means {
     /// It does not concern the socket.
     Nothing,
-    /// An event for it.
+    /// An event for the socket.
     Event,
-    /// The same, but this node does not have its payload.
+    /// An event for the socket whose payload this node does not have.
     Omitted,
-    /// An event that expects an answer: it is not replayed.
+    /// An ack request, which is not replayed.
     Question,
-    /// An answer of this node to the socket.
+    /// An acknowledgement to the socket, at this position.
     Answer,
-    /// An answer without a place in the log.
+    /// An acknowledgement without a log position.
     Aside,
 }
 
-/// How the socket begins, at which operation of the log.
+/// How the socket starts, and at which operation of the log.
 #[derive(Debug, Clone, Copy)]
 enum Begins {
     /// The socket connects there.
     Live(usize),
-    /// The socket is resumed there, and has nothing of what came before.
+    /// The socket resumes there, and has none of the earlier events.
     Resumed(usize),
 }
 
-/// Small bounds, so that all are met.
+/// Small limits, so that the tests reach all of them.
 #[derive(Debug, Clone, Copy)]
 struct Bounds {
     outbox_frames: usize,
@@ -49,11 +49,11 @@ struct Bounds {
 /// What `CatchUp::step` does next.
 #[derive(Debug)]
 enum Stage {
-    /// It tells the socket how far the log was read.
+    /// Report how far the log was read.
     Advance,
-    /// It has the last page: live events are held from here on.
+    /// Start to buffer live events, because this is the last page.
     HoldLive(Page),
-    /// It delivers the next event of the page.
+    /// Deliver the next event of the page.
     Play(Page),
 }
 
@@ -64,7 +64,7 @@ struct Page {
     through: Position,
 }
 
-/// A catch-up, of which each call of the socket is a step.
+/// A catch-up in which each call to the socket is one step.
 #[derive(Debug)]
 struct CatchUp {
     cursor: Position,
@@ -77,11 +77,11 @@ struct Model {
     begun: Arc<Begun>,
     reader: Reader,
     bounds: Bounds,
-    /// The log, applied as a whole: apply may be far before the fan-out.
+    /// The whole log, already applied, because apply may be far ahead of the fan-out.
     log: Vec<(Position, Means)>,
     /// The next operation of the fan-out.
     next: usize,
-    /// The one that runs, if any.
+    /// The running catch-up, if any.
     catch_up: Option<CatchUp>,
     /// What the client has read.
     read: Vec<String>,
@@ -137,7 +137,7 @@ impl Model {
         }
     }
 
-    /// One operation of the log reaches the fan-out; after an entry's last one, its progress shows.
+    /// Fans out one operation. Progress is published after the last operation of an entry.
     fn fan_out(&mut self) {
         if let Some(&(position, means)) = self.log.get(self.next) {
             let frames = text(label(position, means));
@@ -232,7 +232,7 @@ impl Model {
         }
     }
 
-    /// Everything is fanned out, and whatever waits is written.
+    /// Fans out the rest of the log and writes all waiting frames.
     fn finish(&mut self) {
         while self.next < self.log.len() {
             self.fan_out();
@@ -248,7 +248,7 @@ impl Model {
         self.read.extend(self.reader.read(usize::MAX));
     }
 
-    /// What the client reads in the end: what has a place, then what has none.
+    /// What the client must have read in the end: frames with a log position, then those without.
     fn expected(&self) -> (Vec<String>, Vec<String>) {
         let labels = |asides: bool| {
             let named = self.log.iter().filter(move |(_, means)| {

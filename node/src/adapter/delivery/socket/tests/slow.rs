@@ -1,4 +1,4 @@
-//! Full outboxes: what a socket does when its client does not read, and how it comes back.
+//! Tests how a socket falls behind when its client does not read, and how it catches up.
 
 use std::sync::Arc;
 
@@ -16,13 +16,13 @@ const fn at(index: u64) -> Position {
     Position::new(index, 0)
 }
 
-/// What is owed after an event lies in the log up to `through`.
+/// The pending events follow the given event and extend to `through`.
 fn behind(after: u64, through: Position) -> Result<Advanced, Interrupted> {
     let after = at(after);
     Ok(Advanced::Behind { after, through })
 }
 
-/// A socket that is live from position 5 on, whose outbox takes so many frames.
+/// A socket that is live from position 5 on, with an outbox of the given capacity.
 fn live(frames_max: usize) -> (Arc<LocalSocket>, Reader, Arc<Begun>) {
     let (session, begun) = (session(frames_max), Arc::new(Begun::default()));
     let mut identity = identity(1);
@@ -31,7 +31,7 @@ fn live(frames_max: usize) -> (Arc<LocalSocket>, Reader, Arc<Begun>) {
     (Arc::new(socket), Reader::new(session), begun)
 }
 
-/// The events 6 and 7 fill an outbox of two frames, and 8 is too much.
+/// Events 6 and 7 fill an outbox of two frames, and event 8 overflows it.
 fn fallen_behind() -> (Arc<LocalSocket>, Reader, Arc<Begun>) {
     let (socket, reader, begun) = live(2);
     assert!(event(&socket, 6) && event(&socket, 7) && begun.starts.lock().is_empty());
@@ -39,12 +39,12 @@ fn fallen_behind() -> (Arc<LocalSocket>, Reader, Arc<Begun>) {
     (socket, reader, begun)
 }
 
-/// An event of the log reaches the fan-out.
+/// Delivers a logged event, as the fan-out would.
 fn event(socket: &Arc<LocalSocket>, index: u64) -> bool {
     socket.deliver(at(index), None, |_| text(index.to_string()))
 }
 
-/// The replay brings one.
+/// Delivers an event, as the replay would.
 fn replayed(socket: &Arc<LocalSocket>, index: u64) -> Result<(), Interrupted> {
     socket.deliver_replayed(at(index), &text(index.to_string()))
 }
