@@ -1,4 +1,4 @@
-//! Who gets into the namespace, and what he may do there.
+//! Authenticates Admin UI clients and executes their commands.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::socketio::{
     Socket,
 };
 
-/// What the page offers to do.
+/// The features that the Admin UI may offer.
 const FEATURES: [&str; 9] = [
     "EMIT",
     "JOIN",
@@ -26,10 +26,10 @@ const FEATURES: [&str; 9] = [
     "ALL_EVENTS",
 ];
 
-/// What a password, which is a token of the API port, is good for now.
+/// Checks whether a password, which is an API token, currently grants a scope.
 type Opens = dyn Fn(&str, Scope) -> bool + Send + Sync;
 
-/// See the module's text.
+/// The handler of the Admin UI's namespace.
 pub(crate) struct AdminUi {
     insight: Arc<Insight>,
     opens: Arc<Opens>,
@@ -59,7 +59,7 @@ fn password(auth: &Value) -> &str {
 impl Handler for AdminUi {
     async fn admit(&self, request: &ConnectRequest<'_>) -> Result<Admission, Rejection> {
         if !self.opens(request.auth, Scope::Operate) {
-            // The page knows these words, and asks for a name and a password.
+            // The Admin UI matches on this text and shows its login form.
             return Err(Rejection::new("invalid credentials"));
         }
         Ok(Admission {
@@ -85,21 +85,29 @@ impl Handler for AdminUi {
         let who = socket.auth()["username"].as_str().unwrap_or_default();
         if !self.opens(socket.auth(), scope) {
             let scope = scope.word();
-            return tracing::warn!(who, scope, "the Admin UI: the token lacks the scope");
+            return tracing::warn!(
+                who,
+                scope,
+                "Admin UI command rejected: the token lacks the required scope"
+            );
         }
         match operation(&socket.io(), &event) {
             Ok(operation) => {
-                tracing::info!(who, what = event.name, "the Admin UI changes something");
+                tracing::info!(who, what = event.name, "executing an Admin UI command");
                 operation.forget();
             }
-            Err(wrong) => tracing::warn!(who, wrong, "the Admin UI asks for the impossible"),
+            Err(wrong) => tracing::warn!(
+                who,
+                wrong,
+                "Admin UI command rejected: the command is invalid"
+            ),
         }
     }
 
     async fn on_disconnect(&self, _: &Socket, _: &str) {}
 }
 
-/// What the page asks for.
+/// Converts an Admin UI command into an operation.
 fn operation(io: &Io, event: &Event) -> Result<Operation, &'static str> {
     let arg = |at: usize| {
         let text = event.args.get(at);
@@ -108,17 +116,17 @@ fn operation(io: &Io, event: &Event) -> Result<Operation, &'static str> {
     };
     let name = |at: usize| match arg(at) {
         Value::String(name) if !name.is_empty() => Ok(name),
-        _ => Err("a name is missing"),
+        _ => Err("a namespace, room or event name is missing"),
     };
     let namespace = name(0)?;
-    // Whoever is not named is everybody, so nothing else may be taken for that.
+    // An empty filter selects all sockets, so an invalid filter must not be treated as empty.
     let those = |filter: usize| -> Result<Broadcast, &'static str> {
         let all = io.of(&namespace).everyone();
         match arg(filter) {
             Value::Null => Ok(all),
             Value::String(room) if room.is_empty() => Ok(all),
             Value::String(room) => Ok(all.to(room)),
-            _ => Err("the filter is no room"),
+            _ => Err("the filter is not a valid room name"),
         }
     };
     Ok(match event.name.as_str() {
@@ -134,6 +142,6 @@ fn operation(io: &Io, event: &Event) -> Result<Operation, &'static str> {
         "join" => those(2)?.sockets_join(name(1)?),
         "leave" => those(2)?.sockets_leave(name(1)?),
         "_disconnect" => those(2)?.disconnect_sockets(arg(1).as_bool().unwrap_or(false)),
-        _ => return Err("there is no such event"),
+        _ => return Err("unknown command"),
     })
 }

@@ -1,9 +1,12 @@
-//! Socket.IO's own Admin UI (npm `@socket.io/admin-ui`), as far as its protocol goes: a namespace
-//! in which operators see all sockets and rooms of the cluster, and may move and end them. What it
-//! needs of a handshake is not in the log, so addresses and headers stay empty, and single events
-//! are not shown: the console has those of a room.
+//! The server side of the Socket.IO Admin UI (npm `@socket.io/admin-ui`).
 //!
-//! In reading order: who gets in and what he may do; what he is told.
+//! - `handler`: authenticates Admin UI clients and executes their commands.
+//! - `updates`: keeps one client up to date.
+//! - `messages`: builds the payloads that the Admin UI expects.
+//!
+//! Operators see all sockets and rooms of the cluster, and can move or disconnect sockets.
+//! Handshakes are not in the Raft log, so addresses and headers are empty. Individual events are
+//! not shown; the console shows the events of a room.
 
 mod handler;
 

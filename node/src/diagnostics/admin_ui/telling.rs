@@ -1,4 +1,4 @@
-//! Keeps one page up to date: who is there, then what becomes of sessions, and the nodes' figures.
+//! Sends one Admin UI client the current sockets, then session changes and node statistics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,12 +15,12 @@ use roomcast_core::ids::{NodeId, Position};
 use roomcast_core::limits;
 use roomcast_state::Event;
 
-/// How often sessions are looked at.
+/// How often sessions are checked for changes.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// Looks from one set of figures to the next: two seconds, as of the original.
+/// Statistics are sent every this many ticks: two seconds, as in the Node.js implementation.
 const STATS_LOOKS: u32 = 4;
 
-/// See the module's text.
+/// Sends updates to one Admin UI client.
 pub(super) struct Telling {
     socket: Socket,
     insight: Arc<Insight>,
@@ -34,8 +34,8 @@ impl Telling {
         }
     }
 
-    /// Writes an event to this page alone: no log and no other node has to do with it. One that
-    /// does not read loses it.
+    /// Writes an event directly to this client, bypassing the Raft log. The event is dropped if the
+    /// client's outbox is full.
     pub(super) fn tell(&self, name: &str, args: Vec<Value>) {
         let event: Vec<Value> = [Value::from(name)].into_iter().chain(args).collect();
         let event = Event {
@@ -51,11 +51,11 @@ impl Telling {
         let parser = self.socket.adapter.parser();
         let frames = Stamped::new(Arc::new(event), 0, parser).frames(false, Position::ZERO);
         if self.socket.local.session.try_push(&frames).is_err() {
-            tracing::debug!(name, "the Admin UI is not told");
+            tracing::debug!(name, "dropped an Admin UI update");
         }
     }
 
-    /// Runs until the page goes, or its password is not good any more.
+    /// Runs until the client disconnects or its password is no longer valid.
     pub(super) async fn run(self, is_open: impl Fn() -> bool + Send) {
         let adapter = Arc::clone(&self.socket.adapter);
         let mut through = self.begin(&adapter);
@@ -77,7 +77,8 @@ impl Telling {
         }
     }
 
-    /// The connected sockets, up to a limit; the positions from which on changes are told.
+    /// Sends the connected sockets, up to a limit. Returns each group's position, after which
+    /// changes must be sent.
     fn begin(&self, adapter: &Adapter) -> Vec<Position> {
         let (mut sockets, mut bytes) = (Vec::new(), 0);
         let mut through = Vec::new();
@@ -104,7 +105,7 @@ impl Telling {
             let fresh = view.records().rev();
             let fresh = fresh.take_while(|record| record.position > *through);
             let fresh: Vec<_> = fresh.take(limits::ADMIN_UI_SOCKETS_MAX).collect();
-            // Whoever is introduced comes with the rooms of now.
+            // A newly announced socket includes its current rooms, so skip its joins and leaves.
             let mut introduced = BTreeSet::new();
             for record in fresh.iter().rev() {
                 if told::is_room(record) && introduced.contains(&record.socket) {
@@ -124,7 +125,7 @@ impl Telling {
     async fn nodes(&self, before: &mut BTreeMap<NodeId, Totals>) {
         let nodes = self.insight.totals().await;
         let namespaces = self.insight.namespaces().await;
-        // They are the cluster's, so they count at one node; at the others they are empty.
+        // The counts are cluster-wide. Report them for one node, and zero for the others.
         let first = nodes.iter().map(|(node, _)| *node).min();
         for (node, totals) in nodes {
             let known = before.insert(node, totals.clone());

@@ -1,4 +1,4 @@
-//! What the page is told, in its own words.
+//! Builds the payloads that the Admin UI expects.
 
 use serde_json::{Value, json};
 
@@ -6,7 +6,8 @@ use crate::diagnostics::{NamespaceLine, Totals};
 use roomcast_base::clock::unix_ms;
 use roomcast_state::{GroupState, LifecycleKind, LifecycleRecord, Session};
 
-/// A session as a socket of the page. Only its node has its handshake.
+/// Converts a session to an Admin UI socket. The handshake is empty: only the session's node has
+/// it.
 pub(super) fn socket(session: &Session) -> Value {
     let id = session.id.to_string();
     let mut data: Value = serde_json::from_slice(&session.data).unwrap_or_default();
@@ -35,10 +36,10 @@ pub(super) fn socket(session: &Session) -> Value {
     })
 }
 
-/// How a socket is introduced.
+/// The event that announces a socket.
 pub(super) const INTRODUCED: &str = "socket_connected";
 
-/// Whether a record is about a room.
+/// Whether a record is a join or a leave.
 pub(super) fn is_room(record: &LifecycleRecord) -> bool {
     let kind = &record.kind;
     matches!(
@@ -47,7 +48,7 @@ pub(super) fn is_room(record: &LifecycleRecord) -> bool {
     )
 }
 
-/// What became of a session: the event's name, and its arguments.
+/// Converts a lifecycle record to the name and arguments of an Admin UI event.
 pub(super) fn change(
     view: &GroupState,
     record: &LifecycleRecord,
@@ -89,7 +90,7 @@ fn list(array: Value) -> Vec<Value> {
     }
 }
 
-/// A node as a server of the page.
+/// Converts a node's totals to the Admin UI's server statistics.
 pub(super) fn stats(
     node: u64,
     now: &Totals,
