@@ -113,10 +113,10 @@ async fn two_voters_are_a_warning_and_a_dead_one_is_the_cause_of_the_rest() {
         status_begins(*api, "WARNING  the cluster has two voters", 3).await;
     }
     cluster.nodes[1].kill9().unwrap();
-    let has_all = |text: &str, _| text.contains("- consequence: node 1 takes no new clients");
+    let has_all = |text: &str, _| text.contains("- consequence: node 1 is not ready");
     let text = until(apis[0], &["status"], has_all).await;
     assert!(
-        text.starts_with("ERROR    node 2 does not answer"),
+        text.starts_with("ERROR    node 2 does not respond"),
         "{text}"
     );
     assert_eq!(text.matches("ERROR").count(), 1, "{text}");
@@ -171,13 +171,13 @@ async fn explain_names_the_node_that_did_not_respond() {
     let verdict =
         |start: String| move |text: &str, _: i32| text.lines().last().unwrap().starts_with(&start);
     let offset = publish(api).await;
-    let all = verdict("it was sent to all of 12 sockets".to_owned());
+    let all = verdict("the event was sent to all of 12 sockets".to_owned());
     until(api, &["explain", "--offset", &offset], all).await;
 
     cluster.nodes[1].pause().unwrap();
     let offset = publish(api).await;
-    let why = format!("node {gateway} does not answer");
-    let most = format!("it was sent to 11 of 12 sockets; unknown for 1: {why}");
+    let why = format!("node {gateway} does not respond");
+    let most = format!("the event was sent to 11 of 12 sockets; unknown for 1: {why}");
     until(api, &["explain", "--offset", &offset], verdict(most)).await;
     let unknown = format!("it is unknown whether anything is missing: {why}");
     until(api, &["explain", "--identity", "ada"], verdict(unknown)).await;

@@ -141,7 +141,7 @@ async fn any_node_tells_of_any_other_and_names_one_that_died() {
     let killed = Instant::now();
     let names_it = |all: &Value| {
         let problems = all["problems"].as_array().unwrap();
-        let what = "node 3 does not answer";
+        let what = "node 3 does not respond";
         problems
             .iter()
             .any(|of| of["what"] == what && of["nodes"] == json!([1, 2]))
@@ -154,7 +154,7 @@ async fn any_node_tells_of_any_other_and_names_one_that_died() {
         "{refused}"
     );
     let said = run(apis[1], &["status"]).await;
-    assert!(said.contains("ERROR    node 3 does not answer"), "{said}");
+    assert!(said.contains("ERROR    node 3 does not respond"), "{said}");
     let silent = http::get(apis[0], "/v1/status?node=3").await.unwrap();
     assert_eq!(silent.status, 503, "{}", silent.body);
 
@@ -183,12 +183,12 @@ async fn whoever_asks_why_it_did_not_arrive_is_told() {
     // Each node answers from its own replica, which may be a moment behind.
     let is_late = |answer: &Value| {
         let verdict = answer["verdict"].as_str().unwrap();
-        verdict.ends_with("did not get it: it joined lobby later")
+        verdict.ends_with("did not receive the event: it joined lobby later")
     };
     let late = until(apis[2], &of("bob"), is_late).await;
     let has_it = |answer: &Value| {
         let verdict = answer["verdict"].as_str().unwrap();
-        ["has it", "was sent it"]
+        ["received the event", "was sent the event;"]
             .iter()
             .any(|text| verdict.contains(text))
     };
@@ -212,7 +212,7 @@ async fn whoever_asks_why_it_did_not_arrive_is_told() {
     for what in [
         "connected",
         "joined lobby",
-        "the event \"join\" was refused",
+        "the event \"join\" was rejected",
         "to node 1",
     ] {
         assert!(has(what), "{what} in {about:#}");

@@ -21,10 +21,12 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, namespace: rooms, pod: rel-roomcast-0, node: "3"}
             exp_annotations:
-              summary: node 3 does not answer
+              summary: >-
+                node 3 does not respond
               description: >-
-                read its log and start it again; if it has moved, tell the others where it is; if its
-                disk is lost, a new node takes its place; see docs/operations.md#addresses
+                check the node's server log and restart it; if its address has changed, give the
+                other nodes the new address; if its disk is lost, replace it with a new node; see
+                docs/operations.md#addresses
 
   - name: a group without a leader
     interval: 30s
@@ -40,10 +42,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, namespace: rooms, pod: rel-roomcast-0, group: "1"}
             exp_annotations:
-              summary: "this node has no lease in a group: it sends that group's clients away"
+              summary: >-
+                this node has no lease in a group: it disconnects that group's clients
               description: >-
-                more than half of the voting nodes must run and reach each other, and this node's
-                disk must keep up; see docs/operations.md#members
+                make sure that a majority of the voters is running and can reach each other, and
+                that the node's disk is neither stalled nor full; see docs/operations.md#members
       - {alertname: RoomcastNoLeader, eval_time: 4m}
 
   - name: a disk without room
@@ -60,11 +63,12 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, namespace: rooms, pod: rel-roomcast-0}
             exp_annotations:
-              summary: "the disk is nearly full: nothing new is written to it"
+              summary: >-
+                the disk is nearly full: new writes are rejected
               description: >-
-                free or grow the data directory's disk, or lower retention or retention-bytes;
-                if that frees no space within a minute, only freeing or growing the disk helps;
-                see docs/operations.md#full-disks
+                free space on the data directory's disk or enlarge it, or lower retention or
+                retention-bytes; if lowering them frees no space within a minute, you must free
+                space or enlarge the disk; see docs/operations.md#full-disks
 
   - name: memory that is nearly used up for five minutes, by each node's own limit
     interval: 1m
@@ -84,9 +88,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, namespace: rooms, pod: rel-roomcast-0}
             exp_annotations:
-              summary: memory is nearly used up
+              summary: >-
+                memory use is above 90% of the limit
               description: >-
-                give the node more memory, or keep less: retention-bytes, retention-count; see
+                give the node more memory, or lower retention-bytes or retention-count; see
                 docs/operations.md#limits
 
   - name: clients that wait for a backend, until five minutes after the last one did
@@ -101,9 +106,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, namespace: rooms, pod: rel-roomcast-0}
             exp_annotations:
-              summary: clients wait for a backend that is away
+              summary: >-
+                clients are waiting for a backend that is not connected
               description: >-
-                start the program that serves their namespace, and read its log; see
+                start the backend that serves their namespace, and check its log; see
                 docs/grpc.md#when-no-backend-is-there
       - {alertname: RoomcastBackendAway, eval_time: 8m}
 
@@ -130,10 +136,12 @@ tests:
           - exp_labels:
               {severity: warning, namespace: rooms, pod: rel-roomcast-0, outcome: token_expired}
             exp_annotations:
-              summary: "clients bring tokens that are not taken: token_expired"
+              summary: >-
+                client tokens are being rejected: token_expired
               description: >-
-                `roomcast explain --refused` lists them; for token_expired, clients give `auth` as a
-                function that fetches a fresh token; see docs/permissions.md#tokens
+                run `roomcast explain --refused` to list the rejections; for token_expired, have
+                clients pass `auth` as a function that fetches a fresh token; see
+                docs/permissions.md#tokens
 
   - name: a certificate in its last week
     interval: 1m
@@ -155,8 +163,8 @@ tests:
             exp_annotations:
               summary: the certificate of the client port expires within a week, or has expired
               description: >-
-                put a new one into its file: it is read again by itself; see
-                docs/operations.md#when-a-certificate-changes
+                write a new certificate to the certificate file; the node reloads it automatically;
+                see docs/operations.md#when-a-certificate-changes
 
   - name: two clusters, with one alert for the older and one for the younger
     interval: 1m
@@ -176,9 +184,9 @@ tests:
               summary: >-
                 a node of another cluster responds at the address of a member or seed
               description: >-
-                move the data directories of the younger cluster's nodes aside and restart them, so
-                that they join the older cluster; if the address was given to another cluster on
-                purpose, remove that member (`roomcast remove-node`) or seed; see
+                move the data directories of the younger cluster's nodes aside and restart those
+                nodes, so that they join the older cluster; if the address was reassigned to another
+                cluster on purpose, remove that member (`roomcast remove-node`) or seed; see
                 docs/observing.md#two-clusters
       - alertname: RoomcastOtherClusterIsOlder
         eval_time: 2m
@@ -188,9 +196,9 @@ tests:
               summary: >-
                 there are two clusters, and the nodes of the younger one have stopped serving
               description: >-
-                move the data directories of the younger cluster's nodes aside and restart them, so
-                that they join the older cluster; if the address was given to another cluster on
-                purpose, remove that member (`roomcast remove-node`) or seed; see
+                move the data directories of the younger cluster's nodes aside and restart those
+                nodes, so that they join the older cluster; if the address was reassigned to another
+                cluster on purpose, remove that member (`roomcast remove-node`) or seed; see
                 docs/observing.md#two-clusters
 
   - name: a membership change that does not finish, but not a short one
@@ -209,8 +217,8 @@ tests:
               summary: >-
                 a membership change has not finished: the cluster may tolerate fewer failures
               description: >-
-                it normally finishes within seconds; until then, keep all members running and do not
-                remove one; see docs/operations.md#members
+                a change normally finishes within seconds; until it does, keep all members running
+                and do not remove any; see docs/operations.md#members
 
   - name: two voters, but not one or three
     interval: 1m

@@ -178,13 +178,13 @@ async function checkRootCause(window, clients) {
   const pids = new Set(places.filter(({ node }) => node !== 1).map(({ pid }) => pid));
   const problems = () => shown(window, "#problems");
   const fold = `document.querySelector("#problems details")`;
-  const consequence = "takes no new clients";
+  const consequence = "accepts no new clients";
   try {
     for (const pid of pids) process.kill(pid, "SIGSTOP");
     const hasAll = () => window.run(`${fold}?.textContent.includes("${consequence}")`);
     await soon("consequences are folded under their cause", hasAll, BACK_MS);
     const text = await problems();
-    claim("the root cause comes first", /^ERROR node \d does not answer/.test(text));
+    claim("the root cause comes first", /^ERROR node \d does not respond/.test(text));
     claim("the fold is closed at first", !text.includes(consequence));
     await window.run(`${fold}.querySelector("summary").click()`);
     await pause(SHOWN_MS);
@@ -209,7 +209,7 @@ async function checkDeath(window, clients) {
   };
   const victim = await kill((node) => node !== 1);
   const named = async () =>
-    (await shown(window, "#problems")).toLowerCase().includes(`node ${victim} does not answer`);
+    (await shown(window, "#problems")).toLowerCase().includes(`node ${victim} does not respond`);
   await soon("a killed node is named", named);
   if (options.out) await picture(window, "killed-node");
   await soon("and no more when it is back", async () => !(await named()), BACK_MS);

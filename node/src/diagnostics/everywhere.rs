@@ -1,4 +1,4 @@
-//! Questions that every node has its own answer to.
+//! Sends an API request to other nodes and decodes their JSON responses.
 
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
@@ -8,7 +8,7 @@ use crate::adapter::Adapter;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
 
-/// What each of the other nodes answers to a request of its API port, and who does not.
+/// Queries every other node. Returns the responses, and the nodes that did not respond.
 pub(super) async fn ask<T: DeserializeOwned>(
     adapter: &Adapter,
     path: &str,
@@ -25,7 +25,7 @@ pub(super) async fn ask<T: DeserializeOwned>(
     (answered, unreached)
 }
 
-/// What one other node answers.
+/// Queries one other node.
 pub(super) async fn ask_one<T: DeserializeOwned>(
     adapter: &Adapter,
     node: NodeId,

@@ -1,5 +1,6 @@
-//! Why did it not arrive? What became of a socket, of an identity's sockets, or of an event, told
-//! from what the cluster keeps: its log, what it remembers of sessions, and whom it refused.
+//! Explains what happened to a socket, to an identity's sockets, or to an event.
+//!
+//! The sources are the Raft log, the lifecycle records of sessions, and recent rejections.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use roomcast_core::ids::{Position, SocketId};
 use roomcast_core::limits;
 use roomcast_state::{Event, Fate, GroupState, Session};
 
-/// Whom or what it is about.
+/// The socket, identity or event to explain.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct About {
     pub(crate) socket: Option<SocketId>,
@@ -25,40 +26,40 @@ pub(crate) struct About {
     pub(crate) key: Option<String>,
 }
 
-/// What is asked.
+/// A request for an explanation.
 #[derive(Debug, Clone)]
 pub(crate) struct Question {
     pub(crate) namespace: String,
     pub(crate) about: About,
 }
 
-/// One thing that happened, or that is so.
+/// One past event or current fact in an explanation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Line {
     pub(crate) level: Weight,
-    /// In Unix milliseconds; none: it is so now.
+    /// When it happened, in Unix milliseconds; `None` for a current fact.
     pub(crate) at_ms: Option<u64>,
     pub(crate) text: String,
 }
 
-/// How much a line says about what is missing.
+/// The severity of a line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Weight {
-    /// Nothing is wrong with it.
+    /// Nothing is wrong.
     Info,
-    /// It is temporary, or unknown.
+    /// The condition is temporary or unknown.
     Warning,
-    /// Somebody lacks something for good.
+    /// A client has permanently missed something.
     Error,
 }
 
-/// The answer.
+/// The response to a query.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Explanation {
-    /// In the order of time.
+    /// In chronological order.
     pub(crate) lines: Vec<Line>,
-    /// The short of it.
+    /// A one-line summary.
     pub(crate) verdict: Option<String>,
 }
 
@@ -70,13 +71,13 @@ impl Line {
 }
 
 impl About {
-    /// Whether it names a socket or an identity.
+    /// Whether a socket or an identity is given.
     pub(super) fn is_somebody(&self) -> bool {
         self.socket.is_some() || self.identity.is_some()
     }
 }
 
-/// See the module's text.
+/// Builds the explanation for a query from this node's view of the namespace's group.
 pub(super) async fn explain(adapter: &Adapter, question: Question) -> Explanation {
     let group = adapter.group_of(&question.namespace);
     let told = Telling {
@@ -90,7 +91,7 @@ pub(super) async fn explain(adapter: &Adapter, question: Question) -> Explanatio
     told.answer().await
 }
 
-/// An answer in the making.
+/// Collects the lines of an explanation.
 struct Telling<'a> {
     adapter: &'a Adapter,
     group: &'a Arc<Group>,
@@ -108,8 +109,8 @@ impl Telling<'_> {
             (Some(offset), _) => self.of_event(*offset).await,
             (None, Some(key)) => match self.view.events_of_key(&self.question.namespace, key)[..] {
                 [] => format!(
-                    "no event with this key is remembered in {}: it never reached the log, or its \
-                     key is older than key-window",
+                    "no event with this key is known in {}: the event never reached the Raft log, \
+                     or the key is older than the key-window setting",
                     self.question.namespace
                 ),
                 [.., last] => self.of_event(offset_of(self.group, last)).await,
@@ -121,12 +122,12 @@ impl Telling<'_> {
             let refusals = past::refusals(self.adapter, self.question).await;
             let last = refusals.iter().filter(|line| line.level == Weight::Error);
             if let Some(last) = last.max_by_key(|line| line.at_ms) {
-                verdict = format!("{verdict}; but {}", last.text);
+                verdict = format!("{verdict}; however, {}", last.text);
             }
             self.lines.extend(refusals);
         }
         if self.adapter.consensus().leader(self.group.id).is_none() {
-            verdict.push_str("; no leader is heard now, so this may be out of date");
+            verdict.push_str("; the group has no known leader, so this may be out of date");
         }
         self.lines
             .sort_by_key(|line| line.at_ms.unwrap_or(u64::MAX));
@@ -138,7 +139,7 @@ impl Telling<'_> {
         }
     }
 
-    /// The sessions that are named, each once.
+    /// The sessions that the query names, without duplicates.
     fn sessions(&self) -> Vec<Session> {
         let About {
             socket, identity, ..
@@ -164,7 +165,7 @@ impl Telling<'_> {
         }
     }
 
-    /// Where the sockets are that are meant, and how far.
+    /// Reports the location and delivery status of the named sockets. Returns the verdict.
     async fn of_sockets(&mut self) -> String {
         let sessions = self.sessions();
         let places = Whereabouts::of(self.adapter, self.view, &sessions).await;
@@ -178,14 +179,14 @@ impl Telling<'_> {
         }
         if sessions.is_empty() {
             let namespace = &self.question.namespace;
-            return format!("there is no such session in {namespace} now");
+            return format!("no matching session currently exists in {namespace}");
         }
         let known = findings.iter().filter(|of| of.unknown.is_none());
         let worst = known.map(|of| of.level).fold(Weight::Info, Weight::max);
         let verdict = match worst {
-            Weight::Info => "nothing is missing: everything that it is owed was sent to it",
-            Weight::Warning => "something is on its way, and not sent yet",
-            Weight::Error => "something that it is owed is not kept any more",
+            Weight::Info => "nothing is missing: every event was sent",
+            Weight::Warning => "some events are pending and have not been sent yet",
+            Weight::Error => "some undelivered events are no longer retained",
         };
         match (worst, why_unknown(&findings)) {
             (_, None) => verdict.to_owned(),
@@ -196,14 +197,15 @@ impl Telling<'_> {
         }
     }
 
-    /// What became of an event for those who are meant, or for all whom it was for.
+    /// Reports the delivery of an event to the named sockets, or to all its recipients if none is
+    /// named. Returns the verdict.
     async fn of_event(&mut self, asked: Offset) -> String {
         let namespace = &self.question.namespace;
         if asked.epoch != self.group.epoch() {
             let mut groups = self.adapter.groups().iter();
             return match groups.any(|group| group.epoch() == asked.epoch) {
-                true => "this offset is of another namespace: say which one",
-                false => "this offset is of another cluster, or of the time before a restore",
+                true => "this offset belongs to another namespace: specify that namespace",
+                false => "this offset belongs to another cluster, or predates a restore",
             }
             .to_owned();
         }
@@ -213,13 +215,13 @@ impl Telling<'_> {
             return format!("this offset is unknown: node {node} has not reached it yet");
         }
         if !self.view.is_kept(namespace, position) {
-            return "no event of this namespace is kept at this offset, or not any more: nobody can \
-                    say who had it"
+            return "no event of this namespace is retained at this offset, so its recipients are \
+                 unknown"
                 .to_owned();
         }
         let read = self.group.history.events(&[position]).await;
         let Some(event) = read.ok().and_then(|mut events| events.pop()) else {
-            return "the event cannot be read now, here or at another node: ask again".to_owned();
+            return "the event cannot be read from any node at the moment: try again".to_owned();
         };
         self.lines.push(told(&event, asked));
         let named = self.question.about.is_somebody();
@@ -234,14 +236,15 @@ impl Telling<'_> {
         if meant.is_empty() {
             return match named {
                 true => format!(
-                    "there is no such session in {namespace} now; a new one gets earlier events \
-                     only from the history"
+                    "no matching session currently exists in {namespace}; a new session can get \
+                     earlier events only from the history"
                 ),
                 false if is_partial => format!(
-                    "it is unknown who got it: the first {} sockets in its rooms came later",
+                    "the recipients are unknown: the first {} sockets in the event's rooms joined \
+                     after it was published",
                     limits::EXPLAINED_SOCKETS_MAX
                 ),
-                false => "nobody who is there now was to get it".to_owned(),
+                false => "no current session was a recipient of the event".to_owned(),
             };
         }
         let places = Whereabouts::of(self.adapter, self.view, &meant).await;
@@ -251,7 +254,7 @@ impl Telling<'_> {
         summary(&findings, is_partial)
     }
 
-    /// The first of those to whom an event is owed, and whether there may be more.
+    /// The first recipients of an event, and whether there may be more.
     fn owed(&self, event: &Event) -> (Vec<Session>, bool) {
         let names = (&event.rooms[..], &event.except[..]);
         let limit = limits::EXPLAINED_SOCKETS_MAX;
@@ -284,10 +287,10 @@ fn summary(findings: &[Finding], is_partial: bool) -> String {
     let all = format!("{first}{} sockets", findings.len());
     let why = why_unknown(findings);
     let verdict = match (count(Weight::Error), count(Weight::Warning)) {
-        (0, 0) if why.is_none() => format!("it was sent to all of {all}"),
-        (0, 0) => format!("it was sent to {} of {all}", count(Weight::Info)),
-        (0, late) => format!("of {all}, {late} will get it later"),
-        (without, _) => format!("{without} of {all} did not get it"),
+        (0, 0) if why.is_none() => format!("the event was sent to all of {all}"),
+        (0, 0) => format!("the event was sent to {} of {all}", count(Weight::Info)),
+        (0, late) => format!("{late} of {all} will receive the event later"),
+        (without, _) => format!("{without} of {all} did not receive the event"),
     };
     let unknown = findings.len() - known().count();
     match why {
@@ -306,10 +309,11 @@ fn told(event: &Event, at: Offset) -> Line {
     };
     let but = match event.except.is_empty() {
         true => String::new(),
-        false => format!(", but not to {}", list(&event.except)),
+        false => format!(", except {}", list(&event.except)),
     };
     let text = format!(
-        "event {:?} to {to}{but} stands in the log at {at}: on disk at a majority of the nodes",
+        "event {:?} to {to}{but} was committed at offset {at}: it is on disk on a majority of the \
+         nodes",
         name.unwrap_or_default()
     );
     Line {

@@ -22,7 +22,7 @@ use roomcast_raft::peers::PeerAddress;
 /// A request between nodes. The request and the response are JSON lists of gateways that have shut
 /// down. API clients cannot send it, because every request that a node forwards has a query.
 const DEPARTED_PATH: &str = "/peer/departed-gateways";
-/// How often a member looks at the registered gateways.
+/// How often a member checks the registered gateways.
 const EVERY: Duration = Duration::from_secs(1);
 
 /// Watches the gateways of the cluster.
@@ -198,7 +198,7 @@ async fn exchange(
 }
 
 fn json(ids: &[NodeId]) -> Bytes {
-    Bytes::from(serde_json::to_vec(ids).expect("numbers are JSON"))
+    Bytes::from(serde_json::to_vec(ids).expect("a list of node ids serializes to JSON"))
 }
 
 /// The error response of an earlier version counts as an empty list.

@@ -1,4 +1,4 @@
-//! The door to all of it, and the task that looks at the metrics.
+//! The entry point to the diagnostics, and the task that samples the metrics.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -25,13 +25,13 @@ use roomcast_base::metrics::Metrics;
 use roomcast_core::ids::{NodeId, SocketId};
 use roomcast_core::limits;
 
-/// Readings that rules look back to: five minutes and one more.
+/// The number of readings retained for the rules: five minutes' worth, plus one.
 const READINGS_MAX: usize = 31;
 
-/// See the module's text. It answers before the node has joined its cluster, too, of itself.
+/// Answers diagnostic queries. Until the node has joined its cluster, it reports on this node only.
 #[derive(Debug)]
 pub(crate) struct Insight {
-    /// As configured.
+    /// The configured node id.
     node: NodeId,
     metrics: Metrics,
     adapter: Late<Arc<Adapter>>,
@@ -41,7 +41,7 @@ pub(crate) struct Insight {
     started: Instant,
 }
 
-/// Of what a node says about its last hour.
+/// The fields of another node's `GET /v1/series` response that are used here.
 #[derive(Deserialize)]
 struct OfNode {
     node: NodeId,
@@ -56,7 +56,7 @@ struct Past {
 }
 
 impl Insight {
-    /// Looks at the metrics of a node, 0 if it has no id yet.
+    /// Creates the diagnostics of a node. `node` is 0 if the node has no id yet.
     #[must_use]
     pub(crate) fn new(node: NodeId, metrics: Metrics) -> Self {
         Self {
@@ -70,8 +70,7 @@ impl Insight {
         }
     }
 
-    /// From now on it knows the cluster; `refresh` brings the metrics up to date that say how this
-    /// node stands.
+    /// Gives access to the cluster. `refresh` updates the metrics that describe this node's status.
     pub(crate) fn unlock(
         &self,
         adapter: &Arc<Adapter>,
@@ -92,7 +91,7 @@ impl Insight {
         self.gateways.run(&adapter).await;
     }
 
-    /// Looks at the metrics until the node stops.
+    /// Samples the metrics until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         let mut every = tokio::time::interval(limits::SAMPLE_EVERY);
         every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -126,7 +125,7 @@ impl Insight {
         adapter.map_or(self.node, |adapter| adapter.consensus().node_id())
     }
 
-    /// The last hour of this node, or so many of its last moments.
+    /// This node's time series of the last hour, limited to the `last` most recent samples.
     pub(crate) fn series(&self, last: usize) -> SeriesReport {
         let now = self.read();
         let totals = Totals::of(&now, self.started.elapsed().as_secs_f64());
@@ -134,7 +133,7 @@ impl Insight {
         series.report(self.node(), last, &now, totals)
     }
 
-    /// What each node has done, by node; those that do not answer are left out.
+    /// The totals of each node. Nodes that do not respond are omitted.
     pub(crate) async fn totals(&self) -> Vec<(NodeId, Totals)> {
         let own = Totals::of(&self.read(), self.started.elapsed().as_secs_f64());
         let mut all = vec![(self.node(), own)];
@@ -145,7 +144,7 @@ impl Insight {
         all
     }
 
-    /// What this node finds wrong, and the round trips that it has measured.
+    /// The problems that this node detects, and the round trips that it has measured.
     pub(crate) fn own_problems(&self) -> Problems {
         let (node, now) = (self.node(), self.read());
         let round_trips = RoundTrip::all(node, &now);
@@ -203,20 +202,20 @@ impl Insight {
         all
     }
 
-    /// Sockets of this node that do not keep up, or one of them, slow or not.
+    /// This node's slow sockets. With `only`, that one socket, whether it is slow or not.
     pub(crate) async fn slow(&self, only: Option<SocketId>) -> Vec<SlowSocket> {
         let Some(adapter) = self.adapter.get() else {
             return Vec::new();
         };
         match only {
             Some(id) => Vec::from_iter(story::socket(adapter, id).await),
-            // To look for them is work for those that deliver.
+            // Listing the sockets costs the fan-outs time, so skip it if none is slow.
             None if self.read().sum("roomcast_catching_up_sockets") == Some(0.0) => Vec::new(),
             None => story::slow(adapter).await,
         }
     }
 
-    /// All namespaces of the cluster. It looks at every session, so on a thread of its own.
+    /// All namespaces of the cluster. Scans every session, so it runs on a blocking thread.
     pub(crate) async fn namespaces(&self) -> Vec<NamespaceLine> {
         let Some(adapter) = self.adapter.get().cloned() else {
             return Vec::new();
@@ -225,7 +224,7 @@ impl Insight {
         counted.await.unwrap_or_default()
     }
 
-    /// Why something did not arrive; `None` while this node waits for its cluster.
+    /// Explains a socket or an event; `None` until this node has joined its cluster.
     pub(crate) async fn explain(&self, question: Question) -> Option<Explanation> {
         let adapter = self.adapter.get()?;
         Some(explain::explain(adapter, question).await)

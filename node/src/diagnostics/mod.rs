@@ -1,10 +1,24 @@
-//! What an operator wants to know of a node beside how it stands: the last hour in numbers, what is
-//! wrong in words, whom it refused, and why an event did not arrive. The numbers are those of the
-//! metrics, so that a console and an alert never disagree.
+//! Diagnostics for operators: recent metrics, current problems, and why an event did not arrive.
 //!
-//! In reading order: one look at the metrics, and the hour that many of them make; the rules that
-//! say what is wrong, for people here and for Prometheus elsewhere; what is asked of all nodes; and
-//! the story of a socket or an event.
+//! - `reading`: one parsed snapshot of the metrics.
+//! - `series`: the time series of the last hour.
+//! - `totals`: a node's totals since it started.
+//! - `rules`: the table of alert rules.
+//! - `prometheus`: renders the rules as a Prometheus rule file.
+//! - `problems`: evaluates the rules against recent readings.
+//! - `causes`: orders problems by root cause.
+//! - `round_trips`: the measured round trips between nodes.
+//! - `remote`: queries other nodes.
+//! - `gateways`: detects gateways that stopped responding.
+//! - `explain`: explains what happened to a socket or an event.
+//! - `session_history`: the lifecycle records and rejections of a session.
+//! - `delivery_status`: which events a session has received.
+//! - `local_sockets`: the delivery progress of this node's sockets.
+//! - `namespaces`: counts per namespace.
+//! - `diagnostics`: the entry point, and the sampling task.
+//! - `admin_ui`: the server side of the Socket.IO Admin UI.
+//!
+//! All numbers come from the node's metrics, so the console and the alerts always agree.
 
 pub(crate) mod admin_ui;
 mod reading;

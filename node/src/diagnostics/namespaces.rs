@@ -1,11 +1,11 @@
-//! All namespaces of the cluster, and how much there is in each.
+//! Counts the sessions, rooms and events of each namespace in the cluster.
 
 use serde::Serialize;
 
 use crate::adapter::Adapter;
 use roomcast_core::ids::{GroupId, NodeId};
 
-/// One namespace.
+/// The counts of one namespace.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct NamespaceLine {
     pub(crate) name: String,
@@ -14,15 +14,15 @@ pub(crate) struct NamespaceLine {
     leader: Option<NodeId>,
     pub(crate) connected: usize,
     away: usize,
-    /// Those of sockets left out.
+    /// Excludes each socket's own room.
     rooms: usize,
-    /// That can be replayed.
+    /// Events that can be replayed.
     events: usize,
-    /// Theirs, as retention charges them.
+    /// The size of those events, as counted by retention.
     event_bytes: u64,
 }
 
-/// By name.
+/// All namespaces, sorted by name.
 pub(super) fn all(adapter: &Adapter) -> Vec<NamespaceLine> {
     let mut lines = Vec::new();
     for group in adapter.groups() {

@@ -1,5 +1,4 @@
-//! What is remembered of sessions that are asked about, those that have ended too, and of what was
-//! refused to them.
+//! The lifecycle records and rejections of the sessions in a query, including ended sessions.
 
 use serde::Deserialize;
 
@@ -11,7 +10,7 @@ use roomcast_base::denials::{self, Denial};
 use roomcast_core::limits;
 use roomcast_state::{GroupState, LifecycleKind, LifecycleRecord};
 
-/// What became of them, as far as it is kept.
+/// One line for each retained lifecycle record of the sessions in the query.
 pub(super) fn of_sessions(view: &GroupState, question: &Question, now_ms: u64) -> Vec<Line> {
     let about = &question.about;
     let log_time_us = view.log_time_at(now_ms);
@@ -28,7 +27,7 @@ pub(super) fn of_sessions(view: &GroupState, question: &Question, now_ms: u64) -
         let who = named(record.socket, record.identity.as_deref());
         Some(Line {
             level,
-            // Log time stands still while a group has no leader, so it is only the second best.
+            // Log time stops while a group has no leader, so it is only a fallback.
             at_ms: Some(record.at_ms().unwrap_or(now_ms.saturating_sub(ago_ms))),
             text: format!("{who} {what}"),
         })
@@ -44,24 +43,24 @@ fn happened(kind: &LifecycleKind) -> Option<(Weight, String)> {
         LifecycleKind::Away => (Weight::Warning, "lost its connection".to_owned()),
         LifecycleKind::Back => (
             Weight::Info,
-            "came back, and was sent what it missed".to_owned(),
+            "reconnected and was sent the events that it had missed".to_owned(),
         ),
         LifecycleKind::Disconnected { reason } => (Weight::Warning, format!("ended: {reason}")),
         LifecycleKind::Expired => (
             Weight::Error,
-            "ended: it did not come back within the resume window".to_owned(),
+            "ended: it did not reconnect within the resume window".to_owned(),
         ),
         LifecycleKind::Updated => return None,
     })
 }
 
-/// `GET /v1/refused`.
+/// The response to `GET /v1/refused`.
 #[derive(Debug, Deserialize)]
 struct RefusedAnswer {
     refused: Vec<Denial>,
 }
 
-/// What any node has refused to them, and which nodes could not say.
+/// One line for each matching rejection on any node, and one for each node that did not respond.
 pub(super) async fn refusals(adapter: &Adapter, question: &Question) -> Vec<Line> {
     let path = format!("/v1/refused?limit={}", limits::DENIALS_MAX);
     let (others, unreached) = everywhere::ask::<RefusedAnswer>(adapter, &path).await;
@@ -79,7 +78,7 @@ pub(super) async fn refusals(adapter: &Adapter, question: &Question) -> Vec<Line
     let all = own.into_iter().chain(others.filter(is_meant));
     let silent = unreached.into_iter().map(|of| {
         let (node, why) = (of.node, of.message);
-        let text = format!("it is unknown what node {node} has refused: {why}");
+        let text = format!("the rejections on node {node} are unknown: {why}");
         Line::now(Weight::Warning, text)
     });
     all.map(|denial| refused(&denial)).chain(silent).collect()
@@ -88,12 +87,12 @@ pub(super) async fn refusals(adapter: &Adapter, question: &Question) -> Vec<Line
 fn refused(denial: &Denial) -> Line {
     let what = match (&denial.asker.event, denial.kind) {
         (Some(event), _) => format!("the event {event:?}"),
-        (None, denials::Refused::Connect) => "a connect".to_owned(),
+        (None, denials::Refused::Connect) => "a connection attempt".to_owned(),
         (None, _) => "an event".to_owned(),
     };
     Line {
         level: Weight::Error,
         at_ms: Some(denial.at_ms),
-        text: format!("{what} was refused: {} ({})", denial.message, denial.code),
+        text: format!("{what} was rejected: {} ({})", denial.message, denial.code),
     }
 }

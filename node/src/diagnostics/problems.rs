@@ -1,4 +1,4 @@
-//! What is wrong, worst first: the rules, held against the metrics of the last minutes.
+//! Detects problems by evaluating the rules against the metrics of the last minutes.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -10,23 +10,23 @@ use super::round_trips::RoundTrip;
 use super::rules::{Level, RULES, Rule, Test};
 use roomcast_core::ids::NodeId;
 
-/// How far back a counter is looked at; alert rules say the same.
+/// The window over which a counter's increase is measured. The Prometheus rules use the same.
 const WINDOW: Duration = Duration::from_secs(300);
 
-/// Something that is wrong.
+/// A rule that currently holds on at least one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Problem {
-    /// How bad it is.
+    /// The severity.
     pub(crate) level: Level,
     /// The rule's name.
     pub(crate) name: String,
-    /// Where it was seen.
+    /// The nodes that report the problem.
     pub(crate) nodes: BTreeSet<NodeId>,
     /// What is wrong.
     pub(crate) what: String,
-    /// What helps.
+    /// What the operator can do about it.
     pub(crate) help: String,
-    /// The page that says more.
+    /// The manual page with details.
     pub(crate) see: String,
     /// Sentences that name the nodes, groups or addresses concerned.
     #[serde(default)]
@@ -36,7 +36,7 @@ pub(crate) struct Problem {
     pub(crate) caused_by: Option<usize>,
 }
 
-/// What is wrong in the cluster, and whom nobody could ask.
+/// The problems of a cluster, and the nodes that could not be queried.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Problems {
     pub(crate) problems: Vec<Problem>,
@@ -46,7 +46,7 @@ pub(crate) struct Problems {
     pub(crate) round_trips: Vec<RoundTrip>,
 }
 
-/// A node that did not answer.
+/// A node that did not respond.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Unreached {
     pub(crate) node: NodeId,
@@ -75,7 +75,7 @@ pub(super) fn naming(node: NodeId, text: &str) -> String {
 }
 
 impl Problems {
-    /// Takes in what another node says; what both see is one problem.
+    /// Adds problems. A problem that several nodes report is merged into one entry.
     pub(super) fn add(&mut self, others: Vec<Problem>) {
         for other in others {
             let mut known = self.problems.iter_mut();
@@ -98,7 +98,7 @@ impl Problems {
         } else {
             "PeerDown"
         };
-        let rule = Rule::named(name).expect("a rule of the table");
+        let rule = Rule::named(name).expect("the rule is in RULES");
         let labels = [("node".to_owned(), missing.node.to_string())];
         let mut problem = Problem::new(asker, rule, &labels);
         problem.details.insert(missing.message.clone());
@@ -107,7 +107,7 @@ impl Problems {
     }
 }
 
-/// What `node` finds wrong, by its readings, oldest first.
+/// The problems of `node`. `readings` are its earlier readings, oldest first.
 pub(super) fn found(node: NodeId, readings: &VecDeque<Reading>, now: &Reading) -> Vec<Problem> {
     let since = readings
         .iter()
@@ -179,7 +179,7 @@ mod tests {
             names,
             ["DiskFull", "PeerDown", "MemoryHigh", "TokensRefused"]
         );
-        assert_eq!(found[1].1, "node 3 does not answer");
+        assert_eq!(found[1].1, "node 3 does not respond");
         assert!(found[3].1.ends_with("token_expired"));
     }
 

@@ -1,4 +1,4 @@
-//! One look at the metrics of this process.
+//! Parses a snapshot of this process's metrics.
 
 use std::time::Instant;
 
@@ -10,7 +10,7 @@ pub(super) struct Sample {
     pub(super) value: f64,
 }
 
-/// What the metrics said at a moment.
+/// The values of all metrics at one moment.
 #[derive(Debug, Clone)]
 pub(super) struct Reading {
     pub(super) at: Instant,
@@ -42,12 +42,13 @@ impl Reading {
     /// The sum of a metric's samples; `None` when there is none.
     pub(super) fn sum(&self, metric: &str) -> Option<f64> {
         let values = self.of_metric(metric).map(|sample| sample.value);
-        // What is gone for good, such as a removed node, is no number.
+        // NaN marks something that is permanently gone, such as a removed node.
         let values = values.filter(|value| !value.is_nan());
         values.reduce(|sum, value| sum + value)
     }
 
-    /// The same sample as of another reading; 0 when it was not there: a counter begins so.
+    /// This reading's value for the metric and labels of `other`. It is 0 if absent, because a
+    /// counter starts at 0.
     pub(super) fn same(&self, other: &Sample) -> f64 {
         let mut found = self.of_metric(&other.metric);
         let found = found.find(|sample| sample.labels == other.labels);
@@ -55,7 +56,7 @@ impl Reading {
     }
 }
 
-/// `name{label="value",…} 1.5`.
+/// Parses a line of the form `name{label="value",…} 1.5`.
 fn sample(line: &str) -> Option<Sample> {
     let (series, value) = line.rsplit_once(' ')?;
     let (metric, labels) = match series.split_once('{') {

@@ -34,7 +34,7 @@ impl RoundTrip {
         measured.filter_map(round_trip).collect()
     }
 
-    /// A sentence about it, if it exceeds the setting.
+    /// Describes the round trip if it exceeds the setting.
     pub(super) fn excess(&self) -> Option<String> {
         let Self { from, to, ms, .. } = self;
         let max = self.max_ms.filter(|max| ms > max)?;

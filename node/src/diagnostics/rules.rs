@@ -1,57 +1,58 @@
-//! What is wrong, in one table: a node tells people so in its status, and Prometheus is given the
-//! same as alert rules.
+//! The table of alert rules. It drives both `roomcast status` and the Prometheus rule file.
 
-/// How bad it is.
+/// The severity of a problem.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
 )]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Level {
-    /// Clients or data suffer, or will soon.
+    /// Clients or data are affected, or will be soon.
     Error,
-    /// Somebody should look at it by day.
+    /// An operator should investigate during working hours.
     Warning,
 }
 
-/// When a rule holds.
+/// The condition under which a rule holds.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Test {
-    /// A gauge is above this.
+    /// A gauge is above this value.
     Above(f64),
-    /// A gauge is below this.
+    /// A gauge is below this value.
     Below(f64),
-    /// A gauge is exactly this.
+    /// A gauge equals this value.
     Equal(f64),
-    /// A counter has grown by more than this in five minutes.
+    /// A counter has increased by more than this in five minutes.
     Grew(f64),
-    /// A gauge is more than this part of another one.
+    /// A gauge exceeds this fraction of another gauge.
     Part(f64, &'static str),
-    /// A gauge is at most this part of another one.
+    /// A gauge is at most this fraction of another gauge.
     AtMost(f64, &'static str),
-    /// Nobody tells it: only Prometheus can know.
+    /// No node reports the metric. Only Prometheus can detect this.
     Absent,
 }
 
-/// One row of the table.
+/// One alert rule.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Rule {
-    /// Its name, as Prometheus' alerts are called.
+    /// The alert's name, without the `Roomcast` prefix.
     pub name: &'static str,
-    /// How bad it is.
+    /// The severity.
     pub level: Level,
-    /// What is looked at.
+    /// The metric that the condition applies to.
     pub metric: &'static str,
-    /// Only with this label, or, after `!`, with none of these values (`|` between them).
+    /// Restricts the rule to samples with this label value. `!a|b` matches all values except `a`
+    /// and `b`.
     pub label: Option<(&'static str, &'static str)>,
-    /// When it holds.
+    /// The condition.
     pub test: Test,
-    /// For how many minutes, before somebody is called.
+    /// How many minutes the condition must hold before Prometheus fires the alert.
     pub minutes: u32,
-    /// What is wrong; `{label}` stands for a label's value.
+    /// What is wrong. `{label}` is replaced by the label's value, and in `roomcast status` "this
+    /// node" is replaced by the node's id.
     pub what: &'static str,
-    /// What helps.
+    /// What the operator can do about it.
     pub help: &'static str,
-    /// Where `docs/operations.md` says more, or another page.
+    /// The manual page with details, relative to `docs/`.
     pub see: &'static str,
     /// Rules that can hold on any node as a consequence of this one.
     pub effects: &'static [&'static str],
@@ -79,16 +80,17 @@ const fn rule(name: &'static str, metric: &'static str, test: Test) -> Rule {
 const STALLS_GROUPS: &[&str] = &["MembershipChangePending", "NoLeader"];
 /// The effects on a node that cannot serve.
 const STOPS_NODE: &[&str] = &["NoLeader", "NotReady"];
-/// What helps when there are two clusters.
+/// The advice for both rules about a second cluster.
 const TWO_CLUSTERS_HELP: &str = "move the data directories of the younger cluster's nodes aside \
-    and restart them, so that they join the older cluster; if the address was given to another \
-    cluster on purpose, remove that member (`roomcast remove-node`) or seed";
+    and restart those nodes, so that they join the older cluster; if the address was reassigned \
+    to another cluster on purpose, remove that member (`roomcast remove-node`) or seed";
 
 /// All rules, the worst first. A cause comes before its effects.
 pub(crate) const RULES: &[Rule] = &[
     Rule {
-        what: "the state differs from the other nodes': acknowledged events were lost elsewhere",
-        help: "stop this node and keep its disk; then replace it",
+        what: "a replica's state differs from that of the other nodes: acknowledged events were \
+             lost elsewhere",
+        help: "stop the node that reports this and keep its disk, then replace the node",
         see: "operations.md#lost-and-old-disks",
         local_effects: STOPS_NODE,
         ..rule(
@@ -116,41 +118,42 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule("OtherCluster", "roomcast_other_cluster", Test::Equal(1.0))
     },
     Rule {
-        what: "no node answers Prometheus",
-        help: "start the nodes, or mend the way from Prometheus to their API ports",
+        what: "Prometheus cannot scrape any node",
+        help: "start the nodes, or fix the network path from Prometheus to their API ports",
         see: "operations.md#alerts",
         minutes: 5,
         ..rule("NobodyAnswers", "roomcast_ready", Test::Absent)
     },
     Rule {
-        what: "the disk does not keep up: this node takes no entries and leads no group",
-        help: "look at the disk, or at who else uses it",
+        what: "the disk is stalled: this node accepts no Raft log entries and leads no group",
+        help: "check the disk's health, and whether other processes are saturating it",
         see: "disks.md",
         effects: STALLS_GROUPS,
         local_effects: STOPS_NODE,
         ..rule("DiskStalled", "roomcast_log_stalled", Test::Above(0.0))
     },
     Rule {
-        what: "the disk is nearly full: nothing new is written to it",
-        help: "free or grow the data directory's disk, or lower retention or retention-bytes; \
-               if that frees no space within a minute, only freeing or growing the disk helps",
+        what: "the disk is nearly full: new writes are rejected",
+        help: "free space on the data directory's disk or enlarge it, or lower retention or \
+             retention-bytes; if lowering them frees no space within a minute, you must free \
+             space or enlarge the disk",
         see: "operations.md#full-disks",
         effects: STALLS_GROUPS,
         local_effects: &["NoLeader", "NotReady", "DiskFilling"],
         ..rule("DiskFull", "roomcast_log_space_low", Test::Above(0.0))
     },
     Rule {
-        what: "node {node} does not answer",
-        help: "read its log and start it again; if it has moved, tell the others where it is; if \
-               its disk is lost, a new node takes its place",
+        what: "node {node} does not respond",
+        help: "check the node's server log and restart it; if its address has changed, give the \
+             other nodes the new address; if its disk is lost, replace it with a new node",
         see: "operations.md#addresses",
         minutes: 5,
         effects: &["NoQuorum", "MembershipChangePending", "NoLeader"],
         ..rule("PeerDown", "roomcast_peer_up", Test::Below(1.0))
     },
     Rule {
-        what: "the disk may be an old one: this node does not vote before it has caught up",
-        help: "wait while the other nodes answer; start those that do not",
+        what: "the disk may hold outdated data: this node does not vote until it has caught up",
+        help: "wait for the node to catch up, and start any other node that does not respond",
         see: "operations.md#lost-and-old-disks",
         minutes: 5,
         effects: STALLS_GROUPS,
@@ -171,8 +174,8 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        what: "half of the voting nodes or fewer answer: nothing can be published",
-        help: "start the nodes that do not answer",
+        what: "no quorum: at most half of the voters respond, so nothing can be published",
+        help: "start the voters that do not respond",
         see: "operations.md#when-a-majority-is-lost",
         effects: STALLS_GROUPS,
         local_effects: STOPS_NODE,
@@ -185,8 +188,8 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         level: Level::Warning,
         what: "a membership change has not finished: the cluster may tolerate fewer failures",
-        help: "it normally finishes within seconds; until then, keep all members running and do \
-               not remove one",
+        help: "a change normally finishes within seconds; until it does, keep all members running \
+             and do not remove any",
         see: "operations.md#members",
         minutes: 5,
         effects: &["NoLeader", "TwoVoters"],
@@ -198,16 +201,17 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        what: "this node has no lease in a group: it sends that group's clients away",
-        help: "more than half of the voting nodes must run and reach each other, and this node's \
-               disk must keep up",
+        what: "this node has no lease in a group: it disconnects that group's clients",
+        help: "make sure that a majority of the voters is running and can reach each other, and \
+             that the node's disk is neither stalled nor full",
         see: "operations.md#members",
         local_effects: &["NotReady"],
         ..rule("NoLeader", "roomcast_lease_held", Test::Below(1.0))
     },
     Rule {
-        what: "this node takes no new clients",
-        help: "`/readyz` of its client port and `roomcast status` say why",
+        what: "this node is not ready and accepts no new clients",
+        help: "run `roomcast status`, or request `/readyz` on the node's client port, to see the \
+             reason",
         see: "operations.md#balancer",
         minutes: 5,
         ..rule("NotReady", "roomcast_ready", Test::Below(1.0))
@@ -228,8 +232,8 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule("GatewayDown", "roomcast_gateways_lost", Test::Above(0.0))
     },
     Rule {
-        what: "memory is nearly used up",
-        help: "give the node more memory, or keep less: retention-bytes, retention-count",
+        what: "memory use is above 90% of the limit",
+        help: "give the node more memory, or lower retention-bytes or retention-count",
         see: "operations.md#limits",
         minutes: 5,
         ..rule(
@@ -239,8 +243,9 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        what: "nearly as many sessions as this node takes: new clients are sent elsewhere",
-        help: "add nodes or gateways, or raise sessions-max and the limit of open files",
+        what: "this node is above 90% of its connection limit: at the limit, new clients must use \
+             other nodes",
+        help: "add nodes or gateways, or raise sessions-max and the open file limit",
         see: "operations.md#gateways",
         minutes: 5,
         ..rule(
@@ -250,8 +255,8 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        what: "clients wait for a backend that is away",
-        help: "start the program that serves their namespace, and read its log",
+        what: "clients are waiting for a backend that is not connected",
+        help: "start the backend that serves their namespace, and check its log",
         see: "grpc.md#when-no-backend-is-there",
         ..rule(
             "BackendAway",
@@ -261,8 +266,9 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         label: Some(("result", "no_namespace")),
-        what: "clients ask for a namespace that nobody serves, and do not come back by themselves",
-        help: "start its program, or mend the namespace's name in the clients",
+        what: "clients are rejected because no backend or handler serves their namespace: they do \
+             not reconnect automatically",
+        help: "start the namespace's backend, or correct the namespace name in the clients",
         see: "grpc.md#when-no-backend-is-there",
         ..rule(
             "NamespaceUnserved",
@@ -272,14 +278,14 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         label: Some(("outcome", "failed")),
-        what: "an application does not answer its webhooks",
-        help: "look at the application's log, and at webhook-deadline",
+        what: "webhook calls to an application are failing",
+        help: "check the application's log, and whether it responds within webhook-deadline",
         see: "webhooks.md",
         ..rule("WebhookFailing", "roomcast_webhooks_total", Test::Grew(0.0))
     },
     Rule {
         what: "the certificate of the {port} port expires within a week, or has expired",
-        help: "put a new one into its file: it is read again by itself",
+        help: "write a new certificate to the certificate file; the node reloads it automatically",
         see: "operations.md#when-a-certificate-changes",
         ..rule(
             "CertificateExpires",
@@ -289,27 +295,28 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         label: Some(("port", "peer")),
-        what: "a node or a stranger fails to connect to the peer port: {reason}",
-        help: "compare the certificates of the nodes",
+        what: "TLS handshakes on the peer port are failing, from another node or an unknown host: \
+             {reason}",
+        help: "compare the peer certificates of the nodes",
         see: "operations.md#between-the-nodes",
         ..rule(
             "PeerTlsFailing",
             "roomcast_tls_handshakes_failed_total",
-            // A node that stops can cut a handshake. One with wrong settings keeps trying.
+            // A stopping node can abort a few handshakes. A misconfigured node keeps trying.
             Test::Grew(10.0),
         )
     },
     Rule {
         level: Level::Warning,
-        what: "the changed file of {key} is wrong: what it said before stays in force",
-        help: "the node's log says what is wrong with it",
+        what: "the changed file for {key} is invalid: its previous contents stay in effect",
+        help: "look up the error in the node's server log, and correct the file",
         see: "operations.md#settings",
         ..rule("FileRefused", "roomcast_file_refused", Test::Above(0.0))
     },
     Rule {
         label: Some(("outcome", "later")),
-        what: "the provider of clients' tokens is away: its new clients wait",
-        help: "look whether the nodes reach the addresses in jwt-issuers",
+        what: "a provider of client tokens is unreachable: new clients with its tokens must wait",
+        help: "check that the nodes can reach the URLs in jwt-issuers",
         see: "permissions.md#tokens",
         minutes: 5,
         ..rule(
@@ -320,8 +327,8 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         level: Level::Warning,
-        what: "the disk has less than twice its reserve left",
-        help: "make room on the data directory's disk before nothing new is written",
+        what: "free disk space is less than twice the reserve",
+        help: "free space on the data directory's disk before the node starts to reject writes",
         see: "operations.md#full-disks",
         minutes: 15,
         ..rule(
@@ -333,9 +340,9 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         label: Some(("outcome", "!verified|later")),
         level: Level::Warning,
-        what: "clients bring tokens that are not taken: {outcome}",
-        help: "`roomcast explain --refused` lists them; for token_expired, clients give `auth` \
-               as a function that fetches a fresh token",
+        what: "client tokens are being rejected: {outcome}",
+        help: "run `roomcast explain --refused` to list the rejections; for token_expired, have \
+             clients pass `auth` as a function that fetches a fresh token",
         see: "permissions.md#tokens",
         minutes: 5,
         ..rule(
@@ -346,8 +353,8 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         level: Level::Warning,
-        what: "a program is refused at the API port: token {token}, {reason}",
-        help: "give it a token with the scope that it needs",
+        what: "requests to the API port are being rejected: token {token}, {reason}",
+        help: "give the API client a token with the scope that it needs",
         see: "http.md#tokens",
         ..rule(
             "ApiRefusing",
@@ -357,8 +364,8 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         level: Level::Warning,
-        what: "handlers of the application panic: {handler}",
-        help: "the node's log has the panic's words",
+        what: "an application handler panicked: {handler}",
+        help: "look up the panic message in the node's server log",
         see: "rust.md",
         ..rule(
             "HandlerPanics",
@@ -368,8 +375,8 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         level: Level::Warning,
-        what: "clients are held back by a limit: {limit}",
-        help: "somebody does too much, or the limit is too low",
+        what: "clients are hitting a limit: {limit}",
+        help: "check whether a client is misbehaving; if none is, raise the limit",
         see: "operations.md#floods",
         minutes: 60,
         ..rule(
@@ -380,8 +387,8 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         level: Level::Warning,
-        what: "clients do not keep up with their rooms, and catch up from the log",
-        help: "`roomcast explain --slow` lists them",
+        what: "clients read events too slowly and have to catch up from the Raft log",
+        help: "run `roomcast explain --slow` to list the slow clients",
         see: "observing.md#why-did-it-not-arrive",
         minutes: 15,
         ..rule(
@@ -392,8 +399,9 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         level: Level::Warning,
-        what: "this node's own configuration has other settings than are in force",
-        help: "`roomcast status` names them; give all nodes the same, and the newest counts",
+        what: "this node's configuration differs from the cluster settings in effect",
+        help: "run `roomcast status` to list the settings that differ, then use the same values on \
+             every node; the most recent change is in effect",
         see: "operations.md#changing-settings",
         minutes: 1440,
         ..rule(
@@ -410,7 +418,7 @@ impl Rule {
         RULES.iter().find(|rule| rule.name == name)
     }
 
-    /// Whether the rule is about a sample with these labels.
+    /// Whether the rule applies to a sample with these labels.
     pub(super) fn means(&self, label: impl Fn(&str) -> Option<String>) -> bool {
         let Some((name, value)) = self.label else {
             return true;
@@ -422,7 +430,7 @@ impl Rule {
         }
     }
 
-    /// What is wrong, with the labels' values.
+    /// The `what` text with the label values filled in.
     pub(super) fn told(&self, labels: &[(String, String)]) -> String {
         let mut text = self.what.to_owned();
         for (name, value) in labels {

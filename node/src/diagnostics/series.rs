@@ -1,4 +1,4 @@
-//! The last hour of this node: a value for each moment of each plot.
+//! This node's time series of the last hour, one for each plot of the console.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,16 +10,16 @@ use roomcast_base::clock::unix_ms;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
 
-/// How a plot's value comes from the metrics.
+/// How a plot's value is derived from the metrics.
 #[derive(Debug, Clone, Copy)]
 enum Take {
     /// The sum of a gauge.
     Now(&'static str),
-    /// By how much counters have grown in a second, together.
+    /// The combined rate of these counters, per second.
     PerSecond(&'static [&'static str]),
-    /// A quantile of what a histogram has counted since the last moment, in milliseconds.
+    /// A quantile of a histogram's observations since the previous sample, in milliseconds.
     Milliseconds(&'static str, f64),
-    /// How much of one core a counter of milliseconds has used, in percent.
+    /// The rate of a counter of CPU milliseconds, as a percentage of one core.
     Percent(&'static str),
 }
 
@@ -61,7 +61,7 @@ const PLOTS: &[(&str, Take)] = &[
     ("memory_bytes", Take::Now("roomcast_memory_bytes")),
 ];
 
-/// What is told as of now.
+/// The gauges whose current value is reported, as JSON key and metric name.
 const NOW: &[(&str, &str)] = &[
     ("memory_bytes", "roomcast_memory_bytes"),
     ("memory_max_bytes", "roomcast_memory_max_bytes"),
@@ -74,16 +74,16 @@ const NOW: &[(&str, &str)] = &[
     ("peers_up", "roomcast_peer_up"),
 ];
 
-/// The hour.
+/// The samples of the last hour.
 #[derive(Debug, Default)]
 pub(super) struct Series {
-    /// By plot, oldest first.
+    /// The values of each plot, oldest first.
     values: Vec<VecDeque<Option<f64>>>,
-    /// When the last one was added, in Unix milliseconds.
+    /// When the last sample was added, in Unix milliseconds.
     until_ms: u64,
 }
 
-/// What is told of it.
+/// The response to `GET /v1/series`.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct SeriesReport {
     node: NodeId,
@@ -96,7 +96,7 @@ pub(crate) struct SeriesReport {
 }
 
 impl Series {
-    /// Adds a moment.
+    /// Adds one sample to each plot.
     pub(super) fn add(&mut self, before: &Reading, now: &Reading, at_ms: u64) {
         self.values.resize_with(PLOTS.len(), VecDeque::new);
         for ((_, take), values) in PLOTS.iter().zip(&mut self.values) {
@@ -137,7 +137,7 @@ impl Series {
     }
 }
 
-/// Three digits behind the point are more than a plot shows.
+/// Rounds to three decimal places, which is more than a plot shows.
 fn rounded(value: f64) -> f64 {
     (value * 1000.0).round() / 1000.0
 }
@@ -163,8 +163,8 @@ impl Take {
     }
 }
 
-/// A quantile of what was counted between two readings, as Prometheus' `histogram_quantile` has it:
-/// evenly spread within a bucket. `None` when nothing was counted.
+/// A quantile of the observations between two readings; `None` if there were none. Interpolates
+/// linearly within a bucket, like Prometheus' `histogram_quantile`.
 fn quantile_between(before: &Reading, now: &Reading, metric: &str, quantile: f64) -> Option<f64> {
     let name = format!("{metric}_bucket");
     let mut buckets: Vec<(f64, f64)> = Vec::new();
@@ -184,7 +184,7 @@ fn quantile_between(before: &Reading, now: &Reading, metric: &str, quantile: f64
     let (mut from, mut counted) = (0.0, 0.0);
     for (to, count) in buckets {
         if count >= rank {
-            // Beyond the last bound nothing is known but that.
+            // For the `+Inf` bucket, only the lower bound is known.
             let is_open = to.is_infinite() || count <= counted;
             let part = (rank - counted) / (count - counted);
             return Some(if is_open {

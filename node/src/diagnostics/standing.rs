@@ -1,4 +1,4 @@
-//! How a session stands now, and what it has of an event.
+//! Describes where a session is connected and which events it has received.
 
 use std::collections::BTreeMap;
 
@@ -13,22 +13,23 @@ use roomcast_core::ids::{Position, SocketId};
 use roomcast_core::limits;
 use roomcast_state::{Event, Fate, GroupState, Presence, Session};
 
-/// Events that are counted as missing at a client; beyond, it is "at least".
+/// Counting of undelivered events stops here, and the text says "at least".
 const MISSING_COUNTED_MAX: usize = 1_000;
-/// Rooms that are named.
+/// The maximum number of rooms listed for a session.
 const ROOMS_NAMED_MAX: usize = 20;
 
-/// What their nodes say of some sockets, or why that is unknown.
+/// The delivery progress of sockets as reported by their nodes, or the reason why it is unknown.
 pub(super) struct Whereabouts(BTreeMap<SocketId, Result<SlowSocket, String>>);
 
-/// `GET /v1/slow`.
+/// The response to `GET /v1/slow`.
 #[derive(Deserialize)]
 struct Slow {
     slow: Vec<SlowSocket>,
 }
 
 impl Whereabouts {
-    /// Asks for the first of them, all at once: a node that is silent must not hold up the answer.
+    /// Queries the nodes of the first connected sessions. The queries run concurrently, so that an
+    /// unresponsive node does not hold up the others.
     pub(super) async fn of(adapter: &Adapter, view: &GroupState, sessions: &[Session]) -> Self {
         let connected = sessions.iter().filter(|session| session.is_connected());
         let asked = connected.take(limits::EXPLAINED_ASKED_MAX);
@@ -39,18 +40,20 @@ impl Whereabouts {
     pub(super) fn get(&self, id: SocketId) -> Result<&SlowSocket, &str> {
         match self.0.get(&id) {
             Some(place) => place.as_ref().map_err(String::as_str),
-            None => Err("its node was not asked"),
+            None => Err("the socket's node was not queried"),
         }
     }
 }
 
-/// Asks the node of a connected session how far its socket is.
+/// Queries the node of a connected session for the socket's delivery progress.
 async fn ask(
     adapter: &Adapter,
     view: &GroupState,
     session: &Session,
 ) -> Result<SlowSocket, String> {
-    let node = view.node_of(session).ok_or("its node is not registered")?;
+    let node = view
+        .node_of(session)
+        .ok_or("the socket's node is not registered")?;
     let socket = if node == adapter.consensus().node_id() {
         story::socket(adapter, session.id).await
     } else {
@@ -75,17 +78,17 @@ impl Finding {
     }
 }
 
-/// One session at a moment.
+/// The delivery status of one session at one moment.
 pub(super) struct Standing<'a> {
     pub(super) view: &'a GroupState,
     pub(super) session: &'a Session,
-    /// What its node says of it, or why that is unknown.
+    /// The progress that the session's node reports, or the reason why it is unknown.
     pub(super) place: Result<&'a SlowSocket, &'a str>,
     pub(super) now_ms: u64,
 }
 
 impl Standing<'_> {
-    /// Where it is.
+    /// Describes the session's node and rooms.
     pub(super) fn location(&self) -> Line {
         let (who, rooms) = (name(self.session), self.rooms());
         let node = self.view.node_of(self.session);
@@ -95,7 +98,7 @@ impl Standing<'_> {
             (Presence::Away { expires_us }, _) => {
                 let log_time_us = self.view.log_time_at(self.now_ms);
                 let left = expires_us.saturating_sub(log_time_us) / 1_000_000;
-                format!("is away, and can be resumed for {left} s more")
+                format!("is disconnected and can resume for another {left} s")
             }
         };
         Line::now(Weight::Info, format!("{who} {place}, in {rooms}"))
@@ -118,7 +121,8 @@ impl Standing<'_> {
         }
     }
 
-    /// What it lacks, unless the log shows that it has everything.
+    /// Describes the session's unconfirmed events; `None` if the Raft log shows that there are
+    /// none.
     pub(super) fn lack(&self) -> Option<Finding> {
         let cursor = self.view.cursor(&self.session.id).unwrap_or_default();
         let limit = MISSING_COUNTED_MAX;
@@ -133,26 +137,27 @@ impl Standing<'_> {
             _ if !self.session.is_connected() => match self.view.is_lost(self.session) {
                 true => (
                     Weight::Error,
-                    "cannot resume: events that it missed are not retained".into(),
+                    "cannot resume: events that it missed are no longer retained".into(),
                 ),
                 false => (
                     Weight::Warning,
-                    format!("gets up to {events} when its client comes back"),
+                    format!("will receive up to {events} when its client reconnects"),
                 ),
             },
             Err(why) => return Some(self.unknown(&events, why)),
             Ok(place) if !place.live => (
                 Weight::Warning,
-                format!("does not keep up, and reads up to {events} from the log"),
+                format!("has fallen behind and is replaying up to {events} from the Raft log"),
             ),
             Ok(_) if self.session.manual => (
                 Weight::Info,
-                format!("was sent {events} that its program has not acknowledged"),
+                format!("was sent {events} that its application has not acknowledged"),
             ),
             Ok(_) => (
                 Weight::Info,
                 format!(
-                    "was sent the last {events}; the log hears within two minutes that it has them"
+                    "was sent the last {events}; the Raft log records the delivery within two \
+                     minutes"
                 ),
             ),
         };
@@ -172,11 +177,11 @@ impl Standing<'_> {
         }
     }
 
-    /// What became of an event for it.
+    /// Describes whether the session received an event, and if not, why.
     pub(super) fn became(&self, event: &Event) -> Finding {
         let (rooms, except) = (&event.rooms, &event.except);
         let fate = self.view.fate(self.session, event.position, rooms, except);
-        let not = |why: String| (Weight::Error, format!("did not get it: {why}"));
+        let not = |why: String| (Weight::Error, format!("did not receive the event: {why}"));
         let (level, text) = match fate {
             Fate::Owed { acknowledged: true } => has_it(),
             Fate::Owed { .. } if !self.session.is_connected() => self.away(),
@@ -185,10 +190,10 @@ impl Standing<'_> {
                 Err(why) => return self.unknown("the event", why),
             },
             Fate::Early => not("it connected later, as a new session".into()),
-            Fate::Excepted(room) => not(format!("it was in {room}, which the event leaves out")),
+            Fate::Excepted(room) => not(format!("it was in {room}, which the event excludes")),
             Fate::JoinedLater(room) => not(format!("it joined {room} later")),
-            Fate::LeftBefore(room) => not(format!("it had left {room} before")),
-            Fate::Elsewhere => not("it was in none of its rooms".into()),
+            Fate::LeftBefore(room) => not(format!("it had already left {room}")),
+            Fate::Elsewhere => not("it was in none of the event's rooms".into()),
         };
         self.known(level, &text)
     }
@@ -197,41 +202,47 @@ impl Standing<'_> {
         match self.view.is_lost(self.session) {
             true => (
                 Weight::Error,
-                "is disconnected and cannot resume: other events that it missed are not retained"
+                "is disconnected and cannot resume: other events that it missed are no longer \
+                 retained"
                     .into(),
             ),
             false => (
                 Weight::Warning,
-                "is away: it gets the event when its client comes back".into(),
+                "is disconnected: it will receive the event when its client reconnects".into(),
             ),
         }
     }
 }
 
-/// How far a connected socket is with the event at `position`.
+/// Describes a connected socket's progress with the event at `position`.
 fn progress(place: &SlowSocket, position: Position) -> (Weight, String) {
     match place.has(position) {
         (_, true) => has_it(),
         (true, false) => (
             Weight::Info,
-            "was sent it, and confirms that within a ping interval".into(),
+            "was sent the event; its client confirms that within one ping interval".into(),
         ),
         (false, false) => (
             Weight::Warning,
-            "is owed it, and does not keep up: it reads from the log".into(),
+            "has not been sent the event yet: it has fallen behind and is replaying from the Raft \
+             log"
+            .into(),
         ),
     }
 }
 
 fn has_it() -> (Weight, String) {
-    (Weight::Info, "has it: its client has confirmed it".into())
+    (
+        Weight::Info,
+        "received the event: its client has confirmed it".into(),
+    )
 }
 
 fn name(session: &Session) -> String {
     named(session.id, session.identity.as_deref())
 }
 
-/// A socket in a sentence.
+/// Formats a socket's id and identity for use in a sentence.
 pub(super) fn named(socket: SocketId, identity: Option<&str>) -> String {
     match identity {
         Some(identity) => format!("socket {socket} ({identity})"),

@@ -1,4 +1,4 @@
-//! How far the sockets of this node are: what no other node can say of them.
+//! The delivery progress of this node's sockets, which only this node knows.
 
 use roomcast_proto::offset::Offset;
 use serde::{Deserialize, Serialize};
@@ -7,17 +7,17 @@ use crate::adapter::{Adapter, Group, LocalSocket, offset};
 use roomcast_core::ids::{Position, SocketId};
 use roomcast_core::limits;
 
-/// A socket of this node.
+/// The delivery progress of one socket.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SlowSocket {
     pub(crate) namespace: String,
     pub(crate) socket: String,
     pub(crate) identity: Option<String>,
-    /// Everything up to here was given to its connection.
+    /// Every event up to this offset was queued on the socket's connection.
     pub(crate) delivered: String,
-    /// Everything up to here has surely arrived.
+    /// Every event up to this offset is known to have reached the client.
     pub(crate) arrived: String,
-    /// Events go to it as they come; else it catches up from the log.
+    /// Whether the socket receives events live. If not, it is catching up from the Raft log.
     pub(crate) live: bool,
 }
 
@@ -25,7 +25,7 @@ impl SlowSocket {
     fn of(group: &Group, socket: &LocalSocket) -> Self {
         let at = |position| offset(group.epoch(), position).to_string();
         let is_live = socket.is_live();
-        // A live one was given all that went out, whether or not it was owed any of it.
+        // A live socket has every event that was fanned out and addressed to it.
         let delivered = match is_live {
             true => socket.delivered().max(group.fanned_out()),
             false => socket.delivered(),
@@ -40,7 +40,7 @@ impl SlowSocket {
         }
     }
 
-    /// Whether an event was given to its connection, and whether it has surely arrived.
+    /// Returns whether the event at `position` was sent, and whether it is known to have arrived.
     pub(super) fn has(&self, position: Position) -> (bool, bool) {
         let reaches = |text: &str| {
             let offset = text.parse::<Offset>().ok();
@@ -50,7 +50,7 @@ impl SlowSocket {
     }
 }
 
-/// One of them.
+/// The progress of one socket, if it is on this node.
 pub(super) async fn socket(adapter: &Adapter, id: SocketId) -> Option<SlowSocket> {
     for group in adapter.groups() {
         if let Some(socket) = group.socket(id).await {
@@ -60,7 +60,7 @@ pub(super) async fn socket(adapter: &Adapter, id: SocketId) -> Option<SlowSocket
     None
 }
 
-/// Those that do not keep up.
+/// The sockets of this node that are catching up.
 pub(super) async fn slow(adapter: &Adapter) -> Vec<SlowSocket> {
     let mut found = Vec::new();
     for group in adapter.groups() {

@@ -1,10 +1,10 @@
-//! What each node has done since it started, in a few sums.
+//! A node's connection and traffic totals since it started.
 
 use serde::{Deserialize, Serialize};
 
 use super::reading::Reading;
 
-/// Of one node.
+/// The totals of one node.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Totals {
     pub(crate) uptime_s: f64,

@@ -1,9 +1,11 @@
-//! The rules as a file for Prometheus, and both tables of the docs.
+//! Renders the alert rules as a Prometheus rule file.
+//!
+//! The tests also generate the manual's tables of alerts and metrics.
 
 use super::rules::{Level, RULES, Rule, Test};
 use roomcast_base::metrics::METRICS;
 
-/// What a file of rules is called in Prometheus' words, with ours.
+/// Returns the contents of the rule file.
 pub(crate) fn alert_rules() -> String {
     let head = "# Alert rules for Prometheus, as `roomcast alerts` prints them.\n\
                 groups:\n  - name: roomcast\n    rules:\n";
@@ -16,7 +18,7 @@ fn alert(rule: &Rule) -> String {
         Level::Error => "critical",
         Level::Warning => "warning",
     };
-    let quoted = |text: &str| serde_json::to_string(text).expect("a text is JSON");
+    let quoted = |text: &str| serde_json::to_string(text).expect("a string serializes to JSON");
     let summary = quoted(&rule.what.replace('{', "{{ $labels.").replace('}', " }}"));
     let help = quoted(&format!("{}; see docs/{}", rule.help, rule.see));
     let Rule { name, minutes, .. } = rule;
@@ -47,10 +49,10 @@ fn expression(rule: &Rule) -> String {
         Test::Below(bound) => format!("{series} < {bound}"),
         Test::Equal(value) => format!("{series} == {value}"),
         Test::Grew(by) if !has_labels(rule.metric) => format!("increase({series}[5m]) > {by}"),
-        // A counter with labels is there only from its first count on, which is no increase.
+        // A labelled counter first appears with a nonzero value, which `increase` does not count.
         Test::Grew(by) => {
             let new = format!("({series} unless {series} offset 5m) > {by}");
-            // Not when Prometheus itself is new.
+            // Do not fire just because Prometheus has only started to scrape the node.
             let since = "and on (instance) roomcast_build_info offset 5m";
             format!("increase({series}[5m]) > {by} or {new} {since}")
         }
@@ -81,14 +83,14 @@ mod tests {
     use super::*;
     use roomcast_base::metrics::Kind;
 
-    /// Set, what is generated is written; read the difference.
+    /// If this variable is set, the tests rewrite the generated files. Review the diff.
     const REWRITE: &str = "ROOMCAST_REWRITE_PAGES";
 
     fn root() -> PathBuf {
         Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
     }
 
-    /// The part of a file between two lines is what is generated.
+    /// Asserts that the part of `file` between `from` and `to` equals `generated`.
     fn check(file: &str, from: &str, to: &str, generated: &str) {
         let path = root().join(file);
         let text = std::fs::read_to_string(&path).unwrap();
@@ -99,7 +101,7 @@ mod tests {
         }
         assert!(
             std::env::var_os(REWRITE).is_some(),
-            "{file} is not what the code says: run this test with {REWRITE}=1"
+            "{file} is out of date: run this test with {REWRITE}=1"
         );
         let rewritten = format!("{}{generated}{}", &text[..start], &text[end..]);
         std::fs::write(path, rewritten).unwrap();
