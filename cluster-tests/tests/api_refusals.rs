@@ -141,18 +141,18 @@ fn at_the_gate() -> Vec<Row> {
             "unauthenticated",
             "is missing",
         ),
-        row(get("GET /v1/publish"), 405, "invalid", "another method"),
+        row(get("GET /v1/publish"), 405, "invalid", "request method"),
         row(
             post("POST /v1/rooms", "{}"),
             405,
             "invalid",
-            "another method",
+            "request method",
         ),
         row(
             post("DELETE /v1/publish", ""),
             405,
             "invalid",
-            "another method",
+            "request method",
         ),
         row(get("GET /v1/nothing"), 404, "not_found", "no such path"),
         row(
@@ -182,10 +182,10 @@ fn in_the_body() -> Vec<Row> {
         bad(publish(""), "EOF"),
         bad(publish(r#"{"event":"e""#), "EOF"),
         bad(publish("event=e"), "expected value"),
-        bad(publish(r#"["e"]"#), "no JSON object"),
+        bad(publish(r#"["e"]"#), "not a JSON object"),
         bad(
             publish(r#"["/",null,"e",null,null,null,null,null]"#),
-            "no JSON object",
+            "not a JSON object",
         ),
         bad(publish("{}"), "missing field `event`"),
         bad(publish(r#"{"event":"e","evnt":1}"#), "unknown field `evnt`"),
@@ -242,13 +242,13 @@ fn in_the_body() -> Vec<Row> {
 fn in_revocations() -> Vec<Row> {
     let bad = |body, words| row(post("POST /v1/revoke", body), 400, "invalid", words);
     vec![
-        bad("{}", "either identity or token"),
+        bad("{}", "one of identity and token"),
         bad(
             r#"{"identity":"u","token":"t"}"#,
-            "either identity or token",
+            "one of identity and token",
         ),
         bad(r#"{"token":""}"#, "empty"),
-        bad(r#"{"token":"t","for":"ever"}"#, "for is a time"),
+        bad(r#"{"token":"t","for":"ever"}"#, "not a valid duration"),
         bad(r#"{"token":"t","for":"367d"}"#, "366 days"),
     ]
 }
@@ -257,18 +257,21 @@ fn in_revocations() -> Vec<Row> {
 fn in_the_query() -> Vec<Row> {
     let bad = |line, words| row(get(line), 400, "invalid", words);
     vec![
-        bad("GET /v1/rooms?nmespace=/", "no parameter \"nmespace\""),
+        bad(
+            "GET /v1/rooms?nmespace=/",
+            "unknown query parameter \"nmespace\"",
+        ),
         bad("GET /v1/rooms?namespace=/&namespace=/", "more than once"),
         bad("GET /v1/rooms?limit=0", "at least 1"),
-        bad("GET /v1/rooms?limit=%2B1", "no number"),
+        bad("GET /v1/rooms?limit=%2B1", "not a valid number"),
         bad("GET /v1/rooms?limit=1000000", "limit"),
         bad("GET /v1/members", "room"),
         bad("GET /v1/members?room=r&away=yes", "true or false"),
-        bad("GET /v1/sockets?after=", "no socket's id"),
-        bad("GET /v1/sockets?after=nobody", "socket's id"),
+        bad("GET /v1/sockets?after=", "not a valid socket ID"),
+        bad("GET /v1/sockets?after=nobody", "socket ID"),
         bad(
             "GET /v1/history?room=r&after=0.1.1&last=2",
-            "exclude each other",
+            "cannot be used together",
         ),
         bad("GET /v1/history?room=r&after=then", "offset"),
         bad("GET /v1/follow?after=then", "offset"),

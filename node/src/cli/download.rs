@@ -1,4 +1,4 @@
-//! An answer of our own port that is too long to be held: it is read piece by piece.
+//! Reads a response of the API port in chunks, for bodies that are too large for memory.
 
 use std::time::Duration;
 
@@ -12,18 +12,18 @@ use tokio::time::timeout;
 use super::client::{Asked, RequestError, broken, connect};
 use roomcast_base::tls::Trust;
 
-/// See the module's text.
+/// A response that is being read.
 pub(crate) struct Download {
     address: String,
     body: Incoming,
-    /// How long the port may be silent.
+    /// The longest wait for the next chunk.
     silence_max: Duration,
-    /// What the port has answered.
+    /// The response status.
     pub(crate) status: StatusCode,
 }
 
 impl Download {
-    /// Asks, and waits until the answer begins.
+    /// Sends the request and waits for the response headers.
     pub(crate) async fn begin(
         address: &str,
         trust: Option<&Trust>,
@@ -34,7 +34,7 @@ impl Download {
             let stream = TokioIo::new(connect(address, trust).await?);
             let connected = hyper::client::conn::http1::handshake(stream).await;
             let (mut sender, connection) = connected.map_err(|error| broken(address, error))?;
-            // It ends with the answer, or when that is dropped.
+            // The connection task ends when the response is complete or dropped.
             tokio::spawn(connection);
             let request = asked.request(address);
             let request = request.map_err(|error| broken(address, error))?;
@@ -51,7 +51,7 @@ impl Download {
         })
     }
 
-    /// The next piece; none at the end.
+    /// Returns the next chunk, or `None` at the end of the body.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, RequestError> {
         loop {
             let frame = timeout(self.silence_max, self.body.frame()).await;

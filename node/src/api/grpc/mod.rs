@@ -1,5 +1,6 @@
-//! gRPC for programs, on the API port: `roomcast.v1`. Each call is one of `operations`, which takes
-//! the call's message as it is and gives its answer.
+//! The gRPC service `roomcast.v1.Api` on the API port.
+//!
+//! - `service`: passes each call's message unchanged to `operations`.
 
 mod service;
 
@@ -13,7 +14,7 @@ use crate::api::operations::Operations;
 use roomcast_core::limits;
 use service::Service;
 
-/// The routes of the calls, for [`crate::api::http::Extra`].
+/// Returns the gRPC routes, for [`crate::api::http::Extra`].
 pub fn router(operations: Arc<Operations>, status: Arc<dyn StatusSource>) -> Router {
     let service = ApiServer::new(Service { operations, status })
         .max_decoding_message_size(limits::API_REQUEST_BYTES_MAX);

@@ -1,4 +1,4 @@
-//! One function per call.
+//! Implements the gRPC service, with one function per method.
 
 use std::sync::Arc;
 
@@ -21,13 +21,12 @@ use crate::api::operations::Operations;
 use crate::socketio::{Follow, Refusal};
 use roomcast_base::metrics;
 
-/// See the module's text.
 pub(super) struct Service {
     pub(super) operations: Arc<Operations>,
     pub(super) status: Arc<dyn StatusSource>,
 }
 
-/// Counts what a call has come to, and answers it.
+/// Counts the outcome of a call, and converts it to a gRPC response.
 fn answer<T>(method: &'static str, outcome: Result<T, Refusal>) -> Result<Response<T>, Status> {
     let outcome = outcome.map(Response::new).map_err(|refusal| {
         refusal.count();
@@ -142,7 +141,8 @@ impl Api for Service {
     }
 }
 
-/// Goes on until the follower leaves, or cannot be told more: then it comes back with its offset.
+/// Streams until the consumer disconnects or an error occurs. After an error, the consumer resumes
+/// from its last offset.
 fn stream(follow: Follow) -> FollowStream {
     let told = stream::unfold(Some(follow), |follow| async {
         let mut follow = follow?;

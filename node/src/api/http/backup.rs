@@ -1,5 +1,5 @@
-//! `POST /v1/backup`: a stream with everything that there is. So it is for whoever has a token of
-//! an operator, also where other commands are open to everybody who reaches the port.
+//! `POST /v1/backup`: streams a backup of the whole cluster. A backup contains all data, so the
+//! route is closed on a production node without API tokens, unlike the other admin commands.
 
 use axum::Json;
 use axum::body::Body;
@@ -11,7 +11,7 @@ use axum::routing::{MethodRouter, post};
 use super::port::{self, Api, Nothing};
 use super::refused::Refused;
 
-/// The path of this module.
+/// The path of the backup route.
 pub(crate) const PATH: &str = "/v1/backup";
 
 pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Api>)> {

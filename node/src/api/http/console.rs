@@ -1,12 +1,12 @@
-//! The console: a page for operators. It holds no data itself, so it is open; what it shows it
-//! fetches from this port with its visitor's token.
+//! Serves the operator console. The page contains no data, so it needs no token. It fetches all
+//! data from the API port with the user's token.
 
 use axum::Router;
 use axum::http::{HeaderName, HeaderValue, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 
-/// The page may load nothing that is not of this port, and nobody may frame it.
+/// The page may load resources from this port only, and must not be framed.
 const POLICY: &str =
     "default-src 'self'; frame-ancestors 'none'; base-uri 'none'; form-action 'self'";
 
@@ -28,7 +28,7 @@ const HEADERS: [(HeaderName, HeaderValue); 4] = [
 
 macro_rules! files {
     ($($name:literal)+) => {
-        /// Its files, as they stand in `node/console`.
+        /// The console's files, from `node/console`.
         const FILES: &[(&str, &str)] = &[
             $((concat!("/console/", $name), include_str!(concat!("../../../console/", $name))),)+
         ];
@@ -65,7 +65,7 @@ files! {
     "words.js"
 }
 
-/// The page at `/console/`, and its files.
+/// Serves the page at `/console/`, and its files.
 pub(super) fn router() -> Router {
     let router = Router::new()
         .route(

@@ -1,5 +1,5 @@
-//! Requests that are about another node: with `node=3` in its query, a request is answered by node
-//! 3, whichever node it was sent to. The gate of the node that took it has let it in.
+//! Forwards API requests to another node. Node 3 serves a request with `node=3` in its query,
+//! whichever node received it. The receiving node authorizes the request before it forwards it.
 
 use std::sync::Arc;
 
@@ -24,10 +24,10 @@ use roomcast_core::limits;
 
 const PARAMETER: &str = "node=";
 
-/// Reaches the other nodes.
+/// Sends API requests to other nodes.
 #[async_trait]
 pub(crate) trait OtherNodes: Send + Sync + 'static {
-    /// What another node answers; `None`: this is the node.
+    /// Returns the response of `node`, or `None` if `node` is this node.
     async fn ask(
         &self,
         node: NodeId,
@@ -36,7 +36,7 @@ pub(crate) trait OtherNodes: Send + Sync + 'static {
     ) -> Result<Option<AskResponse>, AdminError>;
 }
 
-/// Passes a request on, if it is about another node.
+/// Middleware that forwards a request if it names another node.
 pub(super) async fn pass_on(
     State(nodes): State<Arc<dyn OtherNodes>>,
     request: Request,
@@ -60,13 +60,13 @@ async fn answer(nodes: &dyn OtherNodes, request: Request) -> Result<Answered, Re
     };
     let is_read = right(request.uri().path()).scope == Scope::Read;
     if is_read && request.method() != Method::GET {
-        // It is refused here, without work for anybody.
+        // The local router rejects the method, so the other node need not be contacted.
         return Ok(Answered::Here(request));
     }
     let (mut parts, body) = request.into_parts();
     let body = axum::body::to_bytes(body, limits::API_REQUEST_BYTES_MAX).await;
     let too_large = |_| {
-        let message = "the body is too large to be passed on";
+        let message = "the request body is too large to forward to another node";
         Refused::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message)
     };
     let body = body.map_err(too_large)?;
@@ -76,22 +76,23 @@ async fn answer(nodes: &dyn OtherNodes, request: Request) -> Result<Answered, Re
         kind.starts_with("application/json")
     });
     if posted.is_some() && !is_json {
-        // As the path itself would say: no page in a browser can send JSON unasked.
+        // The route would reject this too. Requiring JSON prevents cross-site requests from
+        // browsers.
         let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
-        let message = "the body is to be application/json";
+        let message = "the request's content type must be application/json";
         return Err(Refused::new(status, "invalid", message));
     }
     Ok(match nodes.ask(node, path.clone(), posted).await? {
         Some(answer) => Answered::Elsewhere(response(answer)),
         None => {
-            let invalid = || Refusal::invalid("this is no path");
+            let invalid = || Refusal::invalid("the request path is not valid");
             parts.uri = path.parse().map_err(|_| invalid())?;
             Answered::Here(Request::from_parts(parts, Body::from(body)))
         }
     })
 }
 
-/// The node that a request is about, and its path without that.
+/// Returns the node that a request names, and the request's path without the `node` parameter.
 fn about(request: &Request) -> Result<Option<(NodeId, String)>, Refused> {
     let query = request.uri().query().unwrap_or_default();
     let parts = || query.split('&');
@@ -99,11 +100,14 @@ fn about(request: &Request) -> Result<Option<(NodeId, String)>, Refused> {
         return Ok(None);
     };
     if right(request.uri().path()).is_stream {
-        return Err(Refusal::invalid("ask that node itself: a stream is not passed on").into());
+        return Err(Refusal::invalid(
+            "a stream cannot be forwarded; send the request directly to that node",
+        )
+        .into());
     }
     let digits = !node.is_empty() && node.bytes().all(|byte| byte.is_ascii_digit());
     let id = node.parse().ok().filter(|_| digits);
-    let id = id.ok_or_else(|| Refusal::invalid("node is no node's id"))?;
+    let id = id.ok_or_else(|| Refusal::invalid("node is not a valid node ID"))?;
     let rest = parts().filter(|part| !part.starts_with(PARAMETER));
     let rest: Vec<&str> = rest.collect();
     let path = request.uri().path();
@@ -121,7 +125,7 @@ fn response(answer: AskResponse) -> Response {
     response
 }
 
-/// Answers what other nodes pass on.
+/// Serves the requests that other nodes forward to this node.
 pub(crate) struct ForNodes(pub(crate) Router);
 
 #[async_trait]

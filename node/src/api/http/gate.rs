@@ -1,4 +1,5 @@
-//! Who may use the API port, and how much of it at once. (docs/design.md, "Who may do what".)
+//! Authenticates and authorizes requests to the API port, and limits how many run at once.
+//! (docs/design.md, "Who may do what".)
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use roomcast_base::logging::Seldom;
 use roomcast_base::metrics;
 use roomcast_core::limits;
 
-/// What gRPC's requests are, with or without their codec behind it.
+/// The content type of gRPC requests. A codec suffix may follow it.
 const GRPC_TYPE: &str = "application/grpc";
 const BEARER: &str = "Bearer ";
 /// The commands that any caller may send to a production node without tokens. All others, such as
@@ -31,29 +32,29 @@ const PROXY_HEADERS: [&str; 3] = ["forwarded", "via", "x-real-ip"];
 
 static SOCKETS: Seldom = Seldom::new();
 
-/// Who may ask for what.
+/// The access mode of the API port.
 #[derive(Debug, Clone, Default)]
 pub enum Access {
-    /// Everybody for everything: development.
+    /// Any caller may do anything. Used in development.
     Open,
-    /// Operators for their commands, nobody for the application's operations. Membership commands
-    /// are accepted from loopback only.
+    /// Admin commands are allowed and application operations are rejected. Membership commands are
+    /// accepted from loopback only.
     #[default]
     Closed,
-    /// Who brings one of these, for what it is good for.
+    /// A caller needs one of these tokens, with the scope that the route requires.
     Tokens(ApiTokens),
 }
 
-/// Stands before the routes of the API port.
+/// The authorization state that the API port's middleware shares.
 #[derive(Debug, Clone)]
 pub(crate) struct Gate {
     keys: Keys,
     open: ApiOpen,
-    /// One permit per request of a program.
+    /// One permit per running application request.
     running: Arc<Semaphore>,
 }
 
-/// As [`Access`], with tokens that may change.
+/// Like [`Access`], but the tokens can be reloaded.
 #[derive(Debug, Clone)]
 enum Keys {
     Open,
@@ -61,11 +62,11 @@ enum Keys {
     Tokens(watch::Receiver<ApiTokens>),
 }
 
-/// Who asks, with which token.
+/// The authenticated caller and its token. `None` if no tokens are configured.
 type Known = Option<(Arc<Holder>, String)>;
 
 impl Gate {
-    /// A gate whose tokens never change.
+    /// Uses a fixed access mode, whose tokens never change.
     pub(crate) fn new(access: Access) -> Self {
         let keys = match access {
             Access::Open => Keys::Open,
@@ -75,8 +76,7 @@ impl Gate {
         Self::of(keys, ApiOpen::ALL)
     }
 
-    /// A gate for whoever has one of the tokens that are in force at the time; without a token,
-    /// what is open.
+    /// Checks callers against the current `tokens`. The routes in `open` need no token.
     pub(crate) fn watching(tokens: watch::Receiver<ApiTokens>, open: ApiOpen) -> Self {
         Self::of(Keys::Tokens(tokens), open)
     }
@@ -89,7 +89,7 @@ impl Gate {
         }
     }
 
-    /// Whether a token is good for something now.
+    /// Whether `token` currently grants `scope`.
     pub(crate) fn opens(&self, token: &str, scope: Scope) -> bool {
         match &self.keys {
             Keys::Open => true,
@@ -102,19 +102,19 @@ impl Gate {
         }
     }
 
-    /// Whether everybody may read a path.
+    /// Whether `path` can be read without a token.
     fn is_open(&self, path: &str) -> bool {
         match path {
             "/metrics" => self.open.metrics,
             "/v1/status" => self.open.status,
-            // It is made of both.
+            // Problems are derived from both the status and the metrics.
             "/v1/problems" => self.open.status && self.open.metrics,
             "/v1/openapi.json" => self.open.openapi,
             _ => false,
         }
     }
 
-    /// An operator's command: open where there are no tokens.
+    /// Authorizes an admin command. Without configured tokens, every command passes.
     fn command(&self, headers: &HeaderMap, scope: Scope) -> Result<Known, Refusal> {
         match &self.keys {
             Keys::Open | Keys::Closed => Ok(None),
@@ -137,25 +137,30 @@ impl Gate {
         )))
     }
 
-    /// A request of a program.
+    /// Authorizes an application request.
     fn request(&self, headers: &HeaderMap, scope: Scope) -> Result<Known, Refusal> {
         if let Keys::Closed = self.keys {
             metrics::api_refusals("-", "closed").increment(1);
             return Err(Refusal::forbidden(
-                "in production the API is closed to programs until --api-token-file is given",
+                "in production, the API rejects this request until --api-token-file is set",
             ));
         }
         self.command(headers, scope)
     }
 
-    /// Lasts until the answer begins.
+    /// Takes a concurrency permit, which is held until the response starts.
     fn permit(&self) -> Result<OwnedSemaphorePermit, Refusal> {
         let permit = Arc::clone(&self.running).try_acquire_owned();
-        permit.map_err(|_| Refusal::new(Code::Overloaded, "too many requests are at work here"))
+        permit.map_err(|_| {
+            Refusal::new(
+                Code::Overloaded,
+                "this node is serving too many API requests",
+            )
+        })
     }
 
-    /// Lets a request of a program through. A stream ends with its token's right to it, in both
-    /// directions: a backend could go on to say what it likes.
+    /// Authorizes and runs an application request. When a stream's token loses its scope, the
+    /// stream ends in both directions. Otherwise a backend could keep sending operations.
     async fn pass(&self, request: Request, next: Next) -> Result<Response, Refusal> {
         let right = right(request.uri().path());
         let known = self.request(request.headers(), right.scope)?;
@@ -177,11 +182,11 @@ impl Gate {
             tracing::info!(
                 by,
                 path,
-                "a stream ends: its token is not good for it any more"
+                "closing a stream: its token no longer grants access"
             );
         };
         let response = next.run(request).await;
-        // A refusal, for example: its length is known, and it is no stream.
+        // A response of known length, such as an error, is not a stream.
         let is_whole = response.body().size_hint().exact().is_some();
         Ok(match is_whole {
             true => response,
@@ -211,7 +216,7 @@ fn authenticate(
     };
     let Some(value) = headers.get(header::AUTHORIZATION) else {
         return Err(unknown(
-            "authorization is missing: Bearer and a token of --api-token-file",
+            "authorization is missing; expected: Bearer and a token from --api-token-file",
         ));
     };
     let token = value.to_str().ok().and_then(|text| {
@@ -221,7 +226,7 @@ fn authenticate(
     });
     let known = token.and_then(|token| Some((tokens.holder(token)?, token)));
     let Some((holder, token)) = known else {
-        return Err(unknown("the token is not known here"));
+        return Err(unknown("the API token is not known to this node"));
     };
     if !holder.scopes.has(scope) {
         let (name, word) = (&holder.name, scope.word());
@@ -233,7 +238,7 @@ fn authenticate(
     Ok((Arc::clone(holder), token.to_owned()))
 }
 
-/// Done when a token is not good for something any more.
+/// Completes when `token` no longer grants `scope`.
 async fn gone(mut tokens: watch::Receiver<ApiTokens>, token: String, scope: Scope) {
     while tokens.changed().await.is_ok() {
         let tokens = tokens.borrow_and_update();
@@ -242,34 +247,34 @@ async fn gone(mut tokens: watch::Receiver<ApiTokens>, token: String, scope: Scop
             return;
         }
     }
-    // Nobody changes them any more.
+    // The tokens can no longer change.
     std::future::pending().await
 }
 
-/// The end of a gRPC stream whose token is gone.
+/// The trailers that end a gRPC stream whose token was revoked.
 fn ended() -> HeaderMap {
-    let refusal = messages::unauthenticated("the token is not good for this any more");
+    let refusal = messages::unauthenticated("the API token no longer grants access to this stream");
     let mut trailers = HeaderMap::new();
     let added = messages::refusal_status(&refusal).add_header(&mut trailers);
-    added.expect("its words are ASCII");
+    added.expect("the status message is ASCII");
     trailers
 }
 
-/// Says who changes something: operators' commands and backends one by one, what is done to sockets
-/// once a minute with a count.
+/// Logs who makes a request. Admin commands and backend connections are logged individually. Socket
+/// operations are logged once a minute, with a count.
 fn note(known: Option<&(Arc<Holder>, String)>, request: &Request, scope: Scope) {
     let by = known.map_or("anybody", |(holder, _)| &holder.name);
     let path = request.uri().path();
     match scope {
         Scope::Operate if request.method() == Method::GET => {
-            tracing::debug!(by, path, "an operator's question");
+            tracing::debug!(by, path, "admin query");
         }
-        Scope::Operate => tracing::info!(by, path, "an operator's command"),
-        Scope::Backend => tracing::info!(by, path, "a backend dials"),
+        Scope::Operate => tracing::info!(by, path, "admin command"),
+        Scope::Backend => tracing::info!(by, path, "backend connecting"),
         Scope::Sockets => SOCKETS.count(&format!("{path} by {by}"), |what, count| {
             tracing::info!(what, count, "operations on sockets");
         }),
-        Scope::Publish | Scope::Read => tracing::trace!(by, path, "a request"),
+        Scope::Publish | Scope::Read => tracing::trace!(by, path, "API request"),
     }
 }
 
@@ -279,7 +284,7 @@ fn is_grpc(request: &Request) -> bool {
     kind.starts_with(GRPC_TYPE)
 }
 
-/// Before what everybody may read, unless the operator closes it.
+/// Middleware for the routes that need no token unless the operator restricts them.
 pub(super) async fn open(State(gate): State<Gate>, request: Request, next: Next) -> Response {
     let Right { scope, path, .. } = right(request.uri().path());
     let known = match gate.is_open(path) {
@@ -292,7 +297,7 @@ pub(super) async fn open(State(gate): State<Gate>, request: Request, next: Next)
     }
 }
 
-/// Before operators' commands.
+/// Middleware for admin commands.
 pub(super) async fn commands(State(gate): State<Gate>, request: Request, next: Next) -> Response {
     let scope = right(request.uri().path()).scope;
     let allowed = gate.check_caller(&request);
@@ -305,7 +310,7 @@ pub(super) async fn commands(State(gate): State<Gate>, request: Request, next: N
     }
 }
 
-/// Before the application's operations over HTTP.
+/// Middleware for application operations over HTTP.
 pub(super) async fn requests(State(gate): State<Gate>, request: Request, next: Next) -> Response {
     gate.pass(request, next).await.unwrap_or_else(|refusal| {
         refusal.count();
@@ -313,11 +318,12 @@ pub(super) async fn requests(State(gate): State<Gate>, request: Request, next: N
     })
 }
 
-/// The same over gRPC. A page in a browser could send other types unasked.
+/// Middleware for gRPC. It rejects other content types, which a browser could send cross-site.
 pub(super) async fn calls(State(gate): State<Gate>, request: Request, next: Next) -> Response {
     if !is_grpc(&request) {
         let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
-        return Refused::new(status, "invalid", "this path takes gRPC").into_response();
+        return Refused::new(status, "invalid", "this path accepts only gRPC requests")
+            .into_response();
     }
     gate.pass(request, next).await.unwrap_or_else(|refusal| {
         refusal.count();

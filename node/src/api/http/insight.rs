@@ -1,4 +1,4 @@
-//! What an operator's console and `roomcast explain` ask.
+//! The diagnostics routes, used by the console and by `roomcast explain`.
 
 use std::sync::Arc;
 
@@ -23,7 +23,6 @@ use roomcast_core::limits;
 type Shared = Arc<Insight>;
 type Answer<T> = Result<Json<T>, Refused>;
 
-/// The routes.
 pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
     vec![
         ("/v1/series", get(series)),
@@ -34,12 +33,12 @@ pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
     ]
 }
 
-/// The same as a router, for [`super::Extra`].
+/// The diagnostics routes as a router, for [`super::Extra`].
 pub(crate) fn router(insight: Shared) -> Router {
     all(routes()).with_state(insight)
 }
 
-/// What is wrong: open to whoever may read the status.
+/// Lists the current problems. Any caller that may read the status may read them.
 pub(super) async fn problems(insight: &Insight, given: Given) -> Answer<Problems> {
     let mut query = Parameters::of(given)?;
     let own = query.flag("own", false)?;
@@ -126,14 +125,14 @@ async fn explain(State(insight): State<Shared>, given: Given) -> Answer<Explanat
         key,
     } = &about;
     if socket.is_none() && identity.is_none() && offset.is_none() && key.is_none() {
-        let message = "say what it is about: socket, identity, offset or key";
+        let message = "a parameter is missing; expected: socket, identity, offset or key";
         return Err(Refusal::invalid(message).into());
     }
     if offset.is_some() && key.is_some() {
-        return Err(Refusal::invalid("offset and key exclude each other").into());
+        return Err(Refusal::invalid("offset and key cannot be used together").into());
     }
     let explained = insight.explain(Question { namespace, about }).await;
-    let waits = || Refusal::new(Code::Unavailable, "this node waits for its cluster");
+    let waits = || Refusal::new(Code::Unavailable, "this node is waiting for its cluster");
     Ok(Json(explained.ok_or_else(waits)?))
 }
 

@@ -1,5 +1,5 @@
-//! The API port's listener: a bounded number of connections; at the bound, accepting waits and the
-//! kernel's backlog holds the rest.
+//! The API port's listener, which limits the number of connections. At the limit it stops
+//! accepting, and new connections wait in the kernel's backlog.
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,23 +16,24 @@ use roomcast_base::listener::accept;
 use roomcast_base::process;
 use roomcast_base::tls::TlsPort;
 
-/// Connections of the API port: more than followers and backends can hold, for operators.
+/// The connection limit of the API port. It exceeds what stream consumers and backends can hold, so
+/// that operators can always connect.
 pub const CONNECTIONS_MAX: usize = 1024;
 
-/// Accepts while there are permits.
+/// A TCP listener with a connection limit.
 #[derive(Debug)]
 pub struct ApiListener {
     inner: TcpListener,
-    /// One per open connection; never closed.
+    /// One permit per open connection. The semaphore is never closed.
     permits: Arc<Semaphore>,
-    /// A connection that is this file or a later one is dropped.
+    /// A connection whose file descriptor is this number or higher is dropped.
     files_max: RawFd,
-    /// The port's certificate; `None`: it is plain.
+    /// The port's certificate, or `None` for plaintext.
     tls: Option<TlsPort>,
 }
 
 impl ApiListener {
-    /// Takes a bound listener.
+    /// Wraps a bound listener.
     #[must_use]
     pub fn new(inner: TcpListener, connections_max: usize) -> Self {
         Self {
@@ -43,18 +44,17 @@ impl ApiListener {
         }
     }
 
-    /// The same with TLS, if there is a certificate.
+    /// Enables TLS if `tls` is `Some`.
     #[must_use]
     pub fn secured(self, tls: Option<TlsPort>) -> Self {
         Self { tls, ..self }
     }
 
-    /// The port's certificate.
     pub(super) fn tls(&self) -> Option<TlsPort> {
         self.tls.clone()
     }
 
-    /// The next connection, once there is a permit for it.
+    /// Waits for a permit, then accepts the next connection.
     pub(super) async fn accept(&self) -> (Permitted, SocketAddr) {
         let permits = Arc::clone(&self.permits);
         let permit = permits
@@ -70,12 +70,12 @@ impl ApiListener {
                 };
                 return (permitted, remote);
             }
-            tracing::debug!(%remote, "no open file is left for this connection");
+            tracing::debug!(%remote, "dropping an API connection: too many open files");
         }
     }
 }
 
-/// A connection that gives its permit back when it ends.
+/// A connection that releases its permit when it is dropped.
 #[derive(Debug)]
 pub(super) struct Permitted {
     stream: TcpStream,

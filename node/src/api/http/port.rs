@@ -1,4 +1,4 @@
-//! Routes of the API port.
+//! Assembles the API port's router, and serves the metrics, status and admin routes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,13 +27,13 @@ use crate::diagnostics::{Insight, Problems};
 use roomcast_base::metrics::{self, Metrics};
 use roomcast_core::ids::{GroupId, NodeId};
 
-/// Largest body of a command.
+/// The size limit of an admin command's body.
 const BODY_BYTES_MAX: usize = 64 << 10;
-/// The label under which all gRPC calls are counted.
+/// The route label under which all gRPC calls are counted.
 const GRPC: &str = "grpc";
-/// The label of everything that is no route: any path would be an unbounded label.
+/// The route label for unknown paths. Using the path itself would make the label unbounded.
 const OTHER: &str = "other";
-/// How long an answer may take; snapshots of large groups take longest.
+/// The time limit for a response. Snapshots of large groups take longest.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
@@ -44,18 +44,18 @@ pub(super) struct Api {
     insight: Arc<Insight>,
 }
 
-/// What is served beside the routes of this module. No router has a fallback of its own.
+/// Additional routes for [`router`]. The routers must not have fallbacks of their own.
 #[derive(Debug, Default)]
 pub struct Extra {
-    /// Who may use what is served here and there.
+    /// The access mode for all routes, including these.
     pub access: Access,
-    /// Plain HTTP: bounded in time as everything here is.
+    /// HTTP routes. They get the same response time limit as the built-in routes.
     pub http: Router,
-    /// gRPC: a stream lasts as long as both ends want it.
+    /// gRPC routes. They have no time limit, so a stream lasts until either side ends it.
     pub grpc: Router,
 }
 
-/// What everybody may read, unless the operator closes it.
+/// The routes that need no token unless the operator restricts them.
 pub(super) fn open_routes() -> Vec<(&'static str, MethodRouter<Api>)> {
     vec![
         ("/metrics", get(render)),
@@ -65,7 +65,7 @@ pub(super) fn open_routes() -> Vec<(&'static str, MethodRouter<Api>)> {
     ]
 }
 
-/// What operators may do.
+/// The routes of the admin commands.
 pub(super) fn command_routes() -> Vec<(&'static str, MethodRouter<Api>)> {
     vec![
         ("/v1/drain", post(drain)),
@@ -76,7 +76,7 @@ pub(super) fn command_routes() -> Vec<(&'static str, MethodRouter<Api>)> {
     ]
 }
 
-/// The routes, to be given to [`super::serve`].
+/// Returns the API port's router, for [`super::serve`].
 pub fn router(
     status: Arc<dyn StatusSource>,
     admin: Arc<dyn AdminSource>,
@@ -96,13 +96,13 @@ pub fn router(
     served.behind(Gate::new(access))
 }
 
-/// What the port serves.
+/// Everything that the API port serves.
 pub(crate) struct Served {
     pub(crate) status: Arc<dyn StatusSource>,
     pub(crate) admin: Arc<dyn AdminSource>,
     pub(crate) metrics: Metrics,
     pub(crate) insight: Arc<Insight>,
-    /// Who reaches the other nodes, if anybody does.
+    /// Forwards `?node=` requests. `None` disables forwarding.
     pub(crate) nodes: Option<Arc<dyn OtherNodes>>,
     /// See [`Extra::http`].
     pub(crate) http: Router,
@@ -111,7 +111,7 @@ pub(crate) struct Served {
 }
 
 impl Served {
-    /// The routes, for those whom a gate lets in.
+    /// Returns the router with authorization in front of every route.
     pub(crate) fn behind(self, gate: Gate) -> Router {
         let open = middleware::from_fn_with_state(gate.clone(), gate::open);
         let commands = middleware::from_fn_with_state(gate.clone(), gate::commands);
@@ -131,7 +131,7 @@ impl Served {
         .merge(gated(grpc, calls).layer(middleware::from_fn(counted)))
     }
 
-    /// The same for other nodes, which have seen to it that whoever asks may.
+    /// Returns the router for forwarded requests, which the forwarding node has authorized.
     pub(crate) fn for_nodes(self) -> Router {
         let here = Self {
             nodes: None,
@@ -141,7 +141,7 @@ impl Served {
         finished(open_to_all.merge(commanded).merge(requested))
     }
 
-    /// What everybody may read, what operators may do, and the operations of programs.
+    /// Returns the open routes, the admin commands and the application operations, in that order.
     fn by_right(self) -> [Router; 3] {
         let (api, nodes) = (self.api(), self.nodes);
         let passed_on = |router: Router| match &nodes {
@@ -161,7 +161,7 @@ impl Served {
         ]
     }
 
-    /// What takes longer than an answer may.
+    /// The routes whose response may outlast [`ANSWER_TIMEOUT`].
     fn streams(&self) -> Router {
         all(backup::routes()).with_state(self.api())
     }
@@ -176,7 +176,7 @@ impl Served {
     }
 }
 
-/// The routes of a module as a router.
+/// Builds a router from a list of routes.
 pub(super) fn all<S: Clone + Send + Sync + 'static>(
     routes: Vec<(&'static str, MethodRouter<S>)>,
 ) -> Router<S> {
@@ -186,7 +186,7 @@ pub(super) fn all<S: Clone + Send + Sync + 'static>(
     })
 }
 
-/// What holds for every request but those of gRPC.
+/// Adds the fallbacks and limits that apply to every request except gRPC.
 fn finished(router: Router) -> Router {
     router
         .fallback(unknown)
@@ -195,7 +195,7 @@ fn finished(router: Router) -> Router {
         .layer(middleware::from_fn(bounded))
 }
 
-/// `route_layer` wants routes.
+/// Applies `route_layer`, which panics on a router without routes.
 fn gated<L>(router: Router, layer: L) -> Router
 where
     L: tower::Layer<axum::routing::Route> + Clone + Send + Sync + 'static,
@@ -211,26 +211,30 @@ where
     }
 }
 
-/// Bounds every answer in time, and counts it by route.
+/// Limits the response time, and counts responses by route.
 async fn bounded(path: Option<MatchedPath>, request: Request, next: Next) -> Response {
     let response = match tokio::time::timeout(ANSWER_TIMEOUT, next.run(request)).await {
         Ok(response) => response,
-        Err(_) => Refused::new(StatusCode::GATEWAY_TIMEOUT, "timeout", "no answer in time")
-            .into_response(),
+        Err(_) => Refused::new(
+            StatusCode::GATEWAY_TIMEOUT,
+            "timeout",
+            "the request timed out",
+        )
+        .into_response(),
     };
     let route = path.map_or_else(|| OTHER.to_owned(), |path| path.as_str().to_owned());
     metrics::http_requests(route, response.status().as_str().to_owned()).increment(1);
     response
 }
 
-/// Counts a gRPC call when it is taken; its own status comes at its end.
+/// Counts a gRPC call by its HTTP status. The gRPC status is known only when the call ends.
 async fn counted(request: Request, next: Next) -> Response {
     let response = next.run(request).await;
     metrics::http_requests(GRPC, response.status().as_str().to_owned()).increment(1);
     response
 }
 
-/// The document that describes every path.
+/// Serves the OpenAPI document.
 async fn openapi() -> Response {
     ([(header::CONTENT_TYPE, "application/json")], OPENAPI).into_response()
 }
@@ -248,12 +252,12 @@ struct StatusAnswer {
     namespace: Option<NamespaceReport>,
 }
 
-/// What a status is to tell beside how the node stands.
+/// The optional parts of a status request.
 #[derive(Debug, Default)]
 pub(crate) struct Asked {
-    /// Where this namespace lives.
+    /// Report the group of this namespace.
     pub(crate) namespace: Option<String>,
-    /// The hashes of the groups' states.
+    /// Compute the hash of each group's state.
     pub(crate) hash: bool,
 }
 
@@ -271,10 +275,10 @@ async fn problems(State(api): State<Api>, given: Given) -> Result<Json<Problems>
     insight::problems(&api.insight, given).await
 }
 
-/// What `GET /v1/status` says, for whoever asks in another way.
+/// Returns the body of `GET /v1/status`, for the gRPC service.
 pub(crate) async fn status_json(status: &dyn StatusSource, asked: Asked) -> String {
     let answer = answer(status, asked).await;
-    serde_json::to_string(&answer).expect("numbers and texts are JSON")
+    serde_json::to_string(&answer).expect("strings and numbers serialize to JSON")
 }
 
 async fn answer(status: &dyn StatusSource, asked: Asked) -> StatusAnswer {
@@ -315,7 +319,7 @@ struct Snapshot {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct NewNode {
-    /// Absent: the next one.
+    /// If absent, the cluster assigns the next ID.
     id: Option<NodeId>,
     address: String,
 }
@@ -329,7 +333,7 @@ struct OldNode {
 #[derive(Serialize)]
 struct Done {
     ok: bool,
-    /// Who was added.
+    /// The ID of the added node.
     #[serde(skip_serializing_if = "Option::is_none")]
     id: Option<NodeId>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -368,10 +372,13 @@ async fn snapshot(State(api): State<Api>, body: Body<Snapshot>) -> Result<Json<D
 async fn add_node(State(api): State<Api>, body: Body<NewNode>) -> Result<Json<Done>, Refused> {
     let Json(NewNode { id, address }) = body?;
     let address = host_port(&address).map_err(|(wrong, right)| {
-        AdminError::Invalid(format!("address: {wrong}; right would be: {right}"))
+        AdminError::Invalid(format!("address: {wrong}; expected: {right}"))
     })?;
     if id == Some(0) {
-        return Err(AdminError::Invalid("id: 0 is no id; ids begin at 1".to_owned()).into());
+        return Err(AdminError::Invalid(
+            "id: 0 is not a valid node ID; expected: 1 or higher".to_owned(),
+        )
+        .into());
     }
     let id = Some(api.admin.add_node(id, address).await?);
     Ok(Json(Done { id, ..DONE }))

@@ -1,4 +1,4 @@
-//! Refusals of the API port: `{"ok":false,"error":{"code","message"}}`, as everywhere in Roomcast.
+//! The API port's error responses: `{"ok":false,"error":{"code","message"}}`.
 
 use axum::Json;
 use axum::extract::rejection::{JsonRejection, QueryRejection};
@@ -11,10 +11,10 @@ use crate::api::messages;
 use crate::socketio::Refusal;
 use roomcast_core::limits;
 
-/// Characters of a message: what is wrong with a body may quote it.
+/// The length limit of an error message, which may quote the request body.
 const MESSAGE_CHARS_MAX: usize = 400;
 
-/// An answer that says no.
+/// An HTTP error response.
 #[derive(Debug)]
 pub(super) struct Refused {
     status: StatusCode,
@@ -32,7 +32,7 @@ impl Refused {
     }
 }
 
-/// For a path that is none.
+/// The fallback for an unknown path.
 pub(super) async fn unknown() -> Refused {
     Refused::new(
         StatusCode::NOT_FOUND,
@@ -41,12 +41,12 @@ pub(super) async fn unknown() -> Refused {
     )
 }
 
-/// For a method that a path has not.
+/// The fallback for a method that the path does not support.
 pub(super) async fn method() -> Refused {
     Refused::new(
         StatusCode::METHOD_NOT_ALLOWED,
         "invalid",
-        "this path has another method",
+        "this path does not support the request method",
     )
 }
 
@@ -73,7 +73,7 @@ impl From<JsonRejection> for Refused {
         let (status, code) = match rejection.status() {
             StatusCode::PAYLOAD_TOO_LARGE => (StatusCode::PAYLOAD_TOO_LARGE, "too_large"),
             StatusCode::UNSUPPORTED_MEDIA_TYPE => (StatusCode::UNSUPPORTED_MEDIA_TYPE, "invalid"),
-            // Not JSON, or other JSON: the message tells which.
+            // Invalid JSON or JSON of the wrong shape. The message says which.
             _ => (StatusCode::BAD_REQUEST, "invalid"),
         };
         Self::new(status, code, rejection.body_text())

@@ -1,14 +1,14 @@
-//! Which scope of a token opens what: one row for each route and each gRPC method.
+//! The token scope that each HTTP route and gRPC method requires.
 
 use crate::config::Scope;
 use crate::config::Scope::{Backend, Operate, Publish, Read, Sockets};
 
-/// A path of the API port, whatever it is spoken to in.
+/// The access rule for one path, HTTP or gRPC.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Right {
     pub(super) path: &'static str,
     pub(super) scope: Scope,
-    /// Its answer may last for days, longer than the right to it.
+    /// The response is a stream, so it can outlive the token that opened it.
     pub(super) is_stream: bool,
 }
 
@@ -28,7 +28,7 @@ const fn stream(path: &'static str, scope: Scope) -> Right {
     }
 }
 
-/// See the module's text.
+/// One rule per route and gRPC method.
 pub(super) const RIGHTS: &[Right] = &[
     once("/metrics", Read),
     once("/v1/status", Read),
@@ -77,13 +77,13 @@ pub(super) const RIGHTS: &[Right] = &[
     stream("/roomcast.v1.Backend/Serve", Backend),
 ];
 
-/// The scope that a path wants.
+/// Returns the scope that `path` requires.
 pub(crate) fn scope_of(path: &str) -> Scope {
     right(path).scope
 }
 
-/// What a path wants. One without a row is an application's own, or none at all: it is left to
-/// operators.
+/// Returns the rule for `path`. An unlisted path is an application's own route or does not exist.
+/// It requires the `operate` scope.
 pub(super) fn right(path: &str) -> Right {
     let known = RIGHTS.iter().find(|right| right.path == path);
     known.copied().unwrap_or(stream("", Operate))

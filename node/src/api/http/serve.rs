@@ -1,5 +1,5 @@
-//! The server under the routes: HTTP/1 and HTTP/2 on one port, with TLS or without. Which one a
-//! client speaks is told by its first bytes.
+//! The HTTP server of the API port: HTTP/1 and HTTP/2 on one port, with optional TLS. The protocol
+//! is detected from the client's first bytes.
 
 use std::net::SocketAddr;
 
@@ -17,7 +17,7 @@ use tower::Layer;
 use super::listener::ApiListener;
 use roomcast_core::limits;
 
-/// Serves until `stop`, then finishes the answers under way.
+/// Serves until `stop` is cancelled, then finishes the responses in progress.
 pub async fn serve(listener: ApiListener, router: Router, stop: CancellationToken) {
     let tls = listener.tls();
     let connections = GracefulShutdown::new();
@@ -60,9 +60,9 @@ where
     watcher.watch(connection.into_owned()).await
 }
 
-/// A program that holds a stream open is asked now and then whether it is still there. What else is
-/// set keeps the HTTP/2 library from taking a busy program for an attack, which ends its connection
-/// with everything on it.
+/// Configures HTTP/2. Keep-alive pings detect dead clients that hold a stream open. The other
+/// limits stop the HTTP/2 library from treating a busy client as an attack and closing its
+/// connection with all its streams.
 fn builder() -> Builder<TokioExecutor> {
     let mut builder = Builder::new(TokioExecutor::new());
     builder.http1().timer(TokioTimer::new());

@@ -1,4 +1,4 @@
-//! What the API port asks of the node.
+//! The traits through which the API port reads and controls the node, and the status types.
 
 use std::io;
 
@@ -11,176 +11,184 @@ use crate::adapter::SettingInForce;
 use crate::api::messages::BackendReport;
 use roomcast_core::ids::{GroupId, NodeId};
 
-/// Answers what a node is and how it stands.
+/// Reports a node's status.
 #[async_trait]
 pub trait StatusSource: Send + Sync + 'static {
-    /// The node now. It costs the same however much there is: the groups' hashes are the last ones
-    /// that were asked for.
+    /// Returns the current status. Its cost does not depend on the size of the state, because it
+    /// reports the most recently computed hashes.
     async fn report(&self) -> NodeReport;
 
-    /// The node now, each group with the hash of its state: that takes as long as a snapshot.
+    /// Returns the status with a new hash of each group's state. This takes as long as a snapshot.
     async fn hashed_report(&self) -> NodeReport {
         self.report().await
     }
 
-    /// The group of a namespace; `None` before the cluster is founded.
+    /// Returns the group of a namespace, or `None` before the cluster is bootstrapped.
     fn group_of(&self, namespace: &str) -> Option<GroupId>;
 }
 
-/// The bytes of a backup's file, as they are read. A reader that ends early has no backup.
+/// The bytes of a backup file, streamed as they are read. A partial stream is not a valid backup.
 pub type BackupStream = BoxStream<'static, io::Result<Bytes>>;
 
-/// Carries out an operator's commands.
+/// Runs admin commands.
 #[async_trait]
 pub trait AdminSource: Send + Sync + 'static {
-    /// Starts draining: not ready, leadership handed over, sessions closed at their pace. Answers
-    /// when it has begun.
+    /// Starts draining: the node becomes unready, transfers leadership and closes sessions
+    /// gradually. Returns as soon as draining has started.
     async fn drain(&self) -> Result<(), AdminError>;
 
-    /// Hands a group over to a node; answers when that node is asked to lead.
+    /// Transfers a group's leadership. Returns once the target node has been asked to lead.
     async fn transfer_leader(&self, group: GroupId, to: NodeId) -> Result<(), AdminError>;
 
-    /// Takes a node into the cluster, under this id or the next one: answers with the id.
+    /// Adds a node to the cluster with the given ID or the next one, and returns the ID.
     async fn add_node(&self, id: Option<NodeId>, address: String) -> Result<NodeId, AdminError> {
         let _: (Option<NodeId>, String) = (id, address);
-        Err(AdminError::Unavailable("no nodes are added here".into()))
+        Err(AdminError::Unavailable(
+            "this server cannot add nodes".into(),
+        ))
     }
 
-    /// Lets a node go.
+    /// Removes a node from the cluster.
     async fn remove_node(&self, id: NodeId) -> Result<(), AdminError> {
         let _: NodeId = id;
-        Err(AdminError::Unavailable("no nodes are removed here".into()))
+        Err(AdminError::Unavailable(
+            "this server cannot remove nodes".into(),
+        ))
     }
 
-    /// Builds a snapshot of one group or of all.
+    /// Builds a snapshot of one group, or of all groups for `None`.
     async fn snapshot(&self, group: Option<GroupId>) -> Result<Vec<SnapshotReport>, AdminError>;
 
-    /// Begins a backup of the whole cluster.
+    /// Starts a backup of the whole cluster.
     async fn backup(&self) -> Result<BackupStream, AdminError> {
-        Err(AdminError::Unavailable("no backups are made here".into()))
+        Err(AdminError::Unavailable(
+            "this server cannot make backups".into(),
+        ))
     }
 }
 
-/// Why a command was not carried out.
+/// The reason why an admin command failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AdminError {
-    /// The command makes no sense here: an unknown group or node. HTTP 400.
+    /// The command is invalid, for example for an unknown group or node. HTTP 400.
     #[error("{0}")]
     Invalid(String),
-    /// It may work later or on another node: not the leader, no quorum. HTTP 503.
+    /// A temporary failure, such as a missing leader or quorum. Retry later or on another node.
+    /// HTTP 503.
     #[error("{0}")]
     Unavailable(String),
-    /// Something broke. HTTP 500.
+    /// An internal error. HTTP 500.
     #[error("{0}")]
     Failed(String),
 }
 
-/// `GET /v1/status`.
+/// The body of `GET /v1/status`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeReport {
-    /// This node's id.
+    /// This node's ID.
     pub node_id: NodeId,
-    /// Empty before the cluster is founded.
+    /// The cluster's ID. Empty before the cluster is bootstrapped.
     pub cluster_id: String,
-    /// Version of this program.
+    /// The Roomcast version.
     pub version: String,
-    /// Failure zone, if it has one.
+    /// The node's failure zone, if configured.
     pub zone: Option<String>,
-    /// True when `/readyz` says so.
+    /// Whether `/readyz` succeeds.
     pub ready: bool,
-    /// Why it is not ready.
+    /// Why the node is not ready.
     pub reason: Option<String>,
-    /// The members of the cluster, by id; empty before it is founded.
+    /// The cluster's members, ordered by ID. Empty before the cluster is bootstrapped.
     #[serde(default)]
     pub nodes: Vec<PeerReport>,
-    /// Nodes without a log that serve clients, by id.
+    /// The gateways (nodes that serve clients without a Raft log), ordered by ID.
     #[serde(default)]
     pub gateways: Vec<GatewayReport>,
-    /// By group number.
+    /// The Raft groups, ordered by number.
     pub groups: Vec<GroupReport>,
-    /// Programs that serve namespaces, at any node.
+    /// The backends that are connected to any node.
     #[serde(default)]
     pub backends: Vec<BackendReport>,
-    /// The cluster's settings in force; empty before this node has joined.
+    /// The cluster settings in effect. Empty before this node has joined.
     #[serde(default)]
     pub settings: Vec<SettingInForce>,
 }
 
-/// A node of the cluster, as the answering one sees it.
+/// A cluster member, as seen by the reporting node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerReport {
-    /// Its id.
+    /// The member's ID.
     pub id: NodeId,
-    /// Where its peer port is reached.
+    /// The address of the member's peer port.
     pub address: String,
-    /// It answers.
+    /// Whether the member responds.
     pub up: bool,
-    /// Milliseconds since it was last heard; `None`: not since the answering node started.
+    /// Milliseconds since the last contact. `None` if there was none since the reporting node
+    /// started.
     pub last_contact_ms: Option<u64>,
-    /// Why it does not answer.
+    /// Why the member does not respond.
     pub error: Option<String>,
-    /// It has a vote; others store and serve like it, and are there in reserve.
+    /// Whether the member is a voter. A learner stores and serves the same data, as a standby.
     #[serde(default = "yes")]
     pub votes: bool,
 }
 
-/// A gateway, as the cluster's log knows it.
+/// A gateway, as recorded in the replicated state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GatewayReport {
-    /// Its id.
+    /// The gateway's ID.
     pub id: NodeId,
-    /// Where its peer port is reached.
+    /// The address of the gateway's peer port.
     pub address: String,
-    /// Its clients.
+    /// The number of connected clients.
     pub connected: u64,
 }
 
-/// Of nodes that did not say: before there were others.
+/// The default for `votes`. Releases that omit the field had only voters.
 fn yes() -> bool {
     true
 }
 
-/// One Raft group as this node knows it.
+/// One Raft group, as seen by this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupReport {
-    /// Its number.
+    /// The group's number.
     pub group: GroupId,
-    /// Its leader, when one is known.
+    /// The leader, if known.
     pub leader: Option<NodeId>,
-    /// Its term.
+    /// The current term.
     pub term: u64,
-    /// Last entry applied here.
+    /// The index of the last entry applied on this node.
     pub applied: u64,
-    /// First entry in this node's log.
+    /// The index of the first entry in this node's Raft log.
     pub first: u64,
-    /// Connected sessions of the group, on any node.
+    /// The number of the group's connected sessions, on all nodes.
     pub connected: u64,
-    /// Sessions of the group whose resume window runs.
+    /// The number of the group's sessions that are disconnected but still recoverable.
     pub away: u64,
-    /// The last hash of the replicated state that was asked for, in hex; empty before that. Equal
-    /// on all replicas at the same entry.
+    /// The most recently requested hash of the replicated state, in hex. Empty before the first
+    /// request. It is equal on all replicas at the same index.
     pub hash: String,
-    /// The last entry applied to the state that `hash` is of.
+    /// The applied index at which `hash` was computed.
     #[serde(default)]
     pub hash_at: Option<u64>,
 }
 
-/// Where a namespace lives: part of `GET /v1/status?namespace=/chat`.
+/// The group of a namespace, as returned by `GET /v1/status?namespace=/chat`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NamespaceReport {
-    /// Its name.
+    /// The namespace's name.
     pub name: String,
-    /// Its group.
+    /// The group that stores the namespace.
     pub group: GroupId,
-    /// The group's leader, when one is known.
+    /// The group's leader, if known.
     pub leader: Option<NodeId>,
 }
 
-/// One snapshot that was built.
+/// A snapshot that was built.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotReport {
-    /// Of which group.
+    /// The group's number.
     pub group: GroupId,
-    /// The last entry it covers.
+    /// The index of the last entry that the snapshot covers.
     pub index: u64,
 }

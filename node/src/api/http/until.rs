@@ -1,4 +1,4 @@
-//! A body that ends when the right to it does.
+//! An HTTP body that ends when a future completes. It ends streams whose token was revoked.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -9,16 +9,15 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use hyper::body::{Frame, SizeHint};
 
-/// See the module's text.
 struct Until {
-    /// Empty once it is over: what feeds it is dropped then.
+    /// Replaced with an empty body when `over` completes, which drops the producer.
     body: Body,
     over: Option<BoxFuture<'static, ()>>,
-    /// What is said at the end.
+    /// Sent when `over` completes.
     trailers: Option<HeaderMap>,
 }
 
-/// The body until `over`, then these trailers.
+/// Streams `body` until `over` completes, then sends `trailers`.
 pub(super) fn until(
     body: Body,
     over: impl Future<Output = ()> + Send + 'static,

@@ -1,11 +1,11 @@
-//! What came back of questions.
+//! Converts the acknowledgements of an emit to protobuf.
 
 use roomcast_proto::api;
 
 use super::event::text;
 use crate::socketio::{Answers, ServerAnswers};
 
-/// The answers of sockets.
+/// Converts the acknowledgements of sockets.
 pub(crate) fn answers(answers: Answers) -> api::EmitWithAckResponse {
     let given = answers.answers.into_iter();
     api::EmitWithAckResponse {
@@ -20,7 +20,7 @@ pub(crate) fn answers(answers: Answers) -> api::EmitWithAckResponse {
     }
 }
 
-/// The answers of other nodes.
+/// Converts the acknowledgements of other nodes.
 pub(crate) fn server_answers(answers: &ServerAnswers) -> api::ServerSideEmitResponse {
     let given = answers.answers.iter();
     api::ServerSideEmitResponse {

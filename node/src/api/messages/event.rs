@@ -1,4 +1,5 @@
-//! Events: a name and a JSON array of arguments outside, one array with the name first inside.
+//! Converts events. The API has a name and a JSON array of arguments. The server has one array that
+//! starts with the name.
 
 use bytes::Bytes;
 use roomcast_proto::DecodeError;
@@ -7,20 +8,20 @@ use roomcast_proto::socketio::{Limits, args, binary, plain};
 
 use crate::socketio::{Event, Refusal};
 
-/// A JSON array and the attachments that its placeholders stand for.
+/// A JSON array and the attachments that its placeholders refer to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Payload {
-    /// The array; an event's name is its first element.
+    /// The array. For an event, the first element is the name.
     pub(crate) json: Bytes,
-    /// By the numbers of their placeholders.
+    /// Indexed by placeholder number.
     pub(crate) attachments: Vec<Bytes>,
 }
 
-/// An event that a program sends. What a client may not send, it may not either: a reserved name or
-/// a placeholder without its attachment would end the connections of stock clients.
+/// Validates an event from an API client by the same rules as a Socket.IO client's event. A
+/// reserved name or a placeholder without an attachment would make Socket.IO clients disconnect.
 ///
 /// # Errors
-/// `invalid`, in words that name the part.
+/// `invalid`, with a message that names the invalid part.
 pub(crate) fn payload(event: Option<api::Event>) -> Result<Payload, Refusal> {
     let event = event.ok_or_else(|| Refusal::invalid("the event is missing"))?;
     let json = args::with_name(&event.name, &event.args, Limits::SERVER.json_depth_max);
@@ -35,10 +36,10 @@ pub(crate) fn payload(event: Option<api::Event>) -> Result<Payload, Refusal> {
     })
 }
 
-/// A JSON array that is no event: what answers one. Empty stands for no arguments.
+/// Validates the JSON array of an acknowledgement. An empty string means no arguments.
 ///
 /// # Errors
-/// `invalid`, in words that name the part.
+/// `invalid`, with a message that names the invalid part.
 pub(crate) fn json(what: &str, array: String, attachments: Vec<Bytes>) -> Result<Payload, Refusal> {
     let array = if array.is_empty() {
         Bytes::from_static(b"[]")
@@ -51,9 +52,9 @@ pub(crate) fn json(what: &str, array: String, attachments: Vec<Bytes>) -> Result
     Ok(Payload { json, attachments })
 }
 
-/// An event of the log, for a program.
+/// Converts an event from the Raft log.
 pub(crate) fn event_of(json: &Bytes, attachments: Vec<Bytes>) -> api::Event {
-    // What stands in the log was checked when it came in.
+    // Logged events were validated on arrival.
     let (name, args) = args::named(json).unwrap_or_default();
     api::Event {
         name,
@@ -62,7 +63,7 @@ pub(crate) fn event_of(json: &Bytes, attachments: Vec<Bytes>) -> api::Event {
     }
 }
 
-/// An event that a handler was given, for a program.
+/// Converts an event that a handler received.
 pub(crate) fn handled_event_of(event: Event) -> api::Event {
     api::Event {
         name: event.name,
@@ -71,7 +72,7 @@ pub(crate) fn handled_event_of(event: Event) -> api::Event {
     }
 }
 
-/// JSON that was checked when it came in, as text for a program.
+/// Converts already validated JSON to text for an API client.
 pub(super) fn text(json: &Bytes) -> String {
     plain::without_undefined(&String::from_utf8_lossy(json)).into_owned()
 }
@@ -79,7 +80,7 @@ pub(super) fn text(json: &Bytes) -> String {
 fn check_attachments(what: &str, json: &Bytes, attachments: &[Bytes]) -> Result<(), Refusal> {
     let max = Limits::SERVER.attachments_max;
     if attachments.len() > max {
-        let message = format!("{what}'s attachments: there are at most {max}");
+        let message = format!("{what}'s attachments: at most {max} are allowed");
         return Err(Refusal::invalid(message));
     }
     if attachments.is_empty() {

@@ -1,4 +1,4 @@
-//! What a follower is told.
+//! Converts the items of a follow stream to protobuf.
 
 use roomcast_proto::api::followed::{Gap, Logged, Mark, What as Told};
 use roomcast_proto::api::lifecycle::Kind;
@@ -8,7 +8,7 @@ use super::event::{event_of, text};
 use crate::socketio::{Followed, What};
 use roomcast_state::{LifecycleKind, LifecycleRecord};
 
-/// One thing that happened.
+/// Converts one item of the stream.
 pub(crate) fn followed(followed: Followed) -> api::Followed {
     api::Followed {
         offset: followed.offset.to_string(),

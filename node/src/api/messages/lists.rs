@@ -1,4 +1,4 @@
-//! Sockets and members, as lists show them.
+//! Converts sockets and room members to protobuf.
 
 use roomcast_proto::api;
 
@@ -6,7 +6,7 @@ use super::event::text;
 use crate::socketio::RemoteSocket;
 use roomcast_state::Member;
 
-/// A socket anywhere in the cluster.
+/// Converts a socket of any node.
 pub(crate) fn remote_socket(socket: RemoteSocket) -> api::RemoteSocket {
     api::RemoteSocket {
         id: socket.id,
@@ -19,7 +19,7 @@ pub(crate) fn remote_socket(socket: RemoteSocket) -> api::RemoteSocket {
     }
 }
 
-/// A member of a room.
+/// Converts a room member.
 pub(crate) fn member(member: &Member) -> api::members_response::Member {
     api::members_response::Member {
         id: member.id.to_string(),

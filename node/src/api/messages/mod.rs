@@ -1,6 +1,14 @@
-//! The messages of programs outside (`roomcast_proto::api`) and the types of this crate, one turned
-//! into the other. What comes in is checked here, and an error names the field, whichever door it
-//! came through.
+//! Converts between the API's protobuf messages (`roomcast_proto::api`) and this crate's types.
+//!
+//! - `answers`: acknowledgements.
+//! - `event`: events and their attachments.
+//! - `follow`: the items of a follow stream.
+//! - `lists`: sockets and room members.
+//! - `refusal`: errors, as gRPC and HTTP statuses.
+//! - `report`: the status of a backend.
+//! - `target`: namespaces, rooms, page sizes, delivery classes and timeouts.
+//!
+//! Input is validated here, so an error names the same field over HTTP, gRPC and a backend stream.
 
 mod answers;
 mod event;

@@ -1,4 +1,4 @@
-//! Why something was not carried out, at each door: one code and one message everywhere.
+//! Maps a [`Refusal`] to protobuf, gRPC and HTTP. The code and message are the same in all three.
 
 use http::StatusCode;
 use roomcast_proto::api;
@@ -7,20 +7,20 @@ use tonic::{Code as Grpc, Status};
 
 use crate::socketio::{Code, Refusal};
 
-/// The gRPC metadata that names the code.
+/// The gRPC metadata key that carries the error code.
 pub(super) const CODE_METADATA: &str = "roomcast-code";
 
-/// There is no such thing.
+/// Returns a `not_found` error.
 pub(crate) fn not_found(message: &'static str) -> Refusal {
     Refusal::new(Code::Other("not_found"), message)
 }
 
-/// Nobody knows who asks.
+/// Returns an `unauthenticated` error.
 pub(crate) fn unauthenticated(message: &'static str) -> Refusal {
     Refusal::new(Code::Other("unauthenticated"), message)
 }
 
-/// As part of an answer.
+/// Converts an error for use inside a response message.
 pub(crate) fn error_of(refusal: &Refusal) -> api::Error {
     api::Error {
         code: refusal.code.word().to_owned(),
@@ -28,9 +28,11 @@ pub(crate) fn error_of(refusal: &Refusal) -> api::Error {
     }
 }
 
-/// As the end of a gRPC call. `UNAVAILABLE` is only given where surely nothing was written; a
-/// client that lost its connection gives itself the same status, without our metadata, and cannot
-/// know.
+/// Converts an error to a gRPC status.
+///
+/// `UNAVAILABLE` is returned only if the operation was not applied. A client that loses its
+/// connection generates the same status locally, without [`CODE_METADATA`]. In that case the
+/// outcome is unknown.
 pub(crate) fn refusal_status(refusal: &Refusal) -> Status {
     let code = match refusal.code {
         Code::Invalid | Code::TooLarge => Grpc::InvalidArgument,
@@ -38,7 +40,7 @@ pub(crate) fn refusal_status(refusal: &Refusal) -> Status {
         Code::Forbidden => Grpc::PermissionDenied,
         Code::Overloaded => Grpc::ResourceExhausted,
         Code::Unavailable => Grpc::Unavailable,
-        // gRPC's own words for it: perhaps carried out.
+        // gRPC defines this status as "may have completed".
         Code::UnknownOutcome | Code::Timeout => Grpc::DeadlineExceeded,
         Code::KeyReused => Grpc::FailedPrecondition,
         Code::Internal => Grpc::Internal,
@@ -52,7 +54,7 @@ pub(crate) fn refusal_status(refusal: &Refusal) -> Status {
     status
 }
 
-/// The status of an HTTP answer.
+/// Returns the HTTP status for an error code.
 pub(crate) fn http_status(code: Code) -> StatusCode {
     match code {
         Code::Invalid => StatusCode::BAD_REQUEST,

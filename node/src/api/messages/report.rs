@@ -1,20 +1,21 @@
-//! What operators are told of backends.
+//! The status of a backend, as reported to operators.
 
 use serde::{Deserialize, Serialize};
 
 use roomcast_core::ids::NodeId;
 
-/// A program that serves namespaces over a stream, as this node knows it.
+/// A backend that serves namespaces over a gRPC stream, as seen by this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackendReport {
-    /// Its id, new with each stream.
+    /// The backend's ID. Each stream gets a new ID.
     pub id: String,
-    /// What it calls itself.
+    /// The name that the backend declared.
     pub name: String,
-    /// Where its stream ends.
+    /// The node to which the backend is connected.
     pub node: NodeId,
-    /// Names and patterns that it serves.
+    /// The namespaces and patterns that the backend serves.
     pub namespaces: Vec<String>,
-    /// Its open calls: of all nodes when its stream ends here, else of this one.
+    /// The number of open calls. It covers all nodes if the backend is connected to this node, and
+    /// otherwise only this node.
     pub open_calls: usize,
 }

@@ -1,4 +1,4 @@
-//! Whom something is for, and how: names, pages, classes, times.
+//! Validates request fields. Every function returns an `invalid` error that names the field.
 
 use std::time::Duration;
 
@@ -11,10 +11,7 @@ use crate::socketio::{Class, Refusal, Target, UnloggedClass};
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 
-/// A namespace; empty stands for `/`.
-///
-/// # Errors
-/// `invalid`.
+/// Validates a namespace name. An empty name means `/`.
 pub(crate) fn namespace(name: String) -> Result<String, Refusal> {
     if name.is_empty() {
         return Ok("/".to_owned());
@@ -22,26 +19,26 @@ pub(crate) fn namespace(name: String) -> Result<String, Refusal> {
     let wrong = if !name.starts_with('/') {
         "must begin with a slash".to_owned()
     } else if name.len() > limits::NAMESPACE_NAME_BYTES_MAX {
-        format!("has at most {} bytes", limits::NAMESPACE_NAME_BYTES_MAX)
+        format!(
+            "must have at most {} bytes",
+            limits::NAMESPACE_NAME_BYTES_MAX
+        )
     } else if name.contains(|c: char| c == ',' || c.is_control()) {
-        "has neither commas nor control characters".to_owned()
+        "must not contain commas or control characters".to_owned()
     } else {
         return Ok(name);
     };
     Err(Refusal::invalid(format!("namespace {wrong}")))
 }
 
-/// A target; absent stands for everybody.
-///
-/// # Errors
-/// `invalid`, naming the list.
+/// Validates a target. `None` means every socket of the namespace.
 pub(crate) fn target(target: Option<api::Target>) -> Result<Target, Refusal> {
     let api::Target { rooms, except } = target.unwrap_or_default();
     check_names("rooms", &rooms)?;
     check_names("except", &except)?;
     if rooms.len() + except.len() > limits::TARGET_NAMES_MAX {
         let message = format!(
-            "rooms and except have at most {} names together",
+            "rooms and except must have at most {} names together",
             limits::TARGET_NAMES_MAX
         );
         return Err(Refusal::invalid(message));
@@ -49,10 +46,7 @@ pub(crate) fn target(target: Option<api::Target>) -> Result<Target, Refusal> {
     Ok(Target { rooms, except })
 }
 
-/// The rooms of a join or leave: at least one.
-///
-/// # Errors
-/// `invalid`.
+/// Validates the rooms of a join or leave. At least one is required.
 pub(crate) fn names(rooms: Vec<String>) -> Result<Vec<String>, Refusal> {
     if rooms.is_empty() {
         return Err(Refusal::invalid("the rooms to join or leave are missing"));
@@ -61,10 +55,7 @@ pub(crate) fn names(rooms: Vec<String>) -> Result<Vec<String>, Refusal> {
     Ok(rooms)
 }
 
-/// The one room that something is about.
-///
-/// # Errors
-/// `invalid`.
+/// Validates a required room name.
 pub(crate) fn room(room: String) -> Result<String, Refusal> {
     if room.is_empty() {
         return Err(Refusal::invalid("room is missing"));
@@ -72,10 +63,7 @@ pub(crate) fn room(room: String) -> Result<String, Refusal> {
     Ok(room)
 }
 
-/// A class by its number.
-///
-/// # Errors
-/// `invalid`.
+/// Converts a delivery class from its protobuf number.
 pub(crate) fn class(number: i32) -> Result<Class, Refusal> {
     match api::Class::try_from(number) {
         Ok(api::Class::Logged) => Ok(Class::Logged),
@@ -85,67 +73,57 @@ pub(crate) fn class(number: i32) -> Result<Class, Refusal> {
     }
 }
 
-/// A socket's id.
-///
-/// # Errors
-/// `invalid`, naming the field.
+/// Parses a socket ID.
 pub(crate) fn socket_id(field: &str, text: &str) -> Result<SocketId, Refusal> {
-    SocketId::parse(text).ok_or_else(|| Refusal::invalid(format!("{field} is no socket's id")))
+    SocketId::parse(text)
+        .ok_or_else(|| Refusal::invalid(format!("{field} is not a valid socket ID")))
 }
 
-/// An offset.
-///
-/// # Errors
-/// `invalid`, naming the field.
+/// Parses an offset.
 pub(crate) fn offset(field: &str, text: &str) -> Result<Offset, Refusal> {
     text.parse()
-        .map_err(|_| Refusal::invalid(format!("{field} is no offset")))
+        .map_err(|_| Refusal::invalid(format!("{field} is not a valid offset")))
 }
 
-/// A socket's data: JSON, or empty.
-///
-/// # Errors
-/// `invalid`.
+/// Validates a socket's data, which is JSON or empty.
 pub(crate) fn data(text: String) -> Result<String, Refusal> {
     if text.len() > limits::MEMBER_DATA_BYTES_MAX {
         let max = limits::MEMBER_DATA_BYTES_MAX;
-        return Err(Refusal::invalid(format!("data has at most {max} bytes")));
+        return Err(Refusal::invalid(format!(
+            "data must have at most {max} bytes"
+        )));
     }
     if text.is_empty() {
         return Ok(text);
     }
-    // Whole by itself, then as deep as an argument may be.
+    // The data must be one complete JSON value, nested no deeper than an event argument.
     let whole = serde_json::from_str::<&RawValue>(&text);
-    let whole = whole.map_err(|_| Refusal::invalid("data is no JSON"))?;
+    let whole = whole.map_err(|_| Refusal::invalid("data is not valid JSON"))?;
     let array = args::join(&[whole.get().to_owned().into()]);
     args::check_array(&array, Limits::SERVER.json_depth_max)
         .map_err(|error| Refusal::invalid(format!("data: {error}")))?;
     Ok(text)
 }
 
-/// How much a page may have; 0 stands for as much as it can.
-///
-/// # Errors
-/// `invalid`.
+/// Validates a page size. 0 means `max`.
 pub(crate) fn limit(limit: u32, max: usize) -> Result<usize, Refusal> {
     match limit as usize {
         0 => Ok(max),
         limit if limit <= max => Ok(limit),
-        _ => Err(Refusal::invalid(format!("limit is at most {max}"))),
+        _ => Err(Refusal::invalid(format!("limit must be at most {max}"))),
     }
 }
 
-/// How long to wait for answers; 0 stands for the server's own time.
-///
-/// # Errors
-/// `invalid`.
+/// Validates an acknowledgement timeout. 0 means the server's default.
 pub(crate) fn timeout(timeout_ms: u32) -> Result<Duration, Refusal> {
     match Duration::from_millis(timeout_ms.into()) {
         Duration::ZERO => Ok(limits::ANSWER_DEADLINE),
         timeout if timeout <= limits::ANSWER_WAIT_MAX => Ok(timeout),
         _ => {
             let max = limits::ANSWER_WAIT_MAX.as_millis();
-            Err(Refusal::invalid(format!("timeout_ms is at most {max}")))
+            Err(Refusal::invalid(format!(
+                "timeout_ms must be at most {max}"
+            )))
         }
     }
 }
@@ -153,7 +131,9 @@ pub(crate) fn timeout(timeout_ms: u32) -> Result<Duration, Refusal> {
 fn check_names(list: &str, names: &[String]) -> Result<(), Refusal> {
     if names.len() > limits::TARGET_NAMES_MAX {
         let max = limits::TARGET_NAMES_MAX;
-        return Err(Refusal::invalid(format!("{list} has at most {max} names")));
+        return Err(Refusal::invalid(format!(
+            "{list} must have at most {max} names"
+        )));
     }
     match names.iter().position(String::is_empty) {
         Some(place) => Err(Refusal::invalid(format!("{list}[{place}] is empty"))),

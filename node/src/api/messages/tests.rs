@@ -84,7 +84,7 @@ fn an_event_that_would_harm_a_stock_client_is_refused_by_field() {
         ),
         (
             event("e", "[]", &[b"x" as &[u8]; 11]),
-            "the event's attachments: there are at most 10",
+            "the event's attachments: at most 10 are allowed",
         ),
     ] {
         assert_eq!(
@@ -132,11 +132,11 @@ fn names_and_numbers_out_of_bounds_are_refused_by_field() {
     assert!(of(&many, &[]).is_ok());
     assert_eq!(
         of(&many, &one),
-        Err("rooms and except have at most 1000 names together".into())
+        Err("rooms and except must have at most 1000 names together".into())
     );
     assert_eq!(
         of(&[&many[..], &one].concat(), &[]),
-        Err("rooms has at most 1000 names".into())
+        Err("rooms must have at most 1000 names".into())
     );
     assert_eq!(
         of(&one, &["x".into(), String::new()]),
@@ -153,27 +153,30 @@ fn names_and_numbers_out_of_bounds_are_refused_by_field() {
         ("chat".to_owned(), "namespace must begin with a slash"),
         (
             format!("/{}", "x".repeat(256)),
-            "namespace has at most 256 bytes",
+            "namespace must have at most 256 bytes",
         ),
         (
             "/a,b".to_owned(),
-            "namespace has neither commas nor control characters",
+            "namespace must not contain commas or control characters",
         ),
     ] {
         assert_eq!(namespace(name), Err(Refusal::invalid(words)));
     }
     assert_eq!(class(3), Err(Refusal::invalid("class is unknown")));
     assert_eq!(limit(0, 7).unwrap(), 7);
-    assert_eq!(limit(8, 7), Err(Refusal::invalid("limit is at most 7")));
+    assert_eq!(
+        limit(8, 7),
+        Err(Refusal::invalid("limit must be at most 7"))
+    );
     assert_eq!(timeout(0).unwrap(), limits::ANSWER_DEADLINE);
     assert!(timeout(u32::MAX).is_err());
     assert_eq!(
         socket_id("after", "x"),
-        Err(Refusal::invalid("after is no socket's id"))
+        Err(Refusal::invalid("after is not a valid socket ID"))
     );
     assert_eq!(
         offset("after", "x"),
-        Err(Refusal::invalid("after is no offset"))
+        Err(Refusal::invalid("after is not a valid offset"))
     );
 }
 

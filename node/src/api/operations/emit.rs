@@ -1,4 +1,4 @@
-//! Events that are answered: by sockets, or by the application on other nodes.
+//! Emits that can be acknowledged: by sockets, or by the application on other nodes.
 
 use roomcast_proto::api::{
     EmitWithAckRequest, EmitWithAckResponse, ServerSideEmitRequest, ServerSideEmitResponse,
@@ -9,14 +9,11 @@ use crate::api::messages;
 use crate::socketio::{Code, Refusal};
 use roomcast_core::limits;
 
-/// Why apply refuses what was checked here.
-const INVALID: &str = "the cluster has as many namespaces as it may have";
+/// The reason why the state machine rejects an emit that passed validation here.
+const INVALID: &str = "the cluster has reached its limit of namespaces";
 
 impl Operations {
-    /// Asks the connected members, and waits for their answers.
-    ///
-    /// # Errors
-    /// Why not.
+    /// Emits an event to the target's connected sockets and waits for their acknowledgements.
     pub(crate) async fn emit_with_ack(
         &self,
         request: EmitWithAckRequest,
@@ -35,9 +32,6 @@ impl Operations {
     }
 
     /// Sends an event to the application on the other nodes.
-    ///
-    /// # Errors
-    /// Why not.
     pub(crate) async fn server_side_emit(
         &self,
         request: ServerSideEmitRequest,
@@ -46,11 +40,13 @@ impl Operations {
         let timeout = messages::timeout(request.timeout_ms)?;
         let event = messages::payload(request.event)?;
         if !event.attachments.is_empty() {
-            return Err(Refusal::invalid("an event for servers has no attachments"));
+            return Err(Refusal::invalid(
+                "a server-side event cannot have attachments",
+            ));
         }
         if event.json.len() > limits::SERVER_EVENT_BYTES_MAX {
             let max = limits::SERVER_EVENT_BYTES_MAX;
-            let message = format!("an event for servers has at most {max} bytes");
+            let message = format!("a server-side event must have at most {max} bytes");
             return Err(Refusal::new(Code::TooLarge, message));
         }
         if !request.with_ack {

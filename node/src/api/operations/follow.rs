@@ -1,4 +1,4 @@
-//! A namespace's events and what becomes of its sockets, as a stream.
+//! Streams a namespace's events and socket lifecycle records.
 
 use roomcast_proto::api::FollowRequest;
 
@@ -8,20 +8,19 @@ use crate::socketio::{Follow, FollowOptions, Refusal};
 use roomcast_core::limits;
 
 impl Operations {
-    /// Follows a namespace; the follower is told for as long as it is kept.
-    ///
-    /// # Errors
-    /// Why not.
+    /// Starts following a namespace. The subscription lasts until the [`Follow`] is dropped.
     pub(crate) fn follow(&self, request: FollowRequest) -> Result<Follow, Refusal> {
         let io = self.io(request.namespace)?;
         if !request.events && !request.lifecycle {
             return Err(Refusal::invalid(
-                "neither events nor lifecycle is asked for",
+                "at least one of events and lifecycle must be true",
             ));
         }
         if request.rooms.len() > limits::FOLLOW_ROOMS_MAX {
             let max = limits::FOLLOW_ROOMS_MAX;
-            return Err(Refusal::invalid(format!("rooms has at most {max} names")));
+            return Err(Refusal::invalid(format!(
+                "rooms must have at most {max} names"
+            )));
         }
         check_lengths(&io, request.rooms.iter())?;
         let after = match request.after.as_str() {
@@ -35,6 +34,6 @@ impl Operations {
             lifecycle: request.lifecycle,
         };
         let follow = io.follow(options);
-        follow.map_err(|error| refused(&io, error, "this cannot be followed"))
+        follow.map_err(|error| refused(&io, error, "the follow request is not valid"))
     }
 }

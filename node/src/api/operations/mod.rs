@@ -1,5 +1,14 @@
-//! What programs outside the cluster can do, once for every door: each operation takes the message
-//! that gRPC carries and gives the one that answers it. HTTP puts JSON around the same messages.
+//! The application operations that HTTP and gRPC share.
+//!
+//! - `emit`: emits with acknowledgement, and server-side emits.
+//! - `follow`: streams a namespace.
+//! - `publish`: publishes single events and batches.
+//! - `read`: lists sockets, room members, rooms and history.
+//! - `revoke`: revokes client tokens.
+//! - `sockets`: joins, leaves, disconnects and socket data.
+//!
+//! Each operation takes and returns protobuf messages. The HTTP routes convert JSON to and from
+//! them.
 
 mod emit;
 mod follow;
@@ -12,28 +21,28 @@ use crate::api::messages;
 use crate::socketio::{Code, Io, OperationError, Refusal, Target};
 use roomcast_base::late::Late;
 
-/// The operations of this node. It exists before the node has joined its cluster, and refuses
-/// everything until then.
+/// The application operations of this node. Every operation fails with `unavailable` until the node
+/// has joined its cluster.
 #[derive(Debug, Default)]
 pub struct Operations {
     io: Late<Io>,
 }
 
 impl Operations {
-    /// From here on they are carried out.
+    /// Enables the operations.
     pub(crate) fn unlock(&self, io: Io) {
         self.io.set(io);
     }
 
-    /// A namespace of the cluster.
+    /// Returns the handle of a namespace.
     ///
     /// # Errors
-    /// `invalid` for its name; `unavailable` when this node cannot speak for it.
+    /// `invalid` for a bad name, and `unavailable` if this node cannot serve the namespace now.
     fn io(&self, namespace: String) -> Result<Io, Refusal> {
         let namespace = messages::namespace(namespace)?;
         let unavailable = |why| Refusal::new(Code::Unavailable, why);
         let Some(io) = self.io.get() else {
-            return Err(unavailable("this node waits for its cluster"));
+            return Err(unavailable("this node is waiting for its cluster"));
         };
         let io = io.of(&namespace);
         if !io.is_available() {
@@ -45,7 +54,7 @@ impl Operations {
     }
 }
 
-/// What the log's names of rooms have in common.
+/// Checks the length of the target's room names.
 fn check_names(io: &Io, target: &Target) -> Result<(), Refusal> {
     let names = target.rooms.iter().chain(&target.except);
     check_lengths(io, names)
@@ -55,18 +64,21 @@ fn check_lengths<'a>(io: &Io, mut names: impl Iterator<Item = &'a String>) -> Re
     let max = io.room_name_bytes_max();
     match names.find(|name| name.len() > max) {
         Some(_) => Err(Refusal::invalid(format!(
-            "a room's name has at most {max} bytes"
+            "a room name must have at most {max} bytes"
         ))),
         None => Ok(()),
     }
 }
 
-/// A refusal of the log, in words that say more where they can.
+/// Converts an operation's error, with a more specific message where one is known.
 fn refused(io: &Io, error: OperationError, invalid: &'static str) -> Refusal {
     match error {
         OperationError::TooLarge => {
             let max = io.event_bytes_max();
-            Refusal::new(Code::TooLarge, format!("an event has at most {max} bytes"))
+            Refusal::new(
+                Code::TooLarge,
+                format!("an event must have at most {max} bytes"),
+            )
         }
         OperationError::Invalid => Refusal::invalid(invalid),
         error => io.refusal(error),

@@ -1,4 +1,4 @@
-//! Events for whoever is in a room: one, or many in order.
+//! Publishes events to rooms, singly or as an ordered batch.
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, future};
@@ -12,17 +12,14 @@ use crate::api::messages;
 use crate::socketio::{Class, Io, OperationResult, Refusal};
 use roomcast_core::limits;
 
-/// Why apply refuses a publish that was checked here.
-const INVALID: &str = "the cluster has as many namespaces as it may have";
+/// The reason why the state machine rejects a publish that passed validation here.
+const INVALID: &str = "the cluster has reached its limit of namespaces";
 
-/// A publish that is on its way.
+/// A publish that has been submitted.
 type Issued = BoxFuture<'static, Result<PublishResponse, Refusal>>;
 
 impl Operations {
     /// Publishes one event.
-    ///
-    /// # Errors
-    /// Why not.
     pub(crate) async fn publish(
         &self,
         request: PublishRequest,
@@ -30,25 +27,25 @@ impl Operations {
         self.issue(request)?.await
     }
 
-    /// Publishes in this order, without waiting for one before the next; what could not be read is
-    /// refused in its place.
+    /// Publishes events in order, without waiting between them. An entry that could not be parsed
+    /// gets an error at its position in the response.
     ///
     /// # Errors
-    /// `invalid` for the batch as a whole.
+    /// `invalid` if the batch has too many entries.
     pub(crate) async fn publish_batch(
         &self,
         requests: Vec<Result<PublishRequest, Refusal>>,
     ) -> Result<PublishBatchResponse, Refusal> {
         if requests.len() > limits::PUBLISH_BATCH_MAX {
             let max = limits::PUBLISH_BATCH_MAX;
-            let message = format!("publishes has at most {max} entries");
+            let message = format!("publishes must have at most {max} entries");
             return Err(Refusal::invalid(message));
         }
         let issued = requests.into_iter().map(|request| {
             let issued = request.and_then(|request| self.issue(request));
             issued.unwrap_or_else(|refusal| future::err(refusal).boxed())
         });
-        // Issued one by one, before the first is waited for.
+        // Submit all entries in order before awaiting the first.
         let issued: Vec<Issued> = issued.collect();
         let outcomes = future::join_all(issued).await;
         let outcomes = outcomes.into_iter().map(|outcome| Outcome {
@@ -94,12 +91,14 @@ fn answer(io: &Io, result: OperationResult) -> Result<PublishResponse, Refusal> 
 fn check_key(class: Class, key: Option<&str>) -> Result<(), Refusal> {
     let Some(key) = key else { return Ok(()) };
     if class != Class::Logged {
-        return Err(Refusal::invalid("key is for logged events"));
+        return Err(Refusal::invalid("key is allowed only for logged events"));
     }
     let max = limits::KEY_BYTES_MAX;
     match key.len() {
         0 => Err(Refusal::invalid("key is empty")),
-        bytes if bytes > max => Err(Refusal::invalid(format!("key has at most {max} bytes"))),
+        bytes if bytes > max => Err(Refusal::invalid(format!(
+            "key must have at most {max} bytes"
+        ))),
         _ => Ok(()),
     }
 }

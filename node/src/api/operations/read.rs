@@ -1,4 +1,4 @@
-//! What may be read: from this node's replica, in pages.
+//! Paginated reads from this node's replica.
 
 use roomcast_proto::api::{
     FetchSocketsRequest, FetchSocketsResponse, HistoryRequest, HistoryResponse, MembersRequest,
@@ -11,14 +11,11 @@ use crate::api::messages;
 use crate::socketio::{HistoryFrom, Refusal};
 use roomcast_core::limits;
 
-/// About what a member takes in an answer beside its identity and data.
+/// The approximate size of a room member in a response, excluding its identity and data.
 const MEMBER_BYTES: usize = 128;
 
 impl Operations {
-    /// A page of the sockets that a target means.
-    ///
-    /// # Errors
-    /// Why not.
+    /// Returns a page of the sockets that match a target.
     pub(crate) fn fetch_sockets(
         &self,
         request: FetchSocketsRequest,
@@ -36,10 +33,7 @@ impl Operations {
         })
     }
 
-    /// A page of a room's members, and how many there are.
-    ///
-    /// # Errors
-    /// Why not.
+    /// Returns a page of a room's members, and their total count.
     pub(crate) fn members(&self, request: MembersRequest) -> Result<MembersResponse, Refusal> {
         let io = self.io(request.namespace)?;
         let room = messages::room(request.room)?;
@@ -70,10 +64,7 @@ impl Operations {
         })
     }
 
-    /// A page of a namespace's rooms.
-    ///
-    /// # Errors
-    /// Why not.
+    /// Returns a page of a namespace's rooms.
     pub(crate) fn rooms(&self, request: RoomsRequest) -> Result<RoomsResponse, Refusal> {
         let io = self.io(request.namespace)?;
         let limit = messages::limit(request.limit, limits::SOCKETS_PAGE_MAX)?;
@@ -93,10 +84,7 @@ impl Operations {
         })
     }
 
-    /// A page of a room's history.
-    ///
-    /// # Errors
-    /// Why not.
+    /// Returns a page of a room's history.
     pub(crate) async fn history(
         &self,
         request: HistoryRequest,
@@ -111,7 +99,7 @@ impl Operations {
             Some(From::Last(count)) => HistoryFrom::Last(count as usize),
         };
         let page = io.history(&room, from, limit).await;
-        let page = page.map_err(|error| refused(&io, error, "the page cannot be read"))?;
+        let page = page.map_err(|error| refused(&io, error, "the history page cannot be read"))?;
         let events = page.events.into_iter().map(|(offset, event)| Logged {
             offset,
             event: Some(messages::event_of(&event.event, event.attachments)),

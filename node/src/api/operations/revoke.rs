@@ -1,4 +1,4 @@
-//! Tokens of clients that are to be good for nothing.
+//! Revokes client tokens.
 
 use std::time::Duration;
 
@@ -9,14 +9,11 @@ use super::{Operations, refused};
 use crate::socketio::{Refusal, Revocation};
 use roomcast_core::limits;
 
-/// Why apply refuses what was checked here.
+/// The reason why the state machine rejects a revocation that passed validation here.
 const INVALID: &str = "more than 100,000 sessions would end";
 
 impl Operations {
-    /// Revokes tokens in the whole cluster.
-    ///
-    /// # Errors
-    /// Why not. It may be repeated.
+    /// Revokes tokens in the whole cluster. A failed call is safe to retry.
     pub(crate) async fn revoke(&self, request: RevokeRequest) -> Result<RevokeResponse, Refusal> {
         let revocation = match request.whose {
             Some(Whose::Identity(name) | Whose::Token(name)) if name.is_empty() => {
@@ -31,7 +28,7 @@ impl Operations {
             seconds => Duration::from_secs(seconds),
         };
         if kept > limits::REVOCATION_KEPT_MAX {
-            return Err(Refusal::invalid("for is 366 days at most"));
+            return Err(Refusal::invalid("for must be at most 366 days"));
         }
         let io = self.io(String::new())?;
         match io.revoke(revocation.kept_for(kept)).await {

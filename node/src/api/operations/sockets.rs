@@ -1,4 +1,4 @@
-//! What is done to sockets, wherever they are.
+//! Operations on sockets of any node.
 
 use bytes::Bytes;
 use roomcast_proto::api::{
@@ -10,20 +10,17 @@ use super::{Operations, check_lengths, check_names, refused};
 use crate::api::messages;
 use crate::socketio::{Broadcast, Io, Operation, OperationError, Refusal};
 
-/// Why apply refuses a join that was checked here.
+/// The reason why the state machine rejects a join that passed validation here.
 const JOIN_INVALID: &str =
     "a socket would be in too many rooms, or more than 100,000 memberships would change";
-/// Why apply refuses a leave that was checked here.
+/// The reason why the state machine rejects a leave that passed validation here.
 const LEAVE_INVALID: &str =
-    "one of the rooms is a socket's own, or more than 100,000 memberships would change";
-/// Why apply refuses a disconnect that was checked here.
+    "a socket cannot leave its own room, or more than 100,000 memberships would change";
+/// The reason why the state machine rejects a disconnect that passed validation here.
 const DISCONNECT_INVALID: &str = "more than 100,000 sessions would end";
 
 impl Operations {
-    /// Makes sockets join rooms.
-    ///
-    /// # Errors
-    /// Why not.
+    /// Adds the target's sockets to rooms.
     pub(crate) async fn sockets_join(
         &self,
         request: SocketsJoinRequest,
@@ -34,10 +31,7 @@ impl Operations {
         done(&io, sockets.sockets_join(rooms), JOIN_INVALID).await
     }
 
-    /// Makes sockets leave rooms.
-    ///
-    /// # Errors
-    /// Why not.
+    /// Removes the target's sockets from rooms.
     pub(crate) async fn sockets_leave(
         &self,
         request: SocketsLeaveRequest,
@@ -48,10 +42,7 @@ impl Operations {
         done(&io, sockets.sockets_leave(rooms), LEAVE_INVALID).await
     }
 
-    /// Ends sessions.
-    ///
-    /// # Errors
-    /// Why not.
+    /// Disconnects the target's sockets and ends their sessions.
     pub(crate) async fn disconnect_sockets(
         &self,
         request: DisconnectSocketsRequest,
@@ -61,10 +52,7 @@ impl Operations {
         done(&io, operation, DISCONNECT_INVALID).await
     }
 
-    /// Replaces a socket's data.
-    ///
-    /// # Errors
-    /// Why not; `not_found` when there is no such socket.
+    /// Replaces a socket's data. Fails with `not_found` if the socket does not exist.
     pub(crate) async fn set_data(
         &self,
         request: SetDataRequest,

@@ -1,4 +1,4 @@
-//! What programs are told, as JSON.
+//! The JSON response bodies, converted from the protobuf messages.
 
 use roomcast_proto::api;
 use roomcast_proto::api::publish_batch_response::outcome::Outcome;
@@ -9,7 +9,7 @@ use super::text::{Raw, encoded, optional, raw, some};
 #[derive(Serialize)]
 pub(super) struct Published {
     ok: bool,
-    /// None: the event is not logged.
+    /// `None` if the event is not logged.
     offset: Option<String>,
     duplicate: bool,
 }

@@ -1,4 +1,4 @@
-//! One function per route: JSON or a query in, the operation, JSON out.
+//! One handler per route. Each parses the request, runs the operation and returns JSON.
 
 use axum::Json;
 use axum::extract::State;
@@ -12,7 +12,7 @@ use crate::socketio::Refusal;
 type Body<T> = Result<Object<T>, Refused>;
 type Answer<T> = Result<Json<T>, Refused>;
 
-/// Answers with what an operation has come to, in JSON; a refusal is counted.
+/// Converts the result of an operation to a JSON response, and counts errors.
 fn answer<M, T: From<M>>(outcome: Result<M, Refusal>) -> Answer<T> {
     match outcome {
         Ok(message) => Ok(Json(message.into())),

@@ -1,5 +1,7 @@
-//! `GET /v1/follow`: a namespace as server-sent events. The id of one is the offset behind which a
-//! follower goes on; only the last thing of an offset has one, so that none is skipped.
+//! `GET /v1/follow`: streams a namespace as server-sent events.
+//!
+//! An event's `id` is the offset after which a consumer resumes. Only the last item of an offset
+//! has an `id`, so a resumed stream skips nothing.
 
 use std::convert::Infallible;
 
@@ -22,12 +24,12 @@ use crate::api::messages;
 use crate::socketio::Follow;
 use roomcast_core::limits;
 
-/// The path of this module.
+/// The path of the follow route.
 pub(super) const PATH: &str = "/v1/follow";
-/// What a browser sends when it comes back.
+/// The header that a browser sends when it reconnects.
 const LAST_EVENT_ID: &str = "last-event-id";
-/// Proxies pass the stream on as it comes: nginx keeps an answer back until it has a buffer full,
-/// others while they compress.
+/// Headers that stop proxies from buffering the stream. nginx holds a response until its buffer is
+/// full, and other proxies buffer while they compress.
 const AT_ONCE: [(&str, &str); 2] = [
     ("x-accel-buffering", "no"),
     ("cache-control", "no-cache, no-transform"),
@@ -75,8 +77,8 @@ pub(super) async fn follow(
     Ok((AT_ONCE, events))
 }
 
-/// A browser's `EventSource` never comes back from another status than 200. So a follower that is
-/// refused for now gets a stream that ends at once, and is told when to ask again.
+/// Turns a 503 on the follow route into an empty stream with a retry delay. A browser's
+/// `EventSource` never reconnects after a status other than 200.
 pub(in crate::api::http) async fn put_off(
     path: Option<MatchedPath>,
     request: Request,
@@ -89,13 +91,13 @@ pub(in crate::api::http) async fn put_off(
     }
     let retry_ms = limits::RETRY_AFTER_S * 1000;
     let body = format!(
-        ": not now: this node cannot tell, or has too many followers\nretry: {retry_ms}\n\n"
+        ": retry later: this node is unavailable or has too many consumers\nretry: {retry_ms}\n\n"
     );
     let kind = [(header::CONTENT_TYPE, "text/event-stream")];
     (kind, AT_ONCE, body).into_response()
 }
 
-/// Ends when the follower cannot be told more: a browser comes back by itself.
+/// The stream ends on the first error. A browser then reconnects automatically.
 fn stream_events(follow: Follow) -> impl Stream<Item = Result<Event, Infallible>> {
     stream::unfold(follow, |mut follow| async {
         let followed = follow.next().await.ok()?;
@@ -119,9 +121,10 @@ fn event(followed: api::Followed) -> Event {
     event.event(name).data(data)
 }
 
-/// JSON's line breaks are whitespace between tokens, where an event would end with one.
+/// Serializes to one line, because a line break would end the event. In JSON, line breaks occur
+/// only as whitespace between tokens.
 fn json(value: &impl Serialize) -> String {
-    let text = serde_json::to_string(value).expect("texts and numbers are JSON");
+    let text = serde_json::to_string(value).expect("strings and numbers serialize to JSON");
     text.replace(['\r', '\n'], " ")
 }
 

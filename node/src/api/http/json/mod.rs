@@ -1,8 +1,15 @@
-//! HTTP and JSON for programs: the operations of `/v1/`, in JSON's natural form. Arguments are
-//! carried as the program's own text; binary attachments are base64 beside their placeholders.
+//! The application operations under `/v1/`, as HTTP with JSON.
 //!
-//! In reading order: the routes (here), one function for each, what comes in, what goes out, and
-//! the stream of a follower.
+//! - `calls`: one handler per route.
+//! - `object`: extracts a request body that must be a JSON object.
+//! - `query`: parses query parameters.
+//! - `requests`: the request bodies.
+//! - `answers`: the response bodies.
+//! - `text`: raw JSON and base64 conversions.
+//! - `follow`: streams a namespace as server-sent events.
+//!
+//! Event arguments keep the caller's exact JSON text. Binary attachments are sent as base64, and
+//! the arguments contain their placeholders.
 
 mod calls;
 
@@ -28,12 +35,11 @@ use super::port::all;
 use crate::api::operations::Operations;
 use roomcast_core::limits;
 
-/// The document that describes every path of the API port.
+/// The OpenAPI document, which describes every path of the API port.
 pub(super) const OPENAPI: &str = include_str!("openapi.json");
 
 type Shared = Arc<Operations>;
 
-/// The routes of the operations.
 pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
     vec![
         ("/v1/publish", post(calls::publish)),
@@ -53,7 +59,7 @@ pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
     ]
 }
 
-/// The same as a router, for [`super::Extra`].
+/// Returns the routes of the application operations, for [`super::Extra`].
 pub fn router(operations: Shared) -> Router {
     all(routes())
         .layer(DefaultBodyLimit::max(limits::API_REQUEST_BYTES_MAX))

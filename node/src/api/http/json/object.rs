@@ -1,4 +1,4 @@
-//! A request's body: a JSON object, and no list.
+//! Extracts a request body that must be a JSON object.
 
 use axum::Json;
 use axum::extract::rejection::JsonRejection;
@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 
 use crate::api::http::refused::Refused;
 
-/// See the module's text. By itself serde reads a list, too, as the fields in their order.
+/// A body parsed from a JSON object. serde alone would also accept an array of the fields in order.
 pub(super) struct Object<T>(pub(super) T);
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Object<T> {
@@ -19,11 +19,11 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Object<T> {
     async fn from_request(request: Request, state: &S) -> Result<Self, Refused> {
         let Json(body) = Json::<Box<RawValue>>::from_request(request, state).await?;
         if !body.get().starts_with('{') {
-            let message = "the body is no JSON object".to_owned();
+            let message = "the request body is not a JSON object".to_owned();
             return Err(Refused::new(StatusCode::BAD_REQUEST, "invalid", message));
         }
         let read: Result<Json<T>, JsonRejection> = Json::from_bytes(body.get().as_bytes());
-        // Text cut amid an emoji is read as everywhere.
+        // Accept a string that was cut inside a surrogate pair, as the other JSON parsers do.
         let plain = |_| Json::from_bytes(plain(body.get()).as_bytes());
         let Json(value) = read.or_else(plain)?;
         Ok(Self(value))

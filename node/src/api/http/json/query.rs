@@ -1,4 +1,4 @@
-//! Query parameters: each known by name, each given once, lists by giving one again.
+//! Parses query parameters. Unknown names are errors, and only list parameters may repeat.
 
 use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
@@ -7,10 +7,10 @@ use roomcast_proto::api;
 use crate::api::http::refused::Refused;
 use crate::socketio::Refusal;
 
-/// As the router hands them over.
+/// The query as axum extracts it.
 pub(in crate::api::http) type Given = Result<Query<Vec<(String, String)>>, QueryRejection>;
 
-/// Parameters that were not asked for yet.
+/// The query parameters that have not been consumed yet.
 pub(in crate::api::http) struct Parameters(Vec<(String, String)>);
 
 impl Parameters {
@@ -19,13 +19,13 @@ impl Parameters {
         Ok(Self(pairs))
     }
 
-    /// All values of a list.
+    /// Takes all values of a list parameter.
     fn all(&mut self, name: &str) -> Vec<String> {
         let found = self.0.extract_if(.., |(given, _)| given == name);
         found.map(|(_, value)| value).collect()
     }
 
-    /// A parameter that is there once or not at all.
+    /// Takes a parameter that may occur at most once.
     pub(in crate::api::http) fn one(&mut self, name: &str) -> Result<Option<String>, Refusal> {
         let mut all = self.all(name);
         match all.len() {
@@ -38,10 +38,10 @@ impl Parameters {
         Ok(self.one(name)?.unwrap_or_default())
     }
 
-    /// Where a page of sockets starts; given, it is an id.
+    /// Takes the cursor of a page of sockets. If present, it must not be empty.
     fn after_socket(&mut self) -> Result<String, Refusal> {
         match self.one("after")?.as_deref() {
-            Some("") => Err(Refusal::invalid("after is no socket's id")),
+            Some("") => Err(Refusal::invalid("after is not a valid socket ID")),
             after => Ok(after.unwrap_or_default().to_owned()),
         }
     }
@@ -50,10 +50,10 @@ impl Parameters {
         let Some(text) = self.one(name)? else {
             return Ok(None);
         };
-        // `parse` would take a sign.
+        // `parse` alone would accept a sign.
         let digits = text.bytes().all(|byte| byte.is_ascii_digit());
         let number = text.parse().ok().filter(|_| digits);
-        let no_number = || Refusal::invalid(format!("{name} is no number"));
+        let no_number = || Refusal::invalid(format!("{name} is not a valid number"));
         number.map(Some).ok_or_else(no_number)
     }
 
@@ -62,22 +62,24 @@ impl Parameters {
             None => Ok(absent),
             Some("false") => Ok(false),
             Some("true") => Ok(true),
-            Some(_) => Err(Refusal::invalid(format!("{name} is true or false"))),
+            Some(_) => Err(Refusal::invalid(format!("{name} must be true or false"))),
         }
     }
 
-    /// A page has at least one thing.
+    /// Takes the page size, which must be at least 1. Returns 0 if it is absent.
     pub(in crate::api::http) fn limit(&mut self) -> Result<u32, Refusal> {
         match self.number("limit")? {
-            Some(0) => Err(Refusal::invalid("limit is at least 1")),
+            Some(0) => Err(Refusal::invalid("limit must be at least 1")),
             limit => Ok(limit.unwrap_or(0)),
         }
     }
 
-    /// Nothing else may be there: a misspelt parameter would be silently without effect.
+    /// Rejects any remaining parameter, so that a misspelt name is not silently ignored.
     pub(in crate::api::http) fn end(self) -> Result<(), Refusal> {
         match self.0.first() {
-            Some((name, _)) => Err(Refusal::invalid(format!("there is no parameter {name:?}"))),
+            Some((name, _)) => Err(Refusal::invalid(format!(
+                "unknown query parameter {name:?}"
+            ))),
             None => Ok(()),
         }
     }
@@ -128,7 +130,7 @@ pub(super) fn history(given: Given) -> Result<api::HistoryRequest, Refused> {
     let mut query = Parameters::of(given)?;
     let from = match (query.one("after")?, query.number("last")?) {
         (Some(_), Some(_)) => {
-            return Err(Refusal::invalid("after and last exclude each other").into());
+            return Err(Refusal::invalid("after and last cannot be used together").into());
         }
         (Some(after), None) => Some(api::history_request::From::After(after)),
         (None, Some(last)) => Some(api::history_request::From::Last(last)),
@@ -144,7 +146,7 @@ pub(super) fn history(given: Given) -> Result<api::HistoryRequest, Refused> {
     Ok(request)
 }
 
-/// `last`: what the follower was told last, which wins over the query of its first request.
+/// `last` is the `Last-Event-ID` header. It overrides `after`, which is from the first request.
 pub(super) fn follow(given: Given, last: &str) -> Result<api::FollowRequest, Refused> {
     let mut query = Parameters::of(given)?;
     let after = query.text("after")?;

@@ -1,4 +1,4 @@
-//! What programs send as JSON, and the messages that it stands for.
+//! The JSON request bodies, and their conversion to the protobuf messages.
 
 use roomcast_proto::api;
 use roomcast_proto::api::revoke_request::Whose;
@@ -8,7 +8,7 @@ use super::text::{Raw, decoded, written};
 use crate::config::parse;
 use crate::socketio::Refusal;
 
-/// The names of classes in JSON.
+/// The JSON names of the delivery classes.
 #[derive(Deserialize)]
 #[serde(remote = "api::Class", rename_all = "snake_case")]
 enum Class {
@@ -122,7 +122,7 @@ pub(super) struct SetData {
 pub(super) struct Revoke {
     identity: Option<String>,
     token: Option<String>,
-    /// As in a configuration: `24h`.
+    /// A duration in the configuration syntax, such as `24h`.
     #[serde(rename = "for")]
     kept: Option<String>,
 }
@@ -220,12 +220,20 @@ impl TryFrom<Revoke> for api::RevokeRequest {
         let whose = match (revoke.identity, revoke.token) {
             (Some(identity), None) => Whose::Identity(identity),
             (None, Some(token)) => Whose::Token(token),
-            _ => return Err(Refusal::invalid("either identity or token is needed")),
+            _ => {
+                return Err(Refusal::invalid(
+                    "exactly one of identity and token is required",
+                ));
+            }
         };
         let for_s = match revoke.kept.as_deref().map(parse::duration) {
             None => 0,
             Some(Some(time)) if time.as_secs() > 0 => time.as_secs(),
-            Some(_) => return Err(Refusal::invalid("for is a time, as 90m, 24h or 30d")),
+            Some(_) => {
+                return Err(Refusal::invalid(
+                    "for is not a valid duration; expected: 90m, 24h, 30d or similar",
+                ));
+            }
         };
         Ok(Self {
             whose: Some(whose),

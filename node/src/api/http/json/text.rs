@@ -1,4 +1,4 @@
-//! JSON that is carried as it is, and bytes as JSON has them.
+//! Conversions for raw JSON text and base64 attachments.
 
 use bytes::Bytes;
 use roomcast_proto::engineio::base64;
@@ -6,25 +6,25 @@ use serde_json::value::RawValue;
 
 use crate::socketio::Refusal;
 
-/// JSON as it was written.
+/// JSON text, exactly as the sender wrote it.
 pub(super) type Raw = Box<RawValue>;
 
-/// JSON that was checked when it came in.
+/// Wraps JSON text that was validated on arrival.
 pub(super) fn raw(json: String) -> Raw {
     RawValue::from_string(json).unwrap_or_else(|_| RawValue::NULL.to_owned())
 }
 
-/// The same, where empty stands for nothing.
+/// Like [`raw`], but an empty string becomes `None`.
 pub(super) fn optional(json: String) -> Option<Raw> {
     (!json.is_empty()).then(|| raw(json))
 }
 
-/// What a program wrote, empty for nothing.
+/// Returns the JSON text, or an empty string for `None`.
 pub(super) fn written(raw: Option<Raw>) -> String {
     raw.map_or_else(String::new, |raw| raw.get().to_owned())
 }
 
-/// Attachments from their base64.
+/// Decodes attachments from base64.
 pub(super) fn decoded(attachments: &[String]) -> Result<Vec<Bytes>, Refusal> {
     let decode = |(place, text): (usize, &String)| {
         base64::decode(text.as_bytes())
@@ -33,7 +33,7 @@ pub(super) fn decoded(attachments: &[String]) -> Result<Vec<Bytes>, Refusal> {
     attachments.iter().enumerate().map(decode).collect()
 }
 
-/// Attachments as base64.
+/// Encodes attachments as base64.
 pub(super) fn encoded(attachments: &[Bytes]) -> Vec<String> {
     attachments
         .iter()
@@ -41,7 +41,7 @@ pub(super) fn encoded(attachments: &[Bytes]) -> Vec<String> {
         .collect()
 }
 
-/// Empty stands for nothing.
+/// Maps an empty string to `None`.
 pub(super) fn some(text: String) -> Option<String> {
     (!text.is_empty()).then_some(text)
 }

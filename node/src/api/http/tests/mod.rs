@@ -278,7 +278,7 @@ async fn commands_reach_the_node_and_refusals_the_operator() {
             "/v1/drain",
             None,
             405,
-            refused("invalid", "this path has another method"),
+            refused("invalid", "this path does not support the request method"),
         ),
     ] {
         let (got, said) = port.ask(path, body.clone()).await;
