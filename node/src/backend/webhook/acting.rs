@@ -1,4 +1,4 @@
-//! Carries out what an application answered, in its order.
+//! Runs the operations in a webhook response, in order.
 
 use std::future::IntoFuture;
 
@@ -10,8 +10,8 @@ use super::message::{Act, Acted, Emit, Refused};
 use crate::api::messages;
 use crate::socketio::{Class, Operation, Refusal, Socket, Target, UnloggedClass, refused};
 
-/// The operations, then the answer: a JSON array, if there is one. It is sent when they are
-/// applied.
+/// Runs the operations and waits until they are applied. Returns the acknowledgement as a JSON
+/// array, if there is one.
 pub(super) async fn carry_out(socket: &Socket, acted: Acted) -> Result<Option<Bytes>, Refusal> {
     run(socket, acted.operations).await?;
     if let Some(Refused { code, message }) = acted.error {
@@ -21,7 +21,7 @@ pub(super) async fn carry_out(socket: &Socket, acted: Acted) -> Result<Option<By
     Ok(acted.answer.map(|args| array(&args).into()))
 }
 
-/// Issues all of them in their order, then waits for each; the first that failed is told.
+/// Submits all operations in order, then waits for each. Returns the first error.
 pub(super) async fn run(socket: &Socket, operations: Vec<Act>) -> Result<(), Refusal> {
     let mut issued = Vec::new();
     let mut end = None;
@@ -54,7 +54,7 @@ pub(super) async fn run(socket: &Socket, operations: Vec<Act>) -> Result<(), Ref
     outcome.map_err(Refusal::from)
 }
 
-/// None for an event that is not logged: it is on its way.
+/// Starts an emit. Returns `None` for an unlogged event, which has already been sent.
 fn emitted(socket: &Socket, emit: Emit) -> Result<Option<Operation>, Refusal> {
     let own = emit.rooms.is_none() && emit.except.is_none();
     let target = Target {
@@ -77,7 +77,7 @@ fn emitted(socket: &Socket, emit: Emit) -> Result<Option<Operation>, Refusal> {
     Ok(broadcast.emit_as(class, event.json, event.attachments)?)
 }
 
-/// A JSON array.
+/// Joins arguments into a JSON array.
 fn array(args: &[Box<RawValue>]) -> String {
     let parts: Vec<&str> = args.iter().map(|arg| arg.get()).collect();
     format!("[{}]", parts.join(","))

@@ -1,30 +1,32 @@
-//! What the answer of an application says. Many frameworks say only that they have heard: `OK`,
-//! `null`, `{"ok":true}`; that is an answer without contents, and locks nobody out.
+//! Parses the body of a webhook response.
+//!
+//! Many frameworks respond with a bare receipt, such as `OK`, `null` or `{"ok":true}`. A receipt
+//! counts as an empty response, so it never rejects a client.
 
 use roomcast_proto::socketio::plain;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-/// Some editors put it before whatever a program prints.
+/// Some editors add this to a source file, and the application then prints it before its output.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
-/// Members and words of an object that says only that the message has arrived.
+/// The keys and values of an object that only confirms receipt.
 const RECEIPT_NAMES: [&str; 6] = ["ok", "success", "received", "status", "message", "result"];
 const RECEIPT_WORDS: [&str; 4] = ["ok", "success", "received", "accepted"];
 
-/// See the module's text.
+/// A parsed response body.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Said<T> {
-    /// What it was asked for; by default nothing.
+    /// The expected contents. An empty body yields the default.
     Contents(T),
-    /// Something that is none of it, and can mean nothing but that the message has arrived.
+    /// A body without contents, which only confirms that the request arrived.
     Receipt,
 }
 
-/// Reads the answer of an application. Contents are always an object, so a text without a brace has
-/// none.
+/// Parses a response body. Contents are always an object, so a body without a brace has none.
 ///
 /// # Errors
-/// It wants to say something, and that is not understood: ignored, it might be a refusal.
+/// The body seems to have contents but cannot be parsed. It is not ignored, because it might be a
+/// rejection.
 pub(super) fn read<T: DeserializeOwned + Default>(answer: &[u8]) -> Result<Said<T>, String> {
     let answer = answer.strip_prefix(BYTE_ORDER_MARK).unwrap_or(answer);
     let answer = answer.trim_ascii();
@@ -32,7 +34,7 @@ pub(super) fn read<T: DeserializeOwned + Default>(answer: &[u8]) -> Result<Said<
         return Ok(Said::Contents(T::default()));
     }
     if answer == b"false" {
-        return Err("false, which may be a refusal".to_owned());
+        return Err("the response is false, which may mean a rejection".to_owned());
     }
     if !answer.contains(&b'{') {
         return Ok(Said::Receipt);

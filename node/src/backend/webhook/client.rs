@@ -1,4 +1,4 @@
-//! Requests to applications: signed, tried again while it helps, and over by a deadline.
+//! The HTTP client for webhooks. It signs requests and retries temporary failures until a deadline.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -23,45 +23,45 @@ use roomcast_base::metrics;
 use roomcast_core::limits;
 
 const USER_AGENT: &str = concat!("roomcast/", env!("CARGO_PKG_VERSION"));
-/// The first pause between attempts; each later one is twice as long.
+/// The first delay between attempts. Each later delay doubles.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 static FAILED: Seldom = Seldom::new();
 
-/// Why there is no answer to use.
+/// The reason why a request produced no usable response.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Undelivered {
-    /// The application answered with this status, and another attempt would not change it.
+    /// The application responded with a status that a retry would not change.
     Refused(StatusCode, Bytes),
-    /// No attempt was answered by the deadline; the application may have acted on one.
+    /// No attempt succeeded before the deadline. The application may have acted on one.
     Failed,
-    /// Too many requests are under way: none was made.
+    /// Too many requests are in flight, so the attempt was not made.
     Overloaded,
 }
 
-/// What an application answered to one attempt.
+/// The response to one attempt.
 struct Answer {
     status: StatusCode,
-    /// When it wants to be asked again.
+    /// The delay from the `Retry-After` header.
     retry_after: Option<Duration>,
     body: Bytes,
 }
 
-/// Makes the requests of all webhooks of a node.
+/// Sends the requests of all webhooks of a node.
 #[derive(Debug)]
 pub(super) struct Client {
     http: legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
-    /// What requests are signed with at the time.
+    /// The current signing secrets.
     secrets: watch::Receiver<Vec<WebhookSecret>>,
     timeout: Duration,
-    /// One permit per request under way; never closed.
+    /// One permit per request in flight. The semaphore is never closed.
     running: Arc<Semaphore>,
 }
 
 impl Client {
     /// # Errors
-    /// When an application is reached over TLS and this machine has no root certificates.
+    /// A webhook uses HTTPS and this machine has no root certificates.
     pub(super) fn new(
         config: &WebhooksConfig,
         secrets: watch::Receiver<Vec<WebhookSecret>>,
@@ -80,7 +80,7 @@ impl Client {
         })
     }
 
-    /// Delivers a message of a kind, and takes the answer's body. Every attempt bears the same id.
+    /// Delivers a message and returns the response body. All attempts carry the same ID.
     pub(super) async fn deliver(
         &self,
         url: &Uri,
@@ -108,7 +108,8 @@ impl Client {
         let id = format!("msg_{:032x}", rand::rng().random::<u128>());
         let mut pause = PAUSE_MIN;
         loop {
-            // For one attempt at a time: an application that is down must not starve the others.
+            // Hold the permit for one attempt only, so that a failing application cannot starve the
+            // others.
             let permit = tokio::time::timeout_at(deadline, self.running.acquire()).await;
             let permit = permit.map_err(|_| Undelivered::Overloaded)?;
             let until = deadline.min(Instant::now() + self.timeout);
@@ -121,13 +122,13 @@ impl Client {
                 }
                 Ok(Ok(answer)) => (format!("status {}", answer.status), answer.retry_after),
                 Ok(Err(error)) => (error, None),
-                Err(_) => ("no answer in time".to_owned(), None),
+                Err(_) => ("no response in time".to_owned(), None),
             };
             metrics::webhook_retries().increment(1);
             FAILED.count(&format!("{url}: {why}"), |webhook, count| {
-                tracing::warn!(webhook, count, "attempts of a webhook failed");
+                tracing::warn!(webhook, count, "webhook requests failed");
             });
-            // Spread, so that a restarted application is not met by everybody at once.
+            // Add jitter, so that a restarted application does not get all retries at once.
             let spread = pause.mul_f64(rand::rng().random_range(0.5..1.0));
             let told = told.unwrap_or_default();
             let next = Instant::now() + spread + told.min(limits::WEBHOOK_RETRY_AFTER_MAX);
@@ -167,7 +168,7 @@ impl Client {
     }
 }
 
-/// Seconds, or a date (RFC 9110, 10.2.3); what is neither says nothing.
+/// Parses `Retry-After` as seconds or as a date (RFC 9110, 10.2.3). Other values are ignored.
 fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
     let told = headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim();
     if let Ok(seconds) = told.parse() {
@@ -177,8 +178,7 @@ fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
     Some(date.duration_since(now).unwrap_or_default())
 }
 
-/// Whether another attempt would be answered alike: not when the application is overloaded, slow or
-/// broken.
+/// Whether a retry would get the same status. Overload, timeouts and server errors are temporary.
 fn is_final(status: StatusCode) -> bool {
     let passing = [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS];
     !status.is_server_error() && !passing.contains(&status)

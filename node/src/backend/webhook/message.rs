@@ -1,4 +1,4 @@
-//! What an application is told and what it answers: JSON, as docs/webhooks.md describes it.
+//! The JSON of webhook requests and responses, as described in docs/webhooks.md.
 
 use std::borrow::Cow;
 
@@ -14,27 +14,27 @@ use crate::pubsub::names;
 use crate::socketio::{Event, Recovery, Socket};
 use roomcast_engine::{Handshake, header_text};
 
-/// The body of a request.
+/// The body of a webhook request.
 #[derive(Debug, Serialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub(super) enum Message<'a> {
-    /// May this client connect? Answered by [`Admitted`].
+    /// Asks whether a client may connect. The response is an [`Admitted`].
     Connect {
         namespace: &'a str,
         auth: &'a Value,
-        /// Of its token, where the node checks them.
+        /// The claims of the client's token, if the node verifies tokens.
         #[serde(skip_serializing_if = "Option::is_none")]
         claims: Option<&'a Map<String, Value>>,
         handshake: Shake<'a>,
     },
-    /// The socket is in place. Answered by [`Acted`], as an event.
+    /// The socket has connected. The response is an [`Acted`], as for an event.
     Connected {
         namespace: &'a str,
         socket: Who<'a>,
         handshake: Shake<'a>,
         recovered: bool,
     },
-    /// Its client emitted an event.
+    /// The client emitted an event.
     Event {
         namespace: &'a str,
         socket: Who<'a>,
@@ -44,7 +44,7 @@ pub(super) enum Message<'a> {
         attachments: Vec<String>,
         wants_answer: bool,
     },
-    /// Its transport is gone, or it was disconnected. The answer is not looked at.
+    /// The socket lost its transport or was disconnected. The response is ignored.
     Disconnect {
         namespace: &'a str,
         socket: Who<'a>,
@@ -53,7 +53,7 @@ pub(super) enum Message<'a> {
 }
 
 impl Message<'_> {
-    /// Its `type`, for metrics.
+    /// The message's `type`, used as a metric label.
     pub(super) fn kind(&self) -> &'static str {
         match self {
             Self::Connect { .. } => "connect",
@@ -64,12 +64,12 @@ impl Message<'_> {
     }
 
     pub(super) fn to_body(&self) -> Bytes {
-        let body = serde_json::to_vec(self).expect("text and JSON");
+        let body = serde_json::to_vec(self).expect("strings and JSON values serialize to JSON");
         body.into()
     }
 }
 
-/// A socket.
+/// A socket, as the application sees it.
 #[derive(Debug, Serialize)]
 pub(super) struct Who<'a> {
     id: &'a str,
@@ -110,7 +110,7 @@ impl<'a> Shake<'a> {
     }
 }
 
-/// The message of an event.
+/// Builds the request for a client's event.
 pub(super) fn event<'a>(socket: &'a Socket, event: &'a Event, wants_answer: bool) -> Message<'a> {
     let args = event.args.iter();
     Message::Event {
@@ -133,14 +133,14 @@ pub(super) fn event<'a>(socket: &'a Socket, event: &'a Event, wants_answer: bool
     }
 }
 
-/// Lists and choices that are nothing are `null` in many languages: as if they were absent.
+/// Treats `null` as an absent field. Many languages serialize empty lists and options as `null`.
 fn absent<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
     from: D,
 ) -> Result<T, D::Error> {
     Option::deserialize(from).map(Option::unwrap_or_default)
 }
 
-/// Who may connect, and who it is.
+/// The response to a connect request: the client's identity, or a rejection.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Admitted {
@@ -148,7 +148,7 @@ pub(super) struct Admitted {
     pub(super) data: Option<Value>,
     #[serde(deserialize_with = "absent")]
     pub(super) recovery: Recover,
-    /// It may not, and this is its `connect_error`.
+    /// Rejects the client with this `connect_error`.
     pub(super) reject: Option<Reject>,
     #[serde(rename = "operations")]
     _operations: Nothing,
@@ -158,8 +158,8 @@ pub(super) struct Admitted {
     _error: Nothing,
 }
 
-/// A part of the other kind of answer: a program with one type for both names it, too. With
-/// something in it, it is misplaced.
+/// A field that belongs to the other response type. An application with one type for both responses
+/// sends it too, so it is accepted if it is empty.
 #[derive(Debug, Default)]
 struct Nothing;
 
@@ -169,7 +169,9 @@ impl<'de> Deserialize<'de> for Nothing {
             Value::Null => Ok(Self),
             Value::Array(parts) if parts.is_empty() => Ok(Self),
             Value::String(text) if text.is_empty() => Ok(Self),
-            _ => Err(D::Error::custom("a part that belongs to another answer")),
+            _ => Err(D::Error::custom(
+                "a field is set that does not belong in this kind of response",
+            )),
         }
     }
 }
@@ -203,16 +205,16 @@ pub(super) struct Reject {
     pub(super) data: Option<Value>,
 }
 
-/// What is done for a socket, and what its client is answered after that.
+/// The response to a `connected` or event request: operations, then the acknowledgement.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Acted {
-    /// In this order.
+    /// Run in this order.
     #[serde(deserialize_with = "absent")]
     pub(super) operations: Vec<Act>,
-    /// Arguments of the client's callback; absent: none is made.
+    /// The arguments of the acknowledgement. If absent, none is sent.
     pub(super) answer: Option<Vec<Box<RawValue>>>,
-    /// The event is refused.
+    /// Rejects the event.
     pub(super) error: Option<Refused>,
     #[serde(rename = "identity")]
     _identity: Nothing,
@@ -231,7 +233,7 @@ pub(super) struct Refused {
     pub(super) message: String,
 }
 
-/// One operation of the socket.
+/// One operation on behalf of the socket.
 #[derive(Debug, Deserialize)]
 #[serde(try_from = "Named")]
 pub(super) enum Act {
@@ -239,15 +241,15 @@ pub(super) enum Act {
     Leave(Vec<String>),
     Emit(Emit),
     SetData(Value),
-    /// Its client has handled everything up to this offset.
+    /// The client has handled all events up to this offset.
     Acknowledge(String),
-    /// Of everything else it is the last; true closes the connection, too.
+    /// Disconnects the socket and skips later operations. `true` also closes the connection.
     Disconnect(bool),
-    /// Of no rooms, for example.
+    /// An entry in which no operation is set.
     Nothing,
 }
 
-/// An operation by its name; others may stand beside it as `null`.
+/// The JSON form of an operation: one key is set, and the others are absent or `null`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Named {
@@ -256,7 +258,7 @@ struct Named {
     #[serde(default, deserialize_with = "names")]
     leave: Option<Vec<String>>,
     emit: Option<Emit>,
-    /// `null` by itself takes the data away.
+    /// `null` clears the data if no other operation is set.
     #[serde(default, deserialize_with = "given")]
     set_data: Option<Value>,
     acknowledge: Option<String>,
@@ -287,16 +289,19 @@ impl TryFrom<Named> for Act {
         match (acts.next(), acts.next()) {
             (Some(act), None) => Ok(act),
             (None, _) => Ok(no_data.unwrap_or(Self::Nothing)),
-            (Some(_), Some(_)) => Err("operations has several names in one entry: one each"),
+            (Some(_), Some(_)) => {
+                Err("an entry of operations has several operations; expected: one")
+            }
         }
     }
 }
 
-/// An event to others, or to the socket itself.
+/// An event for other sockets or for the socket itself.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Emit {
-    /// Absent, and no `except`: the socket itself. Empty: every socket of the namespace.
+    /// If this and `except` are absent, the target is the socket itself. An empty list means every
+    /// socket of the namespace.
     #[serde(default, deserialize_with = "names")]
     pub(super) rooms: Option<Vec<String>>,
     #[serde(default, deserialize_with = "names")]
@@ -380,7 +385,7 @@ mod tests {
         assert!(rooms.len() == 1 && emit.args.is_empty() && !emit.volatile);
         let two = r#"{"operations":[{"join":["a"],"leave":["b"]}]}"#;
         let wrong = serde_json::from_str::<Acted>(two).unwrap_err();
-        assert!(wrong.to_string().contains("one each"), "{wrong}");
+        assert!(wrong.to_string().contains("expected: one"), "{wrong}");
     }
 
     #[test]

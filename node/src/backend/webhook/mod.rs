@@ -1,7 +1,11 @@
-//! Namespaces that an application serves over HTTP, where it cannot hold a stream: each connect,
-//! event and disconnect is a signed POST, and its answer says what to do. In reading order: the
-//! handler (here), what the application is told, how it gets there and is signed, what the answer
-//! says, and how that is carried out.
+//! Lets an application serve namespaces over HTTP when it cannot hold a stream open. Each connect,
+//! event and disconnect is a signed POST, and the response says what to do.
+//!
+//! - `message`: the JSON of requests and responses.
+//! - `client`: delivers requests, with retries.
+//! - `signature`: signs requests.
+//! - `answer`: parses a response body.
+//! - `acting`: runs the operations in a response.
 
 mod message;
 
@@ -39,16 +43,16 @@ static RECEIPTS: Seldom = Seldom::new();
 static NOT_CONNECTED: Seldom = Seldom::new();
 static NOT_TOLD: Seldom = Seldom::new();
 
-/// Opens the namespaces that webhooks serve.
+/// Adds the namespaces that the configured webhooks serve.
 ///
 /// # Errors
-/// When an application is reached over TLS and this machine has no root certificates.
+/// A webhook uses HTTPS and this machine has no root certificates.
 pub fn open(config: &WebhooksConfig, namespaces: Namespaces) -> std::io::Result<Namespaces> {
     let secrets = watch::channel(config.secrets.clone()).1;
     open_signed(config, secrets, namespaces)
 }
 
-/// The same with secrets that may change, in place of those of the configuration.
+/// Like [`open`], but signs with reloadable `secrets` instead of those in `config`.
 pub(crate) fn open_signed(
     config: &WebhooksConfig,
     secrets: watch::Receiver<Vec<WebhookSecret>>,
@@ -76,18 +80,18 @@ pub(crate) fn open_signed(
     Ok(namespaces)
 }
 
-/// Serves the sockets of some namespaces.
+/// The handler for the namespaces of one webhook.
 struct Webhook {
     client: Arc<Client>,
     url: Uri,
-    /// How long a client waits at most for what the application answers.
+    /// The longest time that a client waits for the application's response.
     deadline: Duration,
-    /// Disconnects of this node that are not delivered yet.
+    /// The number of undelivered disconnect notifications on this node.
     notices: Arc<AtomicUsize>,
 }
 
 impl Webhook {
-    /// Asks the application, which has until the deadline, and reads its answer.
+    /// Sends a message to the application and parses the response, within the deadline.
     async fn ask<T: DeserializeOwned + Default>(
         &self,
         message: &Message<'_>,
@@ -103,7 +107,7 @@ impl Webhook {
                     tracing::warn!(
                         webhook,
                         count,
-                        "answers of a webhook are no JSON: no contents"
+                        "webhook responses are not JSON and are treated as empty"
                     );
                 });
                 Ok(T::default())
@@ -111,7 +115,7 @@ impl Webhook {
             Err(error) => {
                 let what = format!("{} {kind}: {error}", self.url);
                 NOT_UNDERSTOOD.count(&what, |webhook, count| {
-                    tracing::warn!(webhook, count, "answers of a webhook are not understood");
+                    tracing::warn!(webhook, count, "webhook responses cannot be parsed");
                 });
                 Err(Undelivered::Refused(StatusCode::OK, answer))
             }
@@ -158,8 +162,8 @@ impl Handler for Webhook {
         .into())
     }
 
-    /// Without an answer the connection is closed: its client comes again by itself, and its
-    /// session with it.
+    /// Closes the connection if the application does not respond. The client then reconnects
+    /// automatically and recovers its session.
     async fn on_connect(&self, socket: &Socket) {
         let message = Message::Connected {
             namespace: socket.namespace(),
@@ -171,12 +175,19 @@ impl Handler for Webhook {
         let done = match acted {
             Ok(acted) if acted.error.is_some() => return socket.disconnect(false),
             Ok(acted) => acting::run(socket, acted.operations).await,
-            Err(_) => Err(Refusal::new(Code::Unavailable, "no answer")),
+            Err(_) => Err(Refusal::new(
+                Code::Unavailable,
+                "the webhook did not respond",
+            )),
         };
         if let Err(refusal) = done {
-            tracing::debug!(socket = socket.id(), %refusal, "a connect was not carried through");
+            tracing::debug!(socket = socket.id(), %refusal, "the connected webhook failed");
             NOT_CONNECTED.count(socket.namespace(), |namespace, count| {
-                tracing::warn!(namespace, count, "connects were not carried through");
+                tracing::warn!(
+                    namespace,
+                    count,
+                    "closed connections because the connected webhook failed"
+                );
             });
             socket.close_for_now();
         }
@@ -199,9 +210,9 @@ impl Handler for Webhook {
         }
     }
 
-    /// Told in the background, for longer than a client would wait.
+    /// Runs in the background, so the deadline is longer than a client would wait.
     async fn on_disconnect(&self, socket: &Socket, reason: &str) {
-        // Its session goes on elsewhere, where `connected` is told.
+        // The session continues on another connection, which sends its own `connected`.
         if socket.goes_on(reason).await {
             return;
         }
@@ -215,9 +226,9 @@ impl Handler for Webhook {
             let deadline = Instant::now() + limits::WEBHOOK_NOTICE_DEADLINE;
             let delivered = self.client.deliver(&self.url, kind, body, deadline).await;
             if let Err(error) = delivered {
-                tracing::debug!(url = %self.url, ?error, "a disconnect was not delivered");
+                tracing::debug!(url = %self.url, ?error, "a disconnect webhook was not delivered");
                 NOT_TOLD.count(&self.url.to_string(), |webhook, count| {
-                    tracing::warn!(webhook, count, "disconnects were not delivered");
+                    tracing::warn!(webhook, count, "disconnect webhooks were not delivered");
                 });
             }
         } else {
@@ -227,18 +238,21 @@ impl Handler for Webhook {
     }
 }
 
-/// Why an event was not handled. An application that did not answer may have handled it.
+/// Returns the error for an event that was not handled. If the application did not respond, the
+/// outcome is unknown.
 fn unanswered(undelivered: &Undelivered) -> Refusal {
     match undelivered {
         Undelivered::Refused(..) => Refusal::new(Code::Internal, "the application failed"),
         Undelivered::Failed => {
-            Refusal::new(Code::UnknownOutcome, "the application has not answered")
+            Refusal::new(Code::UnknownOutcome, "the application did not respond")
         }
-        Undelivered::Overloaded => Refusal::new(Code::Overloaded, "too many events at once"),
+        Undelivered::Overloaded => {
+            Refusal::new(Code::Overloaded, "too many webhook requests are in flight")
+        }
     }
 }
 
-/// Why a client was not admitted. Only the application's own refusal is final.
+/// Maps a failed connect request. Only an explicit rejection by the application is permanent.
 fn refused(undelivered: Undelivered) -> Unadmitted {
     match undelivered {
         Undelivered::Refused(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, body) => {

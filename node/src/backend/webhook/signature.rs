@@ -1,5 +1,5 @@
-//! Signatures as in "Standard Webhooks", version 1 of the specification: an application checks with
-//! any of its libraries who a request is from, and that it is new.
+//! Signs requests according to version 1 of the Standard Webhooks specification. An application can
+//! use any of its libraries to verify a request's sender and freshness.
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use ring::hmac;
@@ -11,7 +11,7 @@ const ID: HeaderName = HeaderName::from_static("webhook-id");
 const TIMESTAMP: HeaderName = HeaderName::from_static("webhook-timestamp");
 const SIGNATURE: HeaderName = HeaderName::from_static("webhook-signature");
 
-/// Signs with every secret, so that an application may know either while one is replaced.
+/// Signs with every secret, so that the application can know either one during a rotation.
 #[derive(Debug)]
 pub(super) struct Signer {
     keys: Vec<hmac::Key>,
@@ -25,11 +25,12 @@ impl Signer {
         }
     }
 
-    /// The headers of a request: `id` stays the same over all attempts of one message, and is what
-    /// an application that must not do a thing twice remembers; `timestamp` is in Unix seconds.
+    /// Returns the signature headers. `id` is the same for all attempts of a message, so the
+    /// application can use it to deduplicate. `timestamp` is in Unix seconds.
     pub(super) fn headers(&self, id: &str, timestamp: u64, body: &[u8]) -> HeaderMap {
         let mut headers = HeaderMap::new();
-        let value = |text: String| HeaderValue::try_from(text).expect("visible ASCII");
+        let value =
+            |text: String| HeaderValue::try_from(text).expect("the header value is visible ASCII");
         headers.insert(ID, value(id.to_owned()));
         headers.insert(TIMESTAMP, timestamp.into());
         if !self.keys.is_empty() {
