@@ -194,7 +194,7 @@ async fn what_the_node_itself_refuses_has_the_same_shape_and_what_is_undecided_h
         let mut wire = Wire::connect(addr, "").await.unwrap();
         let packet = wire.connect_namespace("/refuse", &json!({})).await.unwrap();
         let unavailable = json!({ "code": "unavailable" });
-        let payload = json!({ "message": "no backend is there", "data": unavailable });
+        let payload = json!({ "message": "no backend is connected", "data": unavailable });
         assert_eq!((packet.kind, packet.data), ('4', payload));
         // A stock client does not come back from a refusal: who waits in vain is cut instead.
         wire.send("40/app,".to_owned()).await;

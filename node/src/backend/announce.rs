@@ -1,5 +1,5 @@
-//! What other nodes know of the backends here: each follows the list, and says which version it
-//! has.
+//! Publishes the list of this node's backends. Every other node subscribes to the list and
+//! acknowledges each version.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,28 +20,28 @@ use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
 use roomcast_raft::peers::BackendsStream;
 
-/// See the module's text.
+/// The list of local backends, and its subscribers.
 #[derive(Debug)]
 pub(super) struct Announcement {
     list: watch::Sender<BackendsList>,
-    /// Who follows, and the version that it has.
+    /// The subscribed nodes and their acknowledged versions.
     followers: Mutex<HashMap<NodeId, Follower>>,
-    /// Streams of followers so far.
+    /// Counts subscriptions, to give each one an ID.
     streams: AtomicU64,
-    /// Told when a follower has another version, or is gone.
+    /// Notified when a subscriber acknowledges a version or disconnects.
     seen: watch::Sender<()>,
 }
 
 #[derive(Debug)]
 struct Follower {
-    /// A node that follows anew replaces itself.
+    /// The subscription's ID. A node's new subscription replaces its old one.
     stream: u64,
     version: u64,
 }
 
 impl Announcement {
     pub(super) fn new() -> Self {
-        // Version 0 means that nothing is known.
+        // Version 0 means that a subscriber has no list yet.
         let list = BackendsList {
             version: 1,
             backends: Vec::new(),
@@ -54,8 +54,8 @@ impl Announcement {
         }
     }
 
-    /// These are the backends here from now on, read while nobody else replaces them; the version
-    /// of that list.
+    /// Replaces the list and returns its new version. `read` runs under the list's lock, so
+    /// concurrent updates cannot publish a stale list.
     pub(super) fn replace(&self, read: impl FnOnce() -> Vec<Arc<Backend>>) -> u64 {
         let announced = |backend: &Arc<Backend>| AnnouncedBackend {
             id: backend.id.clone(),
@@ -70,7 +70,7 @@ impl Announcement {
         version
     }
 
-    /// Waits until everybody who follows has this version or a later one, for a bounded time.
+    /// Waits, with a timeout, until every subscriber has acknowledged at least `version`.
     pub(super) async fn is_known(&self, version: u64) {
         let mut seen = self.seen.subscribe();
         let known = async {
@@ -84,11 +84,14 @@ impl Announcement {
             .await
             .is_err()
         {
-            tracing::warn!(version, "not every node has heard of the backends here");
+            tracing::warn!(
+                version,
+                "not every node acknowledged this node's backend list in time"
+            );
         }
     }
 
-    /// A node follows.
+    /// Subscribes a node to the list.
     pub(super) fn follow(
         self: &Arc<Self>,
         from: NodeId,

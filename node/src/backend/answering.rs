@@ -1,4 +1,4 @@
-//! What a client gets for its event: the backend's answer, at once or later, or why there is none.
+//! Acknowledges a client's event with the backend's immediate or deferred reply, or with an error.
 
 use std::collections::VecDeque;
 
@@ -14,12 +14,12 @@ use crate::socketio::{Ack, Code, Refusal, Socket};
 use roomcast_base::metrics;
 use roomcast_core::limits;
 
-/// The answers of one socket that are still to come, oldest first. They are given up with it.
+/// The deferred acknowledgements of one socket, oldest first. Dropping this cancels them.
 #[derive(Debug, Default)]
 pub(super) struct LateAnswers(Mutex<VecDeque<AbortHandle>>);
 
 impl LateAnswers {
-    /// Waits for an answer without holding up what comes behind its event.
+    /// Waits for a deferred acknowledgement in a task, so that later events are not blocked.
     pub(super) fn wait_for(&self, rest: Rest, socket: Socket, ack: Ack, is_silent: bool) {
         let waiting = tokio::spawn(async move {
             match rest.answer().await {
@@ -53,7 +53,7 @@ impl Drop for LateAnswers {
     }
 }
 
-/// Gives a client what the backend made of its event.
+/// Acknowledges an event with the outcome that the backend returned.
 pub(super) fn answer(socket: &Socket, ack: Option<Ack>, outcome: Option<done::Outcome>) {
     let Some(ack) = ack else { return };
     match outcome {
@@ -63,17 +63,18 @@ pub(super) fn answer(socket: &Socket, ack: Option<Ack>, outcome: Option<done::Ou
             tokio::spawn(async move { give(&socket, ack, answer).await });
         }
         Some(done::Outcome::Error(error)) => refuse_in_its_words(ack, &error),
-        // As if nobody had answered.
+        // The client gets no acknowledgement.
         _ => drop(ack),
     }
 }
 
-/// Sends an answer when its client has what comes before it.
+/// Sends an acknowledgement after the client has received the events up to `answer.after`.
 async fn give(socket: &Socket, ack: Ack, answer: done::Answer) {
     match answer.after.parse::<Offset>() {
         Ok(after) => socket.has_passed(after).await,
         Err(_) if answer.after.is_empty() => {}
-        Err(wrong) => tracing::warn!(%wrong, "the offset behind which a backend's answer comes"),
+        Err(wrong) => tracing::warn!(%wrong,
+            "a backend's acknowledgement has an invalid `after` offset"),
     }
     send(ack, answer);
 }
@@ -82,13 +83,14 @@ fn send(ack: Ack, answer: done::Answer) {
     match messages::json("answer", answer.args, answer.attachments) {
         Ok(Payload { json, attachments }) => ack.send_raw(&json, attachments),
         Err(wrong) => {
-            tracing::warn!(%wrong, "a backend's answer");
+            tracing::warn!(%wrong, "a backend's acknowledgement is invalid");
             ack.refuse(&Refusal::new(Code::Internal, "the handler failed"));
         }
     }
 }
 
-/// The code is the backend's own word: as few as it has.
+/// Rejects an event with the backend's own error code. The metric uses one label for all such
+/// codes.
 fn refuse_in_its_words(ack: Ack, error: &api::Error) {
     metrics::refusals("backend").increment(1);
     ack.note_refusal(&error.code, &error.message);
@@ -103,15 +105,15 @@ pub(super) fn refuse(ack: Option<Ack>, refusal: &Refusal) {
     }
 }
 
-/// What a client is told whose event has no answer.
+/// Returns the error for an event whose call failed.
 pub(super) fn in_doubt(unanswered: Unanswered) -> Refusal {
     match unanswered {
-        Unanswered::NotWritten => Refusal::new(Code::Unavailable, "the backend has gone"),
+        Unanswered::NotWritten => Refusal::new(Code::Unavailable, "the backend disconnected"),
         Unanswered::Lost => Refusal::new(
             Code::UnknownOutcome,
-            "the backend has gone: perhaps handled",
+            "the backend disconnected and may have handled the event",
         ),
         Unanswered::Overloaded => Refusal::new(Code::Overloaded, "the backend has too many calls"),
-        Unanswered::TimedOut => Refusal::new(Code::Timeout, "no answer in time"),
+        Unanswered::TimedOut => Refusal::new(Code::Timeout, "the backend did not respond in time"),
     }
 }

@@ -1,5 +1,5 @@
-//! One call of a socket to a backend: it is opened, its operations are carried out as they come,
-//! and it ends once.
+//! Makes one call to a backend: sends the request, runs the backend's operations as they arrive,
+//! and returns the final reply.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,16 +17,16 @@ use super::tunnel::OpenTunnel;
 use roomcast_base::metrics;
 use roomcast_core::limits;
 
-/// Why a call has no answer.
+/// The reason why a call got no reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Unanswered {
-    /// The backend is gone, and surely has not read it.
+    /// The backend disconnected and did not read the call.
     NotWritten,
-    /// The backend is gone, and may have acted.
+    /// The backend disconnected and may have handled the call.
     Lost,
-    /// The backend had too many calls for too long, and has not read it.
+    /// The backend's window stayed full, so it did not read the call.
     Overloaded,
-    /// The backend took too long, and may have acted.
+    /// The backend did not reply in time and may have handled the call.
     TimedOut,
 }
 
@@ -39,14 +39,14 @@ impl From<Unopened> for Unanswered {
     }
 }
 
-/// A call that a backend has ended, but perhaps for its answer.
+/// A finished call that stays open for a deferred acknowledgement.
 pub(super) struct Rest {
     came: mpsc::Receiver<Reply>,
     _open: OpenCall,
 }
 
 impl Rest {
-    /// The answer that comes after all, if it does.
+    /// Waits for the deferred acknowledgement.
     pub(super) async fn answer(mut self) -> Result<done::Answer, Unanswered> {
         let reply = self.came.recv().await.map(|reply| reply.what);
         match reply {
@@ -58,7 +58,7 @@ impl Rest {
     }
 }
 
-/// Asks a backend, with the time that one call may take.
+/// Calls a backend, within the call timeout.
 pub(super) async fn ask(
     hub: &Hub,
     backend: &Arc<Backend>,
@@ -69,7 +69,7 @@ pub(super) async fn ask(
     asked.map(|(said, _)| said)
 }
 
-/// As [`ask`], for a call whose answer may come later.
+/// Like [`ask`], but keeps the call open for a deferred acknowledgement.
 pub(super) async fn ask_openly(
     hub: &Hub,
     backend: &Arc<Backend>,
@@ -80,7 +80,7 @@ pub(super) async fn ask_openly(
     let started = Instant::now();
     let counted = Counted::new(Arc::clone(backend));
     let mut opened = false;
-    // Boxed: events that no backend gets would carry room for it, too.
+    // Boxed, so that it does not enlarge the futures of events that reach no backend.
     let exchanged = Box::pin(exchange(hub, backend, message, operator, &mut opened));
     let answered = timeout(hub.config.call_timeout, exchanged).await;
     drop(counted);
@@ -136,7 +136,7 @@ async fn exchange(
     Err(Unanswered::Lost)
 }
 
-/// The stream that a call goes over.
+/// The stream that carries a call.
 enum Line {
     Here(Arc<BackendStream>),
     Elsewhere(Arc<OpenTunnel>),
@@ -148,7 +148,7 @@ impl Line {
         message: to_backend::Message,
         replies: Replies,
     ) -> Result<OpenCall, Unopened> {
-        // The replies are this call's alone: nobody looks at their number.
+        // The channel belongs to this call alone, so its replies need no call ID.
         let number = match &self {
             Self::Here(stream) => stream.open(message, 0, replies).await?,
             Self::Elsewhere(tunnel) => tunnel.open(message, 0, replies).await?,
@@ -157,7 +157,7 @@ impl Line {
     }
 }
 
-/// Closed when nobody waits any more.
+/// Closes the call when dropped.
 struct OpenCall {
     line: Line,
     number: u64,
@@ -172,7 +172,7 @@ impl Drop for OpenCall {
     }
 }
 
-/// Counts an open call.
+/// Counts a call as open until dropped.
 struct Counted(Arc<Backend>);
 
 impl Counted {

@@ -1,4 +1,4 @@
-//! The sockets of this node whose namespace backends serve, and the backend to which each is bound.
+//! Binds each of this node's sockets to a backend, and rebinds it when that backend disconnects.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,45 +9,46 @@ use super::answering::LateAnswers;
 use super::registry::Tie;
 use crate::socketio::Socket;
 
-/// A socket and its backend.
+/// A socket and its binding.
 #[derive(Debug)]
 pub(super) struct Bound {
     pub(super) socket: Socket,
-    /// Held for each call: they come one after the other.
+    /// Locked during each call, so that a socket's calls run one at a time.
     pub(super) turn: tokio::sync::Mutex<Turn>,
-    /// Answers to its events that are still to come.
+    /// The deferred acknowledgements of the socket's events.
     pub(super) late: LateAnswers,
 }
 
-/// Whose the socket is.
+/// The backend that serves a socket.
 #[derive(Debug, Default)]
 pub(super) struct Turn {
-    /// Its backend, which has been told of it; perhaps gone since.
+    /// The backend that received `Connected` for the socket. It may have disconnected since.
     pub(super) tie: Option<Tie>,
-    /// Some backend has been told of it, or the built-in handler has it.
+    /// A backend or the built-in handler has been notified of the socket.
     pub(super) told: bool,
-    /// Its end has been told, or need not be.
+    /// The socket's disconnect has been reported, or need not be.
     pub(super) over: bool,
 }
 
 impl Turn {
-    /// Whether it has a backend that is there.
+    /// Whether the socket is bound to a connected backend.
     pub(super) fn is_tied(&self) -> bool {
         self.tie.as_ref().is_some_and(|tie| !tie.backend.is_gone())
     }
 
-    /// Whether what its last backend does not answer stays unanswered.
+    /// Whether the socket's last backend wants failed events left unacknowledged.
     pub(super) fn is_silent(&self) -> bool {
         self.tie.as_ref().is_some_and(|tie| tie.registered().silent)
     }
 }
 
-/// See the module's text. A socket that resumes is another one while its old connection ends.
+/// The sockets that backends may serve. A recovered socket has its own entry while its old
+/// connection is still closing.
 #[derive(Debug, Default)]
 pub(super) struct Bindings(Mutex<HashMap<usize, Arc<Bound>>>);
 
 impl Bindings {
-    /// The socket's place, made when it has none.
+    /// Returns the socket's entry, creating it if necessary.
     pub(super) fn of(&self, socket: &Socket) -> Arc<Bound> {
         let mut bindings = self.0.lock();
         let bound = bindings.entry(key(socket)).or_insert_with(|| {
@@ -60,18 +61,17 @@ impl Bindings {
         Arc::clone(bound)
     }
 
-    /// The socket has ended; its place, for the last call.
+    /// Removes a disconnected socket's entry and returns it for the final call.
     pub(super) fn take(&self, socket: &Socket) -> Option<Arc<Bound>> {
         self.0.lock().remove(&key(socket))
     }
 
-    /// All of them.
     pub(super) fn all(&self) -> Vec<Arc<Bound>> {
         self.0.lock().values().map(Arc::clone).collect()
     }
 }
 
-/// Its connection's own: the place holds it, so no other gets the same.
+/// The address of the socket's local state. The entry keeps that state alive, so the key is unique.
 fn key(socket: &Socket) -> usize {
     Arc::as_ptr(&socket.local) as usize
 }

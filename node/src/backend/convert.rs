@@ -1,4 +1,4 @@
-//! What a backend is told, and what it says, in the words of its stream.
+//! Converts between the server's types and the messages of the backend stream.
 
 use roomcast_proto::api::{self, EmitWithAckResponse, PublishResponse, handshake::Pair, result};
 use roomcast_proto::offset::Offset;
@@ -12,7 +12,7 @@ use crate::socketio::{Admission, Answers, OperationError, Recovery, Refusal, Rej
 use roomcast_core::limits;
 use roomcast_engine::{Handshake, header_text};
 
-/// A client's Engine.IO handshake.
+/// Converts a client's Engine.IO handshake.
 pub(super) fn handshake(handshake: &Handshake) -> api::Handshake {
     let query = handshake.query.iter().map(|(name, value)| Pair {
         name: name.clone(),
@@ -29,7 +29,7 @@ pub(super) fn handshake(handshake: &Handshake) -> api::Handshake {
     }
 }
 
-/// A socket of this node, as its replica knows it.
+/// Describes a local socket from this node's replica.
 pub(super) fn remote_socket(socket: &Socket) -> api::RemoteSocket {
     let data: Option<Box<RawValue>> = socket.data();
     api::RemoteSocket {
@@ -41,7 +41,7 @@ pub(super) fn remote_socket(socket: &Socket) -> api::RemoteSocket {
     }
 }
 
-/// What a client's `auth` is as JSON; empty when it has sent none.
+/// Returns a client's `auth` as JSON, or an empty string if it sent none.
 pub(super) fn auth(auth: &Value) -> String {
     match auth {
         Value::Null => String::new(),
@@ -49,12 +49,13 @@ pub(super) fn auth(auth: &Value) -> String {
     }
 }
 
-/// What a client's token says, as JSON.
+/// Returns a token's claims as JSON.
 pub(super) fn claims(claims: &Claims) -> String {
     Value::Object(claims.all().clone()).to_string()
 }
 
-/// What a backend decided about a connect; `None` when that is no JSON, or too long.
+/// Converts a backend's decision about a connect. Returns `None` if the decision is missing, or if
+/// its data is too long or not valid JSON.
 pub(super) fn decision(admission: api::Admission) -> Option<Result<Admission, Rejection>> {
     use api::admission::{Decision, Recovery as Wish};
     match admission.decision? {
@@ -78,12 +79,12 @@ pub(super) fn decision(admission: api::Admission) -> Option<Result<Admission, Re
             message: reject.message,
             data: json(&reject.data)?,
         })),
-        // Who asks brings it to another backend instead.
+        // The caller retries with another backend instead.
         Decision::Unread(_) => None,
     }
 }
 
-/// JSON, or empty; the outer `None` when it is neither.
+/// Parses optional JSON. Returns `Some(None)` for an empty string and `None` for invalid JSON.
 fn json(text: &str) -> Option<Option<Value>> {
     match text {
         "" => Some(None),
@@ -91,7 +92,7 @@ fn json(text: &str) -> Option<Option<Value>> {
     }
 }
 
-/// What became of an operation of the log.
+/// Converts the result of a logged operation.
 pub(super) fn published(result: Result<(Offset, bool), Refusal>) -> result::Outcome {
     match result {
         Ok((offset, duplicate)) => result::Outcome::Done(PublishResponse {
@@ -102,7 +103,7 @@ pub(super) fn published(result: Result<(Offset, bool), Refusal>) -> result::Outc
     }
 }
 
-/// What became of a question.
+/// Converts the result of an emit with acknowledgement.
 pub(super) fn answered(answers: Result<Answers, OperationError>) -> result::Outcome {
     match answers {
         Ok(answers) => {

@@ -1,4 +1,4 @@
-//! What a backend says of itself in its Hello, checked.
+//! Validates the `Hello` in which a backend declares its namespaces.
 
 use std::collections::BTreeSet;
 
@@ -8,34 +8,34 @@ use crate::config::{Fit, NamespacePattern};
 use crate::socketio::{Event, Socket};
 use roomcast_core::limits;
 
-/// What a backend says of itself, checked.
+/// A backend's validated `Hello`.
 #[derive(Debug)]
 pub(super) struct Description {
     pub(super) name: String,
     pub(super) registrations: Vec<Registered>,
-    /// The window that counts.
+    /// The effective limit on concurrent calls.
     pub(super) window: u32,
 }
 
-/// One of its namespaces or patterns.
+/// One namespace or pattern that a backend serves, with its options.
 #[derive(Debug)]
 pub(super) struct Registered {
     pub(super) pattern: NamespacePattern,
-    /// Names of events that it wants; none: all.
+    /// The event names that the backend handles. Empty means all.
     pub(super) events: BTreeSet<String>,
     pub(super) admits: bool,
-    /// Nobody is let in to it but by a program that decides.
+    /// Clients may connect only if a backend admits them.
     pub(super) guarded: bool,
     pub(super) disconnects: bool,
-    /// Other events are the built-in handler's.
+    /// The built-in handler handles all other events.
     pub(super) builtin: bool,
-    /// The node tells its clients the membership of their rooms.
+    /// The node serves presence to the namespace's clients.
     presence: bool,
-    /// What it does not answer stays unanswered.
+    /// Events that the backend does not acknowledge get no error acknowledgement either.
     pub(super) silent: bool,
-    /// It wants what others of the namespace tell each other.
+    /// The backend receives the events that the namespace's backends send to each other.
     pub(super) hears: bool,
-    /// How the names of rooms begin that clients reach through it alone.
+    /// The prefixes of rooms that clients cannot access through the built-in handler.
     reserved: Vec<String>,
 }
 
@@ -67,7 +67,7 @@ impl Registered {
         })
     }
 
-    /// A room that an event names and that clients reach through the backend alone.
+    /// Returns the first of `rooms` that is reserved for the backend.
     pub(super) fn reserved<'a>(&self, rooms: &'a [String]) -> Option<&'a String> {
         let is_reserved = |room: &&String| self.reserved.iter().any(|of| room.starts_with(of));
         rooms.iter().find(is_reserved)
@@ -80,7 +80,7 @@ impl Registered {
         }
     }
 
-    /// Whether an event moves its socket's cursor, which is the node's to do.
+    /// Whether `event` advances the socket's cursor, in which case the node handles it.
     pub(super) fn leaves_acknowledgement(&self, socket: &Socket, event: &Event) -> bool {
         match self.events.is_empty() {
             true => socket.acknowledges(event),
@@ -88,7 +88,7 @@ impl Registered {
         }
     }
 
-    /// Whether an event asks for presence, and the node answers it.
+    /// Whether `event` is a presence request that the node handles.
     pub(super) fn leaves_presence(&self, event: &str) -> bool {
         self.presence && event == "presence" && !self.events.contains(event)
     }
@@ -96,15 +96,17 @@ impl Registered {
 
 impl Description {
     /// # Errors
-    /// What is wrong with it, for who wrote the backend.
+    /// A description of the problem, for the backend's author.
     pub(super) fn read(hello: Hello) -> Result<Self, String> {
         if hello.name.len() > limits::BACKEND_NAME_BYTES_MAX {
-            return Err("the name is too long".to_owned());
+            return Err("the backend's name is too long".to_owned());
         }
         let count = hello.namespaces.len();
         if !(1..=limits::BACKEND_REGISTRATIONS_MAX).contains(&count) {
             let max = limits::BACKEND_REGISTRATIONS_MAX;
-            return Err(format!("{count} namespaces, where 1 to {max} may be"));
+            return Err(format!(
+                "the Hello has {count} namespaces; expected: 1 to {max}"
+            ));
         }
         let registrations = hello.namespaces.into_iter().map(Registered::read);
         Ok(Self {
@@ -117,14 +119,14 @@ impl Description {
         })
     }
 
-    /// Its names and patterns.
+    /// Returns the registered names and patterns.
     pub(super) fn namespaces(&self) -> Vec<String> {
         let registrations = self.registrations.iter();
         let names = registrations.map(|registered| registered.pattern.as_str().to_owned());
         names.collect()
     }
 
-    /// For other nodes.
+    /// Encodes the description for other nodes.
     pub(super) fn to_hello(&self) -> Hello {
         let registrations = self.registrations.iter().map(|registered| Registration {
             namespace: registered.pattern.as_str().to_owned(),
@@ -145,7 +147,7 @@ impl Description {
         }
     }
 
-    /// Whether it registers exactly this pattern, as is wanted.
+    /// Whether a registration has exactly this pattern and satisfies `is_wanted`.
     pub(super) fn registers(
         &self,
         pattern: &NamespacePattern,
@@ -155,7 +157,7 @@ impl Description {
         registrations.any(|registered| registered.pattern == *pattern && is_wanted(registered))
     }
 
-    /// The registration that fits a namespace best, and how well.
+    /// Returns the specificity and index of the registration that matches `namespace` best.
     pub(super) fn fitting(&self, namespace: &str) -> Option<(Fit, usize)> {
         let fitting = self.registrations.iter().zip(0..);
         let fitting = fitting

@@ -1,5 +1,5 @@
-//! What a backend does: operations of the socket whose call it handles, issued in the order of the
-//! stream, or of the server. Outcomes go back when they are known.
+//! Runs a backend's operations in stream order, on behalf of a call's socket or of the server. Each
+//! result is sent to the backend as soon as it is known.
 
 use std::sync::Arc;
 use std::task::Poll;
@@ -18,16 +18,16 @@ use super::telling;
 use crate::api::messages::{self, Payload};
 use crate::socketio::{self, Broadcast, Code, Io, Refusal, Socket};
 
-/// Whose operations they are.
+/// On whose behalf the operations run.
 #[derive(Debug)]
 enum Origin {
-    /// Of a call's socket.
+    /// The socket of a call.
     Socket(Socket),
-    /// Of the server.
+    /// The server.
     Server(Io),
 }
 
-/// See the module's text.
+/// Runs the operations of one backend for one origin.
 #[derive(Debug)]
 pub(super) struct Operator {
     hub: Arc<Hub>,
@@ -35,23 +35,23 @@ pub(super) struct Operator {
     backend: Arc<Backend>,
 }
 
-/// An operation that has been begun.
+/// An operation that has been started.
 enum Begun {
-    /// It stands in the log, or will.
+    /// An operation that goes through the Raft log.
     Logged(Box<socketio::Operation>),
-    /// A question to clients or other backends.
+    /// An emit that waits for clients or for other backends.
     Asked(BoxFuture<'static, result::Outcome>),
-    /// Nothing more comes of it.
+    /// An operation that is already complete.
     Done,
 }
 
 impl Operator {
-    /// For a call about a socket.
+    /// Runs operations on behalf of a socket.
     pub(super) fn of_socket(hub: &Arc<Hub>, socket: Socket, backend: &Arc<Backend>) -> Self {
         Self::new(hub, Origin::Socket(socket), backend)
     }
 
-    /// For operations that are no socket's.
+    /// Runs operations that belong to no socket.
     pub(super) fn of_server(hub: &Arc<Hub>, io: Io, backend: &Arc<Backend>) -> Self {
         Self::new(hub, Origin::Server(io), backend)
     }
@@ -64,8 +64,8 @@ impl Operator {
         }
     }
 
-    /// Issues an operation. Waits while the backend has too many under way; a question to clients
-    /// is refused then.
+    /// Submits an operation. If the backend has too many in flight, this waits. An emit with
+    /// acknowledgement is rejected instead.
     pub(super) async fn run(&self, operation: api::Operation) {
         let number = operation.number;
         let asks = matches!(operation.what, Some(What::Ask(_) | What::Tell(_)));
@@ -74,13 +74,18 @@ impl Operator {
             false => &self.backend.operations,
         };
         if asks && places.available_permits() == 0 {
-            let refusal = Refusal::new(Code::Overloaded, "too many questions have no answer yet");
+            let refusal = Refusal::new(
+                Code::Overloaded,
+                "too many emits are waiting for acknowledgements",
+            );
             let refused = result::Outcome::Error(messages::error_of(&refusal));
             return report(&self.backend, number, refused).await;
         }
         let begun = match operation.what {
             Some(what) => self.begin(what),
-            None => Err(Refusal::invalid("what is missing")),
+            None => Err(Refusal::invalid(
+                "the operation is empty: the field `what` is missing",
+            )),
         };
         let outcome: BoxFuture<'static, result::Outcome> = match begun {
             Ok(Begun::Logged(logged)) => {
@@ -100,14 +105,14 @@ impl Operator {
         self.follow(number, outcome, Arc::clone(places)).await;
     }
 
-    /// An outcome that is there at once goes back at once.
+    /// Reports an outcome: immediately if it is ready, and otherwise from a task.
     async fn follow(
         &self,
         number: u64,
         mut outcome: BoxFuture<'static, result::Outcome>,
         places: Arc<Semaphore>,
     ) {
-        // The first look issues a question, so that it keeps its place among the operations.
+        // The first poll sends an emit with acknowledgement, which keeps it in stream order.
         if let Poll::Ready(outcome) = futures_util::poll!(&mut outcome) {
             return report(&self.backend, number, outcome).await;
         }
@@ -123,7 +128,9 @@ impl Operator {
     fn begin(&self, what: What) -> Result<Begun, Refusal> {
         let of_socket = || match &self.origin {
             Origin::Socket(socket) => Ok(socket),
-            Origin::Server(_) => Err(Refusal::invalid("only within a socket's call")),
+            Origin::Server(_) => Err(Refusal::invalid(
+                "this operation is allowed only within a socket's call",
+            )),
         };
         let logged = match what {
             What::Join(join) => of_socket()?.join(messages::names(join.rooms)?),
@@ -193,8 +200,8 @@ impl Operator {
         Ok(Begun::Asked(asked.map(convert::answered).boxed()))
     }
 
-    /// To anybody; without a target, to the call's socket alone, or to everybody where there is
-    /// none.
+    /// Selects the recipients of an emit. The default is the call's socket, or the whole namespace
+    /// if there is no such socket.
     fn to(&self, target: Option<Target>) -> Result<Broadcast, Refusal> {
         match (&self.origin, target) {
             (Origin::Socket(socket), None) => Ok(socket.own()),
@@ -203,7 +210,7 @@ impl Operator {
         }
     }
 
-    /// Sockets of a namespace; that of the call, or of the operation, when none is named.
+    /// Selects sockets of a namespace. The default is the namespace of the call or the operation.
     fn at(&self, namespace: String, target: Option<Target>) -> Result<Broadcast, Refusal> {
         match &self.origin {
             Origin::Socket(socket) if namespace.is_empty() || namespace == socket.namespace() => {
@@ -225,7 +232,7 @@ impl Operator {
     }
 }
 
-/// An operation of a call that is not open is refused.
+/// Rejects an operation whose call is not open.
 pub(super) async fn refuse_closed(backend: &Backend, message: &from_backend::Message) {
     if let from_backend::Message::Operation(operation) = message {
         let refusal = Refusal::invalid("the call is not open");
@@ -234,7 +241,7 @@ pub(super) async fn refuse_closed(backend: &Backend, message: &from_backend::Mes
     }
 }
 
-/// Tells the backend, if it wants to know.
+/// Sends an outcome to the backend. Operation number 0 means that the backend wants none.
 async fn report(backend: &Backend, number: u64, outcome: result::Outcome) {
     if number == 0 {
         return;

@@ -1,5 +1,5 @@
-//! The handler of every namespace that backends serve: each of its questions is a call to one of
-//! them. Without any, what the namespace's policy says.
+//! The Socket.IO handler for namespaces that backends serve. Each handler method becomes a call to
+//! a backend. While no backend is connected, the namespace's fallback policy applies.
 
 use std::sync::Arc;
 
@@ -29,10 +29,9 @@ use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 use roomcast_engine::CloseReason;
 
-/// How many backends are told of an expired session at most, one after the other.
+/// The maximum number of backends that are tried, one after another, for an expired session.
 const EXPIRED_TOLD_MAX: usize = 2;
 
-/// See the module's text.
 #[derive(Debug)]
 pub(super) struct BackendHandler(pub(super) Arc<Hub>);
 
@@ -70,7 +69,8 @@ impl Handler for BackendHandler {
                 _ if !busy.is_empty() => break,
                 Ok(None) => return Ok(Decision::default()),
                 Err(NotServed) => match hub.policy(namespace) {
-                    // Whom it admits would be the socket of a backend that did not.
+                    // If a backend serves the namespace, it would get a socket that it did not
+                    // admit.
                     Policy::Builtin if !hub.registry.serves(namespace) => {
                         return hub.builtin.decide_with(request, known).await;
                     }
@@ -79,7 +79,8 @@ impl Handler for BackendHandler {
                             tracing::warn!(
                                 namespace,
                                 count,
-                                "clients refused: no backend is there; see --backend-policies"
+                                "clients rejected: no backend is connected; see \
+                                 --backend-policies"
                             );
                         });
                         return Err(unavailable().into());
@@ -140,11 +141,11 @@ impl Handler for BackendHandler {
                 self.0.builtin.on_connect(socket).await;
                 turn.told = true;
             }
-            // It is bound when a backend comes.
+            // The socket is bound when a backend connects.
             Err(Untied::NotServed) => {
                 tracing::debug!(socket = socket.id(), "a socket has no backend yet");
             }
-            // Nothing would tell the backend of it before its first event: it comes again.
+            // No backend would learn of the socket before its first event, so make it reconnect.
             Err(Untied::Overloaded) => socket.close_for_now(),
         }
     }
@@ -168,7 +169,8 @@ impl Handler for BackendHandler {
                     break;
                 }
                 Ok(tie) if tie.registered().wants(&event.name) => {
-                    // Boxed: the events of the built-in handler would carry room for it.
+                    // Boxed, so that it does not enlarge the futures of the built-in handler's
+                    // events.
                     match Box::pin(self.bring(&tie, socket, &event, ack.is_some())).await {
                         Ok((Some(done::Outcome::Later(_)), rest)) => {
                             if let Some(ack) = ack {
@@ -205,7 +207,7 @@ impl Handler for BackendHandler {
                 Ok(tie) if tie.registered().builtin || policy == Policy::Builtin => {
                     let rooms = rooms_named(&event);
                     if let Some(room) = tie.registered().reserved(&rooms) {
-                        let message = format!("the room {room:?} is the application's");
+                        let message = format!("the room {room:?} is reserved for the application");
                         refuse(ack, &Refusal::new(Code::Forbidden, message));
                         break;
                     }
@@ -213,20 +215,25 @@ impl Handler for BackendHandler {
                     break;
                 }
                 Ok(_) => {
-                    let message = format!("there is no event {:?} here", event.name);
+                    let message = format!(
+                        "this namespace has no handler for the event {:?}",
+                        event.name
+                    );
                     Refusal::new(Code::UnknownEvent, message)
                 }
-                Err(Untied::NotServed) => Refusal::new(Code::Unavailable, "no backend is there"),
+                Err(Untied::NotServed) => {
+                    Refusal::new(Code::Unavailable, "no backend is connected")
+                }
                 Err(Untied::Overloaded) => in_doubt(Unanswered::Overloaded),
                 Err(Untied::Unwanted) => return,
             };
-            // Without an answer its client's time-out runs.
+            // A silent backend's client gets no acknowledgement and runs into its own timeout.
             if !turn.is_silent() {
                 refuse(ack, &refusal);
             }
             break;
         }
-        // Its backend may have gone meanwhile: the next one is told at once.
+        // If the backend disconnected during the call, bind the socket to the next one now.
         if self.tie(&bound, &mut turn).await.is_err() {
             tracing::trace!(socket = socket.id(), "a socket has no backend now");
         }
@@ -241,7 +248,8 @@ impl Handler for BackendHandler {
         let mut turn = bound.turn.lock().await;
         let deadline = Instant::now() + limits::BACKEND_END_DEADLINE;
         if turn.over || goes_on {
-            // Whoever serves the session now knows of it: told is only another one that is there.
+            // The session's new backend knows the socket. Notify only a different, still connected
+            // one.
             while let Some(tie) = self.left_behind(socket, &turn, reason)
                 && Instant::now() < deadline
                 && !self.tell_end(&tie, socket, reason).await
@@ -266,7 +274,8 @@ impl Handler for BackendHandler {
         turn.over = true;
     }
 
-    /// Told to one backend; again to another only when that one surely or perhaps has not read it.
+    /// Notifies one backend. Another one is tried only if the first did not, or may not have, read
+    /// it.
     async fn on_expire(&self, io: &Io, session: ExpiredSession) {
         let hub = &self.0;
         for _ in 0..EXPIRED_TOLD_MAX {
@@ -294,8 +303,8 @@ impl Handler for BackendHandler {
 }
 
 impl BackendHandler {
-    /// The backend of a socket whose session goes on with another one. A connection that has moved
-    /// keeps its backend.
+    /// Returns the socket's backend if the session continues with a different one. A connection
+    /// that moved to another node keeps its backend.
     fn left_behind(&self, socket: &Socket, turn: &Turn, reason: &str) -> Option<Tie> {
         if turn.over || reason == CloseReason::Moved.disconnect_reason() {
             return None;
@@ -306,7 +315,7 @@ impl BackendHandler {
         (next.backend.id != tie.backend.id).then_some(tie)
     }
 
-    /// Tells a backend of a socket's end; false when it is to be tried again.
+    /// Sends `Disconnected` to a backend. Returns `false` if the call must be retried.
     async fn tell_end(&self, tie: &Tie, socket: &Socket, reason: &str) -> bool {
         if !tie.registered().disconnects {
             return true;
@@ -318,7 +327,7 @@ impl BackendHandler {
         });
         let operator = Operator::of_socket(&self.0, socket.clone(), &tie.backend);
         match ask(&self.0, &tie.backend, gone, &operator).await {
-            // Nobody waits: a program that is busy is told later.
+            // No client waits for this call, so it is also retried if the backend is busy.
             Err(Unanswered::NotWritten | Unanswered::Lost | Unanswered::Overloaded) => {
                 sleep(limits::BACKEND_RETRY_PAUSE).await;
                 false
@@ -327,7 +336,8 @@ impl BackendHandler {
         }
     }
 
-    /// Brings an event to a backend; what its client is answered, and where more may come from.
+    /// Sends an event to a backend. Returns the outcome and the handle for a deferred
+    /// acknowledgement.
     async fn bring(
         &self,
         tie: &Tie,
@@ -348,7 +358,7 @@ impl BackendHandler {
                 tracing::warn!(
                     backend = tie.backend.id,
                     ?other,
-                    "an event is answered by Done"
+                    "a backend sent an unexpected reply to an event; expected: Done"
                 );
                 let refusal = Refusal::new(Code::Internal, "the handler failed");
                 Some(done::Outcome::Error(messages::error_of(&refusal)))
@@ -365,17 +375,17 @@ fn is_unread(said: &from_backend::Message) -> bool {
     matches!(done.outcome, Some(done::Outcome::Unread(_)))
 }
 
-/// A backend's mistake passes when somebody mends it: its clients come again.
+/// Logs an invalid admission. The backend can be fixed, so the client is told to retry.
 fn malformed(tie: &Tie) -> Unadmitted {
     let backend = &tie.backend;
     tracing::warn!(
         backend = backend.id,
         name = backend.description.name,
-        "no admission, or one whose data is no JSON or too long"
+        "a backend's admission is missing, or its data is too long or not valid JSON"
     );
     Unadmitted::Later
 }
 
 fn unavailable() -> Rejection {
-    Rejection::new("no backend is there").with_data(json!({ "code": "unavailable" }))
+    Rejection::new("no backend is connected").with_data(json!({ "code": "unavailable" }))
 }

@@ -1,4 +1,4 @@
-//! What this node knows of backends, in one place; made when the node serves.
+//! The shared state for backends on this node, and its public handles.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,15 +26,15 @@ use roomcast_base::shutdown::Tasks;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
 
-/// What [`Backends`] starts with.
+/// The settings for [`Backends::start`].
 #[derive(Clone)]
 pub struct BackendSettings {
-    /// What an operator decides.
+    /// The operator's configuration.
     pub config: BackendConfig,
-    /// The policy of namespaces for which the operator decided nothing.
+    /// The fallback policy for namespaces that have no configured one.
     pub policy: Policy,
-    /// How long after the node's start a namespace that nobody opens may still get a backend: its
-    /// clients wait meanwhile, instead of being told that there is none.
+    /// The time after startup during which clients of an unknown namespace wait for a backend
+    /// instead of being rejected.
     pub start_grace: Duration,
     /// The built-in handler.
     pub builtin: SharedHandler,
@@ -50,10 +50,10 @@ impl std::fmt::Debug for BackendSettings {
     }
 }
 
-/// Whether a namespace is listed.
+/// Whether the permission policy lists a namespace.
 pub(crate) type Listed = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
-/// See the module's text.
+/// All backend state of this node. It is created after the node has joined its cluster.
 pub(super) struct Hub {
     pub(super) adapter: Arc<Adapter>,
     pub(super) config: BackendConfig,
@@ -61,15 +61,15 @@ pub(super) struct Hub {
     started: Instant,
     start_grace: Duration,
     pub(super) builtin: SharedHandler,
-    /// Whether the permission file has a namespace: the built-in handler serves it.
+    /// The namespaces that the permission policy lists. The built-in handler serves them.
     permits: Listed,
     pub(super) registry: Registry,
     pub(super) inhabited: Inhabited,
     pub(super) announcement: Arc<Announcement>,
     pub(super) bindings: Bindings,
-    /// The rooms whose membership clients of backends are told.
+    /// Presence for the clients of namespaces that backends serve.
     pub(super) presence: Presence,
-    /// Other nodes' calls to backends here.
+    /// The tasks that serve other nodes' calls to local backends.
     pub(super) tunnels: Tasks,
     draining: AtomicBool,
 }
@@ -85,13 +85,13 @@ impl Hub {
         self.adapter.consensus().node_id()
     }
 
-    /// What becomes of a namespace's clients while no backend serves it. Unless the operator says
-    /// otherwise, those of one whose backend has just gone wait: it may come back.
+    /// Returns the fallback policy that applies while no backend serves `namespace`. Unless one is
+    /// configured, clients wait after a backend has just disconnected, because it may reconnect.
     pub(super) fn policy(&self, namespace: &str) -> Policy {
         let given = self.config.policy(namespace);
         given.unwrap_or_else(|| match self.has_just_lost(namespace) {
             true => Policy::Wait,
-            // Whom the file lets in is not whom a program would that decides, though it is away.
+            // The permission policy must not replace an admitting backend that is disconnected.
             false if self.registry.is_admitted_to(namespace, None) => self.policy,
             false if (self.permits)(namespace) => Policy::Builtin,
             false => self.policy,
@@ -103,7 +103,7 @@ impl Hub {
         lost.is_some_and(|lost| lost.elapsed() < self.config.wait)
     }
 
-    /// Until when a namespace's events wait for its backend, where they do.
+    /// Returns the deadline until which a namespace's events wait under [`Policy::Wait`].
     pub(super) fn awaited_until(&self, namespace: &str) -> Instant {
         match self.registry.lost(namespace) {
             Some(lost) => lost + self.config.wait,
@@ -111,13 +111,13 @@ impl Hub {
         }
     }
 
-    /// Whether no backend is taken in any more.
+    /// Whether new backends are rejected.
     pub(super) fn is_draining(&self) -> bool {
         self.draining.load(Ordering::Acquire)
     }
 
-    /// Takes in a backend of this node, unless there are too many; the version of the list that
-    /// says so.
+    /// Registers a local backend, and returns the version of the list that contains it. Returns
+    /// `None` if this node has too many backends.
     pub(super) fn register(&self, backend: Arc<Backend>) -> Option<u64> {
         if self.registry.at(self.node()).len() >= limits::BACKENDS_MAX {
             return None;
@@ -126,7 +126,7 @@ impl Hub {
         Some(self.announce())
     }
 
-    /// A backend of this node serves no longer.
+    /// Unregisters a local backend.
     pub(super) fn leave(&self, id: &str) {
         if self.registry.remove(|backend| backend.id == id) > 0 {
             self.announce();
@@ -143,7 +143,7 @@ impl Hub {
     }
 }
 
-/// Opens namespaces to backends.
+/// Resolves namespaces to the backend handler.
 struct Open {
     hub: Arc<Hub>,
     handler: SharedHandler,
@@ -161,7 +161,7 @@ impl Opener for Open {
 
     fn open_at_last(&self, name: &str) -> Option<SharedHandler> {
         let hub = &self.hub;
-        // Without a time for them none can come.
+        // A zero grace period means that no backend can connect.
         let is_open = (hub.permits)(name)
             || hub.registry.has_seen(name)
             || hub.started.elapsed() < hub.start_grace
@@ -170,19 +170,19 @@ impl Opener for Open {
     }
 }
 
-/// The backends of this node and of the others.
+/// The backends of the whole cluster, as seen by this node.
 #[derive(Debug, Clone)]
 pub struct Backends(Arc<Hub>);
 
 impl Backends {
-    /// From now on other nodes' backends are known here, and those of this node there.
+    /// Starts exchanging backend lists with the other nodes.
     #[must_use]
     pub fn start(adapter: Arc<Adapter>, settings: BackendSettings) -> Self {
         Self::start_beside(adapter, settings, Arc::new(|_| false))
     }
 
-    /// The same beside a permission file: what that lists is the built-in handler's for as long as
-    /// no backend serves it, and the operator has said nothing else.
+    /// Like [`Self::start`], with a permission policy. The built-in handler serves the namespaces
+    /// that the policy lists, unless a backend serves them or another fallback is configured.
     pub(crate) fn start_beside(
         adapter: Arc<Adapter>,
         settings: BackendSettings,
@@ -212,7 +212,7 @@ impl Backends {
         Self(hub)
     }
 
-    /// Opens namespaces to whatever backend serves them.
+    /// Lets backends serve the namespaces that they register.
     #[must_use]
     pub fn open(&self, namespaces: Namespaces) -> Namespaces {
         let hub = Arc::clone(&self.0);
@@ -220,15 +220,15 @@ impl Backends {
         namespaces.open_from(Arc::new(Open { hub, handler }))
     }
 
-    /// As [`Self::open`], and every other namespace, too: what no backend has ever served is the
-    /// built-in handler's.
+    /// Like [`Self::open`], but also opens every other namespace. The built-in handler serves those
+    /// that no backend has ever served.
     #[must_use]
     pub fn open_all(&self, namespaces: Namespaces) -> Namespaces {
         let every_other = BackendHandler(Arc::clone(&self.0));
         self.open(namespaces).open_every_other(every_other)
     }
 
-    /// All backends that this node knows of.
+    /// Returns all backends that this node knows.
     #[must_use]
     pub fn status(&self) -> Vec<BackendReport> {
         let backends = self.0.registry.all().into_iter();
@@ -245,13 +245,13 @@ impl Backends {
         backends.map(report).collect()
     }
 
-    /// No backend is taken in any more.
+    /// Rejects new backends from now on.
     pub fn begin_drain(&self) {
         self.0.draining.store(true, Ordering::Release);
     }
 
-    /// Ends the streams that end here, once their open calls have, or after a bounded time. Their
-    /// programs dial another node, and the other nodes have nothing in flight to this one.
+    /// Ends the streams of local backends after their open calls finish, or after a timeout. The
+    /// backends then connect to another node, and other nodes have no calls in flight to this one.
     pub async fn drain(&self) {
         self.begin_drain();
         let hub = &self.0;
@@ -267,29 +267,29 @@ impl Backends {
             .await
             .is_err()
         {
-            tracing::warn!("calls of backends were open for too long: they are cut off");
+            tracing::warn!("draining backends timed out; aborting their open calls");
         }
         for stream in streams {
             stream.end();
         }
         let tunnels = timeout(limits::BACKEND_DRAIN_DEADLINE, hub.tunnels.ended()).await;
         if tunnels.is_err() {
-            tracing::warn!("another node has not heard of the end of the backends here");
+            tracing::warn!("another node did not close its tunnel to this node's backends in time");
         }
     }
 }
 
-/// The service on the API port: shut until this node serves.
+/// The backend service on the API port. It rejects backends until this node serves.
 #[derive(Debug, Clone, Default)]
 pub struct BackendDoor(Arc<Late<Backends>>);
 
 impl BackendDoor {
-    /// From now on backends are let in.
+    /// Starts accepting backends.
     pub fn unlock(&self, backends: &Backends) {
         self.0.set(backends.clone());
     }
 
-    /// What this node knows of backends, once it serves.
+    /// Returns the backends, or `None` until this node serves.
     #[must_use]
     pub fn backends(&self) -> Option<&Backends> {
         self.0.get()
@@ -299,7 +299,7 @@ impl BackendDoor {
         self.0.get().map(|backends| &backends.0)
     }
 
-    /// The routes of the service.
+    /// Returns the service's gRPC routes.
     pub fn router(&self) -> axum::Router {
         let service = BackendServer::new(Service(self.clone()))
             .max_decoding_message_size(limits::BACKEND_MESSAGE_BYTES_MAX)

@@ -1,6 +1,7 @@
-//! Namespaces that sessions of the log belong to. Somebody has served them, perhaps before this
-//! node started: their clients wait for a backend, instead of being told for good that there is no
-//! such namespace.
+//! Tracks the namespaces that have sessions in the replicated state.
+//!
+//! Such a namespace was served before, possibly before this node started. Its clients wait for a
+//! backend instead of being rejected permanently for an unknown namespace.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,13 +14,13 @@ use crate::adapter::Adapter;
 use roomcast_core::limits;
 use roomcast_state::MembersQuery;
 
-/// See the module's text. What was known once is known as long as this node runs: sessions end
-/// while their clients wait.
+/// The namespaces that have had sessions. Entries stay until the node stops, because sessions can
+/// expire while their clients wait.
 #[derive(Debug, Default)]
 pub(super) struct Inhabited(RwLock<BTreeSet<Arc<str>>>);
 
 impl Inhabited {
-    /// Whether a namespace has sessions, or had some since this node started.
+    /// Whether a namespace has sessions, or has had any since this node started.
     pub(super) fn knows(&self, adapter: &Adapter, namespace: &str) -> bool {
         if self.0.read().contains(namespace) {
             return true;
@@ -39,7 +40,7 @@ impl Inhabited {
         is_inhabited
     }
 
-    /// Those beyond the bound are still known while they have sessions.
+    /// Remembers names up to a limit. Other namespaces are known only while they have sessions.
     fn learn(&self, names: impl IntoIterator<Item = Arc<str>>) {
         let mut known = self.0.write();
         for name in names {
@@ -50,7 +51,8 @@ impl Inhabited {
     }
 }
 
-/// Learns what the log says when this node has caught up: not every client comes here first.
+/// Records the active namespaces after this node has caught up. Their clients may reach this node
+/// only later.
 pub(super) async fn learn(hub: Arc<Hub>) {
     for group in hub.adapter.groups() {
         while !group.holds_lease() {

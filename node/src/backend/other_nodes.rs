@@ -1,5 +1,5 @@
-//! The backends at the other nodes: this node follows each member's list. Those of a node that
-//! cannot be heard are gone from here at once, for calls to them could not be made either.
+//! Subscribes to the backend list of every other node. If a node is unreachable, its backends are
+//! removed immediately, because calls to them would fail too.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use super::tunnel::Tunnel;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
 
-/// Follows every member, new ones too, until the node ends.
+/// Subscribes to every member, including new ones, until the node stops.
 pub(super) async fn run(hub: Arc<Hub>) {
     let mut followed: HashSet<NodeId> = HashSet::new();
     let mut every = tokio::time::interval(limits::BACKEND_MEMBERS_EVERY);
@@ -31,11 +31,11 @@ pub(super) async fn run(hub: Arc<Hub>) {
     }
 }
 
-/// A node that is no member any more is asked in vain, which costs little.
+/// Resubscribes forever. Retrying a removed member is useless but cheap.
 async fn follow(hub: Arc<Hub>, node: NodeId) {
     loop {
         if let Err(status) = take_in(&hub, node).await {
-            tracing::debug!(node, %status, "a node's backends are not heard of");
+            tracing::debug!(node, %status, "the subscription to a node's backend list failed");
         }
         hub.registry.remove(|backend| backend.node == node);
         tokio::time::sleep(limits::BACKEND_FOLLOW_PAUSE).await;
@@ -55,7 +55,7 @@ async fn take_in(hub: &Hub, node: NodeId) -> Result<(), Status> {
     Ok(())
 }
 
-/// The list is all there is: what it lacks is gone, what is new is added.
+/// Replaces the backends of `node` with those in `list`.
 fn replace(hub: &Hub, node: NodeId, list: BackendsList) {
     let listed: HashSet<&String> = list.backends.iter().map(|backend| &backend.id).collect();
     hub.registry
@@ -77,7 +77,9 @@ fn replace(hub: &Hub, node: NodeId, list: BackendsList) {
                 hub.registry
                     .add(Backend::new(announced.id, node, description, way));
             }
-            Err(wrong) => tracing::warn!(node, wrong, "another node's backend is not understood"),
+            Err(wrong) => {
+                tracing::warn!(node, wrong, "ignoring an invalid backend of another node")
+            }
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The door of other nodes: the list of the backends here, and calls to one of them.
+//! Serves other nodes: the list of local backends, and the receiving end of their tunnels.
 
 use std::collections::HashMap;
 use std::future::{Future, poll_fn};
@@ -48,30 +48,35 @@ impl BackendPeers for Hub {
     ) -> Result<peers::BackendStream, Status> {
         let backends = self.registry.at(self.node());
         let backend = backends.iter().find(|backend| backend.id == backend_id);
-        let backend = backend.ok_or_else(|| Status::not_found("there is no such backend here"))?;
+        let backend = backend
+            .ok_or_else(|| Status::not_found("the backend is not connected to this node"))?;
         let Way::Here(stream) = &backend.way else {
-            return Err(Status::internal("a backend of this node is elsewhere"));
+            return Err(Status::internal("a local backend is registered as remote"));
         };
         let (replies, came) = mpsc::channel(limits::BACKEND_QUEUE_MAX);
         let calls = Arc::new(Calls {
             stream: Arc::clone(stream),
             open: Mutex::default(),
         });
-        tracing::debug!(from, backend = backend.id, "a node has calls for a backend");
+        tracing::debug!(
+            from,
+            backend = backend.id,
+            "a node opened a tunnel to a backend"
+        );
         self.tunnels.spawn(take(Arc::clone(&calls), replies, steps));
         let said = ReceiverStream::new(came).map(move |reply| Ok(calls.response(reply)));
         Ok(said.boxed())
     }
 }
 
-/// The calls of one node to one backend, by that node's numbers.
+/// The calls of one node to one backend, keyed by that node's call IDs.
 struct Calls {
     stream: Arc<BackendStream>,
     open: Mutex<HashMap<u64, Option<u64>>>,
 }
 
 impl Calls {
-    /// What the other node is told; a call that has ended is forgotten.
+    /// Converts a reply for the calling node, and forgets the call if it has ended.
     fn response(&self, reply: Reply) -> BackendResponse {
         let Reply { call, what } = reply;
         if !matches!(&what, What::Message(said) if goes_on(said)) {
@@ -90,7 +95,7 @@ impl Calls {
         BackendResponse { step: Some(step) }
     }
 
-    /// Opens a call: in a task of its own, for the window may be full.
+    /// Opens a call. This waits while the backend's window is full, so it may need its own task.
     async fn open(self: Arc<Self>, message: to_backend::Message, call: u64, replies: Replies) {
         let opened = self.stream.open(message, call, replies.clone()).await;
         match opened {
@@ -101,14 +106,14 @@ impl Calls {
                     .get_mut(&call)
                     .map(|known| *known = Some(number));
                 if known.is_none() {
-                    // Its node has given it up meanwhile, or it is done already.
+                    // The calling node has cancelled the call meanwhile, or the call has finished.
                     self.stream.close(number);
                 }
             }
             Err(unopened) => {
                 let what = unopened.into();
                 if replies.send(Reply { call, what }).await.is_err() {
-                    tracing::trace!(call, "nobody waits for a call that was not opened");
+                    tracing::trace!(call, "no caller is waiting for a call that failed to open");
                 }
             }
         }
@@ -133,8 +138,8 @@ impl Calls {
     }
 }
 
-/// Takes what the other node sends, until it has heard that the backend is gone: what it sends
-/// before that is answered as surely not read.
+/// Handles the other node's requests until that node learns that the backend has disconnected.
+/// Calls that arrive in between fail as not read.
 async fn take(
     calls: Arc<Calls>,
     replies: Replies,
@@ -163,7 +168,8 @@ async fn take(
                     }
                     Some(message) => {
                         calls.open.lock().insert(call, None);
-                        // At once where there is room, or what backends tell each other swaps.
+                        // Open the call inline if possible. Tasks could reorder events between
+                        // backends.
                         let opening = Arc::clone(&calls).open(message, call, replies.clone());
                         let mut opening = Box::pin(opening);
                         if poll_fn(|cx| Poll::Ready(opening.as_mut().poll(cx).is_pending())).await {

@@ -1,4 +1,4 @@
-//! The backends of the whole cluster, as far as this node knows, and which of them serves what.
+//! The cluster's backends as known to this node, and the choice of a backend for each socket.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -18,32 +18,33 @@ use crate::socketio::ServedBy;
 use roomcast_core::ids::{NodeId, SocketId};
 use roomcast_core::limits;
 
-/// A backend that can be asked.
+/// A connected backend.
 #[derive(Debug)]
 pub(super) struct Backend {
     pub(super) id: String,
-    /// Where its stream ends.
+    /// The node to which the backend is connected.
     pub(super) node: NodeId,
     pub(super) description: Description,
     pub(super) way: Way,
-    /// One permit per open call of this node; the stream's own window counts those of all nodes.
+    /// One permit per open call from this node. The stream's own window counts the calls of all
+    /// nodes.
     pub(super) window: Arc<Semaphore>,
-    /// One permit per operation under way.
+    /// One permit per operation in flight.
     pub(super) operations: Arc<Semaphore>,
-    /// One permit per question to clients, whose answers take their time.
+    /// One permit per emit that waits for acknowledgements, which can take long.
     pub(super) questions: Arc<Semaphore>,
-    /// Open calls of this node, those that wait for their place included.
+    /// The number of open calls from this node, including those that wait for the window.
     pub(super) open: AtomicUsize,
-    /// Cancelled when it serves nobody any more.
+    /// Cancelled when the backend is unregistered.
     gone: CancellationToken,
 }
 
-/// How a backend is reached.
+/// How this node reaches a backend.
 #[derive(Debug)]
 pub(super) enum Way {
-    /// Its stream ends at this node.
+    /// The backend is connected to this node.
     Here(Arc<BackendStream>),
-    /// It ends elsewhere.
+    /// The backend is connected to another node.
     Elsewhere(Tunnel),
 }
 
@@ -62,18 +63,18 @@ impl Backend {
         })
     }
 
-    /// Cancelled when it serves nobody any more.
+    /// Returns a token that is cancelled when the backend is unregistered.
     pub(super) fn gone(&self) -> &CancellationToken {
         &self.gone
     }
 
-    /// Whether it serves nobody any more.
+    /// Whether the backend has been unregistered.
     pub(super) fn is_gone(&self) -> bool {
         self.gone.is_cancelled()
     }
 }
 
-/// A backend, and which of its registrations is meant.
+/// A backend together with one of its registrations.
 #[derive(Debug, Clone)]
 pub(super) struct Tie {
     pub(super) backend: Arc<Backend>,
@@ -86,18 +87,18 @@ impl Tie {
     }
 }
 
-/// See the module's text.
+/// The connected backends, and the patterns that backends have served since this node started.
 #[derive(Debug)]
 pub(super) struct Registry {
     inner: RwLock<Inner>,
-    /// Counts the changes.
+    /// Incremented on every change.
     changes: watch::Sender<u64>,
 }
 
 #[derive(Debug, Default)]
 struct Inner {
     backends: Vec<Arc<Backend>>,
-    /// What was served since this node started, oldest first.
+    /// The patterns served since this node started, oldest first.
     seen: VecDeque<Seen>,
 }
 
@@ -105,16 +106,16 @@ struct Inner {
 #[derive(Debug)]
 struct Seen {
     pattern: NamespacePattern,
-    /// Names of programs that decide about its connects, by their last word; also while they are
-    /// away, so that nobody gets past them.
+    /// The names of the backends whose latest registration admits clients. A name stays while its
+    /// backend is disconnected, so that no client bypasses admission.
     admitting: BTreeSet<String>,
-    /// When a backend of it went last.
+    /// When a backend of this pattern last disconnected.
     lost: Option<Instant>,
 }
 
 impl Inner {
-    /// The word of a program of which others may run: none of those takes it back while one of
-    /// them stands by it, and one without a name none.
+    /// Records a registration. A backend stops counting as admitting only if it has a name and no
+    /// connected backend with that name still admits.
     fn remember(&mut self, name: &str, registered: &Registered) {
         let pattern = &registered.pattern;
         let mut described = self.backends.iter().map(|backend| &backend.description);
@@ -131,7 +132,7 @@ impl Inner {
                     admitting: BTreeSet::new(),
                     lost: None,
                 });
-                self.seen.back_mut().expect("it was pushed")
+                self.seen.back_mut().expect("an entry was just pushed")
             }
         };
         if registered.admits {
@@ -144,7 +145,7 @@ impl Inner {
         }
     }
 
-    /// Makes a place when there is none: of what nobody serves or guards, the oldest goes.
+    /// Makes room in a full list. Prefers the oldest pattern that no backend serves or admits for.
     fn forget_one(&mut self) {
         if self.seen.len() < limits::BACKEND_PATTERNS_REMEMBERED_MAX {
             return;
@@ -165,7 +166,7 @@ impl Inner {
         }
     }
 
-    /// What was served and fits a namespace, and how well.
+    /// Returns the remembered patterns that match `namespace`, with their specificity.
     fn seen<'a>(&'a self, namespace: &'a str) -> impl Iterator<Item = (Fit, &'a Seen)> {
         let seen = self.seen.iter();
         seen.filter_map(|seen| Some((seen.pattern.fit(namespace)?, seen)))
@@ -180,17 +181,17 @@ impl Registry {
         }
     }
 
-    /// Told of every change from now on.
+    /// Subscribes to future changes.
     pub(super) fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
 
-    /// All that can be asked.
+    /// Returns all connected backends.
     pub(super) fn all(&self) -> Vec<Arc<Backend>> {
         self.inner.read().backends.clone()
     }
 
-    /// Those whose stream ends at a node.
+    /// Returns the backends that are connected to `node`.
     pub(super) fn at(&self, node: NodeId) -> Vec<Arc<Backend>> {
         let mut all = self.all();
         all.retain(|backend| backend.node == node);
@@ -206,14 +207,14 @@ impl Registry {
             backend = backend.id,
             node = backend.node,
             name = backend.description.name,
-            "a backend serves"
+            "backend registered"
         );
         inner.backends.push(backend);
         drop(inner);
         self.changed();
     }
 
-    /// No backend that is `meant` serves any more; how many those were.
+    /// Unregisters the backends that match, and returns their number.
     pub(super) fn remove(&self, meant: impl Fn(&Backend) -> bool) -> usize {
         let mut inner = self.inner.write();
         let (gone, kept) = std::mem::take(&mut inner.backends)
@@ -227,7 +228,7 @@ impl Registry {
                 backend = backend.id,
                 node = backend.node,
                 name = backend.description.name,
-                "a backend serves no longer"
+                "backend unregistered"
             );
         }
         drop(inner);
@@ -237,7 +238,7 @@ impl Registry {
         gone.len()
     }
 
-    /// When a backend of this namespace went last.
+    /// Returns when a backend of this namespace last disconnected.
     pub(super) fn lost(&self, namespace: &str) -> Option<Instant> {
         let inner = self.inner.read();
         inner
@@ -246,19 +247,19 @@ impl Registry {
             .max()
     }
 
-    /// Whether some backend has served this namespace since this node started.
+    /// Whether any backend has served this namespace since this node started.
     pub(super) fn has_seen(&self, namespace: &str) -> bool {
         self.inner.read().seen(namespace).next().is_some()
     }
 
-    /// Whether some backend serves this namespace.
+    /// Whether any backend serves this namespace now.
     pub(super) fn serves(&self, namespace: &str) -> bool {
         let inner = self.inner.read();
         let mut descriptions = inner.backends.iter().map(|backend| &backend.description);
         descriptions.any(|description| description.fitting(namespace).is_some())
     }
 
-    /// The backends that serve a namespace: of all registrations that fit it the best decide.
+    /// Returns the backends with the most specific registration that matches `namespace`.
     pub(super) fn serving(&self, namespace: &str) -> Vec<Tie> {
         let inner = self.inner.read();
         let mut best = None;
@@ -280,9 +281,9 @@ impl Registry {
         serving
     }
 
-    /// The backend that serves a socket: the one that it is bound to, or that has let its client in
-    /// if all of them decide about that. Else the same on every node, and as long as the same serve
-    /// the namespace.
+    /// Chooses the backend for a socket. It prefers the backend to which the socket is bound, or
+    /// the one that admitted the client if all backends admit. Otherwise the choice is a hash,
+    /// which is equal on all nodes while the set of backends is unchanged.
     pub(super) fn of_socket(
         &self,
         namespace: &str,
@@ -299,10 +300,9 @@ impl Registry {
         bound.or_else(|| fallen_to(serving, socket))
     }
 
-    /// The backend that decides about a connect, none of those that are `busy`: where all do, the
-    /// one that would serve its socket.
-    /// `Ok(None)` when nobody wants to, neither those that serve the namespace nor one that is
-    /// away.
+    /// Chooses the backend that decides about a connect, skipping the `busy` ones. If all backends
+    /// admit, it is the one that would serve the socket. Returns `Ok(None)` if no backend,
+    /// connected or disconnected, wants to decide.
     pub(super) fn of_connect(
         &self,
         namespace: &str,
@@ -321,8 +321,8 @@ impl Registry {
         }
     }
 
-    /// Whether a program decides about its connects, though it may be away; those of patterns that
-    /// fit worse than `least` do not count.
+    /// Whether a backend, even a disconnected one, decides about connects to `namespace`. Patterns
+    /// less specific than `least` are ignored.
     pub(super) fn is_admitted_to(&self, namespace: &str, least: Option<Fit>) -> bool {
         let inner = self.inner.read();
         let mut seen = inner.seen(namespace);
@@ -334,8 +334,8 @@ impl Registry {
     }
 }
 
-/// Whose turn a socket is: each of them gets about as many, and only those of one that goes have
-/// another one then.
+/// Picks a backend by rendezvous hashing. Sockets spread evenly, and when a backend disconnects,
+/// only its sockets move.
 fn fallen_to(backends: impl IntoIterator<Item = Tie>, socket: SocketId) -> Option<Tie> {
     let weight = |tie: &Tie| {
         let mut hash = Xxh3::new();
@@ -346,7 +346,7 @@ fn fallen_to(backends: impl IntoIterator<Item = Tie>, socket: SocketId) -> Optio
     backends.into_iter().max_by_key(weight)
 }
 
-/// No backend serves a namespace, or none of those that do may decide about a connect.
+/// No backend serves the namespace, or no serving backend can decide about the connect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct NotServed;
 

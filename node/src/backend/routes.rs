@@ -1,4 +1,4 @@
-//! Calls under way over one stream: who waits for each, and whether the other end may have read it.
+//! The open calls of one stream: who waits for each, and whether the other end may have read it.
 
 use std::collections::HashMap;
 
@@ -9,37 +9,37 @@ use tokio::time::timeout;
 
 use roomcast_core::limits;
 
-/// What comes back for a call.
+/// A reply to a call.
 #[derive(Debug)]
 pub(super) struct Reply {
-    /// The number by which whoever waits knows the call.
+    /// The caller's own ID for the call.
     pub(super) call: u64,
     pub(super) what: What,
 }
 
-/// See [`Reply`].
+/// The content of a [`Reply`].
 #[derive(Debug)]
 pub(super) enum What {
-    /// The backend's words.
+    /// A message from the backend.
     Message(from_backend::Message),
-    /// The backend's window had no place in time.
+    /// The backend's window stayed full.
     Overloaded,
-    /// The backend is gone.
+    /// The backend disconnected.
     Lost {
-        /// It may have read the call.
+        /// The backend may have read the call.
         written: bool,
     },
 }
 
-/// Where replies go.
+/// The channel on which a caller receives replies.
 pub(super) type Replies = mpsc::Sender<Reply>;
 
-/// Why a call was not opened; the backend surely has not read it.
+/// The reason why a call was not opened. The backend has not read it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Unopened {
-    /// Its window had no place in time.
+    /// The backend's window stayed full.
     Overloaded,
-    /// It is gone, or about to go.
+    /// The backend has disconnected or is about to.
     Gone,
 }
 
@@ -52,14 +52,14 @@ impl From<Unopened> for What {
     }
 }
 
-/// Whether a backend must be told though nobody waits any more: what its state follows from. A
-/// question or an event that was answered for it must not be handled late.
+/// Whether a message must be sent even if its caller has given up, because the backend's state
+/// depends on it. An admission or event that has already failed for the client must not run late.
 pub(super) fn is_told_anyway(message: &to_backend::Message) -> bool {
     use to_backend::Message;
     !matches!(message, Message::Admit(_) | Message::Event(_))
 }
 
-/// Whether more may come of a call behind this.
+/// Whether the call stays open after this message.
 pub(super) fn goes_on(message: &from_backend::Message) -> bool {
     match message {
         from_backend::Message::Operation(_) => true,
@@ -68,22 +68,22 @@ pub(super) fn goes_on(message: &from_backend::Message) -> bool {
     }
 }
 
-/// Whether the call is over but for its answer.
+/// Whether the call is finished except for a deferred acknowledgement.
 pub(super) fn is_later(done: &Done) -> bool {
     matches!(done.outcome, Some(done::Outcome::Later(_)))
 }
 
-/// See the module's text.
+/// The table of open calls, keyed by their IDs on the stream.
 #[derive(Debug, Default)]
 pub(super) struct Routes {
     inner: Mutex<Inner>,
-    /// A call has ended.
+    /// Notified when a call ends.
     closed: Notify,
 }
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// The last number that was given.
+    /// The most recently assigned call ID.
     last: u64,
     open: HashMap<u64, Route>,
     ended: bool,
@@ -91,18 +91,18 @@ struct Inner {
 
 #[derive(Debug)]
 struct Route {
-    /// The number of whoever waits.
+    /// The caller's own ID for the call.
     call: u64,
     replies: Replies,
     written: bool,
-    /// Its place in the window.
+    /// The call's permit in the window.
     place: Option<OwnedSemaphorePermit>,
-    /// Only its answer is due, which may never come.
+    /// Only a deferred acknowledgement is pending. It may never arrive.
     late: bool,
 }
 
 impl Routes {
-    /// A number for a call; `None` once the stream has ended.
+    /// Registers a call and returns its ID on the stream, or `None` if the stream has ended.
     pub(super) fn open(
         &self,
         call: u64,
@@ -126,14 +126,14 @@ impl Routes {
         Some(number)
     }
 
-    /// The call goes into the stream now; whether somebody still waits for it.
+    /// Marks a call as written to the stream. Returns whether its caller is still waiting.
     pub(super) fn written(&self, number: u64) -> bool {
         let mut inner = self.inner.lock();
         let route = inner.open.get_mut(&number);
         route.map(|route| route.written = true).is_some()
     }
 
-    /// Who waits for what the backend said of a call.
+    /// Returns the caller that waits for a backend's message, and updates the call's state.
     pub(super) fn waiting(
         &self,
         number: u64,
@@ -146,15 +146,15 @@ impl Routes {
         }
     }
 
-    /// Who waits for a call that is at work.
+    /// Returns the caller of a call that is still running.
     fn at_work(&self, number: u64) -> Option<(u64, Replies)> {
         let inner = self.inner.lock();
         let route = inner.open.get(&number).filter(|route| !route.late)?;
         Some((route.call, route.replies.clone()))
     }
 
-    /// The call is over but for its answer: it takes no place in the window any more, and nobody
-    /// waits for its end.
+    /// Marks a call as finished except for its acknowledgement. It releases its permit and no
+    /// longer counts as running.
     fn leave_open(&self, number: u64) -> Option<(u64, Replies)> {
         let waiting = {
             let mut inner = self.inner.lock();
@@ -167,14 +167,14 @@ impl Routes {
         Some(waiting)
     }
 
-    /// Ends a call; who waited for it.
+    /// Closes a call and returns its caller.
     pub(super) fn close(&self, number: u64) -> Option<(u64, Replies)> {
         let route = self.inner.lock().open.remove(&number)?;
         self.closed.notify_waiters();
         Some((route.call, route.replies))
     }
 
-    /// The stream has ended: what was open is lost, and everybody who waited is told.
+    /// Ends the stream, and notifies the callers of all open calls that they are lost.
     pub(super) fn end(&self) {
         let lost: Vec<Route> = {
             let mut inner = self.inner.lock();
@@ -187,7 +187,7 @@ impl Routes {
                 let (call, written) = (route.call, route.written);
                 let what = What::Lost { written };
                 if route.replies.send(Reply { call, what }).await.is_err() {
-                    tracing::trace!(call, "nobody waits for a call that was lost");
+                    tracing::trace!(call, "no caller is waiting for a lost call");
                 }
             }
         });
@@ -198,13 +198,13 @@ impl Routes {
         self.inner.lock().ended
     }
 
-    /// Calls that are at work.
+    /// Returns the number of running calls.
     pub(super) fn count(&self) -> usize {
         let inner = self.inner.lock();
         inner.open.values().filter(|route| !route.late).count()
     }
 
-    /// Waits until no call is at work, and a while longer for answers that are due.
+    /// Waits until no call is running, then waits a limited time for deferred acknowledgements.
     pub(super) async fn settled(&self) {
         self.until(|| self.count() == 0).await;
         let answered = self.until(|| self.inner.lock().open.is_empty());
@@ -212,7 +212,7 @@ impl Routes {
             .await
             .is_err()
         {
-            tracing::debug!("some late answers of a backend did not come in time");
+            tracing::debug!("some deferred acknowledgements of a backend did not arrive in time");
         }
     }
 

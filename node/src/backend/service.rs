@@ -1,5 +1,5 @@
-//! The door of backends, on the API port: a Hello, then calls and answers until either side ends
-//! the stream.
+//! The gRPC service to which backends connect. A stream starts with a `Hello`, then carries calls
+//! and replies until either side ends it.
 
 use std::sync::Arc;
 
@@ -20,7 +20,6 @@ use crate::socketio::Io;
 use roomcast_core::limits;
 use roomcast_state::LEVEL_OF_BACKENDS;
 
-/// See the module's text.
 #[derive(Debug)]
 pub(super) struct Service(pub(super) BackendDoor);
 
@@ -28,13 +27,14 @@ pub(super) struct Service(pub(super) BackendDoor);
 impl BackendService for Service {
     type ServeStream = Sent;
 
-    /// Answers at once: some programs send their Hello only when they hear something.
+    /// Returns the response stream immediately, because some gRPC clients send their `Hello` only
+    /// after they receive the headers.
     async fn serve(
         &self,
         request: Request<Streaming<FromBackend>>,
     ) -> Result<Response<Sent>, Status> {
         let hub = self.0.hub().filter(|hub| !hub.is_draining());
-        let hub = hub.ok_or_else(|| Status::unavailable("this node starts or ends"))?;
+        let hub = hub.ok_or_else(|| Status::unavailable("this node is starting or draining"))?;
         let (stream, sent) = BackendStream::new();
         tokio::spawn(run(Arc::clone(hub), stream, request.into_inner()));
         Ok(Response::new(sent))
@@ -49,7 +49,7 @@ async fn run(hub: Arc<Hub>, stream: Arc<BackendStream>, mut said: Streaming<From
     match served {
         Ok(()) => stream.end(),
         Err(status) => {
-            tracing::info!(%status, "a backend's stream ends");
+            tracing::info!(%status, "a backend's stream ended with an error");
             stream.refuse(status).await;
         }
     }
@@ -57,9 +57,12 @@ async fn run(hub: Arc<Hub>, stream: Arc<BackendStream>, mut said: Streaming<From
 
 async fn hello(said: &mut Streaming<FromBackend>) -> Result<Description, Status> {
     let first = timeout(limits::BACKEND_HELLO_DEADLINE, said.message()).await;
-    let first = first.map_err(|_| Status::deadline_exceeded("no hello came"))??;
+    let first =
+        first.map_err(|_| Status::deadline_exceeded("the backend sent no Hello in time"))??;
     let Some(from_backend::Message::Hello(hello)) = first.and_then(|first| first.message) else {
-        return Err(Status::invalid_argument("the first message is a hello"));
+        return Err(Status::invalid_argument(
+            "the first message must be a Hello",
+        ));
     };
     Description::read(hello).map_err(Status::invalid_argument)
 }
@@ -77,7 +80,9 @@ async fn serve(
     let version = hub.register(Arc::clone(&backend));
     let version = version.ok_or_else(|| {
         let max = limits::BACKENDS_MAX;
-        Status::resource_exhausted(format!("this node has {max} backends: dial another"))
+        Status::resource_exhausted(format!(
+            "this node has reached its limit of {max} backends; connect to another node"
+        ))
     })?;
     hub.announcement.is_known(version).await;
     let welcome = ToBackend {
@@ -96,15 +101,15 @@ async fn serve(
     ended
 }
 
-/// What all nodes understand of `backend.proto`, for calls come from all of them: see
-/// `Welcome.level` there.
+/// Returns the level of `backend.proto` that all nodes support, because calls come from all of
+/// them. See `Welcome.level` there.
 fn level(hub: &Hub) -> u32 {
     let mut groups = hub.adapter.groups().iter();
     let all_know = groups.all(|group| group.view().feature_level() >= LEVEL_OF_BACKENDS);
     all_know.into()
 }
 
-/// Takes what the backend says, until its stream ends.
+/// Handles the backend's messages until its stream ends.
 async fn listen(
     hub: &Arc<Hub>,
     stream: &Arc<BackendStream>,
@@ -122,7 +127,7 @@ async fn listen(
         };
         match message.message {
             Some(from_backend::Message::Hello(_)) => {
-                return Err(Status::invalid_argument("a second hello"));
+                return Err(Status::invalid_argument("the backend sent a second Hello"));
             }
             Some(from_backend::Message::Goodbye(_)) => {
                 hub.leave(&backend.id);
@@ -135,12 +140,16 @@ async fn listen(
                 }
             }
             Some(message) => hear(hub, stream, backend, message).await?,
-            None => return Err(Status::invalid_argument("a message of nothing")),
+            None => {
+                return Err(Status::invalid_argument(
+                    "the backend sent an empty message",
+                ));
+            }
         }
     }
 }
 
-/// Takes an operation, or a word about a call.
+/// Handles an operation or a reply to a call.
 async fn hear(
     hub: &Arc<Hub>,
     stream: &BackendStream,
@@ -161,7 +170,7 @@ async fn hear(
     Ok(())
 }
 
-/// An operation of the server.
+/// Runs an operation that belongs to no call.
 async fn operate(
     hub: &Arc<Hub>,
     backend: &Arc<Backend>,
@@ -176,13 +185,13 @@ async fn operate(
     Ok(())
 }
 
-/// The backend said goodbye: its stream ends when its open calls have, or their time is over.
+/// Ends the stream after a `Goodbye`, once the open calls have finished or timed out.
 async fn finish(hub: Arc<Hub>, stream: Arc<BackendStream>) {
     if timeout(hub.config.call_timeout, stream.settle())
         .await
         .is_err()
     {
-        tracing::warn!("a backend said goodbye and did not finish its calls");
+        tracing::warn!("a backend sent Goodbye but did not finish its calls in time");
     }
     stream.end();
 }

@@ -1,4 +1,4 @@
-//! A backend whose stream ends at this node: its window, its numbers, and what is on its way to it.
+//! The stream of a backend that is connected to this node: its window, open calls and send queue.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -14,22 +14,22 @@ use tonic::Status;
 use super::routes::{Replies, Reply, Routes, Unopened, What, is_told_anyway};
 use roomcast_core::limits;
 
-/// What a backend is sent.
+/// The messages that are sent to a backend.
 pub(super) type Sent = BoxStream<'static, Result<ToBackend, Status>>;
 
-/// See the module's text.
+/// The sending side of a local backend's stream.
 #[derive(Debug)]
 pub(super) struct BackendStream {
     out: mpsc::Sender<Result<ToBackend, Status>>,
     routes: Arc<Routes>,
-    /// One permit per open call; closed when no new ones are taken.
+    /// One permit per open call. Closed when no new calls are accepted.
     window: Arc<Semaphore>,
     /// Cancelled when the stream ends.
     ended: CancellationToken,
 }
 
 impl BackendStream {
-    /// A stream whose window is shut, and what is to be sent.
+    /// Creates a stream with an empty window, and returns it with its outgoing messages.
     pub(super) fn new() -> (Arc<Self>, Sent) {
         let (out, sent) = mpsc::channel(limits::BACKEND_QUEUE_MAX);
         let stream = Arc::new(Self {
@@ -52,13 +52,13 @@ impl BackendStream {
         (stream, sent.boxed())
     }
 
-    /// Calls may come from now on, so many at once.
+    /// Allows up to `window` concurrent calls.
     pub(super) fn open_window(&self, window: u32) {
         self.window.add_permits(window as usize);
     }
 
-    /// Opens a call, once the window has a place for it. `call` is the number by which whoever
-    /// waits at `replies` knows it; the backend's is returned. Dropped before, it leaves nothing.
+    /// Waits for room in the window, opens a call and returns its ID on the stream. Replies carry
+    /// `call`, the caller's own ID. This function is cancel safe.
     pub(super) async fn open(
         &self,
         message: to_backend::Message,
@@ -85,12 +85,12 @@ impl BackendStream {
         Ok(number)
     }
 
-    /// Nobody waits for the call any more; its place is free.
+    /// Closes a call that its caller has given up, and releases its permit.
     pub(super) fn close(&self, number: u64) {
         self.routes.close(number);
     }
 
-    /// The outcome of an operation.
+    /// Sends the outcome of an operation.
     pub(super) async fn outcome(&self, outcome: Outcome) {
         let message = ToBackend {
             call: 0,
@@ -99,7 +99,7 @@ impl BackendStream {
         self.send(Ok(message)).await;
     }
 
-    /// Brings what the backend said to whoever waits for it; what nobody waits for, back.
+    /// Passes a backend's message to the waiting caller. Returns the message if there is none.
     pub(super) async fn said(
         &self,
         number: u64,
@@ -110,12 +110,12 @@ impl BackendStream {
         };
         let what = What::Message(message);
         if replies.send(Reply { call, what }).await.is_err() {
-            tracing::debug!(call, "an answer of a backend came too late");
+            tracing::debug!(call, "a backend's reply arrived after its call ended");
         }
         Ok(())
     }
 
-    /// No new calls; returns when the open ones have ended.
+    /// Rejects new calls and waits until the open ones have ended.
     pub(super) async fn settle(&self) {
         self.window.close();
         tokio::select! {
@@ -124,31 +124,31 @@ impl BackendStream {
         }
     }
 
-    /// Ends the stream: what is open is lost.
+    /// Ends the stream. Open calls are lost.
     pub(super) fn end(&self) {
         self.window.close();
         self.routes.end();
         self.ended.cancel();
     }
 
-    /// Says why, then ends.
+    /// Ends the stream with an error status.
     pub(super) async fn refuse(&self, status: Status) {
         self.send(Err(status)).await;
         self.window.close();
         self.routes.end();
     }
 
-    /// Waits for the end of the stream.
+    /// Waits until the stream has ended.
     pub(super) async fn ended(&self) {
         self.ended.cancelled().await;
     }
 
-    /// Calls that are open.
+    /// Returns the number of running calls.
     pub(super) fn open_calls(&self) -> usize {
         self.routes.count()
     }
 
-    /// Sends when there is room; false once the stream has ended.
+    /// Waits for room in the queue and sends. Returns `false` if the stream has ended.
     pub(super) async fn send(&self, message: Result<ToBackend, Status>) -> bool {
         tokio::select! {
             biased;

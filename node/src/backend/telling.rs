@@ -1,4 +1,5 @@
-//! What backends of a namespace tell each other: not logged, in the order of who tells.
+//! Sends events between the backends of a namespace. They are not logged, and are ordered per
+//! sender.
 
 use std::sync::Arc;
 
@@ -18,8 +19,8 @@ use super::registry::Backend;
 use crate::api::messages;
 use crate::socketio::{Io, Refusal};
 
-/// Tells the others of a namespace; what came back, once everybody has answered or the time is
-/// over. Nothing is sent before the first poll.
+/// Sends an event to the namespace's other backends. The future completes when all have replied or
+/// the timeout expires. Nothing is sent before its first poll.
 pub(super) fn tell(
     hub: &Arc<Hub>,
     io: &Io,
@@ -69,7 +70,7 @@ pub(super) fn tell(
     .boxed())
 }
 
-/// Tells one of them; what it answered.
+/// Sends the event to one backend and returns its acknowledgement.
 fn one(
     hub: Arc<Hub>,
     io: Io,

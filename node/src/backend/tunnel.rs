@@ -1,6 +1,8 @@
-//! The way to a backend whose stream ends at another node: one stream between the nodes for all
-//! calls of this node's sockets. It is opened with the first call, and anew when it broke; it ends
-//! when the backend is gone and no call is open.
+//! Carries calls to a backend that is connected to another node.
+//!
+//! One stream between the two nodes carries all of this node's calls to that backend. The first
+//! call opens it, and a later call reopens it after a failure. It ends when the backend has
+//! disconnected and no call is open.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -20,30 +22,30 @@ use crate::adapter::Adapter;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
 
-/// A step on its way.
+/// A queued request to the other node.
 #[derive(Debug)]
 struct Step {
     what: backend_request::Step,
-    /// The call whose message it is; 0: none.
+    /// The ID of the call that this request opens, or 0.
     call: u64,
-    /// Sent though nobody may wait for it any more.
+    /// Send the request even if its caller has given up.
     anyway: bool,
 }
 
 impl Step {
-    /// One that is no call's message.
+    /// A request that opens no call.
     fn of_none(what: backend_request::Step) -> Self {
         let (call, anyway) = (0, true);
         Self { what, call, anyway }
     }
 }
 
-/// See the module's text.
+/// The connection to one remote backend.
 #[derive(Debug)]
 pub(super) struct Tunnel {
     node: NodeId,
     backend_id: String,
-    /// The one that is open, or was last.
+    /// The current or most recent stream.
     open: tokio::sync::Mutex<Option<Arc<OpenTunnel>>>,
 }
 
@@ -63,7 +65,7 @@ impl Tunnel {
         }
     }
 
-    /// The stream, which is opened if there is none.
+    /// Returns the stream, opening it if necessary.
     pub(super) async fn stream(
         &self,
         adapter: &Adapter,
@@ -80,14 +82,14 @@ impl Tunnel {
                 Ok(tunnel)
             }
             Ok(Err(status)) => {
-                tracing::debug!(node = self.node, %status, "a backend is not reached");
+                tracing::debug!(node = self.node, %status, "cannot open a tunnel to a backend");
                 Err(Unopened::Gone)
             }
             Err(_) => Err(Unopened::Gone),
         }
     }
 
-    /// The outcome of an operation; lost with the stream over which the operation came.
+    /// Sends the outcome of an operation. It is lost if the operation's stream has ended.
     pub(super) async fn outcome(&self, outcome: Outcome) {
         let open = self.open.lock().await.clone();
         if let Some(open) = open {
@@ -97,7 +99,7 @@ impl Tunnel {
             };
             let step = backend_request::Step::Message(message.encode_to_vec().into());
             if open.steps.send(Step::of_none(step)).await.is_err() {
-                tracing::debug!("an outcome for a backend that is gone");
+                tracing::debug!("dropping an operation's outcome: the backend has disconnected");
             }
         }
     }
@@ -154,8 +156,8 @@ impl OpenTunnel {
         Ok(number)
     }
 
-    /// Nobody waits for the call any more: the other node frees its place. One that has ended is
-    /// not spoken of.
+    /// Closes a call that its caller has given up, so that the other node releases its permit.
+    /// Nothing is sent for a call that has already ended.
     pub(super) fn close(&self, number: u64) {
         if self.routes.close(number).is_none() {
             return;
@@ -164,20 +166,20 @@ impl OpenTunnel {
         tokio::spawn(async move {
             let closed = backend_request::Step::Closed(number);
             if steps.send(Step::of_none(closed)).await.is_err() {
-                tracing::trace!("a call's stream was gone before the call");
+                tracing::trace!("the tunnel ended before a call was closed");
             }
         });
     }
 }
 
-/// Brings replies to whoever waits, until the stream ends; then what is open is lost.
+/// Passes replies to their callers until the stream ends. Calls that are still open are then lost.
 async fn read(mut answers: Streaming<BackendResponse>, routes: Arc<Routes>) {
     loop {
         let step = match answers.message().await {
             Ok(Some(response)) => response.step,
             Ok(None) => break,
             Err(status) => {
-                tracing::debug!(%status, "the way to a backend broke");
+                tracing::debug!(%status, "the tunnel to a backend failed");
                 break;
             }
         };
@@ -191,13 +193,13 @@ async fn read(mut answers: Streaming<BackendResponse>, routes: Arc<Routes>) {
         if let Some((call, replies)) = waiting
             && replies.send(Reply { call, what }).await.is_err()
         {
-            tracing::debug!(call, "an answer of a backend came too late");
+            tracing::debug!(call, "a backend's reply arrived after its call ended");
         }
     }
     routes.end();
 }
 
-/// What another node says of a call.
+/// Decodes the other node's reply to a call.
 fn reply(step: backend_response::Step) -> Option<(u64, What)> {
     match step {
         backend_response::Step::Message(message) => {
@@ -212,7 +214,7 @@ fn reply(step: backend_response::Step) -> Option<(u64, What)> {
     }
 }
 
-/// The call that a message of a backend is about; 0: none.
+/// Returns the ID of the call to which a backend's message belongs. 0 means no call.
 pub(super) fn call_of(message: &from_backend::Message) -> Option<u64> {
     match message {
         from_backend::Message::Admission(admission) => Some(admission.call),
@@ -225,7 +227,7 @@ pub(super) fn call_of(message: &from_backend::Message) -> Option<u64> {
     }
 }
 
-/// The same message about the same call by another number.
+/// Replaces the call ID in a backend's message.
 pub(super) fn renumbered(mut message: from_backend::Message, call: u64) -> from_backend::Message {
     match &mut message {
         from_backend::Message::Admission(admission) => admission.call = call,

@@ -1,4 +1,4 @@
-//! How a socket gets its backend, and another one when that is gone.
+//! Binds a socket to a backend.
 
 use std::sync::Arc;
 
@@ -21,25 +21,25 @@ use roomcast_core::limits;
 
 static AWAITED: Seldom = Seldom::new();
 
-/// Why a socket has no backend.
+/// The reason why a socket has no backend.
 pub(super) enum Untied {
-    /// There is none.
+    /// No backend serves the namespace.
     NotServed,
-    /// There is one, with too many calls.
+    /// The chosen backend has too many open calls.
     Overloaded,
-    /// There is one that wants its client to come again.
+    /// The backend asked for the client to reconnect, or the socket has ended.
     Unwanted,
 }
 
-/// Waits until a backend is gone that has said that it does not look at calls any more; false when
-/// it stays for as long as a call may take.
+/// Waits for a backend to disconnect after it has returned a call unread. Returns `false` if it is
+/// still connected after the call timeout.
 pub(super) async fn goes(hub: &Hub, tie: &Tie) -> bool {
     let gone = tie.backend.gone().cancelled();
     timeout(hub.config.call_timeout, gone).await.is_ok()
 }
 
 impl BackendHandler {
-    /// Waits until whoever is awaited is there.
+    /// Waits until `is_there` holds, checking it after each change of the registry.
     pub(super) async fn comes(
         &self,
         namespace: &str,
@@ -52,7 +52,7 @@ impl BackendHandler {
                 tracing::warn!(
                     namespace,
                     count,
-                    "clients wait for a backend: none is there"
+                    "clients are waiting for a backend to connect"
                 );
             });
         }
@@ -69,8 +69,8 @@ impl BackendHandler {
             .map_err(|_| Unadmitted::Later)
     }
 
-    /// The socket's backend; one that is gone is replaced, and the new one told of the socket
-    /// before anything else.
+    /// Returns the socket's backend. If that backend has disconnected, this binds the socket to
+    /// another one, which receives `Connected` before any other call.
     pub(super) async fn tie(&self, bound: &Bound, turn: &mut Turn) -> Result<Tie, Untied> {
         let (hub, socket, known) = (&self.0, &bound.socket, turn.told);
         if turn.over {
@@ -87,13 +87,13 @@ impl BackendHandler {
             let tie = tie.ok_or(Untied::NotServed)?;
             let connected = to_backend::Message::Connected(connected(socket, &tie, by, known));
             let operator = Operator::of_socket(hub, socket.clone(), &tie.backend);
-            // Boxed: every event would carry room for it.
+            // Boxed, so that it does not enlarge the future of every event.
             match Box::pin(ask(hub, &tie.backend, connected, &operator)).await {
                 Ok(from_backend::Message::Done(done)) => match done.outcome {
                     Some(done::Outcome::Error(error)) => {
                         let (socket_id, code) = (socket.id(), error.code);
-                        tracing::debug!(socket_id, code, "a backend does not want a socket");
-                        // It is told of the end as of any other.
+                        tracing::debug!(socket_id, code, "a backend rejected a connected socket");
+                        // The backend receives `Disconnected` as for any other socket.
                         socket.disconnect(false);
                     }
                     Some(done::Outcome::Reconnect(_)) => {
@@ -104,7 +104,7 @@ impl BackendHandler {
                     Some(done::Outcome::Unread(_)) if goes(hub, &tie).await => continue,
                     _ => {}
                 },
-                // It was told, whatever it made of it.
+                // The backend received `Connected`, whatever its reply was.
                 Ok(_) | Err(Unanswered::TimedOut) => {}
                 Err(Unanswered::NotWritten | Unanswered::Lost) => {
                     sleep(limits::BACKEND_RETRY_PAUSE).await;
@@ -125,7 +125,8 @@ impl BackendHandler {
         }
     }
 
-    /// A socket whose connection came from another node keeps its backend, which knows of it.
+    /// Keeps the backend of a connection that moved from another node. That backend knows the
+    /// socket.
     pub(super) fn keep_tie(&self, bound: &Bound, turn: &mut Turn) {
         let (hub, socket) = (&self.0, &bound.socket);
         let by: Option<ServedBy> = socket.extensions().get();
@@ -138,7 +139,7 @@ impl BackendHandler {
         turn.tie = tie.filter(|tie| *tie.backend.id == *by.backend);
     }
 
-    /// As [`Self::tie`]; waits for a backend if the namespace's policy says so.
+    /// Like [`Self::tie`], but waits for a backend if the namespace's fallback policy says so.
     pub(super) async fn find(&self, bound: &Bound, turn: &mut Turn) -> Result<Tie, Untied> {
         let (hub, namespace) = (&self.0, bound.socket.namespace());
         loop {
@@ -156,8 +157,8 @@ impl BackendHandler {
     }
 }
 
-/// Binds what has no backend to one, whenever backends come or go; a socket whose turn is taken
-/// looks for itself.
+/// Binds unbound sockets whenever the set of backends changes. A socket that is in a call is
+/// skipped, because it rebinds itself afterwards.
 pub(super) async fn bind_anew(hub: Arc<Hub>) {
     let mut changes = hub.registry.changes();
     let handler = BackendHandler(Arc::clone(&hub));
@@ -177,7 +178,7 @@ pub(super) async fn bind_anew(hub: Arc<Hub>) {
     }
 }
 
-/// What a backend is told of a socket.
+/// Builds the `Connected` message for a socket.
 fn connected(socket: &Socket, tie: &Tie, by: Option<ServedBy>, known: bool) -> Connected {
     let by = by.filter(|by| *by.backend == *tie.backend.id);
     let admitted = by.and_then(|by| by.admitted);
