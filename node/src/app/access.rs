@@ -1,4 +1,4 @@
-//! What programs are served on the API port, and to whom.
+//! Wires up the API port's routes and authorization.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use crate::api::http::{self, Access, Gate, Served};
 use crate::config::{Mode, ServeConfig};
 use roomcast_base::shutdown::Tasks;
 
-/// What stands behind the gate.
+/// Collects everything that the API port serves.
 pub(super) fn served(node: &Node) -> Served {
     let (operations, admin) = (&node.operations, &node.admin);
     let http = http::json::router(Arc::clone(operations));
@@ -24,7 +24,7 @@ pub(super) fn served(node: &Node) -> Served {
     }
 }
 
-/// Nothing is open to programs in production until a file says who they are.
+/// Without a token file, a production node rejects all application requests.
 pub(super) fn gate(config: &ServeConfig, tasks: &Tasks) -> Result<Gate, ServeError> {
     match (&config.api_tokens, config.mode) {
         (Some(tokens), _) => {

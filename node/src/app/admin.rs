@@ -1,4 +1,4 @@
-//! What the API port and the probes ask of a node.
+//! Implements the status, the readiness probe and the admin commands for a running node.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use roomcast_core::limits;
 use roomcast_raft::peers::PeerAddress;
 use roomcast_raft::{PeerContact, Waits};
 
-/// See the module's text. It answers before the node has started, too.
+/// The node as the API port sees it. It also responds before the node has joined its cluster.
 pub(super) struct Admin {
     node: NodeId,
     zone: Option<String>,
@@ -45,7 +45,7 @@ impl Admin {
         }
     }
 
-    /// To be told what the node waits for while it starts.
+    /// The handle through which Raft reports what the node is waiting for during startup.
     pub(super) fn waits(&self) -> Waits {
         self.waits.clone()
     }
@@ -61,13 +61,14 @@ impl Admin {
     fn started(&self) -> Result<&Arc<Adapter>, AdminError> {
         let waiting = || {
             let what = self.waits.what();
-            let rest = if what.is_empty() { "" } else { ": for " };
-            AdminError::Unavailable(format!("this node waits for its cluster{rest}{what}"))
+            let rest = if what.is_empty() { "" } else { ": it needs " };
+            AdminError::Unavailable(format!("this node is waiting for its cluster{rest}{what}"))
         };
         self.adapter.get().ok_or_else(waiting)
     }
 
-    /// Forwards a leadership transfer to the leader. Each hop knows a later term, so it ends.
+    /// Forwards a leadership transfer to the leader. Each hop knows a later term, so forwarding
+    /// cannot loop.
     async fn transfer_at(
         &self,
         leader: NodeId,
@@ -88,15 +89,15 @@ impl Admin {
         })
     }
 
-    /// A group of the cluster.
+    /// Checks that `group` exists.
     fn known(adapter: &Adapter, group: GroupId) -> Result<GroupId, AdminError> {
         let last = adapter.groups().len() - 1;
         if group as usize <= last {
             return Ok(group);
         }
         let there_are = match last {
-            0 => "there is group 0 alone".to_owned(),
-            last => format!("there are groups 0 to {last}"),
+            0 => "unknown group; expected: 0".to_owned(),
+            last => format!("unknown group; expected: 0 to {last}"),
         };
         Err(AdminError::Invalid(there_are))
     }
@@ -161,7 +162,7 @@ impl StatusSource for Admin {
         let mut report = self.report().await;
         for (group, digest) in report.groups.iter_mut().zip(digests) {
             if let Some(digest) = digest {
-                // Two nodes are compared by what they say together.
+                // Report the hash's index as applied, so that nodes are compared at the same index.
                 group.applied = digest.index;
                 (group.hash, group.hash_at) = hash(digest);
             }
@@ -258,19 +259,21 @@ impl AdminSource for Admin {
     async fn transfer_leader(&self, group: GroupId, to: NodeId) -> Result<(), AdminError> {
         let adapter = self.started()?;
         Self::known(adapter, group)?;
-        // A leader that waits for a node that is not there takes nothing meanwhile.
+        // A leader accepts no proposals while it waits for an unknown node to take over.
         if !adapter
             .consensus()
             .members()
             .iter()
             .any(|peer| peer.id == to)
         {
-            return Err(AdminError::Invalid(format!("there is no node {to}")));
+            return Err(AdminError::Invalid(format!(
+                "node {to} is not a member of the cluster"
+            )));
         }
         match adapter.consensus().leader(group) {
             None => {
                 return Err(AdminError::Unavailable(format!(
-                    "no node leads group {group}"
+                    "group {group} has no leader"
                 )));
             }
             Some(leader) if leader == adapter.consensus().node_id() => {}
@@ -297,7 +300,7 @@ impl AdminSource for Admin {
     async fn snapshot(&self, group: Option<GroupId>) -> Result<Vec<SnapshotReport>, AdminError> {
         let adapter = self.started()?;
         if adapter.consensus().is_gateway() {
-            let reason = "a gateway has no disk for snapshots: ask another node";
+            let reason = "a gateway has no disk for snapshots; send the request to another node";
             return Err(AdminError::Invalid(reason.to_owned()));
         }
         let wanted: Vec<GroupId> = match group {

@@ -1,5 +1,4 @@
-//! Who among the clients is let in, and may do what: their tokens and the permission file, both
-//! read again when they change.
+//! Loads client authentication and the permission policy, and reloads them when their files change.
 
 use std::io;
 use std::sync::Arc;
@@ -12,19 +11,19 @@ use crate::socketio::Guard;
 use roomcast_base::files::Watched;
 use roomcast_base::shutdown::Tasks;
 
-/// See the module's text.
+/// The token verifier and permission policy for Socket.IO clients.
 pub(super) struct ClientAccess {
-    /// What the permission file says, if there is one.
+    /// The permission policy, if a policy file is configured.
     pub(super) permits: Option<Permits>,
     tokens: Option<Arc<Tokens>>,
     recheck: Option<Duration>,
     is_development: bool,
-    /// The namespace of Socket.IO's Admin UI, which asks for a password of its own.
+    /// The namespace of the Socket.IO Admin UI, which has its own password.
     admin_ui: Option<String>,
 }
 
 impl ClientAccess {
-    /// Reads the files. Blocks, once and before anything serves.
+    /// Reads the files. It blocks, but runs only once, before the node serves.
     pub(super) fn open(config: &ServeConfig) -> io::Result<Self> {
         let is_development = config.mode == Mode::Development;
         let open = |path: &std::path::PathBuf| {
@@ -49,7 +48,7 @@ impl ClientAccess {
         })
     }
 
-    /// Begins to look after the files and the issuers' keys.
+    /// Starts watching the files and refreshing the issuers' keys.
     pub(super) fn start(&self, tasks: &Tasks) {
         if let Some(permits) = self.permits.clone() {
             tasks.spawn(permits.watch(tasks.token()));
@@ -59,13 +58,13 @@ impl ClientAccess {
         }
     }
 
-    /// What the permission file says: without one, nothing.
+    /// Returns the current permission policy, which is empty without a policy file.
     pub(super) fn permissions(&self) -> Arc<Permissions> {
         let permits = self.permits.as_ref();
         permits.map(Permits::permissions).unwrap_or_default()
     }
 
-    /// Whether the permission file has a namespace.
+    /// Returns a predicate for the namespaces that the policy file lists.
     pub(super) fn listed(&self) -> Arc<dyn Fn(&str) -> bool + Send + Sync> {
         match self.permits.clone() {
             Some(permits) => Arc::new(move |namespace| permits.lists(namespace)),
@@ -73,11 +72,11 @@ impl ClientAccess {
         }
     }
 
-    /// Asks clients for their tokens, where tokens are checked at all.
+    /// Returns the client authenticator, or `None` if tokens are not verified.
     pub(super) fn guard(&self) -> Option<Guard> {
         let tokens = Arc::clone(self.tokens.as_ref()?);
         let (permits, is_development) = (self.permits.clone(), self.is_development);
-        // In development whatever the file does not list is open to everybody.
+        // In development, namespaces that the policy file does not list allow guests.
         let takes_guests = move |namespace: &str| match &permits {
             Some(permits) if permits.lists(namespace) => permits.takes_guests(namespace),
             _ => is_development,

@@ -1,5 +1,4 @@
-//! The demo page's own event, in development mode: `whereami` says which node a socket is on, so
-//! that a person can kill that node. Everything else is the built-in handler's.
+//! The handler for the demo page in development mode.
 
 use async_trait::async_trait;
 use serde_json::json;
@@ -10,14 +9,15 @@ use crate::socketio::{
 };
 use roomcast_core::ids::NodeId;
 
-/// See the module's text.
+/// The built-in handler plus the event `whereami`. That event tells a client which node it is
+/// connected to, so that the user can kill that node.
 #[derive(Debug, Clone)]
 pub struct Demo {
-    /// This node.
+    /// This node's ID.
     pub node: NodeId,
-    /// This process.
+    /// This node's process ID.
     pub process: u32,
-    /// Whose events all others are.
+    /// Handles all other events.
     pub pubsub: Pubsub,
 }
 

@@ -1,11 +1,11 @@
-//! What is open to whom, in a few lines at the start, and what an operator may not mean.
+//! Logs at startup who can access each port, and warns about risky settings.
 
 use std::net::SocketAddr;
 
 use crate::client_port::is_public;
 use crate::config::{ApiOpen, ApiTokens, CorsOrigins, Mode, Permissions, Policy, ServeConfig};
 
-/// A port, and who gets in.
+/// A port and a description of who can access it.
 #[derive(Debug, PartialEq, Eq)]
 struct Door {
     port: &'static str,
@@ -14,7 +14,7 @@ struct Door {
     open_to: String,
 }
 
-/// Says it in the log. `permissions` are those of the policy file.
+/// Logs the summary and the warnings. `permissions` is the content of the policy file.
 pub(super) fn tell(config: &ServeConfig, permissions: &Permissions) {
     for door in doors(config, permissions) {
         let Door {
@@ -23,7 +23,7 @@ pub(super) fn tell(config: &ServeConfig, permissions: &Permissions) {
             tls,
             open_to,
         } = door;
-        tracing::info!(port, %address, tls, open_to, "who gets in");
+        tracing::info!(port, %address, tls, open_to, "port access");
     }
     for warning in warnings(config) {
         tracing::warn!("{warning}");
@@ -33,9 +33,9 @@ pub(super) fn tell(config: &ServeConfig, permissions: &Permissions) {
 fn doors(config: &ServeConfig, permissions: &Permissions) -> [Door; 3] {
     let tls = |is_there| if is_there { "yes" } else { "no" };
     let (peer_tls, nodes) = match members(config) {
-        Members::Certified => ("yes", "who has a certificate of peer-tls-ca-file"),
-        Members::Mixed => ("optional", "whoever reaches it"),
-        Members::Plain => ("no", "whoever reaches it"),
+        Members::Certified => ("yes", "nodes with a certificate issued by peer-tls-ca-file"),
+        Members::Mixed => ("optional", "anyone who can reach it"),
+        Members::Plain => ("no", "anyone who can reach it"),
     };
     [
         Door {
@@ -59,7 +59,7 @@ fn doors(config: &ServeConfig, permissions: &Permissions) -> [Door; 3] {
     ]
 }
 
-/// How nodes know each other.
+/// How nodes authenticate each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Members {
     Certified,
@@ -78,7 +78,7 @@ fn members(config: &ServeConfig) -> Members {
 fn clients(config: &ServeConfig, permissions: &Permissions) -> String {
     let mut parts = Vec::new();
     if config.mode == Mode::Development {
-        parts.push("everybody, for everything in every namespace (development)".to_owned());
+        parts.push("any client, with all permissions in every namespace (development)".to_owned());
     }
     if config.jwt.is_given() && config.mode == Mode::Production {
         parts.push("tokens are checked".to_owned());
@@ -89,12 +89,12 @@ fn clients(config: &ServeConfig, permissions: &Permissions) -> String {
     };
     list(
         &mut parts,
-        "who has a token, as the policy file says",
+        "clients with a token, subject to the policy file",
         takes(false),
     );
     list(
         &mut parts,
-        "who has a token, and guests, as the policy file says",
+        "clients with a token and guests, subject to the policy file",
         takes(true),
     );
     let hooks = config.webhooks.hooks.iter();
@@ -104,20 +104,19 @@ fn clients(config: &ServeConfig, permissions: &Permissions) -> String {
         let policies = policies.filter(move |(_, given)| *given == policy);
         policies.map(|(namespaces, _)| namespaces.as_str())
     };
-    list(&mut parts, "whom a webhook admits", hooks);
-    list(&mut parts, "everybody", served_by(Policy::Builtin));
+    list(&mut parts, "clients that a webhook admits", hooks);
+    list(&mut parts, "any client", served_by(Policy::Builtin));
     if config.mode == Mode::Production {
         parts.push(match config.api_tokens {
-            Some(_) => "in all others whom a backend or this program admits".to_owned(),
-            None => "in all others whom this program admits".to_owned(),
+            Some(_) => "in all other namespaces: clients that a backend or this application admits"
+                .to_owned(),
+            None => "in all other namespaces: clients that this application admits".to_owned(),
         });
     }
     parts.push(
         match (&config.http.cors_origins, config.mode) {
             (Some(CorsOrigins::Any), _) | (None, Mode::Development) => "pages of any origin",
-            (Some(CorsOrigins::Off), _) | (None, Mode::Production) => {
-                "no headers for other origins"
-            }
+            (Some(CorsOrigins::Off), _) | (None, Mode::Production) => "no CORS headers",
             (Some(CorsOrigins::Listed(_)), _) => "pages of the origins in cors-origins",
         }
         .to_owned(),
@@ -125,20 +124,21 @@ fn clients(config: &ServeConfig, permissions: &Permissions) -> String {
     parts.join("; ")
 }
 
-/// Adds who gets into some namespaces, if there are any.
+/// Describes who can access `namespaces`, unless there are none.
 fn list<'a>(parts: &mut Vec<String>, who: &str, namespaces: impl Iterator<Item = &'a str>) {
     let names: Vec<&str> = namespaces.collect();
     if !names.is_empty() {
-        parts.push(format!("in {} {who}", names.join(" ")));
+        parts.push(format!("in {}: {who}", names.join(" ")));
     }
 }
 
 fn programs(config: &ServeConfig) -> String {
     match (&config.api_tokens, config.mode) {
         (Some(tokens), _) => with_tokens(tokens, config.api_open),
-        (None, Mode::Development) => "everybody, for everything".to_owned(),
+        (None, Mode::Development) => "anyone, for all requests".to_owned(),
         (None, Mode::Production) => {
-            "no programs without api-token-file; operators' commands from everybody".to_owned()
+            "without api-token-file: no application requests; admin commands need no token"
+                .to_owned()
         }
     }
 }
@@ -159,10 +159,12 @@ fn with_tokens(tokens: &ApiTokens, open: ApiOpen) -> String {
         true => "nothing".to_owned(),
         false => open.join(", "),
     };
-    format!("tokens: {plain} for everything, {scoped} with scopes; without a token: {rest}")
+    format!(
+        "tokens: {plain} with all scopes, {scoped} with limited scopes; without a token: {rest}"
+    )
 }
 
-/// What is open where others than its operator may reach it.
+/// Returns a warning for each unprotected port on a public address.
 fn warnings(config: &ServeConfig) -> Vec<String> {
     let mut warnings = Vec::new();
     let ServeConfig {
@@ -173,24 +175,24 @@ fn warnings(config: &ServeConfig) -> Vec<String> {
     } = config;
     if config.mode == Mode::Development && is_public(client_addr.ip()) {
         warnings.push(format!(
-            "development mode on {client_addr}: everybody who reaches it joins and publishes where \
-             he likes"
+            "development mode on {client_addr}: anyone who can reach it can join and publish to \
+             any room"
         ));
     }
     if config.api_tokens.is_none() && is_public(api_addr.ip()) {
         let what = match config.mode {
-            Mode::Development => "do everything",
+            Mode::Development => "use the whole API",
             Mode::Production => "drain this node",
         };
         warnings.push(format!(
-            "the API port {api_addr} has no tokens: everybody who reaches it can {what}; give \
+            "the API port {api_addr} has no tokens: anyone who can reach it can {what}; set \
              api-token-file"
         ));
     }
     if members(config) != Members::Certified && is_public(peer_addr.ip()) {
         warnings.push(format!(
-            "the peer port {peer_addr} takes nodes without TLS: everybody who reaches it can act \
-             as one; give peer-tls-ca-file, or let only the nodes reach it"
+            "the peer port {peer_addr} accepts nodes without TLS: anyone who can reach it can act \
+             as a node; set peer-tls-ca-file, or allow only the nodes to reach it"
         ));
     }
     warnings

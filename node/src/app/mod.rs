@@ -1,4 +1,4 @@
-//! Puts a node together from its configuration, serves, and ends it in order. Wiring only.
+//! Assembles a node from its configuration, starts it and shuts it down.
 
 mod access;
 mod admin;
@@ -43,53 +43,53 @@ use tls::Secured;
 pub(crate) use page::router as page;
 pub use server::{Server, ServerBuilder};
 
-/// Why a node did not start.
+/// The reason why a node did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// A port that is taken, or an address that is not ours.
+    /// A port is in use, or an address does not belong to this machine.
     #[error("{key} {address}: {source}")]
     Listen {
         /// The configuration key.
         key: &'static str,
-        /// Its value.
+        /// The configured address.
         address: std::net::SocketAddr,
-        /// What the system said.
+        /// The operating system's error.
         source: std::io::Error,
     },
-    /// Consensus: founding, the data directory, the peer port.
+    /// Raft did not start because of bootstrap, the data directory or the peer port.
     #[error(transparent)]
     Consensus(#[from] roomcast_raft::StartError),
     /// A file of the client bundle cannot be used.
     #[error(transparent)]
     Bundle(#[from] crate::client_port::BundleError),
-    /// A namespace of the application is not as it should be.
+    /// An application namespace is invalid.
     #[error("namespace {name}: {source}")]
     Namespace {
-        /// Its name, or what stands for it.
+        /// The namespace's name, or a description if it has none.
         name: String,
-        /// What is wrong with it.
+        /// The problem.
         source: NamespaceError,
     },
-    /// A namespace's name without its slash, too long, or twice.
+    /// A namespace name lacks its leading slash, is too long, or is used twice.
     #[error("namespace {name}: {wrong}")]
     NamespaceName {
         /// The name.
         name: String,
-        /// What is wrong with it.
+        /// The problem.
         wrong: &'static str,
     },
     /// A webhook's URL needs TLS, and this machine has no root certificates.
-    #[error("webhooks: {0}; install ca-certificates, or name them in SSL_CERT_FILE")]
+    #[error("webhooks: {0}; install ca-certificates, or set SSL_CERT_FILE")]
     Webhooks(#[source] std::io::Error),
     /// Metrics cannot be recorded.
     #[error(transparent)]
     Metrics(#[from] roomcast_base::metrics::InstallError),
-    /// Signals cannot be taken, or the API port failed.
+    /// Signal handlers cannot be installed, or the API port failed.
     #[error(transparent)]
     Io(#[from] std::io::Error),
 }
 
-/// Runs a node without an application of its own until it is told to end; then drains it.
+/// Runs a node without application namespaces until it is told to stop, then drains it.
 ///
 /// # Errors
 /// See [`ServeError`].
@@ -97,8 +97,8 @@ pub async fn serve(config: ServeConfig) -> Result<(), ServeError> {
     Server::builder(config).run().await
 }
 
-/// Probes and metrics are answered from the first moment on; clients get 503 until there is a
-/// lease.
+/// Starts the API port. Probes and metrics work immediately, while clients get 503 until the node
+/// holds a lease.
 fn serve_api(
     config: &ServeConfig,
     node: &Node,
@@ -116,8 +116,7 @@ fn serve_api(
     Ok(gate)
 }
 
-/// The client side of a node: it listens before the node is a member of a cluster, and lets clients
-/// in when it is.
+/// The client side of a node. It listens before the node joins a cluster, and admits clients after.
 struct Front {
     port: ClientPort,
     door: Arc<Door>,
@@ -176,7 +175,8 @@ impl Front {
         })
     }
 
-    /// This node is a member: clients come in, and requests for other nodes' sessions find them.
+    /// Starts admitting clients and forwarding requests for other nodes' sessions. Called after the
+    /// node has joined its cluster.
     fn accept_clients(
         &self,
         config: &ServeConfig,
@@ -230,7 +230,7 @@ impl Node {
         }
     }
 
-    /// It is a member of its cluster, and answers what is asked of it by way of other nodes.
+    /// Connects status and diagnostics to the cluster, and starts serving forwarded API requests.
     fn knows(&self, adapter: &Arc<Adapter>) {
         self.admin.adapter_started(adapter);
         let standing = Arc::clone(adapter);
@@ -249,8 +249,8 @@ fn listen(key: &'static str, address: std::net::SocketAddr) -> Result<TcpListene
     })
 }
 
-/// Where the others may find this node: as its operator says, as its own list has it, and where it
-/// listens, if that is one place.
+/// Returns the addresses at which peers may reach this node: the advertised address, its entry in
+/// the initial cluster, and the listen address if that is a specific one.
 fn advertised(config: &ServeConfig, chosen: Option<&String>) -> Vec<String> {
     let listens = config.peer_addr;
     let own = config.initial_cluster.get(config.node_id);
@@ -278,7 +278,7 @@ fn adapter_start(
     node: &Node,
 ) -> (Start, Outside) {
     let members = config.initial_cluster.members().iter();
-    // A free port that the system chose: nobody knew it when the list was written.
+    // With port 0 the system chose the port, so the configured member list cannot contain it.
     let chosen = (config.peer_addr.port() == 0).then(|| peer.local_addr().ok());
     let own = chosen.flatten().map(|address| address.to_string());
     let consensus = roomcast_raft::Config {
@@ -329,7 +329,7 @@ fn own_settings(config: &ServeConfig) -> OwnSettings {
     }
 }
 
-/// Unless it is told, a node in production leaves pages of other origins to what stands in front.
+/// By default, a production node leaves CORS to the proxy in front of it.
 fn cors(config: &ServeConfig) -> Cors {
     match (&config.http.cors_origins, config.mode) {
         (Some(origins), _) => origins.into(),
@@ -338,8 +338,8 @@ fn cors(config: &ServeConfig) -> Cors {
     }
 }
 
-/// Who serves a namespace that no backend has served yet, unless the operator decided otherwise: in
-/// development the built-in handler.
+/// Starts serving backends. In development, the default fallback for a namespace without a backend
+/// is the built-in handler.
 fn backends(config: &ServeConfig, adapter: &Arc<Adapter>, clients: &ClientAccess) -> Backends {
     let permits = clients.permits.clone();
     let builtin: SharedHandler = match config.mode {
@@ -375,8 +375,8 @@ fn demo(config: &ServeConfig, permits: Option<Permits>) -> Demo {
     }
 }
 
-/// Not ready, no new sessions, leadership away, sessions closed at a pace, then the backends'
-/// streams, then the end.
+/// Shuts the node down gracefully. It becomes unready, rejects new sessions, transfers leadership,
+/// closes sessions gradually, ends the backend streams, and stops Raft.
 async fn end(
     config: &ServeConfig,
     adapter: &Arc<Adapter>,
@@ -395,7 +395,7 @@ async fn end(
         .await
         .is_err()
     {
-        tracing::warn!("draining took too long: the rest is cut off");
+        tracing::warn!("draining timed out; closing the remaining connections");
     }
     if let Some(backends) = backends {
         backends.drain().await;
@@ -403,5 +403,5 @@ async fn end(
     tokio::join!(adapter.settle(), diagnostics::announce_shutdown(adapter));
     roomcast_base::logging::hush_consensus();
     adapter.consensus().shutdown().await;
-    tracing::info!("node ends");
+    tracing::info!("node stopped");
 }

@@ -1,4 +1,4 @@
-//! What else tells of a node, where its operator wants it: traces, and Socket.IO's Admin UI.
+//! Wires up the optional trace export and the Socket.IO Admin UI.
 
 use std::io;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::socketio::Namespaces;
 use roomcast_base::shutdown::Tasks;
 use roomcast_base::traces;
 
-/// Tells the collector of events from now on, if there is one.
+/// Starts exporting traces, if a collector is configured.
 pub(super) fn trace(config: &ServeConfig, tasks: &Tasks) -> io::Result<()> {
     let observing = &config.observing;
     if let Some(endpoint) = &observing.trace_endpoint {
@@ -21,8 +21,8 @@ pub(super) fn trace(config: &ServeConfig, tasks: &Tasks) -> io::Result<()> {
     Ok(())
 }
 
-/// Whoever may use operators' commands may use the page. A namespace that the application serves
-/// stays its own.
+/// Adds the Admin UI namespace, which accepts the same tokens as the admin commands. An application
+/// namespace with the same name takes precedence.
 pub(super) fn open_admin_ui(
     config: &ServeConfig,
     node: &Node,
@@ -35,12 +35,15 @@ pub(super) fn open_admin_ui(
     if opened.serves_by_name(&namespace) {
         tracing::error!(
             namespace,
-            "admin-ui: the application serves this namespace itself"
+            "admin-ui is disabled: the application already serves this namespace"
         );
         return opened;
     }
     if config.mode == Mode::Production && config.api_tokens.is_none() {
-        tracing::warn!(namespace, "admin-ui: nobody gets in without api-token-file");
+        tracing::warn!(
+            namespace,
+            "admin-ui rejects all logins without api-token-file"
+        );
     }
     let opens = move |token: &str, scope| gate.opens(token, scope);
     opened.open(namespace, AdminUi::new(Arc::clone(&node.insight), opens))

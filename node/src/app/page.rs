@@ -1,5 +1,5 @@
-//! The demo page, in development mode, from the binary. The official client comes from its npm
-//! package; where that is not installed, a small one of our own stands in.
+//! Serves the embedded demo page in development mode. The page uses the official Socket.IO client
+//! if its npm package is installed, and a small embedded client otherwise.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -17,9 +17,8 @@ use bytes::Bytes;
 const CLIENT_FILE: &str = "node_modules/socket.io-client/dist/socket.io.min.js";
 const OWN_CLIENT: &str = include_str!("../../demo/client.js");
 
-/// Serves the page at `/`; `page_dir` is where the page's npm packages are installed, `cluster`
-/// where its client connects, unless that is here. Elsewhere it needs a token, and asks for it at
-/// `/login`.
+/// Serves the page at `/`. `page_dir` contains the page's npm packages. With `cluster`, the page
+/// connects to that address instead of its own origin, and fetches a token from `/login`.
 pub(crate) fn router(page_dir: Option<PathBuf>, cluster: Option<SocketAddr>) -> Router {
     let mut index = include_str!("../../demo/index.html").to_owned();
     if let Some(cluster) = cluster {
@@ -56,7 +55,7 @@ pub(crate) fn router(page_dir: Option<PathBuf>, cluster: Option<SocketAddr>) -> 
         .with_state(Arc::new(page_dir))
 }
 
-/// Leads from the page to the console, which is on the API port of whichever node answers.
+/// Redirects `/console` to the console on this node's API port.
 pub(super) fn console(api_port: u16) -> Router {
     let lead = move |headers: HeaderMap| async move {
         let host = headers

@@ -1,5 +1,5 @@
-//! Brings what is counted elsewhere into the metrics, once a second: the engine's plain counters,
-//! and where the groups stand; the log's size and what the states hold more rarely.
+//! Samples the engine's counters and the groups' status into the metrics once a second. The sizes
+//! of the Raft log and the replicated state are sampled less often.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use roomcast_core::ids::NodeId;
 use roomcast_engine::{CloseReason, CounterValues, Engine};
 
 const EVERY: Duration = Duration::from_secs(1);
-/// Ticks from one look at the groups' namespaces to the next: there may be many.
+/// The number of ticks between samples of the replicated state, which may have many namespaces.
 const STATE_TICKS: u32 = 5;
 
 /// Runs until the node stops. `round_trip_max` is the `peer-round-trip` setting.
@@ -51,7 +51,7 @@ fn process() {
     metrics::cpu_milliseconds().absolute(process::processor_ms());
 }
 
-/// How the node stands now: whoever asks what is wrong must not hear what was so a second ago.
+/// Updates the health metrics. Diagnostics also calls this, so that it never reports stale values.
 pub(super) fn standing(adapter: &Adapter) {
     voters(adapter);
     for group in adapter.groups() {

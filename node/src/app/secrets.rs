@@ -1,5 +1,5 @@
-//! Tokens and secrets as their files have them at each time. What a program sets in its
-//! configuration without a file stays.
+//! Reloads API tokens and webhook secrets when their files change. Values that an application sets
+//! in its configuration without a file never change.
 
 use std::io;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use crate::config::{self, ApiTokens, ServeConfig, WebhookSecret};
 use roomcast_base::files::Watched;
 use roomcast_base::shutdown::Tasks;
 
-/// The tokens of the API port.
+/// Watches the API port's tokens.
 pub(super) fn of_api(tokens: &ApiTokens, tasks: &Tasks) -> io::Result<watch::Receiver<ApiTokens>> {
     let Some(file) = tokens.file().map(str::to_owned) else {
         return Ok(watch::channel(tokens.clone()).1);
@@ -22,7 +22,7 @@ pub(super) fn of_api(tokens: &ApiTokens, tasks: &Tasks) -> io::Result<watch::Rec
     follow(open("api-token-file", file, read)?, tasks)
 }
 
-/// What webhooks are signed with.
+/// Watches the webhook signing secrets.
 pub(super) fn of_webhooks(
     config: &ServeConfig,
     tasks: &Tasks,
@@ -41,7 +41,7 @@ pub(super) fn of_webhooks(
         move || config::webhook_secrets(&file).map_err(|(wrong, _)| wrong)
     };
     let watched = open("webhook-secret-file", file, read)?;
-    // The program has put others in their place.
+    // The application has replaced the file's secrets with its own.
     if *watched.get() != *given {
         return own();
     }
@@ -53,7 +53,7 @@ fn open<T: Send + Sync + 'static>(
     file: String,
     read: impl Fn() -> Result<T, String> + Send + Sync + 'static,
 ) -> io::Result<Watched<T>> {
-    // It may have changed since the configuration was read.
+    // The file may have changed since the configuration was read.
     Watched::open(key, vec![file.into()], read).map_err(|wrong| {
         let text = format!("{key} {wrong}");
         io::Error::new(io::ErrorKind::InvalidData, text)

@@ -1,4 +1,4 @@
-//! A node with an application in it: built, started, asked, ended.
+//! [`Server`] and its builder: a node with an embedded application.
 
 mod statefulset;
 
@@ -28,7 +28,7 @@ use roomcast_core::ids::Entropy;
 use roomcast_core::limits;
 use roomcast_engine::{Forbidden, Handshake};
 
-/// How often a node that waits for its readiness is looked at.
+/// The polling interval of [`Server::ready`].
 const READY_STEP: Duration = Duration::from_millis(5);
 
 /// See [`ServerBuilder::reload`].
@@ -40,37 +40,37 @@ impl std::fmt::Debug for Reload {
     }
 }
 
-/// Builds a [`Server`]. What is wrong with a namespace is said when it starts.
+/// Builds a [`Server`]. Errors in namespaces are reported when the server starts.
 #[must_use = "a server is started by `start` or `run`"]
 #[derive(Debug)]
 pub struct ServerBuilder {
     config: ServeConfig,
-    /// The application's; none: what `roomcast serve` opens.
+    /// The application's namespaces. `None` means the defaults of `roomcast serve`.
     namespaces: Option<Namespaces>,
     names: BTreeSet<String>,
-    /// What its handlers share, by type.
+    /// The state that handlers share, keyed by type.
     state: Extensions,
-    /// Who decides about handshakes.
+    /// The handshake filter.
     gate: Option<Gate>,
-    /// Whether the log is left to the application.
+    /// Whether the application sets up logging itself.
     without_log: bool,
-    /// The peer port, if somebody has bound it.
+    /// The peer port, if the caller has already bound it.
     peer: Option<TcpListener>,
-    /// Reads the configuration anew.
+    /// Reloads the configuration.
     reload: Option<Reload>,
-    /// The first thing that is wrong.
+    /// The first error.
     error: Option<ServeError>,
 }
 
 impl ServerBuilder {
-    /// Serves one namespace; `name` begins with a slash.
+    /// Serves one namespace. `name` must begin with a slash.
     pub fn namespace(mut self, name: &str, namespace: Namespace) -> Self {
         let wrong = if !name.starts_with('/') {
-            Some("its name begins with a slash")
+            Some("the name must begin with a slash")
         } else if name.len() > limits::NAMESPACE_NAME_BYTES_MAX {
-            Some("its name is too long")
+            Some("the name is too long")
         } else if !self.names.insert(name.to_owned()) {
-            Some("it was given twice")
+            Some("the name is used twice")
         } else {
             None
         };
@@ -81,8 +81,9 @@ impl ServerBuilder {
         self.open(name, namespace, |all, handler| all.open(name, handler))
     }
 
-    /// Serves every namespace whose name `matches`: those not served by name are tried in the order
-    /// of these calls. How many may exist is a setting of the cluster, `namespaces_max`.
+    /// Serves every namespace whose name `matches`. Exact names take precedence, and patterns are
+    /// tried in the order of these calls. The cluster setting `namespaces_max` limits how many
+    /// namespaces can exist.
     pub fn namespace_matching(
         self,
         matches: impl Fn(&str) -> bool + Send + Sync + 'static,
@@ -98,15 +99,15 @@ impl ServerBuilder {
         self.open("every other", namespace, Namespaces::open_every_other)
     }
 
-    /// Serves namespaces with handlers of any kind, [`crate::pubsub::Pubsub`] for one, beside those
-    /// that are added later.
+    /// Serves namespaces with arbitrary handlers, such as [`crate::pubsub::Pubsub`]. Namespaces
+    /// from later calls are added to these.
     pub fn namespaces(mut self, namespaces: Namespaces) -> Self {
         self.namespaces = Some(namespaces);
         self
     }
 
-    /// Something that all handlers need, a pool of database connections for one: they get a clone
-    /// by [`crate::Socket::state`] or [`Io::state`]. One of each type.
+    /// Shares a value with all handlers, such as a database connection pool. Handlers get a clone
+    /// from [`crate::Socket::state`] or [`Io::state`]. One value is stored per type.
     ///
     /// ```
     /// use roomcast::{Namespace, Reply, ServeConfig, Server, Socket};
@@ -127,10 +128,11 @@ impl ServerBuilder {
         self
     }
 
-    /// Decides about every client before it has a session, as `allowRequest` of Socket.IO: a
-    /// refusal is answered with 403 and its words; the headers that `allow` gives are those of the
-    /// answer. It has [`limits::ALLOW_DEADLINE`]. Who a client is in a namespace is decided by
-    /// [`Namespace::connect_layer`].
+    /// Filters every handshake before a session exists, like Socket.IO's `allowRequest`.
+    ///
+    /// A rejection becomes a 403 response with its message. The headers that `allow` returns are
+    /// added to the handshake response. `allow` must finish within [`limits::ALLOW_DEADLINE`]. To
+    /// authenticate a client for a namespace, use [`Namespace::connect_layer`].
     ///
     /// ```
     /// use http::HeaderMap;
@@ -153,23 +155,23 @@ impl ServerBuilder {
         self
     }
 
-    /// Leaves the log to the application. By default [`ServerBuilder::start`] sends it to stderr,
-    /// as [`roomcast_base::process::start_log`] does, unless there is a subscriber of `tracing` already;
-    /// one that is set up later finds the place taken.
+    /// Leaves logging setup to the application. By default, [`ServerBuilder::start`] logs to stderr
+    /// like [`roomcast_base::process::start_log`], unless a `tracing` subscriber is already installed. A
+    /// subscriber cannot be installed after that.
     pub fn without_log(mut self) -> Self {
         self.without_log = true;
         self
     }
 
-    /// Serves its peers on a port that is bound already, in place of `peer_addr`: for whoever hands
-    /// sockets over, and for clusters within one process.
+    /// Uses an already bound listener as the peer port, instead of `peer_addr`. This is for socket
+    /// activation and for clusters within one process.
     pub fn peer_listener(mut self, listener: TcpListener) -> Self {
         self.peer = Some(listener);
         self
     }
 
-    /// How the configuration is read anew when the process gets SIGHUP: what changed in the
-    /// cluster's settings is proposed at once. Other keys need a restart.
+    /// Sets the function that reloads the configuration on SIGHUP. Changed cluster settings are
+    /// proposed immediately. Other keys need a restart.
     pub fn reload(
         mut self,
         read: impl Fn() -> Result<ServeConfig, ConfigErrors> + Send + Sync + 'static,
@@ -178,18 +180,18 @@ impl ServerBuilder {
         self
     }
 
-    /// Starts the node; done when it is a member of its cluster and serves. With more than one node
-    /// that waits for the others.
+    /// Starts the node, and returns when it has joined its cluster and serves. In a cluster of
+    /// several nodes, this waits for the other nodes.
     ///
     /// # Errors
-    /// A namespace that is not as it should be, before anything is opened; a port that is taken;
-    /// the data directory: see [`ServeError`].
+    /// An invalid namespace (reported before anything is opened), a port in use, or a problem with
+    /// the data directory. See [`ServeError`].
     pub async fn start(self) -> Result<Server, ServeError> {
         self.starting().await
     }
 
-    /// An `async fn` is compiled in the crate that awaits it, with all that it spawns. Behind this
-    /// box the node is compiled here, once, and not again in every program that starts one.
+    /// Boxes the start future. An `async fn` and all that it spawns is compiled in the crate that
+    /// awaits it. With the box, the node is compiled once here instead of in every application.
     #[inline(never)]
     fn starting(self) -> BoxFuture<'static, Result<Server, ServeError>> {
         Box::pin(self.start_parts())
@@ -222,9 +224,9 @@ impl ServerBuilder {
         let gate = serve_api(&config, &node, api, &tasks)?;
         exposure::tell(&config, &clients.permissions());
         tracing::info!(node = config.node_id, client = %config.client_addr, api = %api_addr,
-            peer = %config.peer_addr, "node starts");
+            peer = %config.peer_addr, "node starting");
 
-        // In development, what no application serves is the built-in handler's.
+        // In development without application namespaces, the built-in handler serves them all.
         let opens_all = opened.is_none() && config.mode == Mode::Development;
         let opened = opened.unwrap_or_else(Namespaces::closed);
         let opened = open_webhooks(&config, &tasks, opened)?;
@@ -239,7 +241,7 @@ impl ServerBuilder {
         let remembered = remembered(&config);
         let (start, outside) = adapter_start(&config, peer, entropy, &node);
         let adapter = Adapter::start_seen(start, outside).await?;
-        // One that came by seeds has its id only now.
+        // A node that joined through seeds learns its ID only now.
         config.node_id = adapter.consensus().node_id();
         front.port.engine().is_of(config.node_id);
         observing::trace(&config, &tasks)?;
@@ -255,7 +257,7 @@ impl ServerBuilder {
         node.operations
             .unlock(Io::new(Arc::clone(&adapter), "/".into()));
         let cluster = adapter.consensus().cluster_id();
-        tracing::info!(node = config.node_id, cluster, "node serves");
+        tracing::info!(node = config.node_id, cluster, "node serving");
         Ok(Server {
             config,
             node,
@@ -267,8 +269,8 @@ impl ServerBuilder {
         })
     }
 
-    /// Starts the node and runs it as `roomcast serve` does: until SIGINT, SIGTERM, or until its
-    /// API is asked to drain it.
+    /// Starts the node and runs it like `roomcast serve`: until SIGINT, SIGTERM or a drain request
+    /// to the API.
     ///
     /// # Errors
     /// See [`ServerBuilder::start`].
@@ -278,7 +280,7 @@ impl ServerBuilder {
         let server = tokio::select! {
             biased;
             signal = signals.next() => {
-                tracing::info!(signal, "told to end while starting");
+                tracing::info!(signal, "received a shutdown signal during startup");
                 return Ok(());
             }
             server = self.start() => server?,
@@ -312,7 +314,7 @@ impl ServerBuilder {
     }
 }
 
-/// A gateway has another id at each start.
+/// Assigns the node ID. A gateway gets a new one at each start.
 fn numbered(config: ServeConfig, entropy: &Entropy) -> ServeConfig {
     let node_id = match config.role {
         Role::All | Role::Core => config.node_id,
@@ -328,7 +330,7 @@ fn remembered(config: &ServeConfig) -> SettingsMemory {
     }
 }
 
-/// In development every namespace is open.
+/// In development, every namespace is open.
 fn open_to(backends: &Backends, opened: Namespaces, opens_all: bool) -> Namespaces {
     match opens_all {
         true => backends.open_all(opened),
@@ -346,8 +348,8 @@ fn open_webhooks(
     opened.map_err(ServeError::Webhooks)
 }
 
-/// Takes as many open files as this process may have: a connection is one. Says so when they are
-/// fewer than the sessions that it is to serve.
+/// Raises the open file limit as far as possible, because each connection needs a descriptor. Warns
+/// if the limit is still too low for `sessions_max`.
 fn open_files(sessions_max: usize) {
     roomcast_base::metrics::sessions_max().set(sessions_max as f64);
     let files = process::raise_open_files();
@@ -358,13 +360,13 @@ fn open_files(sessions_max: usize) {
             files,
             clients,
             sessions_max,
-            "this process may open too few files for sessions-max: more connections than `clients` \
-             are refused; raise the hard limit (ulimit -Hn, LimitNOFILE)"
+            "this process may open too few files for sessions-max: connections beyond `clients` \
+             are rejected; raise the hard limit (ulimit -Hn, LimitNOFILE)"
         );
     }
 }
 
-/// A node that serves: everything that `roomcast serve` runs, with the application's namespaces.
+/// A running node: everything that `roomcast serve` runs, plus the application's namespaces.
 ///
 /// ```no_run
 /// use roomcast::{Namespace, Server, Socket};
@@ -402,8 +404,8 @@ impl std::fmt::Debug for Server {
 }
 
 impl Server {
-    /// A server with this configuration: [`crate::serve_config`] reads it from flags, variables and
-    /// a file; [`ServeConfig::single_node`] is for tests and first steps.
+    /// Starts building a server. [`crate::serve_config`] reads a configuration from flags,
+    /// environment variables and a file. [`ServeConfig::single_node`] suits tests and first steps.
     pub fn builder(config: ServeConfig) -> ServerBuilder {
         ServerBuilder {
             config,
@@ -418,43 +420,44 @@ impl Server {
         }
     }
 
-    /// The namespace `/` of the whole cluster; [`Io::of`] leads to the others.
+    /// Returns the cluster-wide handle of the namespace `/`. Use [`Io::of`] for other namespaces.
     #[must_use]
     pub fn io(&self) -> Io {
         Io::new(Arc::clone(&self.adapter), "/".into())
     }
 
-    /// Where clients find it.
+    /// Returns the address of the client port.
     #[must_use]
     pub fn client_addr(&self) -> SocketAddr {
         self.front.port.local_addr()
     }
 
-    /// Where its API port is: status, metrics, probes.
+    /// Returns the address of the API port, which serves status and metrics.
     #[must_use]
     pub fn api_addr(&self) -> SocketAddr {
         self.api_addr
     }
 
-    /// Waits until it is ready: every group has a leader, and this node may accept work for it.
+    /// Waits until the node is ready: every group has a leader, and this node holds a lease for it.
     pub async fn ready(&self) {
         while self.adapter.serves().is_err() {
             tokio::time::sleep(READY_STEP).await;
         }
     }
 
-    /// Runs until SIGINT, SIGTERM, or until its API is asked to drain it; then shuts it down.
+    /// Runs until SIGINT, SIGTERM or a drain request to the API, then shuts the node down.
     ///
     /// # Errors
-    /// When the system refuses to tell of signals.
+    /// The signal handlers cannot be installed.
     pub async fn run(self) -> Result<(), ServeError> {
         self.until(EndSignals::take()?, process::take_hangups()?)
             .await;
         Ok(())
     }
 
-    /// Ends it in good order: no new sessions, leadership handed over, sessions closed at the
-    /// configured pace so that their clients resume elsewhere, what was accepted settled.
+    /// Shuts the node down gracefully. The node rejects new sessions, transfers leadership and
+    /// closes sessions at the configured pace, so that clients recover on other nodes. Then it
+    /// waits for the operations that it has accepted.
     pub async fn shutdown(self) {
         let backends = self.node.backends.backends();
         end(&self.config, &self.adapter, &self.front.port, backends).await;
@@ -473,9 +476,10 @@ impl Server {
             () = statefulset::remove_leftovers(&self.adapter) => {}
             signal = signals.next() => tracing::info!(signal, "draining"),
             () = self.node.admin.drain_asked() => {
-                tracing::info!("draining, as the API was asked to");
+                tracing::info!("draining at the request of the API");
             }
-            () = self.adapter.consensus().removed() => tracing::info!("draining for the last time"),
+            () = self.adapter.consensus().removed() => tracing::info!(
+                "draining: this node was removed from the cluster"),
         }
         statefulset::finish_scale_down(&self.adapter).await;
         self.shutdown().await;
@@ -483,15 +487,16 @@ impl Server {
 
     fn read_anew(&self) {
         let Some(Reload(read)) = &self.reload else {
-            return tracing::info!("SIGHUP: this program does not read its configuration anew");
+            return tracing::info!("SIGHUP: this application does not reload its configuration");
         };
         match read() {
             Ok(config) => {
                 let needs_restart = self.config.needs_restart_for(&config);
-                tracing::info!(needs_restart, "SIGHUP: the configuration was read anew");
+                tracing::info!(needs_restart, "SIGHUP: configuration reloaded");
                 self.adapter.change_settings(own_settings(&config));
             }
-            Err(errors) => tracing::error!(%errors, "SIGHUP: nothing has changed"),
+            Err(errors) => tracing::error!(%errors,
+                "SIGHUP: the configuration is invalid and was not applied"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The certificates of a node's ports, read before anything listens.
+//! Loads the certificates of a node's ports before any port listens.
 
 use std::io;
 
@@ -6,7 +6,7 @@ use crate::config::ServeConfig;
 use roomcast_base::shutdown::Tasks;
 use roomcast_base::tls::{API_PROTOCOLS, CLIENT_PROTOCOLS, MemberTls, Plain, TlsPort};
 
-/// What secures which port; a port without is plain.
+/// The TLS configuration of each port. `None` means plaintext.
 #[derive(Debug, Clone)]
 pub(super) struct Secured {
     pub(super) client_port: Option<TlsPort>,
@@ -15,10 +15,10 @@ pub(super) struct Secured {
 }
 
 impl Secured {
-    /// Reads all files. The configuration was checked, but they may have changed since.
+    /// Reads all files. The configuration was validated, but the files may have changed since.
     ///
     /// # Errors
-    /// What is wrong with one, with its key.
+    /// A file is unusable. The error names its configuration key.
     pub(super) fn open(config: &ServeConfig) -> io::Result<Self> {
         let tls = &config.tls;
         let port = |name, key: &'static str, files: &Option<_>, protocols| {
@@ -41,7 +41,7 @@ impl Secured {
         })
     }
 
-    /// Takes changed certificates into use until the node ends.
+    /// Reloads changed certificates until the node stops.
     pub(super) fn watch(&self, tasks: &Tasks) {
         for port in [&self.client_port, &self.api_port].into_iter().flatten() {
             tasks.spawn(port.clone().watch(tasks.token()));

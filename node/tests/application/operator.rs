@@ -46,7 +46,7 @@ async fn commands_say_what_is_wrong_and_no_more() {
     let refused = roomcast(&node, "snapshot --group 9", Stdio::piped()).await;
     let said = String::from_utf8_lossy(&refused.stderr);
     assert_eq!(refused.status.code(), Some(1), "{said}");
-    assert!(said.contains("there are groups 0 to 3"), "{said}");
+    assert!(said.contains("unknown group; expected: 0 to 3"), "{said}");
 
     // As `roomcast status | head -1`, when `head` is faster.
     let (reader, writer) = std::io::pipe().expect("a pipe");

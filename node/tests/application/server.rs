@@ -32,17 +32,17 @@ async fn a_wrong_namespace_is_refused_before_anything_is_opened() {
         ),
         (
             builder().namespace("chat", nothing()),
-            start("chat") + "its name begins with a slash",
+            start("chat") + "the name must begin with a slash",
         ),
         (
             builder()
                 .namespace("/a", nothing())
                 .namespace("/a", nothing()),
-            start("/a") + "it was given twice",
+            start("/a") + "the name is used twice",
         ),
         (
             builder().namespace(&long, nothing()),
-            start(&long) + "its name is too long",
+            start(&long) + "the name is too long",
         ),
     ] {
         let error = builder.start().await.expect_err("it is refused");

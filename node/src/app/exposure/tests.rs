@@ -45,18 +45,20 @@ fn a_node_says_what_is_open_to_whom() {
     assert_eq!(
         text(&production),
         "\
-client 127.0.0.1:3000, TLS no: in /lobby /lab-* everybody; in all others whom this program admits; \
-pages of the origins in cors-origins
-API 127.0.0.1:4000, TLS no: no programs without api-token-file; operators' commands from everybody
-peer 127.0.0.1:5000, TLS no: whoever reaches it
+client 127.0.0.1:3000, TLS no: in /lobby /lab-*: any client; in all other namespaces: clients \
+that this application admits; pages of the origins in cors-origins
+API 127.0.0.1:4000, TLS no: without api-token-file: no application requests; admin commands \
+need no token
+peer 127.0.0.1:5000, TLS no: anyone who can reach it
 "
     );
     let tokens = "0123456789abcdef\nbilling publish 0123456789abcdef0\n";
     production.api_tokens = Some(ApiTokens::parse(tokens).unwrap());
     let said = text(&production);
     for words in [
-        "in all others whom a backend or this program admits;",
-        "tokens: 1 for everything, 1 with scopes; without a token: status, metrics, openapi\n",
+        "in all other namespaces: clients that a backend or this application admits;",
+        "tokens: 1 with all scopes, 1 with limited scopes; without a token: status, metrics, \
+         openapi\n",
     ] {
         assert!(said.contains(words), "{said}");
     }
@@ -79,8 +81,9 @@ fn a_node_says_whom_its_policy_file_lets_in() {
         ("policy-file", &policy),
         ("jwt-secret-file", &secret),
     ]));
-    let words = "tokens are checked; in /staff-* who has a token, as the policy file says; in / \
-                 who has a token, and guests, as the policy file says; in all others whom";
+    let words = "tokens are checked; in /staff-*: clients with a token, subject to the policy \
+                 file; in /: clients with a token and guests, subject to the policy file; in all \
+                 other namespaces:";
     assert!(said.contains(words), "{said}");
 }
 
@@ -134,8 +137,8 @@ fn a_peer_port_that_wants_certificates_is_no_warning() {
     ];
     let optional = [&flags[..], &[("peer-tls", "optional")]].concat();
     for (flags, tls, warned) in [
-        (&flags[..], "yes: who has a certificate of", false),
-        (&optional, "optional: whoever reaches it", true),
+        (&flags[..], "yes: nodes with a certificate issued by", false),
+        (&optional, "optional: anyone who can reach it", true),
     ] {
         let said = text(&config(flags));
         let line = format!("peer 0.0.0.0:3, TLS {tls}");
