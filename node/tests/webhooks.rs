@@ -1,5 +1,5 @@
-//! A namespace that an application serves over HTTP: what it is asked, what its answers do, and
-//! what clients notice when it is slow, wrong or gone.
+//! Tests a namespace that webhooks serve: the requests, the effects of responses, and what clients
+//! see when the application is slow, faulty or down.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -23,33 +23,33 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Longest wait for anything; far more than any of it takes.
+/// The timeout for every wait. It is far longer than any step takes.
 const LIMIT: Duration = Duration::from_secs(20);
-/// What requests are signed with.
+/// The signing secret.
 const SECRET: [u8; 32] = [7; 32];
 
-/// What the application does with the next message of a kind.
+/// How the application responds to the next message of a type.
 #[derive(Clone)]
 enum Turn {
     Answer(StatusCode, Value),
-    /// As many frameworks say that all is well.
+    /// A bare receipt, as many frameworks send it.
     Say(&'static str),
-    /// It is busy for so many seconds.
+    /// The application asks for a retry after this many seconds.
     Later(u32),
-    /// It is so slow that nobody waits for it.
+    /// The application responds too late.
     Hang,
 }
 
-/// An application: what it was asked, and what it answers.
+/// A mock application, with its received requests and scripted responses.
 #[derive(Default)]
 struct Application {
     asked: Mutex<Vec<(Option<String>, Value)>>,
-    /// By kind; without a turn it answers `{}`.
+    /// The scripted responses by message type. The default response is `{}`.
     turns: Mutex<Vec<(&'static str, VecDeque<Turn>)>>,
 }
 
 impl Application {
-    /// One that listens; nothing else does at its address.
+    /// Starts the application on its own port.
     async fn start() -> (Arc<Self>, SocketAddr) {
         let application = Arc::new(Self::default());
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
@@ -77,7 +77,7 @@ impl Application {
         turn.unwrap_or(Turn::Answer(StatusCode::OK, json!({})))
     }
 
-    /// The messages of a kind with their ids, as soon as there are so many.
+    /// Waits for this many messages of a type, and returns them with their IDs.
     async fn asked(&self, kind: &str, count: usize) -> Vec<(Option<String>, Value)> {
         let until = Instant::now() + LIMIT;
         loop {
@@ -116,7 +116,7 @@ async fn asked(
     }
 }
 
-/// Whether the signature is of these very bytes, as Standard Webhooks has it.
+/// Verifies the signature over exactly these bytes, according to Standard Webhooks.
 fn is_signed(headers: &HeaderMap, body: &Bytes) -> bool {
     let header = |name| headers.get(name).and_then(|value| value.to_str().ok());
     let (id, timestamp) = (header("webhook-id"), header("webhook-timestamp"));
@@ -128,7 +128,7 @@ fn is_signed(headers: &HeaderMap, body: &Bytes) -> bool {
     hmac::verify(&key, signed.as_bytes(), &given).is_ok()
 }
 
-/// A node whose namespace `/app` an application serves.
+/// A node whose namespace `/app` is served by a webhook.
 struct Stage {
     server: Server,
     application: Arc<Application>,
@@ -140,12 +140,12 @@ impl Stage {
         Self::set_for(LIMIT / 2, LIMIT).await
     }
 
-    /// One that soon gives its application up.
+    /// Starts a node with short webhook timeouts.
     async fn impatient() -> Self {
         Self::set_for(Duration::from_millis(500), Duration::from_millis(1_500)).await
     }
 
-    /// One that waits so long for an attempt, and whose clients wait so long at most.
+    /// Starts a node with the given attempt timeout and overall deadline.
     async fn set_for(attempt: Duration, deadline: Duration) -> Self {
         let (application, addr) = Application::start().await;
         let dir = tempfile::tempdir().expect("a directory");
@@ -375,7 +375,7 @@ async fn an_application_that_is_busy_is_asked_again_when_it_said() {
         2,
         "not in between"
     );
-    // Beyond the time that its client has: nobody waits in vain.
+    // The delay exceeds the client's deadline, so the node does not wait for it.
     application.turns("event", [Turn::Later(3600)]);
     let unknown = ask(&socket, "b", Value::Null).await;
     assert_eq!(unknown["error"]["code"], "unknown_outcome");

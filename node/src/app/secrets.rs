@@ -110,7 +110,7 @@ mod tests {
         changed.await.unwrap().unwrap();
         assert_eq!(secrets.borrow().len(), 2);
 
-        // A program that has its own keeps them.
+        // An application that sets its own secrets keeps them.
         config.webhooks.secrets = old.clone();
         let mut own = of_webhooks(&config, &tasks).unwrap();
         assert_eq!(*own.borrow_and_update(), old);

@@ -159,7 +159,7 @@ mod tests {
     async fn a_new_list_is_known_when_every_follower_said_so_or_its_time_is_over() {
         let announcement = Arc::new(Announcement::new());
         let version = announcement.replace(Vec::new);
-        // Nobody follows.
+        // There are no subscribers.
         announcement.is_known(version).await;
         let (says, seen) = mpsc::channel(4);
         let mut lists = announcement.follow(2, ReceiverStream::new(seen).boxed());
@@ -180,7 +180,7 @@ mod tests {
         let started = tokio::time::Instant::now();
         announcement.is_known(later).await;
         assert!(started.elapsed() < limits::BACKEND_ANNOUNCE_DEADLINE);
-        // One that is gone is not waited for.
+        // A disconnected subscriber is not awaited.
         let last = announcement.replace(Vec::new);
         drop((says, lists));
         announcement.is_known(last).await;

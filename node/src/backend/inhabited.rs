@@ -73,7 +73,7 @@ mod tests {
     use crate::socketio::Namespaces;
     use crate::socketio::testing::Node;
 
-    /// What is left after a restart of all nodes: the log, and no backend yet.
+    /// After a restart of all nodes, the log exists but no backend has connected yet.
     #[tokio::test]
     async fn a_namespace_with_sessions_is_known_without_a_backend_and_stays_so() {
         let node = Node::start(Namespaces::closed().open("/chat", Pubsub::default())).await;

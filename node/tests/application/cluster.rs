@@ -1,4 +1,4 @@
-//! What the server does to sockets of other nodes: three nodes in this process.
+//! Tests operations on the sockets of other nodes, with three nodes in this process.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,11 +14,11 @@ use tokio::time::{sleep, timeout};
 
 use crate::node::{LIMIT, Person, named};
 
-/// Three nodes, a client on each; all are in `r`, the last one is in `quiet` too.
+/// Three nodes with one client each. All clients are in `r`, and the last is also in `quiet`.
 struct Cluster {
     servers: Vec<Server>,
     people: Vec<Person>,
-    /// Who has gone and why, on any node.
+    /// The disconnects on all nodes, with their reasons.
     gone: Arc<Mutex<Vec<String>>>,
     _dirs: Vec<TempDir>,
 }
@@ -73,12 +73,12 @@ impl Cluster {
         cluster
     }
 
-    /// The application's namespace, as the first node sees it.
+    /// The application's namespace on the first node.
     fn io(&self) -> Io {
         self.servers[0].io().of("/app")
     }
 
-    /// Waits until something is so on every node's replica.
+    /// Waits until a condition holds on every node's replica.
     async fn until(&self, what: &str, is: impl Fn(&Io) -> bool) {
         let looking = async {
             while !self
@@ -143,7 +143,7 @@ async fn sockets_of_all_nodes_join_and_leave_at_one_position() {
         .sockets_join(["s", "t"])
         .await
         .expect("they join");
-    // Emitted at once, on the node that knows: those of the other nodes cannot miss it.
+    // Emit immediately on the node that applied the change. Remote sockets must still receive it.
     io.to("s").emit("e", 1).await.expect("written");
     io.to("t")
         .except("quiet")
@@ -220,7 +220,7 @@ async fn the_kicked_are_told_wherever_they_are_and_nobody_else() {
     );
     assert!(gone.contains(&expected[0]), "{gone:?}");
 
-    // They may come again, as new ones. With `close` the connection goes as well.
+    // The clients may reconnect with new sessions. `close` also closes the connection.
     cluster.people[0].socket.connect();
     assert!(!cluster.people[0].connected().await.recovered);
     let back = io

@@ -1,4 +1,4 @@
-//! Followers at three nodes: everything once, in one order, from any offset, at any node.
+//! Tests stream consumers on three nodes: exactly once and in one order, from any offset and node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,10 +20,10 @@ use tokio::time::timeout;
 
 use crate::node::{LIMIT, Person, named};
 
-/// The ids of sessions whose expiry some node was told of.
+/// The IDs of the sessions whose expiry was reported on any node.
 type Expired = Arc<Mutex<Vec<String>>>;
 
-/// Three nodes that can be stopped and started again.
+/// Three nodes that can be stopped and restarted.
 struct Nodes {
     servers: Vec<Option<Server>>,
     configs: Vec<ServeConfig>,
@@ -142,7 +142,7 @@ fn application(expired: &Expired) -> Namespace {
     named(namespace)
 }
 
-/// The next thing that is no mark.
+/// Returns the next item that is not a mark.
 async fn next(follow: &mut Follow) -> Followed {
     loop {
         let followed = timeout(LIMIT, follow.next()).await.expect("nothing comes");
@@ -154,7 +154,7 @@ async fn next(follow: &mut Follow) -> Followed {
     }
 }
 
-/// Everything up to the event `end`.
+/// Returns all items up to the event `end`.
 async fn told(follow: &mut Follow) -> Vec<Followed> {
     let mut all = Vec::new();
     loop {
@@ -188,7 +188,7 @@ fn texts(all: &[Followed]) -> Vec<String> {
     all.iter().map(text).collect()
 }
 
-/// Each with its offset, and whether it is the last one there.
+/// Returns each item with its offset, and whether it is the last item of that offset.
 fn exactly(all: &[Followed]) -> Vec<(String, bool, String)> {
     let exactly = |one: &Followed| (one.offset.to_string(), one.last, text(one));
     all.iter().map(exactly).collect()
@@ -201,7 +201,7 @@ async fn mark(follow: &mut Follow) -> Offset {
     first.offset
 }
 
-/// What two people do at three nodes; the last thing is the event `end`.
+/// Plays two users' actions on three nodes, ending with the event `end`.
 async fn ann_and_ben_come_and_go(nodes: &Nodes) {
     let ann = Person::join(nodes.server(0), "ann").await;
     let ben = Person::join(nodes.server(1), "ben").await;
@@ -316,10 +316,10 @@ fn after(options: &FollowOptions, offset: Offset) -> FollowOptions {
     }
 }
 
-/// Checks that records tell of each session and membership exactly once, in order; how many of
-/// either have begun and ended.
+/// Checks that the records report each session and membership exactly once and in order. Returns
+/// how many of each began and ended.
 fn audit<'a>(records: impl Iterator<Item = &'a LifecycleRecord>) -> (usize, usize) {
-    /// Its rooms, whether it is away, whether it has ended.
+    /// A session's rooms, whether it is disconnected, and whether it has ended.
     #[derive(Default)]
     struct Seen(Vec<String>, bool, bool);
     let mut seen: BTreeMap<SocketId, Seen> = BTreeMap::new();
@@ -372,7 +372,7 @@ async fn nothing_is_missed_and_nothing_told_twice_while_nodes_come_and_go() {
             person.ask("join", format!("r{}", number % 2)).await;
             people.push(person);
         }
-        // Its sockets go away, and expire.
+        // The node's sockets disconnect and expire.
         nodes.stop(2 - round).await;
         nodes
             .io(0)
@@ -388,7 +388,7 @@ async fn nothing_is_missed_and_nothing_told_twice_while_nodes_come_and_go() {
     }
     nodes.io(1).emit("end", ()).await.expect("written");
     let all = told(&mut follow).await;
-    // A connect that is made again while a node goes leaves a session of its own, which expires.
+    // A connect that is retried while a node stops leaves an extra session, which expires.
     let (connected, ended) = audit(records(&all));
     assert!(
         connected >= 18 && connected - ended == 9,
@@ -396,7 +396,7 @@ async fn nothing_is_missed_and_nothing_told_twice_while_nodes_come_and_go() {
     );
     let expired = records(&all).filter(|record| record.kind == LifecycleKind::Expired);
     let expired: BTreeSet<String> = expired.map(|record| record.socket.to_string()).collect();
-    // Handlers run behind the log; those of a node that goes, or loses its lease, may be lost.
+    // Handlers lag behind the log, and may not run on a node that stops or loses its lease.
     for _ in 0..100 {
         if nodes.expired.lock().len() == expired.len() {
             break;
@@ -432,7 +432,7 @@ async fn what_is_not_kept_any_more_is_a_gap_and_places_are_bounded() {
         lifecycle: false,
         ..everything.clone()
     };
-    // A node that is behind still keeps older records.
+    // A lagging node still retains older records.
     for number in 1..3 {
         told(&mut nodes.follow(number, &after(&events, start))).await;
     }
@@ -446,7 +446,7 @@ async fn what_is_not_kept_any_more_is_a_gap_and_places_are_bounded() {
     for expected in ["ann joined a", "ann left a"].repeat(4) {
         assert_eq!(text(&next(&mut follow).await), expected);
     }
-    // Only what it asks for can be missing; and where the gap ended, it can go on.
+    // Only requested kinds of items cause a gap, and the consumer can resume where the gap ends.
     let mut follow = nodes.follow(1, &after(&events, start));
     assert_eq!(text(&next(&mut follow).await), "event [\"end\"]");
     let mut follow = nodes.follow(2, &after(&everything, gap.offset));
@@ -468,7 +468,7 @@ async fn what_is_not_kept_any_more_is_a_gap_and_places_are_bounded() {
         }
     };
     assert_eq!(refused, OperationError::Overloaded);
-    // Some of the followers above are still there.
+    // Some of the consumers above are still open.
     let free = roomcast::limits::FOLLOWERS_MAX - all.len();
     assert!((1..5).contains(&free), "{free}");
     all.pop();

@@ -1,4 +1,4 @@
-//! Applications in Rust as they are written: a server from the builder, our client over loopback.
+//! Tests Rust applications end to end: a server from the builder, and our client over loopback.
 
 mod cluster;
 mod follow;

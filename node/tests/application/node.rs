@@ -1,4 +1,4 @@
-//! A one-node server with an application, and clients that say who they are.
+//! A single-node server with an application, and clients with self-declared identities.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::time::timeout;
 
-/// Longest wait for anything; far more than any of it takes.
+/// The timeout for every wait. It is far longer than any step takes.
 pub(crate) const LIMIT: Duration = Duration::from_secs(20);
 
-/// The namespace with clients who are who they say they are.
+/// Makes the namespace trust the identity that each client declares.
 pub(crate) fn named(namespace: Namespace) -> Namespace {
     namespace.connect_layer(from_fn(|mut connect: Connect, next: ConnectNext| {
         let name = connect.auth["name"].as_str();
@@ -23,19 +23,19 @@ pub(crate) fn named(namespace: Namespace) -> Namespace {
     }))
 }
 
-/// A server that is ready.
+/// A ready server.
 pub(crate) struct Node {
     pub(crate) server: Server,
     _dir: TempDir,
 }
 
 impl Node {
-    /// One whose namespace `/app` this is; clients are who they say they are.
+    /// Starts a server with this namespace as `/app`. Clients declare their own identity.
     pub(crate) async fn serve(namespace: Namespace) -> Self {
         Self::serve_as(namespace, |building| building).await
     }
 
-    /// The same, built with something more.
+    /// Starts such a server with additional builder settings.
     pub(crate) async fn serve_as(
         namespace: Namespace,
         more: impl FnOnce(ServerBuilder) -> ServerBuilder,
@@ -49,7 +49,7 @@ impl Node {
         Self { server, _dir: dir }
     }
 
-    /// A client that is connected.
+    /// Returns a connected client.
     pub(crate) async fn join(&self, name: &str) -> Person {
         Person::join(&self.server, name).await
     }
@@ -60,7 +60,7 @@ impl Node {
     }
 }
 
-/// A client with a socket.
+/// A client and its socket.
 pub(crate) struct Person {
     pub(crate) client: Client,
     pub(crate) socket: roomcast_client::Socket,
@@ -68,7 +68,7 @@ pub(crate) struct Person {
 }
 
 impl Person {
-    /// One that is connected to `/app`.
+    /// Connects a client to `/app`.
     pub(crate) async fn join(server: &Server, name: &str) -> Self {
         let url = format!("ws://{}", server.client_addr());
         let client = Client::new([&url], ClientOptions::default()).expect("a good URL");
@@ -108,13 +108,13 @@ impl Person {
         }
     }
 
-    /// The next event as one JSON array, name first.
+    /// Returns the next event as one JSON array that starts with the name.
     pub(crate) async fn heard(&mut self) -> Value {
         let Event { name, args, .. } = self.event().await;
         [vec![json!(name)], args].concat().into()
     }
 
-    /// Emits an event with one argument, and gives the first argument of its answer.
+    /// Emits an event with one argument, and returns the first argument of the acknowledgement.
     pub(crate) async fn ask(&self, name: &str, arg: impl Into<Value>) -> Value {
         let args = Args::new().json(arg.into());
         let answer = self.socket.emit_with_ack(name, args, LIMIT).await;

@@ -1,4 +1,4 @@
-//! The operators' commands, as they are typed, against a node.
+//! Runs the admin commands of the command line against a node.
 
 use std::process::{Command, Output, Stdio};
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::node::Node;
 
-/// Runs the program; its output goes where `stdout` says.
+/// Runs the binary with the given standard output.
 async fn roomcast(node: &Node, words: &str, stdout: Stdio) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_roomcast"));
     let api = node.server.api_addr().to_string();
@@ -48,7 +48,7 @@ async fn commands_say_what_is_wrong_and_no_more() {
     assert_eq!(refused.status.code(), Some(1), "{said}");
     assert!(said.contains("unknown group; expected: 0 to 3"), "{said}");
 
-    // As `roomcast status | head -1`, when `head` is faster.
+    // Like `roomcast status | head -1` when `head` exits first.
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);
     let unread = roomcast(&node, "status", writer.into()).await;

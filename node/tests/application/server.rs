@@ -1,4 +1,4 @@
-//! Starting, refusing to start, and ending a server.
+//! Tests a server's startup, startup errors and shutdown.
 
 use std::sync::Arc;
 

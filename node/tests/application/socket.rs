@@ -1,4 +1,4 @@
-//! What a handler does with its socket, and what the server does with all of them.
+//! Tests a handler's operations on its socket, and the server's operations on all sockets.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ fn handing() -> (Namespace, mpsc::Receiver<Socket>) {
     (namespace, handed)
 }
 
-/// Ann, Ben and Eve with their sockets; all are in the room `r`, Eve is in `quiet` too.
+/// Ann, Ben and Eve with their sockets. All are in the room `r`, and Eve is also in `quiet`.
 struct Three {
     node: Node,
     people: [Person; 3],
@@ -57,7 +57,7 @@ impl Three {
         self.node.server.io().of("/app")
     }
 
-    /// The numbers that each has heard up to now.
+    /// Returns the numbers that each client has received so far.
     async fn numbers(&mut self) -> [Vec<u64>; 3] {
         self.io().emit("mark", ()).await.expect("it is written");
         let mut all = [const { Vec::new() }; 3];
@@ -127,7 +127,7 @@ async fn what_is_not_logged_reaches_the_same_sockets() {
     let ann = &three.sockets[0];
     ann.to("r").transient().emit("e", 1).expect("small");
     assert_eq!(three.numbers().await, [vec![], vec![1], vec![1]]);
-    // A transport is writable when everything before has been written: one at a time.
+    // A transport is writable only after all earlier data is written, so emit one at a time.
     three.sockets[0].volatile().emit("e", 2).expect("small");
     assert_eq!(three.numbers().await, [vec![2], vec![], vec![]]);
     let local = three.io().local().except("quiet");

@@ -1,4 +1,4 @@
-//! A durable subscriber of a namespace that a backend serves says what it has handled.
+//! Tests how a durable subscriber acknowledges events in a namespace that a backend serves.
 
 use roomcast_proto::api::operation::{Acknowledge, What};
 use roomcast_proto::api::{Hello, result};
@@ -7,7 +7,7 @@ use crate::node::Node;
 use crate::program::{Program, emit};
 use crate::wire::Wire;
 
-/// Who has to say so itself: no PONG does it.
+/// A subscriber that must acknowledge explicitly. A PONG does not acknowledge for it.
 const CONNECT: &str = r#"40/a,{"subscriber":"s","ack":"manual","recovery":true}"#;
 
 /// Connects the subscriber.
@@ -19,7 +19,7 @@ async fn subscriber(node: &Node, program: &mut Program) -> (Wire, String) {
     (client, socket)
 }
 
-/// Sends it one event; its offset.
+/// Sends the subscriber one event and returns its offset.
 async fn told(program: &mut Program, client: &mut Wire, socket: &str, name: &str) -> String {
     let mouth = program.mouth();
     Program::operate_by(&mouth, 0, 1, "/a", emit(Some(socket), name, "[1]")).await;

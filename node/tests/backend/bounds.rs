@@ -1,4 +1,4 @@
-//! Windows, deadlines, and what a hello may not be.
+//! Tests windows, deadlines and invalid `Hello` messages.
 
 use std::time::Duration;
 
@@ -56,7 +56,7 @@ async fn a_call_that_takes_too_long_is_over_for_its_client_and_the_next_one_come
     let (next, _) = program.event().await;
     program.answer(next, "[2]").await;
     assert_eq!(client.text().await, "43/a,2[2]");
-    // A connect that nobody decides is put off: its client comes again.
+    // If no backend decides about a connect, the client is made to reconnect.
     let mut client = node.client().await;
     client.send("40/a,").await;
     program.admit().await;

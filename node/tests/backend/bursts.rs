@@ -1,4 +1,4 @@
-//! Many operations in one go: what the node does not take in yet waits in the program.
+//! Tests bursts of operations. Backpressure keeps the excess in the backend.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,7 +11,7 @@ use crate::program::{Program, emit};
 
 const BURST: u64 = 20_000;
 
-/// Emits them as fast as the stream takes them; each second one wants to know its outcome.
+/// Emits as fast as the stream allows. Every second operation requests its outcome.
 fn burst(program: &Program) -> Arc<AtomicU64> {
     let sent = Arc::new(AtomicU64::new(0));
     let (mouth, count) = (program.mouth(), Arc::clone(&sent));

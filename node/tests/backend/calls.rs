@@ -1,4 +1,4 @@
-//! What a backend is asked, and what its answers do.
+//! Tests the calls to a backend and the effects of its replies.
 
 use roomcast::{Connect, ConnectNext, Namespace, Rejection, from_fn};
 use roomcast_proto::api::operation::{Ask, What};
@@ -67,7 +67,7 @@ async fn an_answer_leaves_after_the_operations_of_its_call() {
     node.end().await;
 }
 
-/// As `extraHeaders` of a client, or what a proxy says of its user.
+/// Such headers come from a client's `extraHeaders`, or from a proxy that names its user.
 #[tokio::test]
 async fn headers_that_somebody_added_reach_the_backend() {
     let node = Node::start().await;
@@ -138,7 +138,7 @@ async fn a_rejected_connect_looks_as_that_of_a_middleware() {
     let theirs = client.text().await;
     assert_eq!(theirs, own.replace("/own", "/theirs"));
     assert!(theirs.starts_with("44/theirs,{"), "{theirs}");
-    // The connection is as good as before.
+    // The connection still works.
     client.send("40/theirs,").await;
     program.welcome("ann").await;
     client.connected("/theirs").await;
@@ -158,7 +158,7 @@ async fn questions_and_operations_of_the_server_are_answered_by_number() {
         timeout_ms: 10_000,
     });
     program.operate(call, 41, ask).await;
-    // The question does not hold up what comes behind it.
+    // A pending acknowledgement does not block later operations.
     program.operate(call, 42, emit(None, "behind", "")).await;
     let question = client.text().await;
     let number = question
@@ -191,7 +191,7 @@ async fn questions_and_operations_of_the_server_are_answered_by_number() {
     program.say(from_backend::Message::Operation(server)).await;
     assert!(client.text().await.starts_with(r#"42/a,["note",1"#));
     assert_eq!(program.result().await.number, 43);
-    // The call is over, and what is nothing is refused.
+    // The call has ended, and an empty operation is rejected.
     program.operate(call, 44, join("late")).await;
     program.operate(0, 45, join("whose?")).await;
     for expected in [44, 45] {
@@ -246,7 +246,7 @@ async fn members_follow_the_presence_of_their_rooms_where_their_backend_allows_i
     program.operate(call, 0, join("tea")).await;
     program.answer(call, "[]").await;
     assert_eq!(client.text().await, "43/chat,2[]");
-    // Nobody waits for the second join.
+    // The second join does not request its outcome.
     client.send(r#"42/chat,["enter"]"#).await;
     client.send(r#"42/chat,4["presence","milk"]"#).await;
     let (call, _) = program.event().await;

@@ -1,4 +1,4 @@
-//! A socket belongs to the backend that has admitted it, until that one gives it away.
+//! A socket belongs to the backend that admitted it, until that backend releases it.
 
 use roomcast_proto::api::admission::Decision;
 use roomcast_proto::api::{Admission, Unread, done, from_backend};
@@ -85,7 +85,7 @@ async fn a_client_can_be_sent_back_through_its_admission() {
     assert!(connected.known);
     let reconnect = done::Outcome::Reconnect(done::Reconnect {});
     second.done(call, Some(reconnect)).await;
-    // No packet says that it is over, so that stock clients come again by themselves.
+    // No DISCONNECT packet is sent, so Socket.IO clients reconnect automatically.
     while let Some(frame) = client.next().await {
         assert!(!frame.starts_with("41"), "{frame}");
     }

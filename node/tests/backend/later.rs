@@ -1,4 +1,4 @@
-//! Answers that come after the handler has returned, or never.
+//! Tests acknowledgements that arrive after the handler has returned, or never.
 
 use roomcast_proto::api::{done, result};
 
@@ -26,7 +26,7 @@ async fn an_answer_that_comes_late_or_never_holds_nothing_up() {
     assert_eq!(client.text().await, "43/a,3[3]");
     program.answer_late(late, "[2]", "").await;
     assert_eq!(client.text().await, "43/a,2[2]");
-    // Who has gone needs no answer, and the end is told at once.
+    // A disconnected client needs no acknowledgement, and the backend is notified immediately.
     client.send("41/a,").await;
     program.answer_late(never, "[1]", "").await;
     program.is_silent().await;

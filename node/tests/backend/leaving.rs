@@ -1,4 +1,4 @@
-//! Backends that go, in good order or not: no socket does.
+//! Sockets stay connected when backends disconnect, gracefully or not.
 
 use roomcast_proto::api::to_backend;
 
@@ -78,7 +78,7 @@ async fn a_node_that_ends_ends_the_stream_after_its_calls() {
     let (call, _) = program.event().await;
     let api = node.server.api_addr();
     let ending = tokio::spawn(node.end());
-    // Its client has gone, its call is open: the stream stays.
+    // The client has disconnected, but its call is still open, so the stream stays open.
     while client.next().await.is_some() {}
     program.is_silent().await;
     let refused = Program::try_dial(api, Program::hello(&["/a"])).await;

@@ -1,5 +1,5 @@
-//! Namespaces that a program outside serves over its stream: one node, clients that speak the wire
-//! literally, and a backend whose every step the test makes.
+//! Tests namespaces that a backend serves, with one node, raw protocol clients and a scripted
+//! backend.
 
 #![allow(
     clippy::unwrap_used,

@@ -10,13 +10,13 @@ use tokio::time::timeout;
 use crate::program::Program;
 use crate::wire::Wire;
 
-/// Longest wait for anything; far more than any of it takes.
+/// The timeout for every wait. It is far longer than any step takes.
 pub(crate) const LIMIT: Duration = Duration::from_secs(20);
 
-/// Longer than anything takes that would come at once.
+/// Long enough for any immediate message to arrive.
 pub(crate) const SOON: Duration = Duration::from_millis(300);
 
-/// A node that is ready.
+/// A ready node.
 pub(crate) struct Node {
     pub(crate) server: Server,
     _dir: TempDir,
@@ -27,8 +27,8 @@ impl Node {
         Self::configured(|_| {}).await
     }
 
-    /// One with policies for namespaces without a backend; without one everything is open in
-    /// development, and nothing in production.
+    /// Starts a node with fallback policies. Without a policy, every namespace is open in
+    /// development and none in production.
     pub(crate) async fn with_policies(
         mode: Mode,
         policies: &[(&str, Policy)],
@@ -51,7 +51,7 @@ impl Node {
         Self::serving(configure, None).await
     }
 
-    /// With a namespace of the process's own.
+    /// Starts a node that serves a namespace in process.
     pub(crate) async fn serving(
         configure: impl FnOnce(&mut ServeConfig),
         own: Option<(&str, Namespace)>,
@@ -71,17 +71,17 @@ impl Node {
         Self { server, _dir: dir }
     }
 
-    /// A backend of these namespaces that decides about connects.
+    /// Connects a backend that serves these namespaces and admits their clients.
     pub(crate) async fn program(&self, namespaces: &[&str]) -> Program {
         Program::dial(self.server.api_addr(), Program::hello(namespaces)).await
     }
 
-    /// A client's connection.
+    /// Opens a client connection.
     pub(crate) async fn client(&self) -> Wire {
         Wire::open(self.server.client_addr()).await
     }
 
-    /// A client in `/a`, which the program has let in as `ann`, and its socket's id.
+    /// Connects a client to `/a`, which the backend admits as `ann`. Returns it with its socket ID.
     pub(crate) async fn joined(&self, program: &mut Program) -> (Wire, String) {
         let mut client = self.client().await;
         client.send("40/a,").await;

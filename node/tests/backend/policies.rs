@@ -1,4 +1,4 @@
-//! What becomes of clients while no backend serves them.
+//! Tests the fallback policies, which apply while no backend serves a namespace.
 
 use std::time::Duration;
 
@@ -61,7 +61,7 @@ async fn whoever_waits_is_served_by_the_backend_that_comes() {
     node.end().await;
 }
 
-/// What happens after all nodes of a cluster were started anew.
+/// This is the situation after all nodes of a cluster have restarted.
 #[tokio::test]
 async fn a_node_that_has_just_started_waits_for_backends_that_it_has_never_seen() {
     let token = "a-token-of-thirty-two-characters";
@@ -82,7 +82,7 @@ async fn a_node_that_has_just_started_waits_for_backends_that_it_has_never_seen(
     node.end().await;
 }
 
-/// A client of `/club` waits for the program that admits, though another program serves it.
+/// A client of `/club` waits for the admitting backend, although another backend serves `/club`.
 async fn lets_in_by_decision_alone(node: Node, mut barkeeper: Program) {
     let mut client = node.client().await;
     client.send("40/club,").await;

@@ -1,4 +1,4 @@
-//! A backend that does what the test says, step by step.
+//! A backend that the test controls step by step.
 
 use std::net::SocketAddr;
 
@@ -16,7 +16,7 @@ use tonic::{Request, Status, Streaming};
 
 use crate::node::{LIMIT, SOON};
 
-/// See the module's text. Dropped, it is gone as a process that dies.
+/// A scripted backend. Dropping it simulates a crash.
 pub(crate) struct Program {
     said: mpsc::Sender<FromBackend>,
     heard: Streaming<ToBackend>,
@@ -24,7 +24,7 @@ pub(crate) struct Program {
 }
 
 impl Program {
-    /// For namespaces whose connects it decides.
+    /// Returns a `Hello` for namespaces whose clients the backend admits.
     pub(crate) fn hello(namespaces: &[&str]) -> Hello {
         let registration = |name: &&str| Registration {
             namespace: (*name).to_owned(),
@@ -46,7 +46,7 @@ impl Program {
         Self::try_dial_with(api, hello, None).await
     }
 
-    /// With a token for the API port.
+    /// Connects with an API token.
     pub(crate) async fn try_dial_with(
         api: SocketAddr,
         hello: Hello,
@@ -89,20 +89,20 @@ impl Program {
         self.say(from_backend::Message::Goodbye(Goodbye {})).await;
     }
 
-    /// What it is told next; `None` when the stream has ended.
+    /// Returns the next message, or `None` when the stream has ended.
     pub(crate) async fn next(&mut self) -> Option<(u64, to_backend::Message)> {
         let next = timeout(LIMIT, self.heard.message()).await;
         let next = next.expect("nothing comes").ok().flatten()?;
         Some((next.call, next.message.expect("a message")))
     }
 
-    /// Nothing comes for a while.
+    /// Asserts that nothing arrives for a while.
     pub(crate) async fn is_silent(&mut self) {
         let next = timeout(SOON, self.heard.message()).await;
         assert!(next.is_err(), "{next:?}");
     }
 
-    /// The next call, which asks for admission.
+    /// Returns the next call, which must be an `Admit`.
     pub(crate) async fn admit(&mut self) -> (u64, roomcast_proto::api::Admit) {
         match self.next().await {
             Some((call, to_backend::Message::Admit(admit))) => (call, admit),
@@ -131,7 +131,7 @@ impl Program {
         }
     }
 
-    /// Admits the next client and takes its socket; the socket's id.
+    /// Admits the next client, handles its `Connected`, and returns the socket ID.
     pub(crate) async fn welcome(&mut self, identity: &str) -> String {
         let (call, _) = self.admit().await;
         self.accept(call, identity).await;
@@ -172,7 +172,7 @@ impl Program {
             .await;
     }
 
-    /// Done, with an answer of these arguments.
+    /// Finishes a call with these acknowledgement arguments.
     pub(crate) async fn answer(&self, call: u64, args: &str) {
         let answer = done::Answer {
             args: args.to_owned(),
@@ -181,7 +181,7 @@ impl Program {
         self.done(call, Some(done::Outcome::Answer(answer))).await;
     }
 
-    /// The answer to an event that was done without.
+    /// Sends the deferred acknowledgement of a finished call.
     pub(crate) async fn answer_late(&self, call: u64, args: &str, after: &str) {
         let answer = done::Answer {
             args: args.to_owned(),
@@ -200,7 +200,7 @@ impl Program {
         Self::operate_by(&self.said, call, number, "", what).await;
     }
 
-    /// By which it speaks while it listens, or does not.
+    /// Returns a sender that works independently of reading the stream.
     pub(crate) fn mouth(&self) -> mpsc::Sender<FromBackend> {
         self.said.clone()
     }
@@ -224,7 +224,7 @@ impl Program {
     }
 }
 
-/// Each message in a frame of its own, as many libraries send them.
+/// Sends each message in its own frame, as many libraries do.
 fn one_by_one(saying: mpsc::Receiver<FromBackend>) -> impl stream::Stream<Item = FromBackend> {
     stream::unfold(saying, |mut saying| async {
         tokio::task::yield_now().await;
@@ -239,7 +239,7 @@ pub(crate) fn join(room: &str) -> What {
     })
 }
 
-/// An event to a room; to the call's socket without one.
+/// Emits to a room, or to the call's socket if no room is given.
 pub(crate) fn emit(room: Option<&str>, name: &str, args: &str) -> What {
     let target = |room: &str| Target {
         rooms: vec![room.to_owned()],

@@ -1,4 +1,4 @@
-//! What backends tell each other, and many operations in one message.
+//! Tests events between backends, and batches of operations.
 
 use roomcast_proto::api::operation::{Tell, What};
 use roomcast_proto::api::{Operation, Operations, from_backend, result, to_backend};

@@ -1,4 +1,4 @@
-//! A client that speaks the wire literally.
+//! A client that sends and receives raw protocol frames.
 
 use std::net::SocketAddr;
 
@@ -17,12 +17,12 @@ use crate::node::{LIMIT, SOON};
 pub(crate) struct Wire(WebSocketStream<TcpStream>);
 
 impl Wire {
-    /// Behind the OPEN packet.
+    /// Connects and reads the OPEN packet.
     pub(crate) async fn open(address: SocketAddr) -> Self {
         Self::open_with(address, &[]).await
     }
 
-    /// The same with headers of its own.
+    /// Connects with additional headers.
     pub(crate) async fn open_with(address: SocketAddr, headers: &[(&'static str, &str)]) -> Self {
         let stream = TcpStream::connect(address).await.unwrap();
         let url = format!("ws://{address}/socket.io/?EIO=4&transport=websocket&roomcast=1");
@@ -40,7 +40,7 @@ impl Wire {
         self.0.send(Message::text(text)).await.unwrap();
     }
 
-    /// The next text; `None` when the connection has ended.
+    /// Returns the next text frame, or `None` when the connection has ended.
     pub(crate) async fn next(&mut self) -> Option<String> {
         loop {
             let next = timeout(LIMIT, self.0.next()).await;
@@ -56,7 +56,7 @@ impl Wire {
         self.next().await.expect("the connection ended")
     }
 
-    /// Waits for CONNECT; the socket's id.
+    /// Waits for CONNECT and returns the socket ID.
     pub(crate) async fn connected(&mut self, namespace: &str) -> String {
         let text = self.text().await;
         let answer = text.strip_prefix(&format!("40{namespace},"));
@@ -65,7 +65,7 @@ impl Wire {
         answer["sid"].as_str().unwrap().to_owned()
     }
 
-    /// Nothing comes for a while.
+    /// Asserts that nothing arrives for a while.
     pub(crate) async fn is_silent(&mut self) {
         let next = timeout(SOON, self.0.next()).await;
         assert!(next.is_err(), "{next:?}");

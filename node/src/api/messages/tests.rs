@@ -1,4 +1,4 @@
-//! Each conversion by table: what passes, and the words of what does not.
+//! Table tests of each conversion: the accepted values and the error messages.
 
 use bytes::Bytes;
 use http::StatusCode;
@@ -180,7 +180,7 @@ fn names_and_numbers_out_of_bounds_are_refused_by_field() {
     );
 }
 
-/// Clients retry by themselves what is `UNAVAILABLE`: only what surely was not written.
+/// Clients retry `UNAVAILABLE` automatically, so it must mean that nothing was applied.
 #[test]
 fn every_refusal_has_its_status_at_each_door() {
     use tonic::Code as Grpc;

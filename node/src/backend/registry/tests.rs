@@ -90,7 +90,7 @@ fn who_let_a_client_in_serves_it_where_all_decide() {
     };
     let sockets: Vec<_> = (0..50).map(|_| entropy.socket_id()).collect();
     assert!(sockets.iter().all(|id| of(*id, &admitted) == "admits 2"));
-    // One that does not decide does not leave all sockets to those that do.
+    // A backend that does not admit still gets its share of the sockets.
     registry.add(backend("silent", &["/"]));
     assert!(sockets.iter().any(|id| of(*id, &admitted) == "silent"));
     let bound = ServedBy {
@@ -118,7 +118,7 @@ fn whoever_wants_to_decide_about_connects_does() {
             .id,
         "admits"
     );
-    // Who admits for a wider pattern says nothing about a name that has its own backends.
+    // Admission for a wider pattern does not apply to a name that has its own backends.
     registry.add(backend("admits all", &["/*"]));
     registry.add(backend("news", &["/news"]));
     registry.remove(|backend| backend.id.starts_with("admits"));

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
     use crate::backend::webhook::message::{Acted, Admitted};
 
-    /// What frameworks send when a handler returns nothing, or says that all is well.
+    /// Frameworks send these bodies when a handler returns nothing or only reports success.
     #[test]
     fn whoever_has_nothing_to_say_is_understood() {
         for nothing in ["", " \n", "null", "\u{feff}null", "{}", "\u{feff}{}"] {

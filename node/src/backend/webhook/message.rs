@@ -351,7 +351,7 @@ mod tests {
         assert!(matches!(admitted.recovery, Recover::OptIn));
     }
 
-    /// A structure of Go or C# names everything, whether it is there or not.
+    /// Go and C# serialize every field of a struct, even unset ones.
     #[test]
     fn null_is_as_absent_for_each_part() {
         let nothing = r#"{"identity":null,"data":null,"recovery":null,"reject":null}"#;

@@ -56,7 +56,7 @@ fn sign(key: &hmac::Key, id: &str, timestamp: u64, body: &[u8]) -> Vec<u8> {
 mod tests {
     use super::*;
 
-    /// The example of the specification's own libraries.
+    /// The test vector from the specification's reference libraries.
     #[test]
     fn the_specifications_example_is_signed_alike() {
         let secret = base64::decode(b"MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap();

@@ -1,4 +1,4 @@
-//! Who may ask for what.
+//! Tests which requests each access mode allows.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ async fn ask(access: &Access, request: Request<Body>) -> Response {
     router.oneshot(request).await.unwrap()
 }
 
-/// Asks over HTTP; GET or POST as the path wants it.
+/// Sends an HTTP request with the method that the path expects.
 async fn status_of(access: &Access, path: &str, authorization: Option<&str>) -> u16 {
     let post = !["/metrics", "/v1/status", "/v1/openapi.json", "/v1/rooms"].contains(&path);
     let mut request = Request::builder().uri(path);
@@ -67,7 +67,7 @@ async fn status_of(access: &Access, path: &str, authorization: Option<&str>) -> 
     status.as_u16()
 }
 
-/// 503: let in, by a node that has not joined its cluster.
+/// A 503 means that the request was authorized, by a node that has not joined its cluster.
 #[tokio::test]
 async fn a_token_opens_what_is_closed_without_one() {
     let right = format!("bearer {TOKEN}");
@@ -125,7 +125,7 @@ async fn without_tokens_only_loopback_may_change_the_membership() {
     }
 }
 
-/// A browser's `EventSource` gives up for good at any other answer.
+/// A browser's `EventSource` never reconnects after any other response.
 #[tokio::test]
 async fn a_follower_of_a_node_that_waits_for_its_cluster_is_asked_to_come_again() {
     let request = || Request::get("/v1/follow?namespace=/chat").body(Body::empty());
@@ -141,7 +141,7 @@ async fn a_follower_of_a_node_that_waits_for_its_cluster_is_asked_to_come_again(
     assert_eq!(final_one.status(), StatusCode::UNAUTHORIZED);
 }
 
-/// The codes of gRPC: 14 is UNAVAILABLE, 16 UNAUTHENTICATED, 7 PERMISSION_DENIED.
+/// The gRPC codes are 14 (UNAVAILABLE), 16 (UNAUTHENTICATED) and 7 (PERMISSION_DENIED).
 #[tokio::test]
 async fn grpc_is_closed_and_opened_the_same_way() {
     let right = format!("Bearer {TOKEN}");
@@ -169,7 +169,7 @@ async fn grpc_is_closed_and_opened_the_same_way() {
     }
 }
 
-/// What a page of another origin can send without asking first.
+/// Sends what a cross-origin page can send without a preflight request.
 #[tokio::test]
 async fn a_form_of_a_web_page_calls_nothing_over_grpc() {
     let request =

@@ -1,4 +1,4 @@
-//! The OpenAPI document and the routes say the same.
+//! Checks that the OpenAPI document matches the routes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ const METHODS: [Method; 5] = [
     Method::DELETE,
 ];
 
-/// Each route's path, with each method that it does not refuse as unknown.
+/// Returns each route's path with every method that it supports.
 async fn routes() -> BTreeSet<(String, Method)> {
     let mut paths: Vec<&'static str> = Vec::new();
     paths.extend(open_routes().iter().map(|(path, _)| *path));
@@ -84,7 +84,7 @@ fn the_document_tells_the_scope_that_each_path_wants() {
     }
 }
 
-/// What the document refers to is there.
+/// Every reference in the document resolves.
 #[test]
 fn every_reference_of_the_document_leads_somewhere() {
     let document: Value = serde_json::from_str(OPENAPI).unwrap();

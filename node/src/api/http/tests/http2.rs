@@ -1,4 +1,4 @@
-//! What the HTTP/2 library could take for an attack, frame by frame.
+//! Sends legitimate frame sequences that the HTTP/2 library could mistake for an attack.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -23,7 +23,7 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     [&head, payload].concat()
 }
 
-/// The next frame: its kind, stream and payload.
+/// Reads the next frame's type, stream and payload.
 async fn next(stream: &mut TcpStream) -> (u8, u32, Vec<u8>) {
     let mut head = [0; 9];
     stream.read_exact(&mut head).await.unwrap();
@@ -34,8 +34,8 @@ async fn next(stream: &mut TcpStream) -> (u8, u32, Vec<u8>) {
     (head[3], id, payload)
 }
 
-/// The deadlines of a program's calls all expire at once while the node is busy: it reads of the
-/// calls and of their end in one go.
+/// All calls of a client time out together while the node is busy. The node then reads the calls
+/// and their resets in one batch.
 #[tokio::test]
 async fn a_thousand_calls_given_up_at_once_leave_their_connection_alone() {
     let port = port(8).await;

@@ -1,4 +1,4 @@
-//! The API port over loopback, on a fake node.
+//! Tests the API port over loopback, with a fake node.
 
 mod access;
 mod document;
@@ -23,7 +23,7 @@ use roomcast_core::ids::{GroupId, NodeId};
 
 #[derive(Default)]
 struct Fake {
-    /// Commands in the order they came.
+    /// The commands, in order of arrival.
     commands: Mutex<Vec<String>>,
 }
 
@@ -307,7 +307,7 @@ async fn malformed_commands_are_refused_in_json() {
     assert!(port.fake.commands.lock().is_empty());
 }
 
-/// What a page of another origin can send without asking first.
+/// Sends what a cross-origin page can send without a preflight request.
 #[tokio::test]
 async fn a_form_of_a_web_page_commands_nothing() {
     let port = port(8).await;

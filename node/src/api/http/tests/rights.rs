@@ -1,4 +1,4 @@
-//! What each token is good for, and for how long.
+//! Tests token scopes and revocation.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ use crate::backend::BackendDoor;
 use crate::config::{ApiOpen, ApiTokens, Scope};
 use crate::diagnostics::Insight;
 
-/// The services of the port, as programs outside read them.
+/// The protobuf definitions of the port's services.
 const PROTOS: [&str; 2] = [
     include_str!("../../../../../proto/proto/api.proto"),
     include_str!("../../../../../proto/proto/backend.proto"),
@@ -37,7 +37,7 @@ const JSON: &str = "application/json";
 const GRPC: &str = "application/grpc";
 const SOON: Duration = Duration::from_secs(10);
 
-/// A token for each scope, and one with all but it.
+/// For each scope, one token with only that scope and one with all others.
 fn tokens() -> ApiTokens {
     let words = Scope::ALL.map(Scope::word);
     let lines = words.map(|word| {
@@ -69,7 +69,7 @@ fn served(http: Router, grpc: Router) -> Served {
     }
 }
 
-/// All that a node serves, before it has joined its cluster.
+/// All routes of a node that has not joined its cluster.
 fn node(gate: &Gate) -> Router {
     let operations = Arc::new(Operations::default());
     let grpc = grpc::router(Arc::clone(&operations), Arc::new(Fake::default()));
@@ -81,7 +81,7 @@ fn is_grpc(path: &str) -> bool {
     path.starts_with("/roomcast.")
 }
 
-/// The method that the document gives a path.
+/// Returns the method that the OpenAPI document lists for a path.
 fn method(path: &str) -> Method {
     let document: Value = serde_json::from_str(OPENAPI).unwrap();
     match document["paths"][path]["get"].is_object() {
@@ -106,7 +106,7 @@ async fn ask(router: &Router, path: &str, token: Option<&str>) -> Response {
     router.clone().oneshot(request).await.unwrap()
 }
 
-/// The code of a refusal and its message; none: let in.
+/// Returns the error code and message, or `None` if the request was authorized.
 async fn refusal(router: &Router, path: &str, token: Option<&str>) -> Option<(String, String)> {
     let answer = ask(router, path, token).await;
     if is_grpc(path) {
@@ -200,7 +200,7 @@ async fn what_is_open_wants_no_token_and_what_is_closed_does() {
     }
 }
 
-/// Answers with a first word, then with nothing for ever; tells when the request has ended.
+/// Sends one chunk and then keeps the response open. Signals when the request body has ended.
 fn endless(ended: tokio::sync::mpsc::Sender<()>) -> routing::MethodRouter {
     routing::any(move |request: Request<Body>| async move {
         tokio::spawn(async move {
@@ -235,14 +235,14 @@ async fn a_stream_ends_when_its_token_is_not_good_for_it_any_more() {
         let word = body.frame().await.unwrap().unwrap().into_data().unwrap();
         assert_eq!(&word[..], b"word");
     }
-    // Another token is gone, and these two are there: nothing ends.
+    // Removing an unrelated token ends neither stream.
     let left = "a read read-0123456789abcdef\nb backend backend-0123456789abcdef";
     changes.send_replace(ApiTokens::parse(left).unwrap());
     let still = timeout(Duration::from_millis(100), follow.frame()).await;
     assert!(still.is_err(), "{still:?}");
     assert!(endings.is_empty());
 
-    // One is gone, the other is there with another scope.
+    // One token is removed, and the other changes its scope.
     changes.send_replace(ApiTokens::parse("b read backend-0123456789abcdef").unwrap());
     let end = timeout(SOON, follow.frame()).await.unwrap();
     assert!(end.is_none(), "{end:?}");
