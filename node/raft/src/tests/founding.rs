@@ -56,7 +56,7 @@ async fn a_node_that_lost_its_disk_is_refused_with_what_to_do() {
     ));
     let text = refused.to_string();
     assert!(
-        text.contains("Put back a copy") && text.contains("roomcast add-node"),
+        text.contains("with a complete copy") && text.contains("roomcast add-node"),
         "{text}"
     );
     cluster.kill_all().await;

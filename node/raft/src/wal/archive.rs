@@ -1,7 +1,8 @@
-//! Archives: files of entries that Raft has given up and that are wanted as history. Some are
-//! copied out of segments that can go; others were never in this log and come from another replica.
-//! An archive belongs to the log once a frame of the log says so: what a crash left of one before
-//! that is removed at start.
+//! Archives: files of entries that Raft has purged but that are retained as history.
+//!
+//! An archive holds entries that were copied out of old segments or backfilled from another
+//! replica. It becomes part of the log when a [`Kind::Archived`] frame is durable. Recovery deletes
+//! any archive that has no such frame.
 
 use std::io;
 use std::iter::Peekable;
@@ -15,24 +16,25 @@ use super::log::{GroupLog, Wal};
 use super::segment::{self, SEGMENT_HEADER_BYTES, SegmentId};
 use roomcast_core::ids::GroupId;
 
-/// Indexes looked up under one lock.
+/// Maximum number of lookups per acquisition of the index lock.
 const LOOK_UP_COUNT: usize = 1024;
 
-/// An archive that belongs to the log.
+/// A finished archive.
 pub(super) struct Archived {
-    /// Where its entries stand, in their order.
+    /// The entries and their slots, in file order.
     pub(super) entries: Vec<(Head, Slot)>,
-    /// Bytes of its file.
+    /// The file size.
     pub(super) bytes: u64,
 }
 
 impl Wal {
-    /// Stores entries of a group as history, in ascending order, each of which some replica has
-    /// applied. Of those that Raft has not given up here, or that are here already, nothing is
-    /// stored. Returns what is durable now: entries, and their bytes. Blocks.
+    /// Stores entries of a group as history, and returns the count and bytes made durable. Blocks.
+    ///
+    /// `records` must be in ascending order, and some replica must have applied each one. Entries
+    /// that are already stored, or that Raft has not purged on this node, are skipped.
     ///
     /// # Errors
-    /// The disk: what was stored before stays.
+    /// An I/O error. Archives completed before the error remain.
     pub(crate) fn backfill(&self, group: GroupId, records: &[Record]) -> io::Result<(usize, u64)> {
         let _alone = self.shared.reclaiming.lock();
         let log = self.group(group);
@@ -67,14 +69,14 @@ impl Wal {
         Ok((count, bytes))
     }
 
-    /// The number of a new archive. The caller is the only one who makes archives.
+    /// Returns the next unused archive ID. The caller must be the only creator of archives.
     pub(super) fn next_archive(&self) -> SegmentId {
         let tail = self.shared.tail.lock();
         let newest = tail.segments.iter().rev().find(|id| id.is_archive());
         newest.map_or(SegmentId::archive(0), |id| id.next())
     }
 
-    /// Writes an archive with as many frames as fit, at least one, and makes it a part of the log.
+    /// Writes as many frames as fit (at least one) to a new archive, and adds it to the log.
     pub(super) fn write_archive(
         &self,
         id: SegmentId,
@@ -82,7 +84,7 @@ impl Wal {
     ) -> io::Result<Archived> {
         let shared = &self.shared;
         let archived = self.fill_archive(id, frames).inspect_err(|_| {
-            // It is no part of the log, and a full disk needs its room.
+            // The partial file is not part of the log, and the disk may be full.
             shared.disk.remove(&id.name()).ok();
         })?;
         shared.put_durably(|tail| {
@@ -128,7 +130,7 @@ impl Wal {
 }
 
 impl GroupLog {
-    /// Which of these entries are not here, in the order asked for.
+    /// Returns the given indexes that are not stored, in their original order.
     pub(crate) fn lacking(&self, indexes: &[u64]) -> Vec<u64> {
         let mut lacking = Vec::new();
         for some in indexes.chunks(LOOK_UP_COUNT) {

@@ -1,55 +1,55 @@
-//! The log's record format. A frame is a header of 32 bytes and a payload, little-endian:
+//! The log's record format. A frame is a 32-byte little-endian header followed by a payload:
 //!
 //! | bytes | field |
 //! |---|---|
-//! | 0..4 | length of the payload |
-//! | 4..8 | CRC-32 of the rest of header and payload, seeded with segment and offset |
+//! | 0..4 | payload length |
+//! | 4..8 | CRC-32 of the rest of the header and the payload, seeded with segment and offset |
 //! | 8 | kind |
-//! | 9 | detail: of an entry its content, of a vote whether it is committed |
+//! | 9 | detail: an entry's type, or whether a vote is committed |
 //! | 10..12 | zero |
 //! | 12..16 | group |
 //! | 16..24 | term |
 //! | 24..32 | index |
 //! | 32.. | payload |
 //!
-//! The seed makes a frame valid in its own place only: what an earlier file left on the disk, or a
-//! write that went astray, is never taken for one.
+//! The seed makes a frame valid only at its own position. Stale blocks of an earlier file and
+//! misdirected writes therefore fail the checksum.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::segment::SegmentId;
 use roomcast_core::ids::GroupId;
 
-/// Bytes before a payload.
+/// Size of a frame header.
 pub(super) const HEADER_BYTES: usize = 32;
-/// Largest payload; a larger length is damage and must not be allocated.
+/// Maximum payload size. A larger length indicates corruption and must not be allocated.
 pub(super) const PAYLOAD_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// What a frame says.
+/// The type of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Kind {
-    /// An entry of a group's log.
+    /// An entry of a group's Raft log.
     Entry = 1,
-    /// A group's entries from `index` on are gone.
+    /// Deletes a group's entries from `index` onward.
     Truncate = 2,
-    /// A group's entries up to (term, index) are purged.
+    /// Purges a group's entries up to (`term`, `index`).
     Purge = 3,
-    /// A group's vote: term, whom for in `index`, `detail` 1 when committed.
+    /// A group's vote. `index` is the candidate, and `detail` is 1 if the vote is committed.
     Vote = 4,
-    /// A group is committed up to (term, index).
+    /// A group is committed up to (`term`, `index`).
     Committed = 5,
-    /// The segment ends; `index` is the next one.
+    /// Ends the segment. `index` is the ID of the next segment.
     Seal = 6,
-    /// Everything before offset `index` of this segment was durable before this was written.
+    /// All bytes of this segment before offset `index` were durable when this frame was written.
     Mark = 7,
-    /// At a segment's start: what the segments before it say of a group.
+    /// At the start of a segment: a checkpoint of one group's marks.
     State = 8,
-    /// At a segment's start: the segments that exist, this one included.
+    /// At the start of a segment: the list of all segments, including this one.
     Segments = 9,
     /// Segment `index` is no longer needed and may be missing.
     Dropped = 10,
-    /// Archive `index` belongs to the log from now on.
+    /// Adds archive `index` to the log.
     Archived = 11,
 }
 
@@ -73,7 +73,7 @@ impl Kind {
     }
 }
 
-/// A frame without its payload.
+/// The fields of a frame header, without length and checksum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Head {
     pub(super) kind: Kind,
@@ -84,7 +84,7 @@ pub(super) struct Head {
 }
 
 impl Head {
-    /// Of a kind that says no more than `index`.
+    /// Creates a header that carries only a kind and an index.
     pub(super) fn of(kind: Kind, index: u64) -> Self {
         Self {
             kind,
@@ -95,10 +95,11 @@ impl Head {
         }
     }
 
-    /// Appends the header of a frame at this place.
+    /// Appends the encoded header of a frame that will be written at `place`.
     pub(super) fn encode(&self, place: Place, payload: &[u8], to: &mut BytesMut) {
         let start = to.len();
-        let len = u32::try_from(payload.len()).expect("callers keep to PAYLOAD_BYTES_MAX");
+        let len =
+            u32::try_from(payload.len()).expect("frame payloads do not exceed PAYLOAD_BYTES_MAX");
         to.put_u32_le(len);
         to.put_u32_le(0);
         to.put_u8(self.kind as u8);
@@ -112,24 +113,24 @@ impl Head {
     }
 }
 
-/// Where a frame begins.
+/// The position of a frame in the log: segment and byte offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Place {
     pub(super) segment: SegmentId,
     pub(super) offset: u32,
 }
 
-/// Length and checksum that a header claims, and what it says when it is a header at all.
+/// A parsed frame header whose checksum has not been verified.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Claim {
-    /// Bytes of the payload.
+    /// The payload length.
     pub(super) len: usize,
     checksum: u32,
     head: Option<Head>,
 }
 
 impl Claim {
-    /// Reads a header; what it says is true once [`Claim::verify`] has seen the payload.
+    /// Parses a header. Do not trust the result until [`Claim::verify`] has checked the payload.
     pub(super) fn read(header: &[u8; HEADER_BYTES]) -> Self {
         let u32_at =
             |at: usize| u32::from_le_bytes(header[at..at + 4].try_into().unwrap_or([0; 4]));
@@ -148,12 +149,12 @@ impl Claim {
         }
     }
 
-    /// Whether a payload of this length may exist.
+    /// Whether the kind is known and the length is within the limit.
     pub(super) fn is_possible(&self) -> bool {
         self.head.is_some() && self.len <= PAYLOAD_BYTES_MAX
     }
 
-    /// The head, if header and payload are what was written at this place.
+    /// Returns the header if the checksum matches this position and payload.
     pub(super) fn verify(
         &self,
         place: Place,
@@ -176,7 +177,7 @@ fn checksum(place: Place, header: &[u8], payload: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// A frame read back.
+/// A verified frame that was read from disk.
 #[derive(Debug, Clone)]
 pub(super) struct Frame {
     pub(super) head: Head,

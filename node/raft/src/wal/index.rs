@@ -1,5 +1,7 @@
-//! What one group's log holds and where: marks, one slot of 12 bytes per entry, terms by runs, and
-//! a tail of entries in memory. The payloads of older entries are in the segments.
+//! The in-memory index of one group's log.
+//!
+//! It holds the group's marks, a 12-byte slot per entry, run-length encoded terms, and a cache of
+//! the newest entries. Older payloads are read from the segments.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,7 +10,7 @@ use bytes::Bytes;
 use super::frame::Place;
 use super::segment::SegmentId;
 
-/// As many slots are looked through at least before wanted ones are set aside.
+/// Minimum number of purged slots before the dense index is compacted.
 const COMPACT_SLOTS_MIN: usize = 1024;
 
 /// Term and index of an entry.
@@ -18,7 +20,7 @@ pub(crate) struct EntryId {
     pub(crate) index: u64,
 }
 
-/// A vote as it was saved.
+/// A persisted Raft vote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SavedVote {
     pub(crate) term: u64,
@@ -26,14 +28,14 @@ pub(crate) struct SavedVote {
     pub(crate) committed: bool,
 }
 
-/// Where a group's log stands.
+/// The boundaries of a group's log, and its vote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Marks {
-    /// The last entry that Raft gave up; history may still be there.
+    /// The last entry that Raft purged. Earlier entries may remain as history.
     pub(crate) purged: Option<EntryId>,
-    /// The last entry; the last purged one when there is none behind it.
+    /// The last entry, or the last purged entry if no entry follows it.
     pub(crate) last: Option<EntryId>,
-    /// Entries up to here are committed. May lag behind.
+    /// The last entry known to be committed. It may lag behind the true commit index.
     pub(crate) committed: Option<EntryId>,
     /// The last saved vote.
     pub(crate) vote: Option<SavedVote>,
@@ -45,13 +47,13 @@ impl Marks {
         self.last.map_or(0, |last| last.index + 1)
     }
 
-    /// The first index that Raft still may ask for.
+    /// The first index that Raft may still read.
     pub(crate) fn first(&self) -> u64 {
         self.purged.map_or(0, |purged| purged.index + 1)
     }
 }
 
-/// An entry as it is kept: the meaning of `kind` and `payload` is the caller's.
+/// A stored entry. The caller defines the meaning of `kind` and `payload`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Record {
     pub(crate) id: EntryId,
@@ -59,7 +61,7 @@ pub(crate) struct Record {
     pub(crate) payload: Bytes,
 }
 
-/// Where a frame stands, and the length of its payload.
+/// The position of an entry's frame and the length of its payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Slot {
     pub(super) place: Place,
@@ -67,7 +69,7 @@ pub(super) struct Slot {
 }
 
 impl Slot {
-    /// No entry: purged and not wanted.
+    /// Placeholder for an entry that was purged and is not retained.
     const NONE: Self = Self {
         place: Place {
             segment: SegmentId(u32::MAX),
@@ -76,26 +78,26 @@ impl Slot {
         len: 0,
     };
 
-    /// Whether the log is written up to `written`, which is behind this; archives always are.
+    /// Whether the frame is on disk, given the writer's position. Archived frames always are.
     fn is_written(&self, written: Place) -> bool {
         self.place.segment.is_archive() || self.place < written
     }
 }
 
-/// See the module's text.
+/// Maps the entry indexes of one group to positions on disk.
 #[derive(Debug, Default)]
 pub(super) struct Index {
     pub(super) marks: Marks,
-    /// From `first` on, without gaps up to the last entry; purged ones may be [`Slot::NONE`].
+    /// Dense slots from `first` to the last entry. Purged entries may be [`Slot::NONE`].
     slots: VecDeque<Slot>,
     first: u64,
-    /// How many of them are [`Slot::NONE`].
+    /// The number of [`Slot::NONE`] values in `slots`.
     gone: usize,
-    /// Wanted entries before `first`.
+    /// Sparse slots of retained entries before `first`.
     older: BTreeMap<u64, Slot>,
-    /// First index of each run of one term, ascending; of what was removed it may know too much.
+    /// (First index, term) of each run of equal terms, ascending. May cover removed entries.
     terms: VecDeque<(u64, u64)>,
-    /// The newest entries, up to the last one.
+    /// The newest entries, ending with the last one.
     cache: VecDeque<Record>,
     cache_bytes: usize,
 }
@@ -114,14 +116,14 @@ impl Index {
         self.marks.last = Some(id);
     }
 
-    /// Keeps the newest entry in memory.
+    /// Adds the newest entry to the cache.
     pub(super) fn cache(&mut self, record: Record) {
         self.cache_bytes += record.payload.len();
         self.cache.push_back(record);
     }
 
-    /// Lets the oldest cached entries go until no more than `bytes_max` are left; those that are
-    /// not written stay, they are nowhere else.
+    /// Evicts the oldest cached entries until at most `bytes_max` remain. Unwritten entries are
+    /// never evicted, because reads have no other source for them.
     pub(super) fn evict(&mut self, bytes_max: usize, written: Place) {
         while self.cache_bytes > bytes_max
             && let Some(oldest) = self.cache.front()
@@ -134,7 +136,7 @@ impl Index {
         }
     }
 
-    /// Removes the entries from `next` on.
+    /// Removes the entries from `next` onward.
     pub(super) fn truncate(&mut self, next: u64) {
         while self
             .cache
@@ -163,8 +165,8 @@ impl Index {
         self.marks.committed = self.marks.committed.min(self.marks.last);
     }
 
-    /// As [`Index::truncate`], with the term of the entry before `next` as the log says it: that
-    /// entry may be in a segment that is gone.
+    /// Replays a truncation during recovery. The frame supplies the `term` of the entry before
+    /// `next`, because that entry's segment may have been deleted.
     pub(super) fn restore_truncated(&mut self, next: u64, term: u64) {
         self.truncate(next);
         let Some(index) = next.checked_sub(1) else {
@@ -176,14 +178,14 @@ impl Index {
         self.marks.last = Some(EntryId { term, index }).max(self.marks.purged);
     }
 
-    /// Raft gives up what is up to `upto`. A jump beyond the last entry (a snapshot was installed)
-    /// leaves of it what is surely committed.
+    /// Purges the entries up to `upto`. If `upto` is beyond the last entry (a snapshot was
+    /// installed), only entries known to be committed are retained.
     pub(super) fn purge(&mut self, upto: EntryId) {
-        // What was given up before is committed too; some of it may have been backfilled.
+        // Entries purged earlier are also committed. Some of them may have been backfilled.
         let committed = self.marks.committed.max(self.marks.purged);
         let committed = committed.map_or(0, |id| id.index + 1);
         self.marks.purged = self.marks.purged.max(Some(upto));
-        // By index alone: an uncommitted entry of a later term may stand before it.
+        // Compare indexes only: an uncommitted entry with a higher term may precede `upto`.
         if self.marks.last.map(|last| last.index) >= Some(upto.index) {
             return;
         }
@@ -193,8 +195,8 @@ impl Index {
         self.terms.push_back((upto.index, upto.term));
     }
 
-    /// Takes over what a segment's start says. Entries between what is known and that are in
-    /// segments that are gone: nobody wants them.
+    /// Applies the checkpoint at the start of a segment. Any entries between the known ones and the
+    /// checkpoint were in deleted segments, so they are no longer needed.
     pub(super) fn adopt(&mut self, marks: Marks) {
         if self.marks.last != marks.last {
             self.set_aside();
@@ -204,14 +206,14 @@ impl Index {
         self.marks = marks;
     }
 
-    /// The next entry does not follow the last one.
+    /// Empties the dense index and the cache, because the next entry follows a gap.
     fn set_aside(&mut self) {
         self.move_to_older(self.slots.len());
         self.cache.clear();
         self.cache_bytes = 0;
     }
 
-    /// Keeps of the first `count` slots only those of wanted entries.
+    /// Moves the first `count` slots to the sparse index, dropping the empty ones.
     fn move_to_older(&mut self, count: usize) {
         for slot in self.slots.drain(..count) {
             if slot == Slot::NONE {
@@ -226,8 +228,8 @@ impl Index {
         }
     }
 
-    /// A few entries that are wanted for long must not keep the slots of all that came after them:
-    /// once most of what Raft gave up is gone, the rest of it is set aside.
+    /// Moves purged slots to the sparse index once most of them are empty. Otherwise a few entries
+    /// with long retention would pin the slots of all later entries.
     fn compact(&mut self) {
         let given_up = usize::try_from(self.marks.first().saturating_sub(self.first));
         let given_up = given_up.unwrap_or(usize::MAX).min(self.slots.len());
@@ -236,7 +238,7 @@ impl Index {
         }
     }
 
-    /// Replaces where an entry stands.
+    /// Sets the slot of an entry.
     pub(super) fn put(&mut self, index: u64, slot: Slot) {
         match self.at(index).and_then(|at| self.slots.get_mut(at)) {
             Some(place) => {
@@ -247,7 +249,7 @@ impl Index {
         }
     }
 
-    /// Forgets an entry that Raft gave up and nobody wants.
+    /// Removes a purged entry that is no longer retained.
     pub(super) fn forget(&mut self, index: u64) {
         debug_assert!(index < self.marks.first());
         self.older.remove(&index);
@@ -279,12 +281,12 @@ impl Index {
         }
     }
 
-    /// Where among the slots an index is, or would be.
+    /// Converts an entry index to an offset into `slots`, which may be out of bounds.
     fn at(&self, index: u64) -> Option<usize> {
         usize::try_from(index.checked_sub(self.first)?).ok()
     }
 
-    /// Where an entry stands.
+    /// Returns the slot of a stored entry.
     pub(super) fn slot(&self, index: u64) -> Option<Slot> {
         let slot = self
             .at(index)
@@ -293,20 +295,20 @@ impl Index {
         slot.copied().filter(|slot| *slot != Slot::NONE)
     }
 
-    /// An entry, if it is in memory.
+    /// Returns an entry if it is cached.
     pub(super) fn cached(&self, index: u64) -> Option<&Record> {
         let first = self.cache.front()?.id.index;
         self.cache
             .get(usize::try_from(index.checked_sub(first)?).ok()?)
     }
 
-    /// The term of an entry that is or was here.
+    /// Returns the term of an entry that is or was stored.
     pub(super) fn term(&self, index: u64) -> Option<u64> {
         let behind = self.terms.partition_point(|(from, _)| *from <= index);
         Some(self.terms.get(behind.checked_sub(1)?)?.1)
     }
 
-    /// Bytes in memory: of the index, and of entries.
+    /// Returns the memory used by the index and the cache.
     pub(super) fn memory_bytes(&self) -> usize {
         let older = self.older.len() * (size_of::<u64>() + size_of::<Slot>());
         self.slots.capacity() * size_of::<Slot>() + older + self.cache_bytes
@@ -421,7 +423,7 @@ mod tests {
         index.push(id(7, 51), slot(1));
         assert_eq!(index.slot(51), Some(slot(1)));
         assert!(index.slot(9).is_none() && index.slot(1).is_some());
-        // What was backfilled below the first jump stays at the next one.
+        // Entries backfilled below the first jump survive the next jump.
         index.put(30, slot(2));
         index.purge(id(8, 90));
         assert!(index.slot(30).is_some() && index.slot(1).is_some() && index.slot(51).is_none());

@@ -1,6 +1,7 @@
-//! The handle of a node's log, and of each group's part of it. Calls that change something return
-//! when the change can be read, and tell when it is durable; nothing here waits for the disk. How
-//! entries are read: [`super::reader`].
+//! Handles to a node's log ([`Wal`]) and to one group's part of it ([`GroupLog`]).
+//!
+//! A change to a group never waits for the disk. The call returns once the change is readable, and
+//! a callback reports when it is durable. Reads are in [`super::reader`].
 
 use std::io;
 use std::path::Path;
@@ -28,53 +29,53 @@ use super::writer::Writer;
 use roomcast_core::ids::GroupId;
 use roomcast_core::limits;
 
-/// Told why, when the log must not go on.
+/// Called with the reason when the log fails permanently.
 pub(crate) type OnFatal = Arc<dyn Fn(&str) + Send + Sync>;
 
-/// How a log is set up.
+/// The configuration of a log.
 #[derive(Debug, Clone)]
 pub(crate) struct Options {
     /// Number of groups.
     pub(crate) groups: u32,
-    /// Whose log it is: files of another owner are refused.
+    /// Identifies the log's owner. Files with another owner are rejected.
     pub(crate) owner: u64,
-    /// A segment is sealed before it grows beyond this.
+    /// A segment is sealed before it exceeds this size.
     pub(crate) segment_bytes: u32,
-    /// Bytes of the disk that are left free, see [`super::Space`].
+    /// Disk space to keep free; see [`super::Space`].
     pub(crate) reserve_bytes: u64,
-    /// Entries in memory, per group; those that are not written yet come on top.
+    /// Size of each group's entry cache. Unwritten entries can exceed it.
     pub(crate) cache_bytes: usize,
 }
 
-/// What the handles of a log share. Lock order: a group's index, then the tail.
+/// State shared by all handles and the writer. Lock order: a group's index, then the tail.
 pub(super) struct Shared {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) options: Options,
-    /// One per group.
+    /// The index of each group.
     pub(super) groups: Vec<Mutex<Index>>,
     pub(super) tail: Mutex<Tail>,
-    /// The writer waits here for something to write.
+    /// Wakes the writer when frames are queued.
     wake: Condvar,
     pub(super) files: Files,
     pub(super) space: Gauge,
-    /// One at a time makes room; the segment that was looked through last.
+    /// Serializes reclaiming and backfilling, and holds the reclaim cursor.
     pub(super) reclaiming: Mutex<LookedAt>,
-    /// Everything before this place is written; segment and offset.
+    /// Everything before this position is written. Segment and offset are packed in one word.
     written: AtomicU64,
-    /// Up to where it is durable, for the next start.
+    /// Records the durable position for the next startup.
     note: Note,
     /// See [`Wal::is_stalled`].
     pub(super) stalled: AtomicBool,
-    /// Whether some room is kept, see [`super::shortage`].
+    /// Whether the ballast file exists; see [`super::shortage`].
     pub(super) keeps_room: AtomicBool,
-    /// Nobody waits any more for what the disk lacks.
+    /// Set at shutdown: a shortage fails the write instead of blocking it.
     pub(super) gives_up: AtomicBool,
     on_fatal: OnFatal,
 }
 
 impl Shared {
-    /// What the writer writes next; waits for it. `None` when the log is closed. `marks_due` is the
-    /// writer's timer for commit marks that have found no write to join.
+    /// Waits for the next batch to write. Returns `None` once the log is closed and drained.
+    /// `marks_due` is the writer's timer for commit marks that have found no write to join.
     pub(super) fn next_batch(&self, marks_due: &mut Instant) -> Option<Batch> {
         loop {
             if Instant::now() >= *marks_due {
@@ -92,7 +93,7 @@ impl Shared {
         }
     }
 
-    /// Everything before this place is written.
+    /// Records that everything before `place` is written.
     pub(super) fn written(&self, place: Place) {
         let packed = u64::from(place.segment.0) << 32 | u64::from(place.offset);
         self.written.store(packed, Ordering::Release);
@@ -106,9 +107,9 @@ impl Shared {
         }
     }
 
-    /// A batch is durable, and everything before this place.
+    /// Records that the current batch, and everything before `place`, is durable.
     pub(super) fn synced(&self, place: Option<Place>) {
-        // First: a disk that hangs now does not keep up either.
+        // Do this first, so that a hang in this write also counts as a stall.
         if let Some(place) = place {
             self.note.synced(place);
         }
@@ -119,7 +120,7 @@ impl Shared {
         }
     }
 
-    /// The disk failed: nothing is taken any more. Answers with what was still waiting.
+    /// Closes the log after a disk failure, and returns the frames that were still queued.
     pub(super) fn failed(&self, error: &io::Error) -> Batch {
         let rest = {
             let mut tail = self.tail.lock();
@@ -127,10 +128,10 @@ impl Shared {
             tail.take()
         };
         if self.gives_up.load(Ordering::Acquire) && Shortage::of(error).is_some() {
-            tracing::warn!(%error, "the log ends without what waited for its disk");
+            tracing::warn!(%error, "closing the log with unwritten entries");
             return rest;
         }
-        (self.on_fatal)(&format!("the log could not be written: {error}"));
+        (self.on_fatal)(&format!("cannot write to the log: {error}"));
         rest
     }
 
@@ -150,21 +151,21 @@ impl Shared {
     }
 }
 
-/// Whether a directory holds no log. Blocks.
+/// Whether a directory contains no log files. Blocks.
 pub(crate) fn is_empty(dir: &Path) -> bool {
     let files = std::fs::read_dir(dir).into_iter().flatten().flatten();
     let mut names = files.filter_map(|file| file.file_name().into_string().ok());
     !names.any(|name| SegmentId::of(&name).is_some())
 }
 
-/// A node's log; clones share it.
+/// A handle to a node's log. Clones share the log.
 #[derive(Clone)]
 pub(crate) struct Wal {
     pub(super) shared: Arc<Shared>,
     writing: Arc<Writing>,
 }
 
-/// The writer's thread; it ends with the last handle.
+/// Owns the writer thread, and stops it when the last handle is dropped.
 struct Writing {
     shared: Arc<Shared>,
     thread: Mutex<Option<JoinHandle<()>>>,
@@ -176,7 +177,8 @@ impl Writing {
         {
             let mut tail = self.shared.tail.lock();
             if !tail.closed {
-                // The last batch is attested as the ones before: damage there is then no torn end.
+                // Mark the last batch as synced, so that recovery does not mistake corruption in it
+                // for a torn write.
                 tail.mark_synced();
             }
             tail.closed = true;
@@ -184,7 +186,7 @@ impl Writing {
         self.shared.wake.notify_all();
         let thread = self.thread.lock().take();
         if thread.is_some_and(|thread| thread.join().is_err()) {
-            tracing::error!("the log's writer panicked");
+            tracing::error!("the log writer thread panicked");
         }
     }
 }
@@ -204,13 +206,13 @@ impl std::fmt::Debug for Wal {
 }
 
 impl Wal {
-    /// Opens the log in `dir`, creates it when there is none. Blocks.
+    /// Opens or creates the log in `dir`. Blocks.
     pub(crate) fn open(dir: &Path, options: Options, on_fatal: OnFatal) -> Result<Self, OpenError> {
         let disk = RealDisk::open(dir).map_err(OpenError::Disk)?;
         Self::open_on(Arc::new(disk), options, on_fatal)
     }
 
-    /// Opens the log on a disk, and starts its writer. Blocks.
+    /// Opens the log on `disk` and starts the writer thread. Blocks.
     pub(crate) fn open_on(
         disk: Arc<dyn Disk>,
         options: Options,
@@ -225,7 +227,7 @@ impl Wal {
         Ok(wal)
     }
 
-    /// The log on a disk, and its writer, for the caller to run.
+    /// Recovers the log from `disk`. The caller must run the returned writer.
     pub(super) fn recover(
         disk: Arc<dyn Disk>,
         options: Options,
@@ -279,12 +281,12 @@ impl Wal {
         self.shared.put_durably(|_| {})
     }
 
-    /// Whether something is missing that was durable once, since this start or an earlier one.
+    /// Whether this or an earlier startup found that durable entries are missing.
     pub(crate) fn has_loss(&self) -> bool {
         self.shared.note.loss()
     }
 
-    /// What was missing is here again; waits until it is durable. Blocks.
+    /// Syncs the log and clears the loss flag, after the missing entries are restored. Blocks.
     ///
     /// # Errors
     /// The log is closed.
@@ -295,7 +297,7 @@ impl Wal {
         Ok(())
     }
 
-    /// One group's part.
+    /// Returns a handle to one group's log.
     pub(crate) fn group(&self, id: GroupId) -> GroupLog {
         GroupLog {
             shared: Arc::clone(&self.shared),
@@ -303,19 +305,19 @@ impl Wal {
         }
     }
 
-    /// Writes out what waits and ends the writer; later changes fail. Blocks.
+    /// Flushes queued frames and stops the writer. Later changes fail. Blocks.
     pub(crate) fn close(&self) {
         self.writing.close();
     }
 
-    /// Bytes of the index and of entries in memory, over all groups.
+    /// Returns the memory used by the indexes and caches of all groups.
     pub(crate) fn memory_bytes(&self) -> usize {
         let groups = self.shared.groups.iter();
         groups.map(|group| group.lock().memory_bytes()).sum()
     }
 }
 
-/// One group's part of a log; clones share it.
+/// A handle to one group's part of the log. Clones share it.
 #[derive(Clone)]
 pub(crate) struct GroupLog {
     pub(super) shared: Arc<Shared>,
@@ -323,7 +325,7 @@ pub(crate) struct GroupLog {
 }
 
 impl GroupLog {
-    /// Whose it is.
+    /// Returns the group's ID.
     pub(crate) fn id(&self) -> GroupId {
         self.id
     }
@@ -332,20 +334,20 @@ impl GroupLog {
         &self.shared.groups[self.id as usize]
     }
 
-    /// Where the group's log stands.
+    /// Returns the group's log boundaries and vote.
     pub(crate) fn marks(&self) -> Marks {
         self.index().lock().marks
     }
 
-    /// The term of an entry that is here.
+    /// Returns the term of a stored entry.
     pub(crate) fn term(&self, index: u64) -> Option<u64> {
         self.index().lock().term(index)
     }
 
-    /// Appends entries behind the last one, in order.
+    /// Appends entries after the last one.
     ///
     /// # Errors
-    /// The log is closed; or the entries do not follow the last one: nothing was appended.
+    /// The log is closed, or the indexes are not consecutive. Nothing is appended.
     pub(crate) fn append(&self, records: Vec<Record>, done: Done) -> io::Result<()> {
         let mut index = self.index().lock();
         let mut before = index.marks.last.map(|last| last.index);
@@ -389,7 +391,7 @@ impl GroupLog {
         Ok(())
     }
 
-    /// Removes the entries from `next` on.
+    /// Removes the entries from `next` onward.
     ///
     /// # Errors
     /// The log is closed.
@@ -402,8 +404,8 @@ impl GroupLog {
         self.change(head, done, |index| index.truncate(next))
     }
 
-    /// Raft gives up what is up to `upto`, also beyond the last entry. What is wanted as history
-    /// stays, see [`Wal::reclaim`].
+    /// Purges the Raft log up to `upto`, which may be beyond the last entry. Entries that are
+    /// retained as history remain readable; see [`Wal::reclaim`].
     ///
     /// # Errors
     /// The log is closed.

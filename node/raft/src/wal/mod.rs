@@ -1,12 +1,25 @@
-//! The event log's storage: one segmented, checksummed write-ahead log with group commit, shared by
-//! all groups of a node. It is the Raft log and the event history in one; a payload is written once
-//! (docs/design.md, "The log"). It owns files, durability, recovery and space; it knows neither
-//! Raft nor what an entry means.
+//! The write-ahead log (WAL): segmented, checksummed storage with group commit.
 //!
-//! In reading order: the format; what is where; what is about to be written, and who writes it; the
-//! handle, and how entries are read; the start after a crash, and the note that says how far the
-//! log was durable; space, and the archives of what is kept longer; a disk that is full or does not
-//! keep up; the disk itself.
+//! - `frame`: the record format.
+//! - `segment`: segment files, their names and headers, and a frame scanner.
+//! - `index`: the in-memory index of one group's entries.
+//! - `tail`: the queue of frames that are not written yet.
+//! - `writer`: the thread that writes and syncs batches.
+//! - `commit_mark`: the saved commit index of each group.
+//! - `log`: the handles [`Wal`] and [`GroupLog`].
+//! - `reader`: reads entries back from segments.
+//! - `recovery`: replays and verifies the log at startup.
+//! - `note`: the file that records how far the log was synced.
+//! - `reclaim`: deletes and compacts old segments.
+//! - `archive`: files of purged entries that are retained as history.
+//! - `shortage`: waiting for disk space or file descriptors.
+//! - `space`: free-space monitoring.
+//! - `stall`: detection of a disk that cannot keep up.
+//! - `disk`: the file system interface.
+//!
+//! All groups of a node share one WAL. It serves as both the Raft log and the event history, so
+//! each payload is written once (docs/design.md, "The log"). This module owns files, durability,
+//! recovery and disk space. It does not depend on Raft or interpret entries.
 
 mod frame;
 mod segment;
@@ -37,12 +50,12 @@ mod disk;
 #[cfg(test)]
 mod tests;
 
-/// For people: what can be done when a node's log is gone or damaged.
-pub(crate) const RESTORE_OR_WAIT: &str = "Put back a copy of the node's whole data directory, \
-     however old, in place of this one (not over it), and it catches up from the others. Or \
-     replace the node by a new one: `roomcast remove-node ID`, then `roomcast add-node HOST:PORT`, \
-     which says how to start it. When a majority of the disks is lost, found a new cluster: \
-     `roomcast restore` makes it from a backup, `roomcast recover` from the best disk that is left";
+/// Advice for operators, appended to errors about a missing or damaged log.
+pub(crate) const RESTORE_OR_WAIT: &str = "Replace the data directory with a complete copy of any age (do not copy over the existing \
+     files); the node then catches up from its peers. Or replace the node: run `roomcast \
+     remove-node ID`, then `roomcast add-node HOST:PORT`, which prints how to start the new node. \
+     If a majority of the disks is lost, bootstrap a new cluster: `roomcast restore` uses a \
+     backup, and `roomcast recover` uses the best remaining disk";
 
 pub(crate) use index::{EntryId, Record, SavedVote};
 pub(crate) use log::{Done, GroupLog, Options, Wal, is_empty};

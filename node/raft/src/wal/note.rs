@@ -1,7 +1,9 @@
-//! Up to where the log was durable, noted after every sync: a few bytes that survive the process
-//! without a sync of their own. The note is never ahead of the disk. So a log that reaches it lacks
-//! nothing that anybody was told of, however torn its end is, and one that ends before it has lost
-//! something: the note says so from then on, until the log is whole again.
+//! The `synced` file, which records how far the log is durable.
+//!
+//! The file is updated after every sync of the log but is not synced itself. It survives a process
+//! crash and is never ahead of the log. If recovery reaches the recorded position, no acknowledged
+//! entry is missing, even if the end of the log is torn. If the log ends earlier, data was lost,
+//! and the file records the loss until the log is repaired.
 
 use std::io;
 use std::sync::Arc;
@@ -13,29 +15,29 @@ use super::disk::{Disk, DiskFile};
 use super::frame::Place;
 use super::segment::SegmentId;
 
-/// Its file, beside the segments.
+/// The file name, in the directory of the segments.
 const NAME: &str = "synced";
-/// Segment, then offset.
+/// The file size: a segment ID followed by an offset.
 const BYTES: usize = 8;
-/// Beyond every place: something is missing.
+/// A position beyond every real one. It records that data was lost.
 const LOSS: Place = Place {
     segment: SegmentId(u32::MAX),
     offset: u32::MAX,
 };
 
-/// See the module's text.
+/// Reads and updates the `synced` file.
 #[derive(Debug)]
 pub(super) struct Note {
-    /// `None` when the disk had no room for it: then nothing is noted.
+    /// `None` if the file could not be created. Nothing is recorded in that case.
     file: Option<Arc<dyn DiskFile>>,
-    /// What an earlier life noted.
+    /// The position recorded by the previous run.
     before: Option<Place>,
-    /// The log lacks something.
+    /// Whether durable entries are missing from the log.
     loss: AtomicBool,
 }
 
 impl Note {
-    /// Reads what was noted, and begins a note when there is none.
+    /// Reads the file, or creates it if it does not exist.
     pub(super) fn open(disk: &dyn Disk) -> io::Result<Self> {
         let is_there = disk.list()?.iter().any(|name| name == NAME);
         let file = if is_there {
@@ -43,7 +45,10 @@ impl Note {
         } else {
             let created = disk.create(NAME, BYTES as u64);
             created
-                .inspect_err(|error| tracing::warn!(%error, "the log's end cannot be noted"))
+                .inspect_err(|error| {
+                    tracing::warn!(%error,
+                    "cannot create the log's `synced` file")
+                })
                 .ok()
         };
         let mut bytes = [0; BYTES];
@@ -63,15 +68,16 @@ impl Note {
         })
     }
 
-    /// The log ends here, before anything is written to it. Whether it lacks something.
+    /// Compares the recovered `end` of the log with the recorded position, and records any loss.
+    /// Must be called before anything is written to the log.
     pub(super) fn check(&self, end: Place) -> io::Result<()> {
         let is_short = self.before.is_some_and(|noted| end < noted);
         if is_short && let Some(file) = &self.file {
             tracing::warn!(
-                "the log ends before what was durable: acknowledged entries are missing; the node \
-                 gets them from the others before it votes"
+                "the log ends before its last synced position: acknowledged entries are missing; \
+                 this node will fetch them from its peers before it votes"
             );
-            // Durably: the next start finds a log that looks whole.
+            // Sync the flag, because the log will look intact at the next startup.
             file.write_at(0, &[encode(LOSS)])?;
             file.sync()?;
         }
@@ -79,12 +85,12 @@ impl Note {
         Ok(())
     }
 
-    /// Whether the log lacks something that was durable.
+    /// Whether durable entries are missing from the log.
     pub(super) fn loss(&self) -> bool {
         self.loss.load(Ordering::Acquire)
     }
 
-    /// Everything before this place is durable.
+    /// Records that everything before `place` is durable.
     pub(super) fn synced(&self, place: Place) {
         if self.loss() {
             return;
@@ -92,12 +98,12 @@ impl Note {
         if let Some(file) = &self.file
             && let Err(error) = file.write_at(0, &[encode(place)])
         {
-            // A note that is behind only notices less.
-            tracing::debug!(%error, "the log's end was not noted");
+            // A stale position is safe; it only detects fewer losses.
+            tracing::debug!(%error, "cannot update the log's `synced` file");
         }
     }
 
-    /// What was lost is here again, and everything before this place is durable.
+    /// Clears the loss flag, and records that everything before `place` is durable.
     pub(super) fn mended(&self, place: Place) {
         self.loss.store(false, Ordering::Release);
         self.synced(place);

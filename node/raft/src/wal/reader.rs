@@ -1,4 +1,4 @@
-//! Entries read back from the segments.
+//! Reads entries from the cache or from segment files.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,19 +16,18 @@ use super::recovery::OpenError;
 use super::segment::SegmentId;
 use roomcast_core::ids::GroupId;
 
-/// Segments that are kept open for reading.
+/// Maximum number of segments that are kept open for reading.
 const OPEN_FILES_MAX: usize = 64;
 
-/// Open segments, by use.
+/// A least-recently-used cache of open segment files.
 #[derive(Debug, Default)]
 pub(super) struct Files {
-    /// With the turn of their last use.
     open: Mutex<Open>,
 }
 
 #[derive(Debug, Default)]
 struct Open {
-    /// Counts uses.
+    /// A logical clock. Each file stores the tick of its last use.
     turn: u64,
     files: BTreeMap<SegmentId, (u64, Arc<dyn DiskFile>)>,
 }
@@ -50,7 +49,7 @@ impl Files {
         self.open.lock().files.remove(&id);
     }
 
-    /// Gives every file back, to be opened again when it is read; false when there was none.
+    /// Closes all cached files; reads reopen them. Returns false if none was open.
     pub(super) fn close_all(&self) -> bool {
         let files = std::mem::take(&mut self.open.lock().files);
         !files.is_empty()
@@ -73,7 +72,7 @@ impl Files {
         Ok(file)
     }
 
-    /// The payload of an entry and what its frame says. Damage is an error, never served.
+    /// Reads and verifies an entry's frame. Corrupt data is an error and is never returned.
     pub(super) fn read(
         &self,
         disk: &dyn Disk,
@@ -98,7 +97,7 @@ impl Files {
             _ => Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!(
-                    "{} is damaged at byte {}: entry {index} of group {group} is not there",
+                    "{} is damaged at byte {}: expected entry {index} of group {group}",
                     place.segment.name(),
                     place.offset
                 ),
@@ -108,8 +107,7 @@ impl Files {
 }
 
 impl Wal {
-    /// Opens the log of a node that does not run, to read it: nothing in `dir` is changed, and
-    /// nothing can be written. Blocks.
+    /// Opens the log of a stopped node for reading. Nothing in `dir` is modified. Blocks.
     pub(crate) fn open_unchanged(dir: &Path, options: Options) -> Result<Self, OpenError> {
         let disk = UnchangedDisk::open(dir).map_err(OpenError::Disk)?;
         let (wal, _writer) = Self::recover(Arc::new(disk), options, Arc::new(|_: &str| {}))?;
@@ -118,17 +116,17 @@ impl Wal {
 }
 
 impl GroupLog {
-    /// Whether an entry, and with it every later one, is in memory.
+    /// Whether an entry, and therefore every later one, is cached.
     pub(crate) fn is_cached(&self, index: u64) -> bool {
         self.index().lock().cached(index).is_some()
     }
 
-    /// An entry; from the disk when it is not in memory. `None` when it is not here.
+    /// Reads an entry from the cache or the disk. Returns `None` if it is not stored.
     ///
     /// # Errors
-    /// The disk, or damage.
+    /// An I/O error or corruption.
     pub(crate) fn read(&self, index: u64) -> io::Result<Option<Record>> {
-        // Twice: the entry may be copied to an archive and its segment removed in between.
+        // Retry once: the entry may move to an archive between the lookup and the read.
         for _ in 0..2 {
             let slot = {
                 let entries = self.index().lock();

@@ -1,6 +1,8 @@
-//! Space. A sealed segment goes when Raft has given up all of its entries and nobody wants one as
-//! history. One of which little is wanted is emptied: that little is copied to an archive, so that
-//! a namespace that is kept for days does not pin what others wrote beside it.
+//! Frees disk space by deleting and compacting old segments.
+//!
+//! A sealed segment is deleted when Raft has purged all its entries and none is retained as
+//! history. If only a small part is retained, that part is first copied to an archive. A namespace
+//! with long retention therefore does not pin the data of other namespaces.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,59 +16,58 @@ use super::log::Wal;
 use super::segment::SegmentId;
 use roomcast_core::ids::GroupId;
 
-/// Segments whose entries are looked through at once, and as many archives; the next call goes on
-/// behind them.
+/// Maximum number of segments, and of archives, inspected per call. The next call continues after
+/// them.
 const LOOK_SEGMENTS_MAX: usize = 16;
-/// Archives of less than this part of a segment are small.
+/// An archive is small if its size is below the segment size divided by this.
 const SMALL_PART: u64 = 8;
-/// So many small archives are made one, though all that they hold is wanted: files must not grow in
-/// number for as long as something is kept. A byte is copied a few times for that, as it doubles
-/// this often on its way to a large one.
+/// This many small archives are merged even if all their content is retained, so that the file
+/// count stays bounded. Each byte is copied only a few times before its archive is large.
 const MERGED_ARCHIVES: usize = 8;
 
-/// Up to where segments and archives have been looked through, each in turn: many archives must
-/// not make the segments wait.
+/// The last segment and the last archive that were inspected. Separate cursors prevent a large
+/// number of archives from starving the segments.
 #[derive(Debug, Default)]
 pub(super) struct LookedAt {
     segments: SegmentId,
     archives: SegmentId,
 }
 
-/// What is still wanted of what Raft has given up.
+/// Tells the log which purged entries must be retained as history.
 pub trait Needs {
-    /// No entry before this one is wanted.
+    /// Returns a lower bound: no entry before this index is retained.
     fn first(&self, group: GroupId) -> u64;
-    /// What is wanted of these entries, in the order of entries and of their parts. `None`: that
-    /// cannot be said yet.
+    /// Returns the retained parts of these entries, ordered by entry and part number. Returns
+    /// `None` if that is not known yet.
     fn wanted(&self, group: GroupId, indexes: RangeInclusive<u64>) -> Option<Vec<Part>>;
-    /// An entry's payload without the parts that are not wanted; `None` when it is to be copied as
-    /// it is. What was trimmed before may be trimmed again.
+    /// Reduces a payload to the given parts, or returns `None` to copy it unchanged. The payload
+    /// may have been trimmed before.
     fn trim(&self, payload: &Bytes, parts: &[u32]) -> Option<Bytes>;
 }
 
-/// A part of an entry that is wanted: the meaning of its number is the caller's.
+/// A retained part of an entry. The caller defines how parts are numbered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Part {
-    /// Of the entry.
+    /// The entry's index.
     pub index: u64,
-    /// Of the part within it.
+    /// The part's number within the entry.
     pub(crate) number: u32,
-    /// About as many as it has in a trimmed payload; not less than half of that with its frame.
+    /// Estimated size in a trimmed payload: at least half of the real size with its framing.
     pub(crate) bytes: u32,
 }
 
-/// What was made of it.
+/// The result of one [`Wal::reclaim`] call.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub struct Reclaimed {
-    /// Segments that are gone.
+    /// The number of deleted segments.
     pub(crate) segments: usize,
-    /// Bytes of their files.
+    /// The total size of the deleted files.
     pub bytes: u64,
     /// Bytes that were copied to archives.
     pub copied: u64,
 }
 
-/// What each segment holds.
+/// A summary of the contents of each segment.
 #[derive(Debug, Default)]
 pub(super) struct Catalog {
     segments: BTreeMap<SegmentId, Contents>,
@@ -74,16 +75,16 @@ pub(super) struct Catalog {
 
 #[derive(Debug, Default, Clone)]
 struct Contents {
-    /// Of its file; 0 until it is sealed.
+    /// The file size, or 0 until the segment is sealed.
     bytes: u64,
     /// First and last index by group.
     entries: BTreeMap<GroupId, (u64, u64)>,
-    /// It takes entries of earlier segments back: without it they would be believed.
+    /// The segment truncates entries in earlier segments. Deleting it would resurrect them.
     takes_back: bool,
 }
 
 impl Catalog {
-    /// A frame was written to a segment.
+    /// Records that a frame was written to a segment.
     pub(super) fn wrote(&mut self, segment: SegmentId, head: &Head) {
         let contents = self.segments.entry(segment).or_default();
         match head.kind {
@@ -95,18 +96,18 @@ impl Catalog {
                 *range = (range.0.min(head.index), range.1.max(head.index));
             }
             Kind::Truncate => contents.takes_back = true,
-            // A jump beyond the last entry takes back what was not committed.
+            // A purge beyond the last entry discards uncommitted entries.
             Kind::Purge => contents.takes_back |= head.detail == 1,
             _ => {}
         }
     }
 
-    /// A segment has got its end.
+    /// Records that a segment was sealed.
     pub(super) fn sealed(&mut self, segment: SegmentId, bytes: u64) {
         self.segments.entry(segment).or_default().bytes = bytes;
     }
 
-    /// Files and their bytes; of the current one as much as is preallocated.
+    /// Returns the file count and total size. The active segment counts as fully preallocated.
     pub(super) fn size(&self, segment_bytes: u32) -> (usize, u64) {
         let bytes = |contents: &Contents| match contents.bytes {
             0 => u64::from(segment_bytes),
@@ -116,27 +117,27 @@ impl Catalog {
     }
 }
 
-/// An entry of which something is wanted, and where it stands.
+/// An entry with at least one retained part.
 struct Wanted {
     group: GroupId,
     index: u64,
     slot: Slot,
-    /// Which of its segment's parts are its own.
+    /// The entry's range in [`Removable::parts`].
     parts: Range<usize>,
 }
 
-/// A segment that can go.
+/// A segment that can be deleted once its retained entries are archived.
 struct Removable {
     id: SegmentId,
     contents: Contents,
     wanted: Vec<Wanted>,
-    /// Numbers of the wanted parts of all of them.
+    /// The retained part numbers of all entries, concatenated.
     parts: Vec<u32>,
-    /// Bytes of what is wanted.
+    /// The estimated size of the retained data.
     wanted_bytes: u64,
 }
 
-/// Sealed segments and what they hold.
+/// Sealed segments with their contents.
 type Sealed = Vec<(SegmentId, Contents)>;
 
 impl Removable {
@@ -150,7 +151,7 @@ impl Removable {
         }
     }
 
-    /// An entry with at least one wanted part.
+    /// Adds an entry with its retained parts.
     fn want(&mut self, group: GroupId, slot: Slot, parts: &[Part]) {
         let Some(Part { index, .. }) = parts.first() else {
             return;
@@ -165,7 +166,7 @@ impl Removable {
         });
         let bytes: u64 = parts.iter().map(|part| u64::from(part.bytes)).sum();
         let bytes = bytes.min(u64::from(slot.len));
-        // Whatever the estimate says, an archive whose entries are all wanted is not worth another.
+        // Bound the estimate, so that a fully retained archive is not copied again.
         let bytes = match self.id.is_archive() {
             true => bytes.max(u64::from(slot.len) / 2),
             false => bytes,
@@ -173,7 +174,7 @@ impl Removable {
         self.wanted_bytes += HEADER_BYTES as u64 + bytes;
     }
 
-    /// What is wanted, with the numbers of its parts.
+    /// Iterates over the retained entries with their part numbers.
     fn with_parts(&self) -> impl Iterator<Item = (&Wanted, &[u32])> {
         let parts = |wanted: &Wanted| &self.parts[wanted.parts.clone()];
         self.wanted
@@ -187,10 +188,10 @@ impl Removable {
 }
 
 impl Wal {
-    /// Removes what nobody needs any more. Blocks.
+    /// Deletes and compacts segments that are no longer needed. Blocks.
     ///
     /// # Errors
-    /// The disk: nothing that is needed was touched.
+    /// An I/O error. No retained data is lost.
     pub(crate) fn reclaim(&self, needs: &dyn Needs) -> io::Result<Reclaimed> {
         let mut looked_at = self.shared.reclaiming.lock();
         let LookedAt { segments, archives } = &mut *looked_at;
@@ -202,11 +203,10 @@ impl Wal {
         let (whole, mut partly): (Vec<_>, Vec<_>) = removable
             .into_iter()
             .partition(|segment| segment.wanted.is_empty());
-        // First: on a full disk there is no room for copies before something has gone.
+        // Delete first: a full disk has no space for copies.
         self.remove(&whole)?;
         let merges = small.len() >= MERGED_ARCHIVES;
-        // Copying is worth it for what one full segment gives back that can go, not for every
-        // little gain of archives.
+        // Copy only if that frees at least half a segment, or if small archives must be merged.
         let gain: u64 = partly.iter().map(Removable::gain).sum();
         let mut copied = 0;
         if merges || gain >= u64::from(self.shared.options.segment_bytes) / 2 {
@@ -224,13 +224,13 @@ impl Wal {
         })
     }
 
-    /// Files of the log, and their bytes.
+    /// Returns the number of log files and their total size.
     pub(crate) fn size(&self) -> (usize, u64) {
         let bytes = self.shared.options.segment_bytes;
         self.shared.tail.lock().catalog.size(bytes)
     }
 
-    /// Segments, and archives, of which Raft wants nothing, in their order.
+    /// Returns the segments and the archives whose entries Raft has all purged, in order.
     fn given_up(&self) -> (Sealed, Sealed) {
         let sealed: Vec<_> = {
             let tail = self.shared.tail.lock();
@@ -256,8 +256,10 @@ impl Wal {
         given_up.partition(|(id, _)| !id.is_archive())
     }
 
-    /// Those of which nothing, or little, is wanted, and those of fewer bytes than `small` of which
-    /// more is. Looks through some of them, from behind `looked_at` on and around.
+    /// Inspects a bounded number of files, starting after `looked_at` and wrapping around.
+    ///
+    /// Returns the files of which at most half is retained, and the other files that are smaller
+    /// than `small` bytes.
     fn removable(
         &self,
         needs: &dyn Needs,
@@ -291,7 +293,7 @@ impl Wal {
         (removable, full)
     }
 
-    /// Finds what is wanted of a segment; false when that cannot be said yet.
+    /// Collects the retained entries of a segment. Returns false if they are not known yet.
     fn look(&self, segment: &mut Removable, needs: &dyn Needs) -> bool {
         for (group, (first, last)) in segment.contents.entries.clone() {
             let first = first.max(needs.first(group));
@@ -313,11 +315,11 @@ impl Wal {
         true
     }
 
-    /// Copies what is wanted of these segments to archives, which belong to the log from then on.
+    /// Copies the retained entries of these segments to new archives, and returns their size.
     fn archive(&self, segments: &[Removable], needs: &dyn Needs) -> io::Result<u64> {
         let shared = &self.shared;
         let mut rest: Vec<_> = segments.iter().flat_map(Removable::with_parts).collect();
-        // In the order of the log, whatever segments they come from.
+        // Archive entries in log order, regardless of their source segment.
         rest.sort_by_key(|(wanted, _)| (wanted.group, wanted.index));
         let frames = rest.iter().map(|(wanted, parts)| {
             let (group, index) = (wanted.group, wanted.index);
@@ -363,7 +365,7 @@ impl Wal {
                 }
             }
         }
-        // The files go only once the log says that they may be missing.
+        // Delete the files only after the log durably records that they may be missing.
         shared.put_durably(|tail| {
             for segment in gone {
                 tail.put(

@@ -1,6 +1,7 @@
-//! Reads the log back at start. Strict: whatever was once durable must be there as it was written,
-//! or the log is refused, with file and offset. Only the end of the newest segment may be torn;
-//! it is cut off.
+//! Replays and verifies the log at startup.
+//!
+//! Recovery is strict. If data that was once durable is missing or corrupt, it fails with the file
+//! name and offset. Only the end of the newest segment may be torn, and that end is truncated.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -17,47 +18,47 @@ use super::reclaim::Catalog;
 use super::segment::{End, SegmentError, SegmentId, UNFINISHED, Walk};
 use super::tail::decode_marks;
 
-/// Why a log cannot be opened.
+/// An error from opening a log.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum OpenError {
-    /// The log's directory cannot be used.
+    /// An I/O error in the log's directory.
     #[error("{0}")]
     Disk(io::Error),
-    /// One of the log's files cannot be used.
+    /// A segment cannot be used.
     #[error(transparent)]
     Segment(#[from] SegmentError),
-    /// A file that belongs to the log is not there.
-    #[error("{file} is missing: part of this node's log is gone. {RESTORE_OR_WAIT}")]
+    /// A file that belongs to the log is missing.
+    #[error("{file} is missing, so this node's log is incomplete. {RESTORE_OR_WAIT}")]
     Missing {
-        /// Its name.
+        /// The file name.
         file: String,
     },
-    /// An entry that was not given up is in no file.
+    /// An entry that Raft has not purged is missing.
     #[error(
-        "entry {index} of group {group} is in no file: part of this node's log is gone. \
+        "entry {index} of group {group} is missing, so this node's log is incomplete. \
          {RESTORE_OR_WAIT}"
     )]
     MissingEntry {
-        /// The group whose entry it is.
+        /// The entry's group.
         group: usize,
         /// The entry's index.
         index: u64,
     },
 }
 
-/// What was found.
+/// The state recovered from disk.
 pub(super) struct Found {
-    /// One per group.
+    /// The index of each group.
     pub(super) groups: Vec<Index>,
-    /// The segments that belong to the log, the next one included.
+    /// The segments that belong to the log, including `next`.
     pub(super) segments: BTreeSet<SegmentId>,
-    /// The segment to go on with, a new one.
+    /// The new segment in which writing continues.
     pub(super) next: SegmentId,
-    /// Sealed segments.
+    /// The contents of the sealed segments.
     pub(super) catalog: Catalog,
 }
 
-/// Opens what is on the disk; every segment is sealed afterwards.
+/// Recovers the log from disk. Afterwards every existing segment is sealed.
 pub(super) fn recover(disk: &dyn Disk, options: &Options, note: &Note) -> Result<Found, OpenError> {
     let mut present = BTreeSet::new();
     for name in disk.list().map_err(OpenError::Disk)? {
@@ -85,7 +86,7 @@ pub(super) fn recover(disk: &dyn Disk, options: &Options, note: &Note) -> Result
         scan.archive(*id)?;
     }
     scan.check()?;
-    // Not before everything was found to be right: a damaged list must not cost a file.
+    // Delete only after verification, so that a corrupt segment list cannot cause data loss.
     remove(disk, present.difference(&segments)).map_err(OpenError::Disk)?;
     let next = scan.next;
     Ok(Found {
@@ -96,7 +97,7 @@ pub(super) fn recover(disk: &dyn Disk, options: &Options, note: &Note) -> Result
     })
 }
 
-/// Removes what a crash left of a removal, or of an archive that was not finished.
+/// Deletes files that an interrupted deletion or an unfinished archive left behind.
 fn remove<'a>(
     disk: &dyn Disk,
     mut leftovers: impl Iterator<Item = &'a SegmentId>,
@@ -105,7 +106,7 @@ fn remove<'a>(
     disk.sync_names()
 }
 
-/// The segments that belong to the log.
+/// Returns the segments that belong to the log, and checks that all are present.
 fn belonging(
     disk: &dyn Disk,
     options: &Options,
@@ -114,7 +115,7 @@ fn belonging(
 ) -> Result<BTreeSet<SegmentId>, OpenError> {
     let Some(newest) = newest else {
         return match present.first() {
-            // Archives alone: the log they belong to is gone.
+            // Only archives exist, so the log itself is lost.
             Some(_) => Err(OpenError::Missing {
                 file: SegmentId(0).name(),
             }),
@@ -123,7 +124,7 @@ fn belonging(
     };
     let mut belonging = roll(disk, options, newest)?;
     if belonging.is_empty() && newest.0 > 0 {
-        // A crash came between its creation and its first write.
+        // The node crashed between creating the newest segment and its first write.
         belonging = roll(disk, options, SegmentId(newest.0 - 1))?;
     }
     belonging.insert(newest);
@@ -134,7 +135,7 @@ fn belonging(
     Ok(belonging)
 }
 
-/// The segments that a segment's frames say there are; none when it says nothing.
+/// Returns the segment list as of the end of segment `id`, or an empty set if it has none.
 fn roll(
     disk: &dyn Disk,
     options: &Options,
@@ -166,21 +167,21 @@ fn roll(
     }
 }
 
-/// Refuses an end that was no end: a later frame says that what stands there was durable.
+/// Fails if a later frame shows that the apparently torn data was once durable.
 fn refuse_damage(walk: &mut Walk, end: &End) -> Result<(), SegmentError> {
     let place = walk.place();
     if *end == End::Torn && walk.was_durable(place)? {
-        let what = "a frame that was durable is not what was written";
+        let what = "a frame that was already durable is corrupt";
         return Err(walk.damaged(u64::from(place.offset), what));
     }
     Ok(())
 }
 
-/// Refuses a segment that ends without its seal.
+/// Fails if a segment ends without a seal.
 fn refuse_unsealed(walk: &Walk, end: Option<End>) -> Result<(), SegmentError> {
     let at = u64::from(walk.place().offset);
     match end {
-        Some(_) => Err(walk.damaged(at, "a frame is not what was written")),
+        Some(_) => Err(walk.damaged(at, "a frame is corrupt or missing")),
         None => Ok(()),
     }
 }
@@ -192,7 +193,7 @@ struct Scan<'a> {
     groups: Vec<Index>,
     catalog: Catalog,
     next: SegmentId,
-    /// The log segment that was read before.
+    /// The previously replayed segment.
     before: Option<SegmentId>,
 }
 
@@ -215,7 +216,7 @@ impl Scan<'_> {
         }
     }
 
-    /// Takes in the frames of a segment up to its seal, or to what stands there instead.
+    /// Passes each frame of a segment to `take`. Returns `None` at a seal, or how the frames end.
     fn read(
         &mut self,
         walk: &mut Walk,
@@ -235,19 +236,20 @@ impl Scan<'_> {
         }
     }
 
-    /// A segment ends with a seal here.
+    /// Records that a segment ends with a seal at this position.
     fn sealed(&mut self, seal: Place) {
         let bytes = u64::from(seal.offset) + HEADER_BYTES as u64;
         self.catalog.sealed(seal.segment, bytes);
     }
 
-    /// Cuts off what is torn, and seals: nothing is ever written into an old segment, so what stood
-    /// behind a torn end can never be taken for good.
+    /// Truncates any torn write and seals the newest segment. Old segments are never appended to,
+    /// so stale data after a torn write cannot later be mistaken for valid frames.
     fn newest_ends(&mut self, walk: &mut Walk, end: &End) -> Result<(), OpenError> {
         let place = walk.place();
         refuse_damage(walk, end)?;
         if *end == End::Torn {
-            tracing::warn!(file = %walk.id.name(), offset = place.offset, "cut a torn end off");
+            tracing::warn!(file = %walk.id.name(), offset = place.offset,
+                "truncated a torn write at the end of the log");
         }
         let seal = || {
             let file = walk.file();
@@ -262,7 +264,7 @@ impl Scan<'_> {
         Ok(())
     }
 
-    /// Takes one frame in; `known` when everything before it was read.
+    /// Replays one frame. `known` is true if the directly preceding segment was replayed.
     fn frame(&mut self, place: Place, frame: &Frame, known: bool) -> Result<(), String> {
         let head = frame.head;
         let id = EntryId {
@@ -284,7 +286,10 @@ impl Scan<'_> {
                 if let Some(before) = before
                     && head.index != before + 1
                 {
-                    return Err(format!("entry {} follows entry {before}", head.index));
+                    return Err(format!(
+                        "entry {} follows entry {before}; expected consecutive indexes",
+                        head.index
+                    ));
                 }
                 let len = u32::try_from(frame.payload.len()).unwrap_or(u32::MAX);
                 group.push(id, Slot { place, len });
@@ -300,10 +305,13 @@ impl Scan<'_> {
             }
             Kind::Committed => group.marks.committed = Some(id).min(group.marks.last),
             Kind::State => {
-                let marks = decode_marks(&frame.payload).ok_or("its marks are not readable")?;
+                let marks = decode_marks(&frame.payload).ok_or("a checkpoint frame is invalid")?;
                 let same = (group.marks.last, group.marks.vote) == (marks.last, marks.vote);
                 if known && !same {
-                    return Err(format!("{marks:?} follow {:?}", group.marks));
+                    return Err(format!(
+                        "checkpoint {marks:?} does not match the replayed {:?}",
+                        group.marks
+                    ));
                 }
                 group.adopt(marks);
             }
@@ -312,7 +320,7 @@ impl Scan<'_> {
         Ok(())
     }
 
-    /// Raft must find every entry that it has not given up.
+    /// Checks that every entry that Raft has not purged is present.
     fn check(&self) -> Result<(), OpenError> {
         for (group, index) in self.groups.iter().enumerate() {
             let marks = index.marks;

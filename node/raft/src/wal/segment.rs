@@ -1,8 +1,8 @@
-//! The files of the log: their names and headers, and how one is walked through.
+//! Segment files: names, headers, and a scanner over their frames.
 //!
-//! A segment is preallocated, begins with a header and is filled with frames; a sealed one ends
-//! with a [`Kind::Seal`]. The `log-` segments form one sequence; an `archive-` holds entries that
-//! were copied out of segments of which little else was wanted.
+//! A segment is preallocated, starts with a header and is filled with frames. A sealed segment ends
+//! with a [`Kind::Seal`] frame. The `log-` segments form one sequence. An `archive-` file holds
+//! retained entries that were copied out of mostly obsolete segments.
 
 use std::io;
 use std::sync::Arc;
@@ -13,20 +13,20 @@ use super::RESTORE_OR_WAIT;
 use super::disk::{Disk, DiskFile};
 use super::frame::{Claim, Frame, HEADER_BYTES, Kind, Place};
 
-/// First bytes of every file.
+/// The first bytes of every segment.
 const MAGIC: &[u8; 8] = b"RCASTLOG";
-/// Format of this version.
+/// The format version that this build reads and writes.
 const VERSION: u32 = 1;
-/// Bytes of the header.
+/// Size of the segment header.
 pub(super) const SEGMENT_HEADER_BYTES: u32 = 32;
-/// Marks the number of an archive.
+/// The bit that marks a segment ID as an archive.
 const ARCHIVE: u32 = 1 << 31;
-/// Read at once while walking through a segment.
+/// Buffer size for scanning a segment.
 const WALK_BYTES: usize = 1024 * 1024;
-/// The end of a file's name before it has a header; such a file is removed at start.
+/// File name suffix of a segment that has no header yet. Recovery deletes such files.
 pub(super) const UNFINISHED: &str = ".unfinished";
 
-/// Number of a segment; archives have the highest bit set.
+/// The number of a segment. Archives have the highest bit set.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct SegmentId(pub(super) u32);
 
@@ -39,18 +39,18 @@ impl SegmentId {
         self.0 & ARCHIVE != 0
     }
 
-    /// The next of its kind.
+    /// Returns the next ID of the same kind (log or archive).
     pub(super) fn next(self) -> Self {
         Self(self.0 + 1)
     }
 
-    /// Its file's name.
+    /// Returns the file name.
     pub(super) fn name(self) -> String {
         let kind = if self.is_archive() { "archive" } else { "log" };
         format!("{kind}-{:010}", self.0 & !ARCHIVE)
     }
 
-    /// The segment of a file; `None` for other files.
+    /// Parses a file name. Returns `None` for files that are not segments.
     pub(super) fn of(name: &str) -> Option<Self> {
         let (kind, number) = name.split_once('-')?;
         let number: u32 = number.parse().ok()?;
@@ -63,7 +63,7 @@ impl SegmentId {
     }
 }
 
-/// Creates a segment with its header, durably: a file of its name has a good header from then on.
+/// Durably creates a segment. The file gets its final name only after its header is synced.
 pub(super) fn create(
     disk: &dyn Disk,
     id: SegmentId,
@@ -74,7 +74,7 @@ pub(super) fn create(
     let file = match disk.create(&unfinished, bytes) {
         Ok(file) => file,
         Err(error) => {
-            // What there is of it must not take the last room.
+            // The partial file must not occupy the last free space.
             disk.remove(&unfinished).ok();
             return Err(error);
         }
@@ -93,47 +93,47 @@ pub(super) fn create(
     Ok(file)
 }
 
-/// Why a segment cannot be used.
+/// An error from reading a segment.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SegmentError {
     /// The file could not be read.
     #[error("{file}: {source}")]
     Io {
-        /// Its name.
+        /// The file name.
         file: String,
-        /// What went wrong.
+        /// The I/O error.
         source: io::Error,
     },
-    /// The file was written by a version that this one does not know.
-    #[error("{file} has format {version}, this version reads format {VERSION}")]
+    /// The file has an unsupported format version.
+    #[error("{file} has format {version}, but this version reads format {VERSION}")]
     Version {
-        /// Its name.
+        /// The file name.
         file: String,
-        /// What it says.
+        /// The version in the file's header.
         version: u32,
     },
     /// The file was written by another node, or for another cluster.
     #[error("{file} was written by another node or for another cluster")]
     Foreign {
-        /// Its name.
+        /// The file name.
         file: String,
     },
-    /// The file does not hold what was written to it.
+    /// The file is corrupt.
     #[error(
         "{file} is damaged at byte {offset}: {what}. This node's log cannot be trusted. \
          {RESTORE_OR_WAIT}"
     )]
     Damaged {
-        /// Its name.
+        /// The file name.
         file: String,
-        /// Where the damage begins.
+        /// The offset at which the corruption starts.
         offset: u64,
-        /// What was found.
+        /// A description of the corruption.
         what: String,
     },
 }
 
-/// Walks through a segment's frames.
+/// Reads the frames of a segment in order.
 pub(super) struct Walk {
     pub(super) id: SegmentId,
     file: Arc<dyn DiskFile>,
@@ -145,12 +145,12 @@ pub(super) struct Walk {
     buffered_at: u64,
 }
 
-/// What stands at the end of a segment.
+/// What follows the last valid frame of a segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum End {
-    /// The last frame is whole. After it there are zeros, or the file ends.
+    /// Only zeros, or the end of the file.
     Clean,
-    /// After the last whole frame stands something that is no frame.
+    /// Bytes that are not a valid frame.
     Torn,
 }
 
@@ -179,7 +179,7 @@ impl Walk {
         Arc::clone(&self.file)
     }
 
-    /// Where the next frame begins.
+    /// Returns the position of the next frame.
     pub(super) fn place(&self) -> Place {
         Place {
             segment: self.id,
@@ -197,7 +197,7 @@ impl Walk {
             || header[..8] != *MAGIC
             || crc32fast::hash(&header[..size - 4]) != u32_at(size - 4)
         {
-            return Err(self.damaged(0, "its header is not one"));
+            return Err(self.damaged(0, "the segment header is invalid"));
         }
         if u32_at(8) != VERSION {
             let version = u32_at(8);
@@ -207,12 +207,12 @@ impl Walk {
             return Err(SegmentError::Foreign { file });
         }
         if u32_at(12) != self.id.0 {
-            return Err(self.damaged(12, "its header names another segment"));
+            return Err(self.damaged(12, "the segment header has the ID of another segment"));
         }
         Ok(())
     }
 
-    /// The next frame, or how the frames end.
+    /// Returns the next frame, or what follows the last valid frame.
     pub(super) fn next(&mut self) -> Result<Result<(Place, Frame), End>, SegmentError> {
         let place = self.place();
         let Some((frame, len)) = self.frame_at(place)? else {
@@ -239,7 +239,7 @@ impl Walk {
         Ok(Some((Frame { head, payload }, HEADER_BYTES + claim.len)))
     }
 
-    /// What follows the last good frame.
+    /// Classifies the bytes after the last valid frame.
     fn end(&mut self) -> Result<End, SegmentError> {
         let mut at = self.offset;
         while at < self.len {
@@ -252,12 +252,12 @@ impl Walk {
         Ok(End::Clean)
     }
 
-    /// Whether a later frame says that this offset was durable before it was written: what is bad
-    /// there was good once.
+    /// Whether a later [`Kind::Mark`] shows that `bad` was durable. If so, the invalid data there
+    /// is corruption and not a torn write.
     pub(super) fn was_durable(&mut self, bad: Place) -> Result<bool, SegmentError> {
         for offset in bad.offset + 1..u32::try_from(self.len).unwrap_or(u32::MAX) {
             let place = Place { offset, ..bad };
-            // Nearly always decided by the kind: marks are rare among arbitrary bytes.
+            // A cheap filter: few arbitrary bytes equal this kind.
             if self.bytes(u64::from(offset) + 8, 1)? != [Kind::Mark as u8] {
                 continue;
             }
@@ -271,7 +271,7 @@ impl Walk {
         Ok(false)
     }
 
-    /// Up to `len` bytes at `offset`; fewer at the end of the file.
+    /// Returns `len` bytes at `offset`, or fewer at the end of the file.
     fn bytes(&mut self, offset: u64, len: usize) -> Result<&[u8], SegmentError> {
         let buffered = self.buffered_at..self.buffered_at + self.buffer.len() as u64;
         if !(buffered.contains(&offset) && offset + len as u64 <= buffered.end) {
@@ -290,7 +290,7 @@ impl Walk {
         Ok(&self.buffer[from.min(to)..to])
     }
 
-    /// Damage in this segment.
+    /// Builds a corruption error for this segment.
     pub(super) fn damaged(&self, offset: u64, what: impl Into<String>) -> SegmentError {
         SegmentError::Damaged {
             file: self.id.name(),

@@ -1,6 +1,8 @@
-//! What a disk lacks for a while: room, and open files. Both come back by themselves, and nothing
-//! that was written is lost by either, so the log waits for them instead of ending. It keeps a part
-//! of the disk for itself, so that a full one still takes what makes room.
+//! Handles temporary shortages of disk space and file descriptors.
+//!
+//! Neither shortage loses written data, so the log waits instead of failing. The log also holds a
+//! ballast file. It deletes this file when the disk is full, so that it can still write the frames
+//! that free space.
 
 use std::io;
 use std::sync::atomic::Ordering;
@@ -10,23 +12,23 @@ use nix::errno::Errno;
 use super::log::Shared;
 use super::segment::UNFINISHED;
 
-/// Such a part of a segment is kept. Also the part by which a segment begins smaller that finds no
-/// room, down to the least.
+/// The ballast is the segment size divided by this. A new segment that does not fit on the disk is
+/// repeatedly shrunk by the same factor.
 const KEPT_PART: u64 = 4;
-/// The least part of a segment that is worth to begin with.
+/// The smallest preallocation is the segment size divided by this.
 const LEAST_PART: u64 = 64;
 
-/// What is lacking.
+/// A resource that is temporarily exhausted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Shortage {
-    /// Space: the disk is full, or this user has all that it may have of it.
+    /// The disk is full, or the user's quota is exhausted.
     Room,
-    /// File descriptors: the process, or the machine, has as many open files as it may.
+    /// The process or the system has reached its limit of open files.
     Files,
 }
 
 impl Shortage {
-    /// What an error says is lacking; `None` for one that does not pass by itself.
+    /// Classifies an I/O error. Returns `None` if the error is not a temporary shortage.
     pub(crate) fn of(error: &io::Error) -> Option<Self> {
         match Errno::from_raw(error.raw_os_error().unwrap_or_default()) {
             Errno::ENOSPC | Errno::EDQUOT => Some(Self::Room),
@@ -35,29 +37,29 @@ impl Shortage {
         }
     }
 
-    /// For people.
+    /// Describes the shortage for operators.
     pub(super) fn words(self) -> &'static str {
         match self {
             Self::Room => "this node's disk is full",
-            Self::Files => "this process has as many open files as it may have",
+            Self::Files => "this process has reached its limit of open files",
         }
     }
 }
 
-/// How large a segment begins: a whole one, or as much of one as there is room for.
+/// Returns the preallocation sizes to try for a new segment, largest first.
 pub(super) fn sizes(segment_bytes: u64) -> impl Iterator<Item = u64> {
     let smaller = |bytes: &u64| Some(bytes / KEPT_PART);
     let least = segment_bytes / LEAST_PART;
     std::iter::successors(Some(segment_bytes), smaller).take_while(move |bytes| *bytes >= least)
 }
 
-/// The file that keeps room: gone after a start, as every unfinished one.
+/// Returns the name of the ballast file. Its suffix makes recovery delete it.
 fn kept_file() -> String {
     format!("kept{UNFINISHED}")
 }
 
 impl Shared {
-    /// Gives up what was kept for a shortage; false when there is nothing more to give.
+    /// Releases the ballast or the cached open files. Returns false if nothing was released.
     pub(super) fn relieve(&self, shortage: Shortage) -> bool {
         match shortage {
             Shortage::Room => {
@@ -68,7 +70,7 @@ impl Shared {
         }
     }
 
-    /// Keeps some of the `free` bytes for the log, while there are plenty. Blocks.
+    /// Creates the ballast file if it is missing and `free` bytes leave ample space. Blocks.
     pub(super) fn keep_room(&self, free: u64) {
         let bytes = u64::from(self.options.segment_bytes) / KEPT_PART;
         if free < bytes.saturating_mul(4) || self.keeps_room.load(Ordering::Acquire) {
@@ -76,7 +78,8 @@ impl Shared {
         }
         match self.disk.create(&kept_file(), bytes) {
             Ok(_) => self.keeps_room.store(true, Ordering::Release),
-            Err(error) => tracing::debug!(%error, "no room is kept for the log"),
+            Err(error) => tracing::debug!(%error,
+                "cannot reserve emergency disk space for the log"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The disk before it is full: below a reserve the log says so, and callers stop writing more.
+//! Monitors free disk space, so that callers can stop writing before the disk is full.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,22 +10,22 @@ use parking_lot::Mutex;
 use super::log::Wal;
 use roomcast_core::ids::GroupId;
 
-/// A disk that was low has this much more than the reserve before it is no longer, or a quarter
-/// more.
+/// Hysteresis: a low disk recovers when free space exceeds the reserve by this much, or by a
+/// quarter of the reserve if that is less.
 const MARGIN_BYTES: u64 = 256 * 1024 * 1024;
 
-/// How much of the disk is left.
+/// Free disk space, relative to the reserve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Space {
-    /// Less than half of the reserve: new events of other nodes should not be stored either.
+    /// Below half of the reserve. Events from other nodes should not be stored either.
     Exhausted,
-    /// Less than the reserve: nothing new should be written.
+    /// Below the reserve. No new events should be written.
     Low,
-    /// The reserve and more.
+    /// At or above the reserve.
     Enough,
 }
 
-/// The last known space, readable at no cost.
+/// The result of the last free-space check, which is cheap to read.
 #[derive(Debug)]
 pub(super) struct Gauge {
     space: AtomicU8,
@@ -45,8 +45,7 @@ impl Default for Gauge {
 }
 
 impl Space {
-    /// What `free` bytes are; a disk that was low needs somewhat more than the reserve, so that it
-    /// does not turn back and forth.
+    /// Classifies `free` bytes. Leaving the low state requires a margin, to prevent flapping.
     fn of(free: u64, reserve: u64, before: Self) -> Self {
         let enough = match before {
             Self::Enough => reserve,
@@ -68,12 +67,12 @@ impl Space {
 }
 
 impl Wal {
-    /// The space as of the last look.
+    /// Returns the space level at the last check.
     pub(crate) fn space(&self) -> Space {
         Space::from_byte(self.shared.space.space.load(Ordering::Acquire))
     }
 
-    /// Free bytes as of the last look, and those below which nothing new is written.
+    /// Returns the free bytes at the last check, and the configured reserve.
     pub(crate) fn free_and_reserve(&self) -> (u64, u64) {
         let free = self.shared.space.free.load(Ordering::Acquire);
         (free, self.shared.options.reserve_bytes)
@@ -94,10 +93,10 @@ impl Wal {
         until.is_some_and(|until| Instant::now() < until)
     }
 
-    /// Looks how much of the disk is left. Blocks.
+    /// Measures the free disk space and updates the space level. Blocks.
     ///
     /// # Errors
-    /// The disk.
+    /// An I/O error.
     pub(crate) fn look_at_space(&self) -> io::Result<Space> {
         let free = self.shared.disk.free_bytes()?;
         self.shared.space.free.store(free, Ordering::Release);
@@ -108,13 +107,18 @@ impl Wal {
             self.shared.space.space.store(now as u8, Ordering::Release);
             match self.trouble() {
                 Some(trouble) => tracing::warn!(?before, ?now, "{trouble}"),
-                None => tracing::info!(free, ?before, ?now, "this node's disk has room again"),
+                None => tracing::info!(
+                    free,
+                    ?before,
+                    ?now,
+                    "this node's disk has enough free space again"
+                ),
             }
         }
         Ok(now)
     }
 
-    /// What is wrong with the disk, for people; `None` when it has room and keeps up.
+    /// Describes why the disk is stalled or low on space. Returns `None` if it is healthy.
     pub(crate) fn trouble(&self) -> Option<String> {
         let low = || {
             let free = self.shared.space.free.load(Ordering::Acquire) >> 20;

@@ -1,5 +1,7 @@
-//! The end of the log in memory: frames get their place here, in the order in which they will be on
-//! disk, and wait for the writer. Held for a copy of a small payload at most.
+//! The queue of frames that wait for the writer.
+//!
+//! Each frame is assigned its position on disk when it is queued. The lock on the queue is held for
+//! no longer than it takes to copy a small payload.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -14,18 +16,18 @@ use super::segment::{SEGMENT_HEADER_BYTES, SegmentId};
 use super::shortage::Shortage;
 use roomcast_core::ids::GroupId;
 
-/// A smaller payload is copied behind its header, a larger one is written from where it is.
+/// Payloads up to this size are copied after their header. Larger ones are written without a copy.
 const COPY_BYTES_MAX: usize = 4 * 1024;
 
-/// Told when what was queued with it, and everything before, is durable, or will never be.
+/// Called when all frames queued before it are durable, or when the write has failed.
 pub(crate) type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
-/// Frames of one segment that are written at once.
+/// Consecutive frames of one segment, written with one call.
 pub(super) struct Chunk {
     pub(super) place: Place,
-    /// Its bytes, in order.
+    /// The encoded frames, in order.
     pub(super) pieces: Vec<Bytes>,
-    /// Small frames that are not a piece yet.
+    /// Small frames that have not been moved to `pieces` yet.
     open: BytesMut,
     /// Set on the last chunk of a segment.
     pub(super) seals: bool,
@@ -58,41 +60,41 @@ impl Chunk {
     }
 }
 
-/// What the writer takes at once.
+/// The frames and callbacks of one group commit.
 #[derive(Default)]
 pub(super) struct Batch {
     pub(super) chunks: Vec<Chunk>,
     pub(super) done: Vec<Done>,
 }
 
-/// See the module's text.
+/// The write queue, with the log's state as of its last frame.
 pub(super) struct Tail {
     segment_bytes: u32,
-    /// Where the next frame goes.
+    /// The position of the next frame.
     next: Place,
     batch: Batch,
-    /// Bytes that wait.
+    /// The number of queued bytes.
     pub(super) waiting_bytes: usize,
-    /// When the writer took what it writes now.
+    /// When the writer took its current batch.
     writing_since: Option<Instant>,
-    /// What the disk lacks for that.
+    /// The shortage that blocks the current batch.
     pub(super) lacks: Option<Shortage>,
     /// Marks of every group as of the next frame.
     pub(super) marks: Vec<Marks>,
-    /// The segments that belong to the log, the current one included.
+    /// The segments that belong to the log, including the active one.
     pub(super) segments: BTreeSet<SegmentId>,
-    /// What they hold.
+    /// The contents of those segments.
     pub(super) catalog: Catalog,
-    /// Everything of the current segment before it is durable.
+    /// Everything before this position is durable.
     pub(super) synced: Place,
-    /// The last [`Kind::Mark`] said this.
+    /// The position recorded by the last [`Kind::Mark`].
     marked: Place,
-    /// Nothing is taken any more.
+    /// Set when the log accepts no more frames.
     pub(super) closed: bool,
 }
 
 impl Tail {
-    /// Goes on in `segment`, a new one, which is the last of `segments`.
+    /// Creates a queue that starts the new `segment`, which must be included in `segments`.
     pub(super) fn new(
         segment_bytes: u32,
         segment: SegmentId,
@@ -134,18 +136,18 @@ impl Tail {
         slot
     }
 
-    /// Queues a change of a group's marks; the caller has made it in its index.
+    /// Queues a change to a group's marks. The caller has already updated the group's index.
     pub(super) fn put_mark(&mut self, group: GroupId, head: Head, marks: Marks) {
         self.marks[group as usize] = marks;
         self.put(head, &Bytes::new());
     }
 
-    /// Whom to tell when what was queued is durable.
+    /// Registers a callback for when everything queued so far is durable.
     pub(super) fn tell(&mut self, done: Done) {
         self.batch.done.push(done);
     }
 
-    /// Takes everything that waits.
+    /// Takes all queued frames as one batch.
     pub(super) fn take(&mut self) -> Batch {
         self.waiting_bytes = 0;
         self.writing_since = Some(Instant::now());
@@ -154,14 +156,14 @@ impl Tail {
         batch
     }
 
-    /// What was taken last is durable, and everything before this place.
+    /// Records that the last batch, and everything before `synced`, is durable.
     pub(super) fn finished(&mut self, synced: Option<Place>) {
         self.writing_since = None;
         self.lacks = None;
         self.synced = synced.unwrap_or(self.synced);
     }
 
-    /// For how long the writer has been at what it writes now.
+    /// Returns how long the writer has been working on its current batch.
     pub(super) fn writing_for(&self) -> Option<Duration> {
         self.writing_since.map(|since| since.elapsed())
     }
@@ -170,7 +172,7 @@ impl Tail {
         self.batch.chunks.is_empty() && self.batch.done.is_empty()
     }
 
-    /// Says how much is durable, for recovery to tell a torn end from later damage.
+    /// Queues a [`Kind::Mark`], which lets recovery distinguish a torn write from corruption.
     pub(super) fn mark_synced(&mut self) {
         if self.synced.segment == self.next.segment && self.synced > self.marked {
             self.marked = self.synced;
@@ -180,8 +182,8 @@ impl Tail {
         }
     }
 
-    /// Begins the next segment when a frame of `len` bytes and a seal do not fit any more. A frame
-    /// larger than a segment gets one of its own.
+    /// Starts a new segment if a frame of `len` bytes and a seal no longer fit. A frame that is
+    /// larger than a segment gets its own segment.
     fn make_room(&mut self, len: u32) {
         let end = self
             .next
@@ -212,7 +214,7 @@ impl Tail {
         self.next.offset <= SEGMENT_HEADER_BYTES + checkpoint + HEADER_BYTES as u32
     }
 
-    /// A segment begins with what the ones before it say, so that they can go.
+    /// Queues the checkpoint that starts each segment. It allows earlier segments to be deleted.
     fn begin_segment(&mut self) {
         let mut segments = BytesMut::with_capacity(4 * self.segments.len());
         self.segments
@@ -255,7 +257,7 @@ impl Tail {
     }
 }
 
-/// Bytes of a group's marks in a [`Kind::State`].
+/// Payload size of a [`Kind::State`] frame.
 const MARKS_BYTES: usize = 4 * 18;
 
 fn encode_marks(marks: &Marks) -> Bytes {
@@ -280,7 +282,7 @@ fn encode_marks(marks: &Marks) -> Bytes {
     bytes.freeze()
 }
 
-/// What [`encode_marks`] wrote; `None` for anything else.
+/// Decodes the output of [`encode_marks`]. Returns `None` if the length is wrong.
 pub(super) fn decode_marks(bytes: &[u8]) -> Option<Marks> {
     if bytes.len() != MARKS_BYTES {
         return None;

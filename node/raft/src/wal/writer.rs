@@ -1,5 +1,7 @@
-//! The one writer of the log: takes everything that waits, writes it at once, syncs once, and tells
-//! all who waited. Nobody waits for a timer: what comes while the disk is busy is the next batch.
+//! The log's single writer, which performs group commit.
+//!
+//! The writer takes all queued frames, writes them, syncs once and runs their callbacks. There is
+//! no batching delay: frames that arrive during a write form the next batch.
 
 use std::io;
 use std::sync::Arc;
@@ -15,13 +17,13 @@ use super::segment::{self, SegmentId};
 use super::shortage::{self, Shortage};
 use super::tail::{Batch, Chunk};
 
-/// How often the writer tries again when the disk lacks something.
+/// The retry interval during a shortage.
 const TRY_AGAIN: Duration = Duration::from_millis(200);
 
-/// See the module's text.
+/// Writes batches to the active segment.
 pub(super) struct Writer {
     shared: Arc<Shared>,
-    /// The segment that is written to; `None` until its first frame.
+    /// The active segment, or `None` until its first frame is written.
     current: Option<(SegmentId, Arc<dyn DiskFile>)>,
     /// Time per batch.
     seconds: metrics::Histogram,
@@ -48,8 +50,8 @@ impl Writer {
         }
     }
 
-    /// Writes one batch. After an error the log is closed: what was written cannot be trusted, and
-    /// trying again would lie.
+    /// Writes one batch. An error closes the log, because the state of the written data is unknown
+    /// and a repeated sync could falsely report success.
     pub(super) fn step(&mut self, batch: Batch) -> io::Result<()> {
         let began = Instant::now();
         let written = self.write(&batch.chunks);
@@ -72,7 +74,7 @@ impl Writer {
         written.map(drop)
     }
 
-    /// Writes and syncs; answers with the end of what was written.
+    /// Writes and syncs the chunks, and returns the position after the last one.
     fn write(&mut self, chunks: &[Chunk]) -> io::Result<Option<Place>> {
         let mut end = None;
         for chunk in chunks {
@@ -89,7 +91,7 @@ impl Writer {
             self.shared.written(place);
             end = Some(place);
             if chunk.seals {
-                // The preallocated rest is given back.
+                // Release the unused preallocated space.
                 file.truncate(u64::from(offset))?;
                 file.sync()?;
                 self.current = None;
@@ -114,7 +116,7 @@ impl Writer {
             }
         }
     }
-    /// A new segment, with as much room as there is for it.
+    /// Creates a segment, preallocating as much of it as fits on the disk.
     fn create(&self, id: SegmentId) -> io::Result<Arc<dyn DiskFile>> {
         let Options {
             segment_bytes,
@@ -131,15 +133,15 @@ impl Writer {
         Err(full)
     }
 
-    /// Does what may need room or an open file, and waits for them: nothing has been synced that
-    /// could be lost, and the same bytes may be written to the same place again.
+    /// Runs `work`, and retries while disk space or file descriptors are exhausted. Retrying is
+    /// safe: no sync has failed, and the same bytes can be written to the same position again.
     fn patiently<T>(&mut self, mut work: impl FnMut(&mut Self) -> io::Result<T>) -> io::Result<T> {
         let mut waits = false;
         loop {
             let error = match work(self) {
                 Ok(done) => {
                     if waits {
-                        tracing::info!("the log is written again");
+                        tracing::info!("log writes have resumed");
                     }
                     return Ok(done);
                 }
@@ -155,7 +157,8 @@ impl Writer {
                 return Err(error);
             }
             if !std::mem::replace(&mut waits, true) {
-                tracing::error!(%error, "the log waits: nothing is written until this passes");
+                tracing::error!(%error,
+                    "log writes are paused until disk space or file descriptors are available");
                 self.shared.tail.lock().lacks = Some(shortage);
             }
             std::thread::sleep(TRY_AGAIN);

@@ -1,5 +1,8 @@
-//! What the log needs of a disk: flat names, positioned reads and writes, and an explicit sync. A
-//! trait, so that tests can crash, tear, fill and corrupt one.
+//! The log's file system interface: a flat directory, positioned I/O and explicit syncs.
+//!
+//! - `real`: a directory of the file system.
+//! - `simulated`: an in-memory disk that tests can crash, tear, fill and corrupt.
+//! - `unchanged`: a read-only view of a directory.
 
 mod real;
 #[cfg(test)]
@@ -15,36 +18,36 @@ use bytes::Bytes;
 pub(crate) use real::RealDisk;
 pub(crate) use unchanged::UnchangedDisk;
 
-/// One directory. All calls block.
+/// A directory of files. All calls block.
 pub(crate) trait Disk: Send + Sync + Debug {
-    /// The names of its files.
+    /// Lists the file names.
     fn list(&self) -> io::Result<Vec<String>>;
-    /// A new file with room for `len` bytes, all zero; replaces one of that name. It is there after
-    /// a crash only once [`Disk::sync_names`] has returned.
+    /// Creates or replaces a file, preallocated with `len` zero bytes. The name is durable only
+    /// after [`Disk::sync_names`] returns.
     fn create(&self, name: &str, len: u64) -> io::Result<Arc<dyn DiskFile>>;
-    /// An existing file.
+    /// Opens an existing file.
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>>;
-    /// Gives a file another name, replacing a file of that name.
+    /// Renames a file, replacing any file named `to`.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
-    /// Removes a file; open ones can still be read.
+    /// Removes a file. Open handles can still read it.
     fn remove(&self, name: &str) -> io::Result<()>;
     /// Makes creations, renames and removals durable.
     fn sync_names(&self) -> io::Result<()>;
-    /// Bytes that can still be written to it.
+    /// Returns the available space.
     fn free_bytes(&self) -> io::Result<u64>;
 }
 
-/// One file. All calls block.
+/// An open file. All calls block.
 pub(crate) trait DiskFile: Send + Sync + Debug {
-    /// Its length in bytes, preallocated ones included.
+    /// Returns the file size, including preallocated bytes.
     fn len(&self) -> io::Result<u64>;
-    /// Reads up to `buffer.len()` bytes at `offset`; fewer only at the end of the file.
+    /// Fills `buffer` from `offset`. Reads fewer bytes only at the end of the file.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize>;
-    /// Writes all pieces, one behind the other, at `offset`.
+    /// Writes all pieces consecutively, starting at `offset`.
     fn write_at(&self, offset: u64, pieces: &[Bytes]) -> io::Result<()>;
-    /// Makes what was written durable. After an error nothing that was written since the last sync
-    /// can be trusted, and a repeated sync would lie.
+    /// Makes earlier writes durable. After an error, no write since the last sync can be trusted,
+    /// even if a repeated sync succeeds.
     fn sync(&self) -> io::Result<()>;
-    /// Cuts it to `len` bytes.
+    /// Truncates the file to `len` bytes.
     fn truncate(&self, len: u64) -> io::Result<()>;
 }

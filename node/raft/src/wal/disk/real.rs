@@ -1,4 +1,4 @@
-//! A directory of the file system.
+//! The [`Disk`] implementation for the real file system.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
@@ -15,25 +15,25 @@ use parking_lot::Mutex;
 
 use super::{Disk, DiskFile};
 
-/// Pieces of one `pwritev`; Linux takes 1,024.
+/// Maximum number of buffers per `pwritev` call (the Linux limit).
 const WRITE_PIECES_MAX: usize = 1024;
 /// A page of zeros.
 static ZEROS: [u8; 4096] = [0; 4096];
-/// Zeros that are written at once behind a small write.
+/// The number of bytes that are zeroed ahead of a small write.
 const ZEROS_AHEAD_BYTES: u64 = 256 * 1024;
-/// Larger writes gain less by those zeros than it costs to write every block twice.
+/// For larger writes, zeroing ahead saves less than it costs to write every block twice.
 const SMALL_WRITE_BYTES_MAX: usize = 16 * 1024;
 
-/// See [`Disk`].
+/// A directory of the file system.
 #[derive(Debug)]
 pub(crate) struct RealDisk {
     dir: PathBuf,
-    /// For syncing names.
+    /// The open directory, for syncing its entries.
     handle: File,
 }
 
 impl RealDisk {
-    /// Over `dir`, which exists.
+    /// Opens the existing directory `dir`.
     pub(crate) fn open(dir: &Path) -> io::Result<Self> {
         Ok(Self {
             dir: dir.to_owned(),
@@ -50,7 +50,7 @@ impl Disk for RealDisk {
     fn list(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in fs::read_dir(&self.dir)? {
-            // No name of ours is anything but ASCII: another one is none of our files.
+            // Log file names are ASCII, so other names can be skipped.
             names.extend(entry?.file_name().into_string().ok());
         }
         Ok(names)
@@ -91,12 +91,12 @@ impl Disk for RealDisk {
     }
 }
 
-/// With its blocks, so that a write never needs new ones: it does not fail for want of space.
-/// A file system that cannot gives a sparse file.
+/// Allocates a file's blocks, so that later writes cannot fail for lack of space. Falls back to a
+/// sparse file if the file system does not support `fallocate`.
 fn preallocate(file: &File, len: u64) -> io::Result<()> {
     use nix::errno::Errno;
     if len == 0 {
-        // Refused by the system call; an archive grows as it is written.
+        // `fallocate` rejects a zero length. Archives grow as they are written.
         return Ok(());
     }
     let bytes = i64::try_from(len).map_err(io::Error::other)?;
@@ -110,7 +110,7 @@ fn preallocate(file: &File, len: u64) -> io::Result<()> {
 #[derive(Debug)]
 pub(super) struct RealFile {
     file: File,
-    /// The end of a new file, to which nothing was written yet.
+    /// The preallocated range that has never been written.
     unwritten: Mutex<Range<u64>>,
 }
 
@@ -122,9 +122,10 @@ impl From<File> for RealFile {
 }
 
 impl RealFile {
-    /// A file system notes the first write to a preallocated block, and a sync waits for that note,
-    /// too. So a small write that reaches such blocks writes zeros to many behind it: the next
-    /// writes find them in use.
+    /// Writes zeros after a small write that reaches unwritten blocks.
+    ///
+    /// The first write to a preallocated block updates file system metadata, and a sync must wait
+    /// for that update. Zeroing many blocks at once saves the following writes this cost.
     fn zero_ahead(&self, offset: u64, len: usize) -> io::Result<()> {
         let end = offset + len as u64;
         let mut unwritten = self.unwritten.lock();
@@ -136,7 +137,8 @@ impl RealFile {
             false => 0,
         };
         unwritten.start = end + ahead;
-        // Page by page: the system caches a large write as one piece, which makes small ones dear.
+        // Write page by page: the kernel caches a large write as one unit, which makes later small
+        // writes expensive.
         for at in (end..unwritten.start).step_by(ZEROS.len()) {
             let len = ZEROS.len().min((unwritten.start - at) as usize);
             self.file.write_all_at(&ZEROS[..len], at)?;

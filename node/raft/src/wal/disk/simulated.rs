@@ -1,5 +1,7 @@
-//! A disk in memory that crashes at a chosen operation, keeps of what was not synced what a seed
-//! says (whole, torn by sectors, or nothing), fills up, stalls, and can be corrupted.
+//! An in-memory disk for fault injection.
+//!
+//! It can crash at a chosen operation, fill up, stall and be corrupted. After a crash, a seed
+//! decides whether each unsynced write survives completely, partly (by sector) or not at all.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,14 +15,14 @@ use rand::{Rng, SeedableRng};
 
 use super::{Disk, DiskFile};
 
-/// A write reaches the disk in pieces of this size, in any order.
+/// Writes reach the disk in units of this size, in any order.
 const SECTOR_BYTES: usize = 512;
 
-/// See the module's text; clones are the same disk.
+/// An in-memory [`Disk`]. Clones share its state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SimulatedDisk(Arc<Mutex<State>>, Arc<Condvar>);
 
-/// A disk stands still as long as this lives.
+/// Keeps the disk stalled until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Stall(SimulatedDisk);
 
@@ -34,25 +36,25 @@ impl Drop for Stall {
 #[derive(Debug, Default)]
 struct State {
     files: Vec<Content>,
-    /// As seen now.
+    /// The current directory entries.
     names: BTreeMap<String, usize>,
-    /// Surely there after a crash.
+    /// The directory entries that survive any crash.
     durable_names: BTreeMap<String, usize>,
-    /// Changes of names since they were synced, in order.
+    /// Unsynced directory changes, in order.
     renaming: Vec<NameChange>,
-    /// Operations that change something, so far.
+    /// The number of mutating operations so far.
     operations: usize,
-    /// The operation at which it crashes.
+    /// The operation at which the machine crashes.
     crash_at: Option<usize>,
-    /// The operation at which it fails, once.
+    /// The single operation that fails.
     fail_at: Option<usize>,
     crashed: bool,
-    /// From this operation on whoever changes something waits.
+    /// Mutating operations block from this operation onward.
     stall_at: Option<usize>,
-    /// How many wait.
+    /// The number of blocked operations.
     waiting: usize,
     capacity: Option<u64>,
-    /// The process may not open one file more.
+    /// Simulates the limit of open files.
     no_files: bool,
 }
 
@@ -96,7 +98,7 @@ fn crashed() -> io::Error {
 }
 
 impl State {
-    /// Counts an operation. `Ok(true)`: it is the one at which the machine crashes.
+    /// Counts an operation, and returns `Ok(true)` if the machine crashes during it.
     fn operation(&mut self) -> io::Result<bool> {
         if self.crashed {
             return Err(crashed());
@@ -149,44 +151,44 @@ impl NameChange {
 }
 
 impl SimulatedDisk {
-    /// It crashes at the n-th operation that changes something.
+    /// Crashes the machine at the given mutating operation.
     pub(crate) fn crash_at(&self, operation: usize) {
         self.0.lock().crash_at = Some(operation);
     }
 
-    /// The n-th operation fails, and only that.
+    /// Fails only the given operation.
     pub(crate) fn fail_at(&self, operation: usize) {
         self.0.lock().fail_at = Some(operation);
     }
 
-    /// It holds no more than so many bytes.
+    /// Limits the total size of all files.
     pub(crate) fn set_capacity(&self, bytes: Option<u64>) {
         self.0.lock().capacity = bytes;
     }
 
-    /// From here on no file can be opened; those that are open go on. False: it goes on.
+    /// Sets whether opening a file fails. Files that are already open keep working.
     pub(crate) fn refuse_files(&self, refused: bool) {
         self.0.lock().no_files = refused;
     }
 
-    /// From here on what changes something waits; reads do not. It goes on when the answer is
-    /// dropped, so that a test that fails meanwhile ends.
+    /// Blocks mutating operations, but not reads, until the guard is dropped. The guard ensures
+    /// that a failing test does not hang.
     pub(crate) fn stall(&self) -> Stall {
         self.stall_at(0)
     }
 
-    /// The same from the n-th operation on that changes something.
+    /// Like [`Self::stall`], but starts at the given mutating operation.
     pub(crate) fn stall_at(&self, operation: usize) -> Stall {
         self.0.lock().stall_at = Some(operation);
         Stall(self.clone())
     }
 
-    /// How many operations wait for a disk that has stalled.
+    /// Returns the number of blocked operations.
     pub(crate) fn waiting(&self) -> usize {
         self.0.lock().waiting
     }
 
-    /// The state, once the disk does not stall.
+    /// Waits until the disk is not stalled, and locks its state.
     fn working(&self) -> MutexGuard<'_, State> {
         let mut state = self.0.lock();
         state.waiting += 1;
@@ -197,20 +199,20 @@ impl SimulatedDisk {
         state
     }
 
-    /// Operations that changed something, so far.
+    /// Returns the number of mutating operations so far.
     pub(crate) fn operations(&self) -> usize {
         self.0.lock().operations
     }
 
-    /// What the machine finds after a crash: what was synced, and of the rest what the seed says.
+    /// Returns the disk after a crash: all synced data, and unsynced data as chosen by `seed`.
     pub(crate) fn reboot(&self, seed: u64) -> Self {
         let mut random = StdRng::seed_from_u64(seed);
         let state = self.0.lock();
         let mut names = state.durable_names.clone();
-        // A file system's journal keeps the order of names.
+        // A file system journal preserves the order of directory changes.
         let kept = random.random_range(0..=state.renaming.len());
         for change in &state.renaming[..kept] {
-            // What it renames may have been created and removed before.
+            // The renamed file may have been created and removed earlier.
             change.apply(&mut names).ok();
         }
         let files: Vec<_> = state
@@ -226,7 +228,7 @@ impl SimulatedDisk {
         })
     }
 
-    /// A copy of what is there now, as if everything had been synced.
+    /// Returns a copy of the disk in which everything is synced.
     pub(crate) fn copy(&self) -> Self {
         let state = self.0.lock();
         let files = state.files.iter().map(|file| Content {
@@ -261,13 +263,13 @@ impl SimulatedDisk {
         let file = state.names[name];
         let content = &mut state.files[file];
         content.now[byte] ^= 1 << bit;
-        // What was never synced is only there now.
+        // An unsynced byte has no durable copy.
         if let Some(durable) = content.durable.get_mut(byte) {
             *durable ^= 1 << bit;
         }
     }
 
-    /// Cuts a file.
+    /// Truncates a file.
     pub(crate) fn cut(&self, name: &str, len: usize) {
         let mut state = self.0.lock();
         let file = state.names[name];

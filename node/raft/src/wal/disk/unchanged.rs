@@ -1,4 +1,4 @@
-//! A directory that is only looked at: whatever is written to it goes nowhere.
+//! A read-only view of a directory.
 
 use std::fs::File;
 use std::io;
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::real::{RealDisk, RealFile};
 use super::{Disk, DiskFile};
 
-/// See the module's text.
+/// A [`Disk`] that reads real files and silently discards all changes.
 #[derive(Debug)]
 pub(crate) struct UnchangedDisk {
     dir: PathBuf,
@@ -18,7 +18,7 @@ pub(crate) struct UnchangedDisk {
 }
 
 impl UnchangedDisk {
-    /// Over `dir`, which exists.
+    /// Opens the existing directory `dir`.
     pub(crate) fn open(dir: &Path) -> io::Result<Self> {
         Ok(Self {
             dir: dir.to_owned(),
@@ -58,7 +58,7 @@ impl Disk for UnchangedDisk {
     }
 }
 
-/// `None`: it would be a new one.
+/// A file that discards writes. `None` represents a newly created, empty file.
 #[derive(Debug)]
 struct UnchangedFile(Option<RealFile>);
 

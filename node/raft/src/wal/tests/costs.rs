@@ -1,4 +1,4 @@
-//! What it costs to write entries, and to read them back.
+//! Measures the cost of writing and reading entries.
 
 use std::collections::BTreeSet;
 use std::hint::black_box;
@@ -14,7 +14,7 @@ use crate::wal::segment::SegmentId;
 use crate::wal::tail::Tail;
 use roomcast_core::costs::{OPERATIONS, counted};
 
-/// An entry of one publish: so they are when little happens.
+/// Encodes an entry with a single publish, which is typical under light load.
 fn encode(sequence: u64) -> Bytes {
     let publish = command::Publish {
         namespace: "/chat".to_owned(),

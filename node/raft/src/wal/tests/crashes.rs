@@ -1,9 +1,9 @@
-//! A crash at every write and every sync of a run, enumerated.
+//! Crashes the disk at every write and sync of a script, and checks recovery.
 
 use super::*;
 
-/// Runs the script until it ends or the disk is gone; what may be found then, and the step that
-/// was cut short.
+/// Runs the script until it ends or the disk fails. Returns the allowed states and the interrupted
+/// step.
 fn run(disk: &SimulatedDisk, script: &[Step]) -> (Vec<Vec<Expected>>, Option<usize>) {
     let mut now = vec![Expected::default(); GROUPS as usize];
     let Ok(wal) = open(disk) else {
@@ -83,7 +83,7 @@ fn what_was_durable_survives_a_crash_at_any_operation() {
     assert_eq!(gone_on, operations * 6);
 }
 
-/// A recovered log takes more, and has that too after a clean restart.
+/// Checks that a recovered log accepts appends and keeps them across a clean restart.
 fn goes_on(wal: &Wal, disk: &SimulatedDisk, mut now: Vec<Expected>, context: &str) -> bool {
     for group in 0..GROUPS {
         let step = Step::Append(group, 20, 3);
@@ -107,7 +107,7 @@ fn a_failed_write_or_sync_closes_the_log_and_says_so() {
         let disk = SimulatedDisk::default();
         disk.fail_at(at);
         let (allowed, cut) = run(&disk, &script);
-        // Removing files is all that may fail without an end.
+        // Only a failed file removal is not fatal.
         if cut.is_some() {
             let wal = open(&disk.reboot(at as u64)).unwrap();
             assert_one_of(&wal, &allowed, &format!("failed at {at}"));
@@ -120,13 +120,10 @@ fn a_failed_write_or_sync_closes_the_log_and_says_so() {
     let on_fatal = Arc::new(move |why: &str| why.clone_into(&mut teller.lock()));
     let wal = Wal::open_on(Arc::new(disk.clone()), options(), on_fatal).unwrap();
     wal.sync().unwrap();
-    // The write, then its sync.
+    // Skip the write and fail its sync.
     disk.fail_at(disk.operations() + 1);
     assert!(Step::Append(0, 1, 2).run(&wal).is_err());
-    assert_eq!(
-        *told.lock(),
-        "the log could not be written: the disk has failed"
-    );
+    assert_eq!(*told.lock(), "cannot write to the log: the disk has failed");
     assert!(Step::Append(0, 1, 2).run(&wal).is_err(), "it is closed");
     wal.close();
 }

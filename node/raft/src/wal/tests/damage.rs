@@ -1,8 +1,9 @@
-//! Flipped bits, missing files and files of others: noticed or harmless, never served.
+//! Tests flipped bits, missing files and foreign files. Damage must be detected or harmless, and
+//! damaged data must never be returned.
 
 use super::*;
 
-/// A small log that was closed, and what it holds.
+/// Returns a small, cleanly closed log and its expected contents.
 fn closed_log() -> (SimulatedDisk, Vec<Expected>) {
     let disk = SimulatedDisk::default();
     let wal = open(&disk).unwrap();
@@ -42,7 +43,7 @@ fn a_flipped_bit_anywhere_is_noticed_or_harmless() {
             }
         }
     }
-    // The unused rest of the newest segment, and the mark at its end.
+    // The unused space of the newest segment and its final mark are harmless.
     assert!(
         refused > 8 * harmless / 10 && harmless > 0,
         "{refused} refused, {harmless} harmless"
@@ -111,7 +112,7 @@ fn a_missing_file_and_a_file_of_another_log_are_refused() {
     assert!(opened.unwrap_err().to_string().contains("another node"));
 }
 
-/// The last batch, with nothing behind it that attests it: cut off, and said so.
+/// Damage to the last batch, which no mark covers, is truncated and reported as a loss.
 #[test]
 fn damage_in_the_last_batch_after_a_crash_is_cut_off_and_reported() {
     let disk = SimulatedDisk::default();
@@ -146,7 +147,7 @@ fn damage_in_the_last_batch_after_a_crash_is_cut_off_and_reported() {
     wal.close();
 }
 
-/// A process that is killed leaves the beginning of what it was writing: nobody was told of that.
+/// A killed process leaves a partial write. It was never acknowledged, so it is not a loss.
 #[test]
 fn an_end_that_is_torn_behind_what_was_durable_lacks_nothing() {
     let disk = SimulatedDisk::default();
@@ -163,7 +164,7 @@ fn an_end_that_is_torn_behind_what_was_durable_lacks_nothing() {
     wal.close();
 }
 
-/// What follows a loss makes the log look whole, so the loss is remembered.
+/// Later writes make the log look intact, so the loss must be recorded.
 #[test]
 fn a_loss_is_known_until_the_log_is_mended() {
     let disk = SimulatedDisk::default();

@@ -1,5 +1,5 @@
-//! The log against a disk that crashes, tears and lies: what was told to be durable is there
-//! afterwards, and nothing is ever served that was not written.
+//! Tests the log on a simulated faulty disk. Everything reported as durable must survive, and reads
+//! must never return data that was not written.
 
 mod costs;
 mod crashes;
@@ -22,9 +22,9 @@ use super::log::{Done, Options, Wal};
 use super::recovery::OpenError;
 use super::{Needs, Part};
 
-/// Groups of the logs here.
+/// The number of groups in each test log.
 const GROUPS: u32 = 3;
-/// Small, so that a short script fills many.
+/// Small, so that a short script fills many segments.
 const SEGMENT_BYTES: u32 = 2_048;
 
 fn options() -> Options {
@@ -50,7 +50,7 @@ fn durably(change: impl FnOnce(Done) -> io::Result<()>) -> io::Result<()> {
 }
 
 fn payload(group: u32, term: u64, index: u64) -> Bytes {
-    // Some are larger than the cache, some empty.
+    // Some payloads are larger than the cache, and some are empty.
     let len = usize::try_from((index * 37 + term) % 300).unwrap();
     let text = format!("{group}.{term}.{index}.");
     Bytes::from(
@@ -71,7 +71,7 @@ fn records(group: u32, term: u64, indexes: std::ops::Range<u64>) -> Vec<Record> 
     indexes.map(record).collect()
 }
 
-/// What a group's log has to be.
+/// The reference model of a group's log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Expected {
     /// Term by index, purged ones included.
@@ -90,17 +90,17 @@ enum Step {
     Purge(u32, u64),
     /// A snapshot was installed: (group, term, index).
     Jump(u32, u64, u64),
-    /// Entries came from another replica: (group, term, first, count).
+    /// Entries were backfilled from another replica: (group, term, first, count).
     Backfill(u32, u64, u64, u64),
     Reclaim,
 }
 
-/// What is wanted of an entry: its first so many bytes.
+/// The length of the retained prefix of an entry.
 fn wanted_bytes(index: u64) -> u32 {
     70 + u32::try_from(index % 7).unwrap() * 10
 }
 
-/// One part of each of these entries is wanted.
+/// Retains one part of each of these entries.
 fn parts(indexes: impl Iterator<Item = u64>) -> Option<Vec<Part>> {
     let part = |index| Part {
         index,
@@ -110,7 +110,7 @@ fn parts(indexes: impl Iterator<Item = u64>) -> Option<Vec<Part>> {
     Some(indexes.map(part).collect())
 }
 
-/// The part of a payload, of a trimmed one too.
+/// Returns the retained part of a payload, which may already be trimmed.
 fn trimmed(payload: &Bytes, parts: &[u32]) -> Option<Bytes> {
     let [bytes] = parts else {
         panic!("an entry has one part: {parts:?}");
@@ -119,7 +119,7 @@ fn trimmed(payload: &Bytes, parts: &[u32]) -> Option<Bytes> {
     (payload.len() > bytes).then(|| payload.slice(..bytes))
 }
 
-/// Every third entry is wanted as history.
+/// Retains every third entry as history.
 struct EveryThird;
 
 impl EveryThird {
@@ -143,7 +143,7 @@ impl Needs for EveryThird {
 }
 
 impl Step {
-    /// Does it durably.
+    /// Runs the step and waits until it is durable.
     fn run(&self, wal: &Wal) -> io::Result<()> {
         match *self {
             Self::Append(group, term, count) => {
@@ -177,7 +177,7 @@ impl Step {
         }
     }
 
-    /// The states that may be found when this was cut short, the whole of it last.
+    /// Returns the states allowed after an interrupted step. The last is the completed step.
     fn expect(&self, now: &[Expected]) -> Vec<Vec<Expected>> {
         let mut after = now.to_vec();
         let mut all = vec![now.to_vec()];
@@ -199,7 +199,7 @@ impl Step {
             }
             Self::Jump(group, term, index) => {
                 let log = &mut after[group as usize];
-                // What was given up before is committed: it stays, backfilled or not.
+                // Entries purged earlier are committed, so they remain, whether backfilled or not.
                 let given_up = log.purged.map_or(0, |id| id.index + 1);
                 log.entries.split_off(&given_up);
                 log.purged = Some(EntryId { term, index });
@@ -227,7 +227,7 @@ impl Expected {
             .map_or(purged, |last| (last + 1).max(purged))
     }
 
-    /// Whether the log is this: what Raft needs, what is wanted of the rest, and nothing else.
+    /// Checks that the log has exactly the entries that Raft needs and the retained history.
     fn matches(&self, wal: &Wal, group: u32) -> Result<(), String> {
         let log = wal.group(group);
         let marks = log.marks();
@@ -245,7 +245,7 @@ impl Expected {
             let needed = !given_up || EveryThird::needs(index);
             // A jump may leave committed history, which the model has cleared.
             let may_stay = found.is_none() && !needed || expected.is_none() && given_up;
-            // What was copied to an archive has lost what nobody wants of it.
+            // An archived entry contains only its retained part.
             let is_trimmed = || {
                 let payload = trimmed(&expected.as_ref()?.payload, &[wanted_bytes(index)])?;
                 Some(Record {
@@ -272,7 +272,7 @@ fn vote(term: u64) -> SavedVote {
     }
 }
 
-/// A run that fills segments, takes back, purges, archives and goes on.
+/// A script that fills segments, truncates, purges, archives and appends again.
 fn script() -> Vec<Step> {
     use Step::*;
     let mut script = vec![Vote(0, 1), Append(0, 1, 3), Append(1, 1, 1), Vote(2, 3)];

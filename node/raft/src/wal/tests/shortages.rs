@@ -1,5 +1,5 @@
-//! A disk without room, a process without open files, a disk that hangs: the log waits, says so,
-//! and goes on.
+//! Tests a full disk, exhausted file descriptors and a hanging disk. The log must wait, report the
+//! problem and resume.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -8,7 +8,7 @@ use super::super::Space;
 use super::*;
 use roomcast_core::limits;
 
-/// Longest wait for anything.
+/// Timeout for every wait.
 const LIMIT: Duration = Duration::from_secs(20);
 
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
@@ -19,7 +19,7 @@ fn until(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// A log that must not end.
+/// Opens a log for which a fatal error fails the test.
 fn open_for_good(disk: &SimulatedDisk) -> Wal {
     open_with(disk, SEGMENT_BYTES)
 }
@@ -34,7 +34,7 @@ fn open_with(disk: &SimulatedDisk, segment_bytes: u32) -> Wal {
     Wal::open_on(Arc::new(disk.clone()), options, fails).unwrap()
 }
 
-/// Nothing before an entry is wanted.
+/// Retains the entries from this index onward.
 struct From(u64);
 
 impl Needs for From {
@@ -55,7 +55,7 @@ fn used(disk: &SimulatedDisk) -> u64 {
     disk.files().iter().map(|(_, bytes)| *bytes as u64).sum()
 }
 
-/// Appends entries until the log has this trouble; how many were given.
+/// Appends entries until the log reports `trouble`, and returns their count.
 fn fill(wal: &Wal, durable: &Arc<AtomicUsize>, trouble: &str) -> u64 {
     let log = wal.group(0);
     let deadline = Instant::now() + LIMIT;
@@ -76,7 +76,7 @@ fn fill(wal: &Wal, durable: &Arc<AtomicUsize>, trouble: &str) -> u64 {
     }
 }
 
-/// Everything that was given becomes durable, and is there after a crash.
+/// Asserts that all appended entries become durable and survive a crash.
 fn assert_goes_on(disk: &SimulatedDisk, wal: &Wal, durable: &AtomicUsize, given: u64) {
     until("all is durable", || {
         durable.load(Ordering::Acquire) as u64 == given
@@ -127,7 +127,7 @@ fn a_log_opens_on_a_full_disk_and_can_make_room_there() {
     for _ in 0..60 {
         Step::Append(0, 1, 10).run(&wal).unwrap();
     }
-    // Something else has taken the rest.
+    // Simulate another process filling the rest of the disk.
     disk.set_capacity(Some(used(&disk)));
     assert_eq!(wal.look_at_space().unwrap(), Space::Exhausted);
     let disk = disk.copy();
@@ -172,7 +172,7 @@ fn more_than_may_wait_for_a_disk_that_hangs_is_told_at_once() {
     let stall = disk.stall();
     let large = Bytes::from(vec![7; 4 << 20]);
     let log = wal.group(0);
-    // What the writer has taken waits no more: it takes this, and is stuck.
+    // The writer takes this batch and blocks. A taken batch no longer counts as queued.
     let first = records(0, 1, 0..1);
     log.append(first, Box::new(drop)).unwrap();
     until("the writer is stuck", || disk.waiting() == 1);
@@ -192,8 +192,8 @@ fn more_than_may_wait_for_a_disk_that_hangs_is_told_at_once() {
         assert!(given <= 2 * limits::LOG_WAITING_BYTES_MAX, "it has a bound");
     }
     assert!(given >= limits::LOG_WAITING_BYTES_MAX);
-    assert!(wal.trouble().unwrap().contains("MiB wait"));
-    // It ends without writing all of that.
+    assert!(wal.trouble().unwrap().contains("MiB are queued"));
+    // Close the log without writing the queued entries.
     disk.set_capacity(Some(0));
     wal.give_up_waiting();
     drop(stall);

@@ -1,9 +1,9 @@
-//! What is reclaimed, what stays readable, and how much disk that takes.
+//! Tests what is reclaimed, what stays readable, and how much disk space it uses.
 
 use super::super::Space;
 use super::*;
 
-/// Group 0's entries divisible by `every` are wanted, and the last `kept`.
+/// Retains group 0's entries whose index is divisible by `every`, and the last `kept` entries.
 struct Mixed {
     every: u64,
     kept_from: u64,
@@ -29,7 +29,7 @@ impl Needs for Mixed {
     }
 }
 
-/// What is wanted of the entry as it was written, if all of it is not still there.
+/// The retained part of an entry, which is all that remains after trimming.
 fn wanted_of(index: u64) -> Bytes {
     let whole = payload(0, 1, index);
     trimmed(&whole, &[wanted_bytes(index)]).unwrap_or(whole)
@@ -73,7 +73,7 @@ fn a_little_that_is_kept_long_does_not_pin_the_rest() {
     wal.close();
 }
 
-/// Which archives there are, and what they hold.
+/// Lists the archives with their sizes.
 fn archives(disk: &SimulatedDisk) -> Vec<(String, usize)> {
     let is_archive = |(name, _): &(String, usize)| name.starts_with("archive-");
     disk.files().into_iter().filter(is_archive).collect()
@@ -93,7 +93,7 @@ fn archives_hold_what_is_wanted_of_an_entry_and_are_not_written_again() {
     };
     while wal.reclaim(&all(4)).unwrap().segments > 0 {}
     let first = archives(&disk);
-    // With its frame.
+    // The size includes the frame header.
     let entry = 32 + (70 + 60);
     let bytes = |files: &[(String, usize)]| files.iter().map(|(_, bytes)| bytes).sum::<usize>();
     assert!(
@@ -103,7 +103,7 @@ fn archives_hold_what_is_wanted_of_an_entry_and_are_not_written_again() {
     for _ in 0..4 {
         assert_eq!(wal.reclaim(&all(4)).unwrap().copied, 0, "nothing is gained");
     }
-    // Less is wanted: what was trimmed is copied once more, and then there is nothing to gain.
+    // With less retained, trimmed entries are copied once more. After that, nothing is gained.
     while wal.reclaim(&all(16)).unwrap().segments > 0 {}
     let second = archives(&disk);
     assert!(bytes(&second) * 2 < bytes(&first), "{first:?} {second:?}");
@@ -123,7 +123,7 @@ fn small_archives_are_made_one_as_long_as_all_of_them_is_wanted() {
     let wal = open(&disk).unwrap();
     wal.sync().unwrap();
     let (mut most, mut next) = (0, 0);
-    // Of each segment and a half one entry is kept for ever.
+    // Retain one entry permanently for every one and a half segments.
     let needs = Mixed {
         every: 60,
         kept_from: u64::MAX,
@@ -175,7 +175,7 @@ fn a_single_segment_of_which_little_is_wanted_goes() {
     wal.close();
 }
 
-/// Nothing can be said of entries from this one on.
+/// Retention is unknown for entries from this index onward.
 struct Unjudged(u64);
 
 impl Needs for Unjudged {
@@ -228,7 +228,7 @@ fn a_disk_that_fills_is_told_of_before_it_is_full_and_recovers() {
     wal.close();
 }
 
-/// Entries before this one are wanted.
+/// Retains the entries before this index.
 struct Before(u64);
 
 impl Needs for Before {
@@ -265,7 +265,7 @@ fn old_segments_that_are_wanted_do_not_hide_later_ones_that_are_not() {
     wal.close();
 }
 
-/// A segment that takes entries of an earlier one back stays as long as that one.
+/// A segment that truncates entries of an earlier segment is kept as long as that segment.
 #[test]
 fn what_was_taken_back_does_not_return_when_its_successors_are_gone() {
     let disk = SimulatedDisk::default();
@@ -329,7 +329,7 @@ fn nothing_that_raft_needs_goes() {
     wal.close();
 }
 
-/// The mark that says so may not be on the disk yet.
+/// The commit mark may not be on disk yet.
 #[test]
 fn what_was_committed_before_a_jump_is_there_after_a_restart() {
     let disk = SimulatedDisk::default();

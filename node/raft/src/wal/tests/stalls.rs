@@ -1,12 +1,12 @@
-//! A disk that stands still for a while: nothing is told to be durable, everything can be read, and
-//! what waits becomes one batch.
+//! Tests a stalled disk: nothing is reported as durable, all entries stay readable, and the queued
+//! frames form one batch.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use super::*;
 
-/// Longest wait for anything.
+/// Timeout for every wait.
 const LIMIT: Duration = Duration::from_secs(20);
 
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
@@ -71,7 +71,7 @@ fn a_disk_that_hangs_is_noticed_wherever_the_writer_is() {
         let records = records(0, 1, index..index + 1);
         wal.group(0).append(records, done)
     };
-    // The first has the mark with it that the log's first frames are durable.
+    // The first write includes the mark that records the log's initial frames as durable.
     durably(|done| append(1, done)).unwrap();
     let before = disk.operations();
     durably(|done| append(2, done)).unwrap();
