@@ -1,22 +1,22 @@
-//! The bound on what this node sends in bulk, snapshots and history, over all groups and peers: so
-//! that entries and heartbeats on the same network keep their pace.
+//! Limits the rate of bulk transfers (snapshots and history) across all groups and peers, so that
+//! they do not delay entries and heartbeats on the same network.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Bytes per second, shared by everyone who takes from it, in the order of their calls.
+/// A shared byte rate limiter that serves callers in FIFO order.
 #[derive(Debug)]
 pub struct Bandwidth {
     /// Bytes per second.
     rate: u64,
-    /// When what was taken so far has passed, and how much that was.
+    /// The time at which the next caller may send, and the total bytes granted.
     taken: Mutex<(Instant, u64)>,
 }
 
 impl Bandwidth {
-    /// `rate` in bytes per second, at least 1.
+    /// Creates a limiter for `rate` bytes per second. A rate of 0 counts as 1.
     pub(crate) fn new(rate: u64) -> Self {
         Self {
             rate: rate.max(1),
@@ -24,9 +24,10 @@ impl Bandwidth {
         }
     }
 
-    /// Waits until so many bytes may be sent. Time that nobody used is not saved up: over any time
-    /// no more passes than the rate allows, and one piece. Who gives up waiting has taken them all
-    /// the same.
+    /// Waits until `bytes` may be sent.
+    ///
+    /// Unused capacity does not accumulate, so any interval exceeds the rate by at most one call. A
+    /// cancelled call still consumes its bytes.
     pub async fn take(&self, bytes: usize) {
         let at = {
             let mut taken = self.taken.lock();
@@ -39,7 +40,7 @@ impl Bandwidth {
         tokio::time::sleep_until(at).await;
     }
 
-    /// Bytes taken so far.
+    /// Returns the total bytes granted.
     #[cfg(test)]
     pub(crate) fn taken(&self) -> u64 {
         self.taken.lock().1
@@ -72,7 +73,7 @@ mod tests {
         let took = began.elapsed();
         let expected = Duration::from_millis(1900);
         assert!(took >= expected && took < expected + Duration::from_millis(50));
-        // A pause is not saved up.
+        // Idle time does not accumulate capacity.
         tokio::time::sleep(Duration::from_secs(60)).await;
         let began = Instant::now();
         for _ in 0..11 {

@@ -1,8 +1,9 @@
-//! Which of the other nodes answer, and where they are. Every one is asked every few seconds; one
-//! that does not answer is named in the log once a minute, for as long as that lasts.
+//! Tracks the reachability and the addresses of other nodes.
 //!
-//! A node that comes back at another address says so itself. It is believed once a node of its id
-//! and of this cluster answers there; the address is then kept in the data directory.
+//! Every member is probed every few seconds. An unreachable member is logged once a minute.
+//!
+//! A node that restarts at another address advertises that address. The address is accepted once a
+//! node with the expected ID and cluster ID responds there. It is then saved in the data directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -27,112 +28,113 @@ use roomcast_base::tls::MemberTls;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits::NODE_ID_MAX;
 
-/// How often every other node is asked whether it is there.
+/// The interval between probes of each member.
 const LOOK_EVERY: Duration = Duration::from_secs(3);
-/// How often a node that does not answer is named in the log.
+/// The interval between log lines about an unreachable node.
 const REPEAT_AFTER: Duration = Duration::from_secs(60);
-/// A leader is heard many times a second: one that was silent for so long does not lead.
+/// A leader sends many messages per second, so a node that is silent for this long is not leading.
 const LEADER_SILENT_MAX: Duration = Duration::from_secs(2);
-/// Addresses that are kept of what others say about one node.
+/// Maximum number of candidate addresses per node.
 const TOLD_MAX: usize = 4;
 /// Round trips that are kept per node. The shortest one counts, so that a new connection or a busy
 /// moment is not reported as a slow link.
 const ROUND_TRIPS_KEPT: usize = 3;
-/// Longest such address: a name and a port.
+/// Maximum length of a candidate address: a DNS name and a port.
 const ADDRESS_BYTES_MAX: usize = 253 + 6;
-/// Where the addresses of nodes that have moved are kept.
+/// The file that stores the addresses of nodes that have moved.
 const FILE_NAME: &str = "addresses.json";
 
-/// What a node that starts waits for, in words for people; clones share it.
+/// A human-readable description of what a starting node is waiting for. Clones share it.
 #[derive(Debug, Clone, Default)]
 pub struct Waits(Arc<Mutex<String>>);
 
 impl Waits {
-    /// From now on it waits for this.
+    /// Replaces the description.
     pub fn set(&self, what: &str) {
         what.clone_into(&mut self.0.lock());
     }
 
-    /// What it waits for; empty while nothing is known to be missing.
+    /// Returns the description, which is empty if the node is not known to be waiting.
     #[must_use]
     pub fn what(&self) -> String {
         self.0.lock().clone()
     }
 }
 
-/// What of a node is seen from outside while it starts. By default it is found where the initial
-/// cluster has it.
+/// How a starting node presents itself to peers and operators.
+///
+/// By default, the node is reached at its address in the initial cluster.
 #[derive(Debug, Clone, Default)]
 pub struct Outside {
-    /// Where the others may find this node, best first: they are told, in case it has moved.
+    /// The addresses that this node advertises to its peers, in order of preference.
     pub advertised: Vec<String>,
-    /// Told what this node waits for.
+    /// Receives a description of what this node is waiting for.
     pub waits: Waits,
-    /// What secures its connections with the others, if anything does.
+    /// The TLS configuration for peer connections, if any.
     pub tls: Option<MemberTls>,
 }
 
-/// A node of the cluster as this one sees it.
+/// This node's view of a cluster member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerContact {
-    /// Its id.
+    /// The member's ID.
     pub id: NodeId,
-    /// Where this node reaches it, `host:port`.
+    /// The `host:port` at which this node reaches the member.
     pub address: String,
-    /// Time since it was last heard; `None`: not since this node started.
+    /// Time since the member's last message, or `None` if none has arrived since startup.
     pub silent: Option<Duration>,
-    /// Why it does not answer; `None`: it does.
+    /// Why the last probe failed, or `None` if it did not.
     pub failure: Option<String>,
 }
 
 impl PeerContact {
-    /// It answers.
+    /// Whether the member is reachable.
     #[must_use]
     pub fn is_up(&self) -> bool {
         self.failure.is_none() && self.silent.is_some()
     }
 
-    /// What is wrong with it, for people; `None` while it answers.
+    /// Describes why the member is unreachable. Returns `None` if the last probe did not fail.
     #[must_use]
     pub fn complaint(&self) -> Option<String> {
         let (id, address, why) = (self.id, &self.address, self.failure.as_ref()?);
-        Some(format!("node {id} at {address} does not answer ({why})"))
+        Some(format!("node {id} at {address} does not respond ({why})"))
     }
 }
 
-/// What is known of the other nodes.
+/// The reachability and addresses of the other nodes.
 #[derive(Debug, Default)]
 pub struct Contacts {
     nodes: Mutex<BTreeMap<NodeId, Contact>>,
-    /// Told when an address is worth a look at once.
+    /// Triggers an immediate probe when there is a new candidate address.
     news: Notify,
-    /// Whether others' words about where nodes are count for nothing.
+    /// Whether address hints from other nodes are ignored.
     #[cfg(test)]
     ignores_hints: std::sync::atomic::AtomicBool,
 }
 
 #[derive(Debug, Default, Clone)]
 struct Contact {
-    /// When a message or an answer of it came last.
+    /// When the node's last request or response arrived.
     heard: Option<Instant>,
-    /// Why it did not answer the last question.
+    /// Why the last probe failed.
     failure: Option<String>,
-    /// Where it was found after it had moved.
+    /// The verified address of a node that has moved.
     found: Option<String>,
-    /// Where it may be, as it says itself, or others do.
+    /// Candidate addresses, advertised by the node or reported by other nodes.
     told: Vec<String>,
-    /// The durations of its last responses to the contact check, oldest first.
+    /// The round-trip times of the latest probes, oldest first.
     round_trips: Vec<Duration>,
-    /// Where it says itself that it is.
+    /// The addresses that the node advertises.
     advertises: Vec<String>,
-    /// Whether it has ever responded to the contact check of this run.
+    /// Whether the node has responded to any probe since startup.
     responded: bool,
-    /// The address that it has for this node.
+    /// The address at which the node reaches this one.
     dials: Option<String>,
 }
 
 impl Contacts {
-    /// A message of a node has come.
+    /// Records that a message from `node` has arrived.
     pub(crate) fn heard(&self, node: NodeId) {
         self.nodes.lock().entry(node).or_default().heard = Some(Instant::now());
     }
@@ -155,12 +157,12 @@ impl Contacts {
         up.filter_map(|contact| contact.dials.clone()).collect()
     }
 
-    /// Where a node was found after it had moved.
+    /// Returns the verified address of a node that has moved.
     pub(crate) fn found(&self, node: NodeId) -> Option<String> {
         self.nodes.lock().get(&node)?.found.clone()
     }
 
-    /// A node says where it is. It is asked there when it does not answer where it was.
+    /// Records the addresses that a node advertises. They are probed if its current address fails.
     pub(crate) fn told(&self, node: NodeId, mut addresses: Vec<String>) {
         addresses.retain(|address| address.len() <= ADDRESS_BYTES_MAX);
         addresses.truncate(TOLD_MAX);
@@ -176,8 +178,8 @@ impl Contacts {
         }
     }
 
-    /// From now on nodes are where this one was told at its start: in tests each reaches the
-    /// others over links of its own, and what others say would lead it around a cut.
+    /// Uses only the configured addresses from now on. In tests, each node reaches the others
+    /// through its own proxies, and hints would let it bypass a partition.
     #[cfg(test)]
     pub(crate) fn ignore_hints(&self) {
         let ignores = &self.ignores_hints;
@@ -187,7 +189,7 @@ impl Contacts {
         }
     }
 
-    /// Another node says where it reaches this one.
+    /// Records the address at which a third node reaches `node`.
     fn hinted(&self, node: NodeId, address: String) {
         #[cfg(test)]
         if self
@@ -205,7 +207,7 @@ impl Contacts {
         }
     }
 
-    /// What a question to a node came to.
+    /// Records the result of a probe.
     fn asked(&self, node: NodeId, failure: Option<String>) {
         let mut nodes = self.nodes.lock();
         let contact = nodes.entry(node).or_default();
@@ -231,7 +233,7 @@ impl Contacts {
         round_trips.push(round_trip);
     }
 
-    /// Whether a node that is said to lead is heard as a leader is.
+    /// Whether `node` was heard recently enough to be an active leader.
     pub(crate) fn may_lead(&self, node: NodeId) -> bool {
         let heard = self.get(node).heard;
         heard.is_some_and(|heard| heard.elapsed() < LEADER_SILENT_MAX)
@@ -241,12 +243,12 @@ impl Contacts {
         self.nodes.lock().get(&node).cloned().unwrap_or_default()
     }
 
-    /// The nodes that were found elsewhere in an earlier life of this one. Blocks.
+    /// Loads the addresses of moved nodes that an earlier run saved. Blocks.
     pub(crate) fn load(&self, dir: &Path) {
         let text = match std::fs::read_to_string(dir.join(FILE_NAME)) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return,
-            Err(error) => return tracing::warn!(%error, "{FILE_NAME} is not readable"),
+            Err(error) => return tracing::warn!(%error, "cannot read {FILE_NAME}"),
         };
         let known: Result<BTreeMap<NodeId, String>, _> = serde_json::from_str(&text);
         match known {
@@ -256,8 +258,8 @@ impl Contacts {
                     nodes.entry(node).or_default().found = Some(address);
                 }
             }
-            // They are found again.
-            Err(error) => tracing::warn!(%error, "{FILE_NAME} is damaged and not used"),
+            // Probing discovers the addresses again.
+            Err(error) => tracing::warn!(%error, "ignoring {FILE_NAME} because it is damaged"),
         }
     }
 
@@ -280,7 +282,7 @@ impl Peers {
         (is_up && contact.advertises.first() == Some(&address)).then_some(address)
     }
 
-    /// A node of the cluster, for people.
+    /// Returns this node's view of a member, for status output.
     pub(crate) fn contact(&self, id: NodeId) -> PeerContact {
         let contact = self.contacts.get(id);
         let own = id == self.node_id();
@@ -296,22 +298,22 @@ impl Peers {
     }
 }
 
-/// Who answered.
+/// A successful response to a probe.
 enum Answer {
-    /// The node that was meant: it has checked the question's header.
+    /// The intended node responded; it has checked the request header.
     Named,
-    /// A node of an earlier version, without saying which.
+    /// An older version responded. It does not implement the probe, so its ID is unverified.
     Unnamed,
 }
 
-/// Asks the other nodes, as long as this one lives.
+/// The background task that probes the other members.
 pub(crate) struct Watch<Members> {
     pub(crate) peers: Arc<Peers>,
-    /// The members, and where the log has them, as of now.
+    /// Returns the current members with their addresses from the Raft membership.
     pub(crate) members: Members,
-    /// Where this node says that it is.
+    /// The addresses that this node advertises.
     pub(crate) advertised: Vec<String>,
-    /// Where the addresses of nodes that have moved are kept, if this node keeps anything.
+    /// The directory in which addresses of moved nodes are saved. `None` on a diskless node.
     pub(crate) data_dir: Option<PathBuf>,
 }
 
@@ -345,7 +347,7 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Watch<Members> {
             for node in &others {
                 self.tell(*node, &mut said);
             }
-            // A node that was let go is not down.
+            // Do not report a removed node as down.
             let others = BTreeSet::from_iter(others);
             for gone in known.difference(&others) {
                 roomcast_base::metrics::peer_up(NodeId::to_string(gone)).set(f64::NAN);
@@ -354,7 +356,7 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Watch<Members> {
         }
     }
 
-    /// Asks a node where it was last, then wherever else it may be; whether it has moved.
+    /// Probes a node at its current address, then at each candidate. Returns whether it has moved.
     async fn look(&self, node: NodeId) -> bool {
         let contacts = &self.peers.contacts;
         let client = self.peers.client(node, Class::Control);
@@ -376,7 +378,12 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Watch<Members> {
             }
             let client = connect_lazily(&place, self.peers.tls.as_ref()).map(client_over);
             if let Ok(Answer::Named) = self.ask(node, client).await {
-                tracing::info!(node, before, now = place, "a node has moved");
+                tracing::info!(
+                    node,
+                    before,
+                    now = place,
+                    "a node has moved to a new address"
+                );
                 let given = self.peers.given_addresses(node);
                 let found = (given.first() != Some(&place)).then_some(place);
                 contacts.nodes.lock().entry(node).or_default().found = found;
@@ -388,19 +395,19 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Watch<Members> {
         false
     }
 
-    /// What answers there, if it may be this node; else why not, for people.
+    /// Sends one probe. The error is a human-readable reason.
     async fn ask(
         &self,
         node: NodeId,
         client: Option<PeerClient<Channel>>,
     ) -> Result<Answer, String> {
-        let mut client = client.ok_or("its address is not usable")?;
+        let mut client = client.ok_or("the address is missing or invalid")?;
         let request = pb::ContactRequest {
             header: Some(self.peers.header(node)),
             addresses: self.advertised.clone(),
         };
         let answer = tokio::time::timeout(QUESTION_TIMEOUT, client.contact(request)).await;
-        match answer.map_err(|_| "no answer in time")? {
+        match answer.map_err(|_| "request timed out")? {
             Ok(answer) => {
                 let contacts = &self.peers.contacts;
                 let mut addresses = answer.into_inner().addresses;
@@ -424,18 +431,18 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Watch<Members> {
         let write = move || replace_json(&dir, FILE_NAME, &found);
         let kept = tokio::task::spawn_blocking(write).await;
         if let Err(error) = kept.map_err(io::Error::other).flatten() {
-            tracing::warn!(%error, "where nodes have moved is not kept");
+            tracing::warn!(%error, "cannot save the addresses of moved nodes");
         }
     }
 
-    /// Tells metrics and the log whether a node answers.
+    /// Reports a node's reachability in the metrics and the server log.
     fn tell(&self, node: NodeId, said: &mut BTreeMap<NodeId, Instant>) {
         let contact = self.peers.contact(node);
         let up = contact.failure.is_none();
         roomcast_base::metrics::peer_up(node.to_string()).set(f64::from(u8::from(up)));
         let Some(failure) = contact.failure else {
             if said.remove(&node).is_some() {
-                tracing::info!(node, address = contact.address, "a node answers again");
+                tracing::info!(node, address = contact.address, "a node responds again");
             }
             return;
         };
@@ -445,13 +452,13 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Watch<Members> {
         if is_due {
             said.insert(node, Instant::now());
             let address = contact.address;
-            let what = format!("node {node} at {address} to answer ({failure})");
+            let what = format!("node {node} at {address} to respond ({failure})");
             tracing::warn!(what, "waiting for");
         }
     }
 }
 
-/// The transport's own words are in the cause.
+/// Returns the root cause of a gRPC status, which holds the transport's own error message.
 pub fn innermost(status: &Status) -> String {
     let mut error: &dyn std::error::Error = status;
     while let Some(source) = error.source() {

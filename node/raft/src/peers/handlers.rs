@@ -1,5 +1,6 @@
-//! Who answers the calls of other nodes: one trait for consensus, one for the floors above it. Each
-//! registers when consensus starts; a call that is added touches the trait of whoever answers it,
+//! The traits that handle requests from other nodes: one for Raft and one for the higher layers.
+//!
+//! Both handlers are registered when consensus starts. To add an RPC, extend one of these traits
 //! and [`super::service`].
 
 use async_trait::async_trait;
@@ -9,54 +10,54 @@ use tonic::{Status, Streaming};
 
 use roomcast_core::ids::{GroupId, NodeId};
 
-/// Answers to a stream of appends, in its order.
+/// Responses to a stream of append requests, in request order.
 pub(crate) type AppendStream = BoxStream<'static, Result<pb::AppendResponse, Status>>;
 
-/// How much of a snapshot has arrived.
+/// Progress reports for a snapshot transfer.
 pub(crate) type SnapshotStream = BoxStream<'static, Result<pb::SnapshotResponse, Status>>;
 
-/// What a gateway has instead of a log.
+/// The replication stream that a gateway receives in place of a local log.
 pub(crate) type FollowStream = BoxStream<'static, Result<pb::FollowResponse, Status>>;
 
-/// The calls that belong to consensus. But for `on_identify` the caller is of this cluster and
-/// meant this node.
+/// Handles the Raft RPCs. Except for `on_identify`, the request is verified to come from this
+/// cluster and to be addressed to this node.
 #[async_trait]
 pub(crate) trait RaftHandler: Send + Sync + 'static {
-    /// What this node is; whoever asks may have no cluster yet, or another one.
+    /// Describes this node. The caller may belong to another cluster or to none.
     async fn on_identify(
         &self,
         question: pb::IdentifyRequest,
     ) -> Result<pb::IdentifyResponse, Status>;
-    /// Entries or heartbeats for one group. Each message has a header; the first one's is checked.
+    /// Receives entries or heartbeats for one group. Only the first message's header is checked.
     async fn on_append(
         &self,
         first: pb::AppendRequest,
         rest: Streaming<pb::AppendRequest>,
     ) -> Result<AppendStream, Status>;
-    /// A node stands for election, or asks whether it might.
+    /// Handles a vote or pre-vote request.
     async fn on_vote(
         &self,
         from: NodeId,
         request: pb::VoteRequest,
     ) -> Result<pb::VoteResponse, Status>;
-    /// A snapshot is offered; its pieces follow.
+    /// Receives a snapshot: first the offer, then the chunks.
     async fn on_snapshot(
         &self,
         from: NodeId,
         offer: pb::SnapshotOffer,
         pieces: Streaming<pb::SnapshotRequest>,
     ) -> Result<SnapshotStream, Status>;
-    /// A leader wants this node to take over.
+    /// Handles a request to transfer leadership to this node.
     async fn on_transfer_leader(
         &self,
         request: pb::TransferLeaderRequest,
     ) -> Result<pb::TransferLeaderResponse, Status>;
-    /// A replica lacks entries.
+    /// Returns entries that another replica is missing.
     async fn on_read_entries(
         &self,
         request: pb::ReadEntriesRequest,
     ) -> Result<pb::ReadEntriesResponse, Status>;
-    /// A gateway follows a group.
+    /// Starts replicating a group to a gateway.
     async fn on_follow(
         &self,
         from: NodeId,
@@ -64,67 +65,76 @@ pub(crate) trait RaftHandler: Send + Sync + 'static {
     ) -> Result<FollowStream, Status>;
 }
 
-/// Answers to a stream of proposals, in its order.
+/// Responses to a stream of proposals, in request order.
 pub type ProposeStream = BoxStream<'static, Result<pb::ProposeResponse, Status>>;
 
-/// The owner's side of an upgrade.
+/// The messages that a session's owner sends during a transport upgrade.
 pub type UpgradeStream = BoxStream<'static, Result<pb::UpgradeResponse, Status>>;
 
-/// Lists of the backends at a node.
+/// Updates to the list of backends that are connected to a node.
 pub type BackendsStream = BoxStream<'static, Result<pb::BackendsList, Status>>;
 
-/// What a backend says to another node.
+/// The messages that a backend sends to another node.
 pub type BackendStream = BoxStream<'static, Result<pb::BackendResponse, Status>>;
 
-/// The calls that belong to the floors above consensus. `from` is checked: the caller is of this
-/// cluster and meant this node.
+/// Handles the RPCs of the layers above Raft.
+///
+/// A request with a `from` argument is verified to come from this cluster and to be addressed to
+/// this node.
 #[async_trait]
 pub trait PeerHandler: Send + Sync + 'static {
-    /// A gateway's proposals for one group. The stream begins with the message that carried the
-    /// header; `group` is that message's, whether or not there is such a group.
+    /// Receives another node's proposals for one group. The stream includes the first message,
+    /// which carried the header. `group` comes from that message and has not been validated.
     async fn on_propose(
         &self,
         from: NodeId,
         group: GroupId,
         proposals: BoxStream<'static, Result<pb::ProposeRequest, Status>>,
     ) -> Result<ProposeStream, Status>;
-    /// A node renews its leases.
+    /// Renews a node's leases.
     async fn on_renew(
         &self,
         from: NodeId,
         request: pb::RenewRequest,
     ) -> Result<pb::RenewResponse, Status>;
-    /// A node without an id wants to be a member; nobody has checked it.
+    /// Handles a request to join from a node that has no ID yet. The caller is not verified.
     async fn on_admit(&self, request: pb::AdmitRequest) -> Result<pb::AdmitResponse, Status> {
         let _: pb::AdmitRequest = request;
-        Err(Status::unimplemented("no members are taken here"))
+        Err(Status::unimplemented(
+            "this node does not handle join requests",
+        ))
     }
-    /// A member wants others to come or go.
+    /// Handles a member's request to change the cluster membership.
     async fn on_change_members(
         &self,
         from: NodeId,
         request: pb::ChangeMembersRequest,
     ) -> Result<pb::ChangeMembersResponse, Status> {
         let _: (NodeId, pb::ChangeMembersRequest) = (from, request);
-        Err(Status::unimplemented("no members are changed here"))
+        Err(Status::unimplemented(
+            "this node does not handle membership changes",
+        ))
     }
-    /// Unlogged traffic of one node; returns when the stream has ended.
+    /// Receives a node's messages that bypass the Raft log. Returns when the stream ends.
     async fn on_relay(
         &self,
         from: NodeId,
         requests: BoxStream<'static, Result<pb::RelayRequest, Status>>,
     ) -> Result<pb::RelayResponse, Status>;
-    /// A request of a client whose session this node owns. Dropped when the client leaves.
+    /// Handles a forwarded request for a session that this node owns. The future is dropped if the
+    /// client disconnects.
     async fn on_forward(
         &self,
         from: NodeId,
         request: pb::ForwardRequest,
     ) -> Result<pb::ForwardResponse, Status> {
         let _: (NodeId, pb::ForwardRequest) = (from, request);
-        Err(Status::unimplemented("no sessions here"))
+        Err(Status::unimplemented(
+            "this node does not handle forwarded requests",
+        ))
     }
-    /// A WebSocket at another node wants to upgrade a session of this one. The stream begins behind
-    /// the message that carried the header and `sid`.
+    /// Upgrades a session on this node to a WebSocket that arrived at another node. The stream
+    /// excludes the first message, which carried the header and `sid`.
     async fn on_upgrade(
         &self,
         from: NodeId,
@@ -132,20 +142,22 @@ pub trait PeerHandler: Send + Sync + 'static {
         steps: BoxStream<'static, Result<pb::UpgradeRequest, Status>>,
     ) -> Result<UpgradeStream, Status> {
         let _ = (from, sid, steps);
-        Err(Status::unimplemented("no sessions here"))
+        Err(Status::unimplemented(
+            "this node does not handle forwarded upgrades",
+        ))
     }
-    /// A node follows the list of the backends here. The stream begins with the message that
-    /// carried the header.
+    /// Streams the list of this node's backends to another node. The request stream includes the
+    /// first message, which carried the header.
     async fn on_backends(
         &self,
         from: NodeId,
         seen: BoxStream<'static, Result<pb::BackendsSeen, Status>>,
     ) -> Result<BackendsStream, Status> {
         let _ = (from, seen);
-        Err(Status::unimplemented("no backends here"))
+        Err(Status::unimplemented("this node does not serve backends"))
     }
-    /// A node has calls for a backend here. The stream begins behind the message that carried the
-    /// header and `backend_id`.
+    /// Passes another node's calls to a backend on this node. The stream excludes the first
+    /// message, which carried the header and `backend_id`.
     async fn on_serve_backend(
         &self,
         from: NodeId,
@@ -153,15 +165,17 @@ pub trait PeerHandler: Send + Sync + 'static {
         steps: BoxStream<'static, Result<pb::BackendRequest, Status>>,
     ) -> Result<BackendStream, Status> {
         let _ = (from, backend_id, steps);
-        Err(Status::unimplemented("no backends here"))
+        Err(Status::unimplemented("this node does not serve backends"))
     }
-    /// Somebody asks the API port of another node about this one.
+    /// Handles a query about this node that arrived at another node's API port.
     async fn on_ask(
         &self,
         from: NodeId,
         request: pb::AskRequest,
     ) -> Result<pb::AskResponse, Status> {
         let _: (NodeId, pb::AskRequest) = (from, request);
-        Err(Status::unimplemented("nothing is told here"))
+        Err(Status::unimplemented(
+            "this node does not handle diagnostic queries",
+        ))
     }
 }

@@ -1,11 +1,15 @@
-//! The other nodes: where they are, the connections to them, and the port on which they reach this
-//! one. It sees to it that a message is of this cluster and meant for this node. What the calls say
-//! is for those who answer them: consensus by [`RaftHandler`], the floors above it by
-//! [`PeerHandler`].
+//! Node-to-node networking: addresses, outgoing connections and the peer port.
 //!
-//! In reading order: the numbers of a link, the nodes with their addresses and connections, how
-//! fast they are sent what is large, which of them answer, and then the port: who answers, which
-//! call is whose, and who may connect.
+//! - `settings`: timeouts and HTTP/2 window sizes.
+//! - `peers`: the address book, the connection pool and request headers.
+//! - `bandwidth`: the rate limit for bulk transfers.
+//! - `contacts`: reachability probes and address changes.
+//! - `handlers`: the traits that handle incoming RPCs.
+//! - `service`: dispatches each RPC to its handler.
+//! - `port`: accepts and serves connections.
+//!
+//! This module verifies that a request comes from this cluster and is addressed to this node. It
+//! does not interpret requests; [`RaftHandler`] and [`PeerHandler`] do.
 
 mod settings;
 

@@ -1,5 +1,4 @@
-//! The other nodes as this one reaches them: addresses, connections by class of traffic, and the
-//! header that every message carries and every receiver checks.
+//! Addresses of other nodes, connections per traffic class, and the header of every peer request.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -28,66 +27,66 @@ use roomcast_base::tls::{Link, MemberTls};
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits::{NODE_ID_MAX, PEER_MESSAGE_BYTES_MAX};
 
-/// A peer of the cluster.
+/// The ID and address of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerAddress {
-    /// Its id.
+    /// The node's ID.
     pub id: NodeId,
-    /// `host:port` of its peer port.
+    /// The `host:port` of the node's peer port.
     pub address: String,
 }
 
-/// Knows the nodes that are no members; the floors above say who they are.
+/// Lists the nodes that are not Raft members. A higher layer implements it.
 pub trait Directory: fmt::Debug + Send + Sync + 'static {
-    /// The gateways as of now.
+    /// Returns the current gateways.
     fn gateways(&self) -> Vec<PeerAddress>;
 }
 
-/// Classes of traffic; each has a connection of its own, so that one never delays another.
+/// A traffic class. Each class has its own connection, so that one cannot delay another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Class {
-    /// Votes, heartbeats, questions.
+    /// Votes, heartbeats and short queries.
     Control,
-    /// Entries.
+    /// Log entries.
     Append,
     /// Snapshots.
     Bulk,
-    /// What the floors above send.
+    /// Messages of the layers above Raft.
     Traffic,
-    /// Requests of clients: many that wait long.
+    /// Forwarded client requests, which are numerous and long-lived.
     Forward,
     /// Calls to backends.
     Backend,
 }
 
-/// The other nodes.
+/// The address book and connection pool for other nodes.
 #[derive(Debug)]
 pub struct Peers {
-    /// This node; 0 before it has an id.
+    /// This node's ID, or 0 until it has one.
     node_id: AtomicU64,
-    /// Set once, when this node has a cluster.
+    /// Set once, when this node joins a cluster.
     cluster_id: OnceLock<String>,
-    /// Addresses from the command line; they go before those of the membership, because an operator
-    /// gives them when nodes have moved.
+    /// Addresses from the configuration. They take precedence over the membership's, because
+    /// operators set them when nodes have moved.
     configured: BTreeMap<NodeId, String>,
     /// Addresses from the membership.
     learned: Mutex<BTreeMap<NodeId, String>>,
-    /// Where gateways are.
+    /// The source of gateway addresses.
     directory: Late<Arc<dyn Directory>>,
-    /// Told what this node waits for while it starts.
+    /// Describes what this node is waiting for during startup.
     pub(crate) waits: Waits,
-    /// Which of them answer, and where those are that have moved.
+    /// Reachability, and the addresses of nodes that have moved.
     pub contacts: Contacts,
-    /// Lazily connected; remade when the address has changed.
+    /// Lazily connected channels. A channel is replaced when the node's address changes.
     links: Mutex<BTreeMap<(NodeId, Class), (String, Channel)>>,
-    /// How fast snapshots and history are sent to them.
+    /// The rate limit for sending snapshots and history.
     pub bulk: Bandwidth,
-    /// What secures the connections, if anything does.
+    /// The TLS configuration for peer connections, if any.
     pub(crate) tls: Option<MemberTls>,
 }
 
 impl Peers {
-    /// Knows only the configured addresses at first; sends in bulk `bulk_rate` bytes per second.
+    /// Starts with only the configured addresses. `bulk_rate` is in bytes per second.
     pub(crate) fn new(node_id: NodeId, configured: &[PeerAddress], bulk_rate: u64) -> Self {
         Self {
             node_id: AtomicU64::new(node_id),
@@ -106,54 +105,54 @@ impl Peers {
         }
     }
 
-    /// The same, telling somebody what this node waits for.
+    /// Reports to `waits` what this node is waiting for.
     pub(crate) fn telling(self, waits: Waits) -> Self {
         Self { waits, ..self }
     }
 
-    /// The same over secured connections.
+    /// Sets the TLS configuration.
     pub(crate) fn secured(self, tls: Option<MemberTls>) -> Self {
         Self { tls, ..self }
     }
 
-    /// This node, as the others know it.
+    /// Returns this node's ID.
     pub(crate) fn node_id(&self) -> NodeId {
         self.node_id.load(Ordering::Relaxed)
     }
 
-    /// Whether a leader can be believed in: a node that is cut off goes on to name the last one.
+    /// Whether `node` can still be the leader. A partitioned node keeps naming its last leader.
     pub(crate) fn may_lead(&self, node: NodeId) -> bool {
         node == self.node_id() || self.contacts.may_lead(node)
     }
 
-    /// A cluster gives this node its id. Before that it neither sends nor takes any message.
+    /// Sets the ID that the cluster assigned. Until then the node exchanges no cluster messages.
     pub(crate) fn is_now(&self, node_id: NodeId) {
         debug_assert!(self.cluster_id().is_empty() || node_id == self.node_id());
         self.node_id.store(node_id, Ordering::Relaxed);
     }
 
-    /// From now on messages of this cluster are accepted.
+    /// Sets the cluster ID. From now on, requests from this cluster are accepted.
     pub(crate) fn enter(&self, cluster_id: String) {
         let id = self.cluster_id.get_or_init(|| cluster_id.clone());
-        assert_eq!(*id, cluster_id, "a node enters one cluster in its life");
+        assert_eq!(*id, cluster_id, "a node's cluster ID cannot change");
     }
 
-    /// Empty before there is one.
+    /// Returns the cluster ID, which is empty until this node has joined a cluster.
     pub(crate) fn cluster_id(&self) -> &str {
         self.cluster_id.get().map_or("", String::as_str)
     }
 
-    /// Takes an address from the membership.
+    /// Records an address from the Raft membership.
     pub(crate) fn learn(&self, node: NodeId, address: &str) {
         self.learned.lock().insert(node, address.to_owned());
     }
 
-    /// From now on gateways are known.
+    /// Sets the source of gateway addresses.
     pub fn look_up_in(&self, directory: Arc<dyn Directory>) {
         self.directory.set(directory);
     }
 
-    /// The gateways of the cluster, this node left out if it is one.
+    /// Returns the cluster's gateways, excluding this node.
     pub fn gateways(&self) -> Vec<PeerAddress> {
         let directory = self.directory.get();
         let mut gateways = directory.map_or_else(Vec::new, |directory| directory.gateways());
@@ -161,8 +160,8 @@ impl Peers {
         gateways
     }
 
-    /// Where a node listens, if known: where it was found, else as configured, else as the
-    /// membership has it, else as a gateway has registered.
+    /// Returns a node's address. In order of precedence, it comes from a probe after a move, the
+    /// configuration, the membership, or a gateway's registration.
     pub(crate) fn address(&self, node: NodeId) -> Option<String> {
         let found = self.contacts.found(node);
         let found = found.or_else(|| self.given_addresses(node).into_iter().next());
@@ -173,7 +172,7 @@ impl Peers {
         })
     }
 
-    /// What this node was told of another one's address, by others than that node; best first.
+    /// Returns a node's addresses from the configuration and the membership, preferred first.
     pub(crate) fn given_addresses(&self, node: NodeId) -> Vec<String> {
         let configured = self.configured.get(&node).cloned();
         let learned = self.learned.lock().get(&node).cloned();
@@ -184,7 +183,7 @@ impl Peers {
         }
     }
 
-    /// Where each known node listens, this one left out.
+    /// Returns the address of every known member except this node.
     pub(crate) fn addresses(&self) -> BTreeMap<NodeId, String> {
         let mut nodes: Vec<NodeId> = self.learned.lock().keys().copied().collect();
         nodes.extend(self.configured.keys());
@@ -194,7 +193,7 @@ impl Peers {
             .collect()
     }
 
-    /// The header of a message to a node.
+    /// Builds the header of a request to node `to`.
     pub fn header(&self, to: NodeId) -> pb::Header {
         pb::Header {
             cluster_id: self.cluster_id().to_owned(),
@@ -203,8 +202,8 @@ impl Peers {
         }
     }
 
-    /// Who sent it, when it is of this cluster and meant for this node. An address that was reused
-    /// must not connect two clusters, or make one node answer for another.
+    /// Verifies a request's cluster ID and recipient, and returns the sender. A reused address must
+    /// not link two clusters or let one node respond in place of another.
     pub(crate) fn check(&self, header: Option<&pb::Header>) -> Result<NodeId, Status> {
         let header = header.ok_or_else(|| Status::invalid_argument("header is missing"))?;
         let ours = self.cluster_id();
@@ -227,7 +226,9 @@ impl Peers {
             )));
         }
         if header.from == self.node_id() {
-            return Err(Status::failed_precondition("a node does not call itself"));
+            return Err(Status::failed_precondition(
+                "the sender has the same node ID as the recipient",
+            ));
         }
         self.contacts.heard(header.from);
         Ok(header.from)
@@ -241,7 +242,7 @@ impl Peers {
         }
     }
 
-    /// A connection to a node; not tried before it is used. `None` when its address is not known.
+    /// Returns a lazily connected channel to a node, or `None` if it has no usable address.
     pub(crate) fn channel(&self, node: NodeId, class: Class) -> Option<Channel> {
         let address = self.address(node)?;
         let mut links = self.links.lock();
@@ -255,29 +256,29 @@ impl Peers {
         Some(channel)
     }
 
-    /// A client over [`Self::channel`] with this cluster's message sizes.
+    /// Returns a gRPC client that uses [`Self::channel`].
     pub fn client(&self, node: NodeId, class: Class) -> Option<PeerClient<Channel>> {
         self.channel(node, class).map(client_over)
     }
 
-    /// The same, or why not.
+    /// Like [`Self::client`], but returns an error if the node has no address.
     pub fn reach(&self, node: NodeId, class: Class) -> Result<PeerClient<Channel>, Status> {
         let unknown = || Status::unavailable(format!("node {node} has no address"));
         self.client(node, class).ok_or_else(unknown)
     }
 
-    /// Closes every connection that nothing uses any more.
+    /// Clears the pool. Each connection closes when its last user drops it.
     pub(crate) fn disconnect(&self) {
         self.links.lock().clear();
     }
 }
 
-/// A connection to an address, made when it is first used and again whenever it is lost.
+/// Creates a channel that connects on first use and reconnects after a failure.
 pub(crate) fn connect_lazily(address: &str, tls: Option<&MemberTls>) -> Option<Channel> {
     let endpoint = match Endpoint::from_shared(format!("http://{address}")) {
         Ok(endpoint) => endpoint,
         Err(e) => {
-            tracing::error!(address, error = %e, "peer address is not usable");
+            tracing::error!(address, error = %e, "invalid peer address");
             return None;
         }
     };
@@ -295,7 +296,7 @@ pub(crate) fn connect_lazily(address: &str, tls: Option<&MemberTls>) -> Option<C
     })
 }
 
-/// Finds the other node as tonic does without TLS, and secures the connection.
+/// Builds a connector that dials like tonic's default one and then performs the TLS handshake.
 fn connector(
     tls: MemberTls,
 ) -> impl Service<Uri, Response = TokioIo<Link>, Error = BoxError, Future: Send> + Send + 'static {
@@ -322,7 +323,7 @@ fn connector(
     })
 }
 
-/// A client whose messages may be as large as they may be between nodes.
+/// Creates a gRPC client with the message size limits for peers.
 pub(crate) fn client_over(channel: Channel) -> PeerClient<Channel> {
     PeerClient::new(channel)
         .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)

@@ -1,6 +1,7 @@
-//! The peer port: the one place where connections of other nodes are accepted and served, so that
-//! all of them end when consensus does, and so that a simulated network can stand here. Served from
-//! before this node has a cluster.
+//! The peer port, which accepts and serves connections from other nodes.
+//!
+//! All peer connections are served here, so that they end together with consensus and a simulated
+//! network can replace them. The port is open before this node has joined a cluster.
 
 use std::io;
 use std::net::SocketAddr;
@@ -28,45 +29,45 @@ use roomcast_base::logging::Seldom;
 use roomcast_base::tls::Link;
 use roomcast_core::limits::PEER_MESSAGE_BYTES_MAX;
 
-/// How long the port may take to end; its connections are cut before.
+/// How long to wait for the server task after its connections are told to close.
 const END_TIMEOUT: Duration = Duration::from_secs(2);
 static STRANGERS: Seldom = Seldom::new();
 
-/// Who answers the other nodes.
+/// The gRPC service for other nodes.
 pub(crate) struct PeerPort {
-    /// Knows who may call.
+    /// Verifies request headers.
     pub(crate) peers: Arc<Peers>,
-    /// Consensus.
+    /// Handles Raft RPCs.
     pub(crate) raft: Arc<dyn RaftHandler>,
-    /// The floors above it.
+    /// Handles the RPCs of the higher layers.
     pub(crate) above: Arc<dyn PeerHandler>,
 }
 
-/// A peer port that serves. It ends with this.
+/// A handle to a running peer port. Dropping it stops the port.
 #[derive(Debug)]
 pub(crate) struct Serving {
-    /// Ends it, and whatever else goes with it.
+    /// Stops the port and any other task that shares this token.
     pub(crate) stop: CancellationToken,
     _stop_on_drop: DropGuard,
     server: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl Serving {
-    /// Returns when all connections are cut.
+    /// Stops the port, and waits until all connections are closed.
     pub(crate) async fn end(&self) {
         self.stop.cancel();
         let server = self.server.lock().take();
         if let Some(mut server) = server
             && timeout(END_TIMEOUT, &mut server).await.is_err()
         {
-            tracing::warn!("the peer port did not end in time");
+            tracing::warn!("the peer port did not stop in time");
             server.abort();
         }
     }
 }
 
 impl PeerPort {
-    /// Begins to serve.
+    /// Starts serving in a background task.
     pub(crate) fn start(self, listener: TcpListener) -> Serving {
         let stop = CancellationToken::new();
         let server = tokio::spawn(self.serve(listener, stop.clone()));
@@ -77,8 +78,8 @@ impl PeerPort {
         }
     }
 
-    /// Accepts and serves until `stop` is cancelled; then cuts every connection, because long-lived
-    /// streams would keep them open as long as the other node likes.
+    /// Serves connections until `stop` is cancelled, then aborts them. A graceful close would let
+    /// long-lived streams stay open indefinitely.
     async fn serve(self, listener: TcpListener, stop: CancellationToken) {
         let tls = self.peers.tls.clone();
         let service = PeerServer::new(self)
@@ -109,14 +110,14 @@ impl PeerPort {
     }
 }
 
-/// A node with a wrong certificate is told of at its own end, too; but strangers come as often as
-/// they like.
+/// Logs a rejected connection. The line is throttled, because anyone can connect at any rate. A
+/// misconfigured node also logs the failure on its own side.
 fn told(remote: SocketAddr, error: &io::Error) {
     STRANGERS.count(&format!("{}: {error}", remote.ip()), |stranger, count| {
         tracing::warn!(
             stranger,
             count,
-            "the peer port is closed to who is no member"
+            "the peer port rejected a connection that failed the TLS handshake"
         );
     });
 }
@@ -129,11 +130,11 @@ async fn serve_connection(stream: Link, service: PeerServer<PeerPort>) {
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_concurrent_streams(STREAM_COUNT_MAX)
-        // Many clients that leave at once are no attack of the node that forwarded for them.
+        // Many forwarded clients can disconnect at once; that is not a reset attack.
         .max_pending_accept_reset_streams(STREAM_COUNT_MAX as usize)
         .serve_connection(TokioIo::new(stream), TowerToHyperService::new(service))
         .await;
     if let Err(e) = served {
-        tracing::debug!(error = %e, "a peer's connection ended");
+        tracing::debug!(error = %e, "a peer connection ended with an error");
     }
 }

@@ -1,4 +1,4 @@
-//! Which call is whose. Each checks the header of its first message, and passes it on.
+//! Dispatches each peer RPC to its handler after checking the header of its first message.
 
 use async_trait::async_trait;
 use futures_util::StreamExt;
@@ -13,7 +13,7 @@ use super::handlers::{
 };
 use super::port::PeerPort;
 
-/// The first message of a stream, which carries the header, and the rest.
+/// Splits a stream into its first message, which carries the header, and the rest.
 async fn open<M>(request: Request<Streaming<M>>) -> Result<(M, Streaming<M>), Status> {
     let mut rest = request.into_inner();
     let first = rest.message().await?;
@@ -21,7 +21,7 @@ async fn open<M>(request: Request<Streaming<M>>) -> Result<(M, Streaming<M>), St
     Ok((first, rest))
 }
 
-/// The stream as it came.
+/// Puts the first message back at the front of its stream.
 fn whole<M: Send + 'static>(first: M, rest: Streaming<M>) -> BoxStream<'static, Result<M, Status>> {
     stream::once(async { Ok(first) }).chain(rest).boxed()
 }
@@ -102,7 +102,9 @@ impl Peer for PeerPort {
     ) -> Result<Response<SnapshotStream>, Status> {
         let (first, pieces) = open(request).await?;
         let Some(pb::snapshot_request::Step::Offer(offer)) = first.step else {
-            return Err(Status::invalid_argument("a snapshot begins with its offer"));
+            return Err(Status::invalid_argument(
+                "a snapshot stream must start with an offer",
+            ));
         };
         let from = self.peers.check(offer.header.as_ref())?;
         let answers = self.raft.on_snapshot(from, offer, pieces).await;

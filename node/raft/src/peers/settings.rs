@@ -1,31 +1,32 @@
-//! The numbers of the link between two nodes, each with its reason. The largest message is
+//! Timeouts and HTTP/2 settings for connections between nodes. The message size limit is
 //! [`roomcast_core::limits::PEER_MESSAGE_BYTES_MAX`].
 
 use std::time::Duration;
 
-/// How long a connection may take.
+/// The TCP connect timeout.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The same with TLS. Nodes that start make many handshakes at once; if busy ones gave up sooner,
-/// they would do that work again and again.
+/// The connect timeout with TLS. Starting nodes perform many handshakes at once, and a shorter
+/// timeout would make busy nodes repeat them.
 pub(super) const SECURED_TIMEOUT: Duration = Duration::from_secs(4);
-/// HTTP/2 pings of whoever has connected, after so long without a word: without them one partition
-/// kills a connection for good. Longer than the pause between two heartbeats or renewals, which
-/// prove the same.
+/// The client sends an HTTP/2 ping after this much silence. Without pings, a partition would leave
+/// the connection dead permanently. Heartbeats and lease renewals are more frequent, so they make
+/// pings unnecessary on a busy connection.
 pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
-/// The same at the other end, which has only to get rid of what nobody uses any more.
+/// The server's ping interval. The server only needs to discard abandoned connections.
 pub(super) const KEEPALIVE_SERVER_INTERVAL: Duration = Duration::from_secs(3);
-/// A ping unanswered for this long ends the connection.
+/// The connection is closed if a ping gets no response within this time.
 pub(super) const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(1);
-/// A question to one peer: identify, read entries.
+/// The timeout for a short query to one peer, such as identify or read entries.
 pub(crate) const QUESTION_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Bytes in flight on one stream, and on one connection.
+/// The flow-control window of one stream.
 pub(super) const STREAM_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
-/// Calls at once on one connection: some per group and class, one per forwarded request.
+/// Maximum concurrent streams per connection: a few per group, and one per forwarded request.
 pub(super) const STREAM_COUNT_MAX: u32 =
     1024 + roomcast_core::limits::FORWARDS_IN_FLIGHT_MAX as u32;
-/// See [`STREAM_WINDOW_BYTES`].
+/// The server's flow-control window for one connection.
 pub(super) const CONNECTION_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
-/// The same for what others answer: a stream full of small messages that wait to be read, such as a
-/// backend's operations, must not end the connection. See [`roomcast_core::limits`] at the API port's.
+/// The client's flow-control window for one connection. A stream full of small unread messages,
+/// such as a backend's operations, must not end the connection. See the API port's window in
+/// [`roomcast_core::limits`].
 pub(super) const ANSWERS_WINDOW_BYTES: u32 = 64 * 1024 * 1024;
