@@ -372,9 +372,9 @@ async fn refuses_what_is_not_whole(cluster: &Cluster, file: &Path) {
     let mut damaged = bytes.clone();
     damaged[bytes.len() / 2] ^= 1;
     for (content, words) in [
-        (&bytes[..bytes.len() - 20], "it is a part of a backup"),
-        (&damaged[..], "it is damaged"),
-        (b"something else", "it is no backup"),
+        (&bytes[..bytes.len() - 20], "the backup is truncated"),
+        (&damaged[..], "the backup is damaged"),
+        (b"something else", "is not a Roomcast backup"),
     ] {
         fs::write(&wrong, content).unwrap();
         let refused = restore(cluster, 0, &wrong).await.unwrap_err();

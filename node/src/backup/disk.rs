@@ -1,6 +1,8 @@
-//! The backup of a disk: what the data directory of a node that does not run has, up to its last
-//! entry. It is the same file as that of a running cluster. The node itself may not have known that
-//! its last entries were committed; others may have acknowledged them, so they count.
+//! Creates a backup from the data directory of a stopped node.
+//!
+//! The file has the same format as a backup of a running cluster. It includes all entries, even
+//! those that this node did not know to be committed, because other nodes may have acknowledged
+//! them.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -19,27 +21,27 @@ use roomcast_raft::offline::{LogEnd, Reserved, StoppedNode};
 use roomcast_raft::peers::PeerAddress;
 use roomcast_state::GroupState;
 
-/// See the module's text.
+/// The contents of a stopped node's data directory.
 pub(crate) struct Disk {
     node: StoppedNode,
     groups: Vec<Group>,
 }
 
-/// What a disk has of a group.
+/// One group's state as of its last entry on disk.
 pub(crate) struct Group {
     state: GroupState,
     /// The last entry that the node knew to be committed.
     committed: u64,
-    /// Where its log ends.
+    /// The end of the group's log.
     pub(crate) end: Option<LogEnd>,
-    /// When its last command was written, Unix milliseconds; none when that is not known.
+    /// The time of the last command in Unix milliseconds, if known.
     pub(crate) written_ms: Option<u64>,
-    /// Entries with replayable events that were never here, or are lost.
+    /// Entries with replayable events that this node never had or has lost.
     pub(crate) lacking: Vec<u64>,
 }
 
 impl Group {
-    /// What it holds.
+    /// Summarizes the group for the backup header.
     pub(crate) fn place(&self) -> pb::Group {
         let place = events::place(&self.state);
         // Where two logs diverge, one of them has a new leader's blank entry. So the first entry
@@ -53,8 +55,7 @@ impl Group {
 }
 
 impl Disk {
-    /// Reads a data directory, and changes nothing there. Blocks for as long as the node would take
-    /// to start.
+    /// Reads a data directory without modifying it. Blocks for about as long as a node's startup.
     pub(crate) fn read(dir: &Path) -> Result<Self, BackupError> {
         let node = StoppedNode::open(dir)?;
         let groups = (0..node.groups()).map(|group| read_group(&node, group));
@@ -83,7 +84,7 @@ impl Disk {
         &self.groups
     }
 
-    /// The directory, for what takes the place of its content.
+    /// Reserves the directory for the data that will replace its contents.
     pub(crate) fn reserved(&self, dir: &Path) -> Reserved {
         Reserved::with(dir, self.node.lock())
     }
@@ -120,7 +121,7 @@ impl Disk {
         to.flush().map_err(BackupError::Write)
     }
 
-    /// The next commands, as many as a page holds.
+    /// Reads the next page of commands.
     fn page(
         &self,
         group: GroupId,
@@ -133,7 +134,7 @@ impl Disk {
             let command = self.node.command(group, index)?;
             let command = command.ok_or_else(|| BackupError::State {
                 group,
-                reason: format!("entry {index} is no command"),
+                reason: format!("entry {index} is not a command"),
             })?;
             bytes += command.len();
             page.push((index, command));
@@ -150,7 +151,7 @@ impl Disk {
     }
 }
 
-/// The state of a group as of the last entry.
+/// Rebuilds a group's state by applying all entries after its snapshot.
 fn read_group(node: &StoppedNode, group: GroupId) -> Result<Group, BackupError> {
     let wrong = |reason: String| BackupError::State { group, reason };
     let snapshot = node.snapshot(group)?;
@@ -187,7 +188,7 @@ fn read_group(node: &StoppedNode, group: GroupId) -> Result<Group, BackupError> 
     })
 }
 
-/// A pipe is closed by whoever reads it when it has seen enough.
+/// Whether the error only means that the reader closed the pipe.
 pub(super) fn is_closed(error: &BackupError) -> bool {
     matches!(error, BackupError::Write(error) if error.kind() == io::ErrorKind::BrokenPipe)
 }

@@ -1,5 +1,7 @@
-//! What a backup has of a group: where it stands, and of each entry the events that can be
-//! replayed. The rest of an entry was for apply, and has secrets of clients.
+//! Extracts a group's summary and replayable events for a backup.
+//!
+//! The other parts of an entry are omitted. They are needed only to apply it, and they contain
+//! client secrets.
 
 use bytes::Bytes;
 use roomcast_proto::backup as pb;
@@ -9,12 +11,12 @@ use roomcast_core::limits;
 use roomcast_raft::ENTRY_BYTES_MAX;
 use roomcast_state::GroupState;
 
-/// An event that the state has and its entry has not.
+/// The state refers to an event that its log entry does not contain.
 #[derive(Debug, thiserror::Error)]
-#[error("entry {0} does not hold what the state says")]
+#[error("entry {0} does not contain the events that the group's state refers to")]
 pub(super) struct Other(u64);
 
-/// Where a group stands.
+/// Summarizes a group for the backup header.
 pub(super) fn place(view: &GroupState) -> pb::Group {
     let counts = view.counts();
     pb::Group {
@@ -25,7 +27,8 @@ pub(super) fn place(view: &GroupState) -> pb::Group {
     }
 }
 
-/// The replayable events of these entries, which ascend, and each of which has one.
+/// Reduces entries to their replayable events. The entries must be in ascending order, and each
+/// must contain such an event.
 pub(super) fn keep(
     view: &GroupState,
     commands: Vec<(u64, Bytes)>,
@@ -47,7 +50,7 @@ pub(super) fn keep(
     entries.collect()
 }
 
-/// The same entries in parts that are neither small nor too large.
+/// Groups entries into pages of about [`limits::BACKUP_PAGE_BYTES`].
 pub(super) fn pages(entries: Vec<pb::Entry>) -> Vec<pb::Entries> {
     let mut pages: Vec<pb::Entries> = Vec::new();
     let mut bytes = limits::BACKUP_PAGE_BYTES;
@@ -66,5 +69,5 @@ pub(super) fn pages(entries: Vec<pb::Entry>) -> Vec<pb::Entries> {
 
 const _: () = assert!(
     limits::BACKUP_PAGE_BYTES + ENTRY_BYTES_MAX < limits::BACKUP_PART_BYTES_MAX,
-    "a page with the largest entry behind it must be read again"
+    "a full page plus the largest entry must fit in one backup part"
 );

@@ -1,5 +1,7 @@
-//! The backup's file, part by part: `proto/proto/backup.proto` has its format. Each part is checked
-//! with all that came before it, so that nothing can be missing, doubled or swapped.
+//! Encodes and decodes the parts of a backup file. `proto/proto/backup.proto` defines the format.
+//!
+//! Each part's checksum covers all preceding bytes, which detects missing, duplicated and reordered
+//! parts.
 
 use std::io::{self, ErrorKind, Read};
 
@@ -13,12 +15,12 @@ use roomcast_core::ids::{Entropy, NodeId};
 use roomcast_core::limits;
 
 const MAGIC: &[u8; 8] = b"RCBACKUP";
-/// Written by this version, and the latest that it reads.
+/// The format version that this build writes, and the newest that it reads.
 const VERSION: u32 = 1;
-/// Kind and length.
+/// Size of a part's kind and length fields.
 const HEAD_BYTES: usize = 5;
 
-/// Begins a backup that is taken now, by this node. Its groups are still to be told.
+/// Creates the header of a backup that this node takes now. The caller fills in `groups`.
 pub(super) fn new_header(entropy: &Entropy, cluster_id: &str, node_id: NodeId) -> pb::Header {
     let taken_ms = unix_time().as_millis();
     pb::Header {
@@ -37,40 +39,40 @@ pub(super) fn new_header(entropy: &Entropy, cluster_id: &str, node_id: NodeId) -
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Part {
     Header(pb::Header),
-    /// A piece of a group's state.
+    /// A chunk of a group's encoded state.
     State(Bytes),
     Entries(pb::Entries),
     GroupEnd(pb::GroupEnd),
-    /// Everything is there.
+    /// Marks the backup as complete.
     End,
-    /// Whoever wrote it could not go on, and says why.
+    /// The writer failed, for the given reason.
     Failed(String),
 }
 
-/// Why a file is no good backup.
+/// An error from reading a backup file.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
-    /// The file is something else.
-    #[error("it is no backup")]
+    /// The file is not a backup.
+    #[error("the file is not a Roomcast backup")]
     NotABackup,
     /// The file was written by a newer version.
-    #[error("it has format {0}, this version reads format {VERSION}")]
+    #[error("the backup has format {0}, but this version reads format {VERSION}")]
     UnknownVersion(u32),
-    /// The end is missing.
-    #[error("its end is missing, and nothing behind byte {0} is whole: it is a part of a backup")]
+    /// The file is truncated.
+    #[error("the backup is truncated: no complete data after byte {0}")]
     Cut(u64),
-    /// The file does not hold what was written to it.
-    #[error("it is damaged behind byte {0}")]
+    /// The file is corrupt.
+    #[error("the backup is damaged after byte {0}")]
     Damaged(u64),
-    /// The node could not finish it.
-    #[error("the node gave up: {0}")]
+    /// The node failed while writing the backup.
+    #[error("the node could not finish the backup: {0}")]
     Failed(String),
-    /// It cannot be read.
+    /// The file cannot be read.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
 
-/// Writes parts, each as the bytes that follow those before.
+/// Encodes parts in file order, and maintains the running checksum.
 #[derive(Default)]
 pub(super) struct Encoder {
     all: Xxh3,
@@ -92,7 +94,7 @@ impl Encoder {
             out.put_slice(MAGIC);
         }
         out.put_u8(kind);
-        out.put_u32(u32::try_from(payload.len()).expect("callers write pages"));
+        out.put_u32(u32::try_from(payload.len()).expect("a backup part is smaller than 4 GiB"));
         out.put_slice(&payload);
         self.all.update(&out);
         let checksum = self.all.digest().to_be_bytes();
@@ -102,16 +104,16 @@ impl Encoder {
     }
 }
 
-/// Reads parts back. Blocks.
+/// Reads and verifies parts. All calls block.
 pub(super) struct Reader<R> {
     from: R,
     all: Xxh3,
-    /// Bytes that were read and are good.
+    /// The number of bytes verified so far.
     at: u64,
 }
 
 impl<R: Read> Reader<R> {
-    /// At the beginning of a file; answers with its header, too.
+    /// Reads the start of a file, and returns the reader and the header.
     pub(super) fn open(from: R) -> Result<(Self, pb::Header), FileError> {
         let all = Xxh3::new();
         let mut reader = Self { from, all, at: 0 };
@@ -131,7 +133,7 @@ impl<R: Read> Reader<R> {
         }
     }
 
-    /// The next part. Behind [`Part::End`] there is nothing.
+    /// Reads the next part. Any data after [`Part::End`] is an error.
     pub(super) fn next(&mut self) -> Result<Part, FileError> {
         let mut head = [0; HEAD_BYTES];
         self.fill(&mut head)?;
@@ -155,7 +157,7 @@ impl<R: Read> Reader<R> {
         Ok(part)
     }
 
-    /// The part that was read last stands where none of its kind belongs.
+    /// Returns the error for a valid part that appears in the wrong position.
     pub(super) fn misplaced(&self) -> FileError {
         FileError::Damaged(self.at)
     }
@@ -187,7 +189,7 @@ impl<R: Read> Reader<R> {
         }
     }
 
-    /// Reads to the end; what is in between is only checked.
+    /// Verifies the rest of the file and discards its contents.
     pub(super) fn check(mut self) -> Result<(), FileError> {
         while self.next()? != Part::End {}
         Ok(())
@@ -198,7 +200,7 @@ impl<R: Read> Reader<R> {
 mod tests {
     use super::*;
 
-    /// The first file of format 1: one group, with an empty state and one entry.
+    /// A stored file of format 1: one group, with an empty state and one entry.
     const STORED: &[u8] = include_bytes!("../../testdata/backup/format-1");
 
     fn parts() -> Vec<Part> {
@@ -287,11 +289,14 @@ mod tests {
             header.version = 2;
         }
         let error = decode(&encode(&later)).unwrap_err().to_string();
-        assert_eq!(error, "it has format 2, this version reads format 1");
+        assert_eq!(
+            error,
+            "the backup has format 2, but this version reads format 1"
+        );
         let mut given_up = parts();
         given_up.truncate(2);
         given_up.push(Part::Failed("no room".to_owned()));
         let error = decode(&encode(&given_up)).unwrap_err().to_string();
-        assert_eq!(error, "the node gave up: no room");
+        assert_eq!(error, "the node could not finish the backup: no room");
     }
 }

@@ -1,8 +1,13 @@
-//! Backups: one file with everything that a reader could get of a cluster at one moment, and
-//! clusters that are founded from it. A file comes from a running node, or from the disk of one
-//! that does not run; what is founded from it is the same.
+//! Creates backups and bootstraps new clusters from them.
 //!
-//! In reading order: the file's format; what is in it of a group; who writes one; who reads it.
+//! - `file`: the file format.
+//! - `events`: what a backup contains for each group.
+//! - `disk`: backs up the data directory of a stopped node.
+//! - `node`: backs up a running cluster.
+//! - `restore`: creates a data directory from a backup.
+//!
+//! A backup is one file with everything that a client could read from the cluster at one moment.
+//! Both sources produce the same format and are restored in the same way.
 
 mod file;
 
@@ -29,16 +34,16 @@ use roomcast_raft::offline::OfflineError;
 /// The end of the year 9999.
 pub(crate) const LAST_DATE_MS: u64 = 253_402_300_799_000;
 
-/// Why a backup cannot be made or used.
+/// An error from creating or restoring a backup.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BackupError {
-    /// The file.
+    /// The backup file is unreadable or invalid.
     #[error(transparent)]
     File(#[from] FileError),
-    /// A data directory.
+    /// A data directory cannot be used.
     #[error(transparent)]
     Directory(#[from] OfflineError),
-    /// What is in it makes no sense to this version.
+    /// A group's data is inconsistent, or this version cannot decode it.
     #[error("group {group}: {reason}")]
     State {
         /// The group.
@@ -46,24 +51,24 @@ pub(crate) enum BackupError {
         /// What is wrong.
         reason: String,
     },
-    /// It cannot be written.
-    #[error("the backup cannot be written")]
+    /// The backup cannot be written.
+    #[error("cannot write the backup")]
     Write(#[source] io::Error),
 }
 
-/// Reads a backup to its end; what it says of itself. Blocks.
+/// Verifies a whole backup and returns its header. Blocks.
 ///
 /// # Errors
-/// Whatever is wrong with it.
+/// The file is unreadable or invalid.
 pub(crate) fn check(from: impl Read) -> Result<Header, FileError> {
     let (reader, header) = file::Reader::open(from)?;
     reader.check()?;
     Ok(header)
 }
 
-/// What a backup has, for people.
+/// Summarizes a backup for operators.
 pub(crate) fn describe(header: &Header) -> String {
-    // A date has four digits for its year.
+    // An HTTP date has a four-digit year.
     let taken = UNIX_EPOCH + Duration::from_millis(header.taken_ms.min(LAST_DATE_MS));
     let sum = |count: fn(&Group) -> u64| header.groups.iter().map(count).sum::<u64>();
     format!(
@@ -76,16 +81,16 @@ pub(crate) fn describe(header: &Header) -> String {
     )
 }
 
-/// Founds a cluster from a disk, in the same directory: see [`Disk`] and [`restore`]. Blocks.
+/// Bootstraps a new cluster from a stopped node's data, in the same directory. Blocks.
 ///
 /// # Errors
-/// The disk; then everything is as it was.
+/// The data cannot be read or written. The directory is then unchanged.
 pub(crate) fn recover(
     disk: &Disk,
     dir: &std::path::Path,
     founding: &Founding,
 ) -> Result<Restored, BackupError> {
-    // What a file would be between the two is a pipe here.
+    // Connect the backup to the restore with a pipe instead of a file.
     let (reads, mut writes) = io::pipe().map_err(BackupError::Write)?;
     std::thread::scope(|scope| {
         let written = scope.spawn(move || disk.write(&mut writes));

@@ -1,6 +1,7 @@
-//! The backup of a running cluster, by any of its nodes: a stream of the file's bytes, read as fast
-//! as it is taken, and no faster than the node may send in bulk. It holds a page at a time, and the
-//! encoded state of one group, as a snapshot does.
+//! Streams a backup of a running cluster from any of its nodes.
+//!
+//! The stream is paced by its reader and by the node's bulk rate limit. The sender holds one page
+//! of events at a time, and the encoded state of one group, as a snapshot does.
 
 use std::io;
 use std::sync::Arc;
@@ -20,10 +21,10 @@ use roomcast_core::ids::GroupId;
 use roomcast_core::limits;
 use roomcast_state::GroupState;
 
-/// Begins a backup of everything that was acknowledged before the call.
+/// Starts a backup of everything that was acknowledged before this call.
 ///
 /// # Errors
-/// Why not now, for people.
+/// A human-readable reason why a backup is not possible now.
 pub(crate) async fn of_node(
     adapter: &Arc<Adapter>,
 ) -> Result<impl Stream<Item = io::Result<Bytes>> + Send + use<>, String> {
@@ -44,24 +45,26 @@ struct Sender {
     parts: mpsc::Sender<Bytes>,
 }
 
-/// Why a backup ends early.
+/// The reason why a backup was aborted.
 enum Ended {
-    /// Its reader has gone, or does not read.
+    /// The client disconnected or stopped reading.
     Reader,
-    /// For people.
+    /// This node failed, for the given human-readable reason.
     Node(String),
 }
 
 impl Sender {
     async fn run(mut self, held: HeldEvents) {
         let node = self.adapter.consensus().node_id();
-        tracing::info!(node, "a backup begins");
+        tracing::info!(node, "backup started");
         match self.send_all(&held).await {
-            Ok(()) => tracing::info!(node, "the backup is complete"),
-            Err(Ended::Reader) => tracing::warn!(node, "whoever asked for a backup reads no more"),
+            Ok(()) => tracing::info!(node, "backup complete"),
+            Err(Ended::Reader) => {
+                tracing::warn!(node, "backup aborted: the client stopped reading")
+            }
             Err(Ended::Node(reason)) => {
-                tracing::warn!(node, reason, "the backup could not be finished");
-                // A reader that has gone needs no reason.
+                tracing::warn!(node, reason, "backup failed");
+                // If the client has disconnected, it does not need the reason.
                 self.send(&Part::Failed(reason)).await.ok();
             }
         }
@@ -141,11 +144,11 @@ impl Sender {
 
 fn unreadable(group: GroupId, error: &dyn std::error::Error) -> Ended {
     Ended::Node(format!(
-        "an event of group {group} cannot be read, here or at another node: {error}"
+        "cannot read an event of group {group} from this or any other node: {error}"
     ))
 }
 
-/// Does what takes long off the runtime's workers.
+/// Runs slow work on the blocking thread pool.
 async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Ended> {
     let done = tokio::task::spawn_blocking(work).await;
     done.map_err(|error| Ended::Node(error.to_string()))

@@ -1,9 +1,9 @@
-//! Founds a cluster from a backup: makes the data directory of one of its nodes.
+//! Creates the data directory of one node of a new cluster from a backup.
 //!
-//! All founding nodes are made from the same file, each on its own machine, and begin with equal
-//! logs. The cluster's id follows from the backup, the list of nodes, and a random word that their
-//! operator gives all of them. So nodes that were made from different files, or by different
-//! restores, are of different clusters and never talk.
+//! Each initial member is restored from the same file on its own machine, so all start with
+//! identical logs. The cluster ID is derived from the backup, the member list and a random cluster
+//! token that the operator passes to every node. Nodes from different files or different restores
+//! therefore belong to different clusters and never communicate.
 
 use std::collections::BTreeSet;
 use std::io::Read;
@@ -23,30 +23,30 @@ use roomcast_state::GroupState;
 /// nodes restored by incompatible builds never form one cluster.
 const RESTORE_VERSION: u32 = 2;
 
-/// Which cluster is founded.
+/// Describes the new cluster.
 #[derive(Debug, Clone)]
 pub(crate) struct Founding {
-    /// The node whose directory is made.
+    /// The node whose data directory is created.
     pub(crate) node_id: NodeId,
-    /// All that are founded, this one too.
+    /// All initial members, including this node.
     pub(crate) members: Vec<PeerAddress>,
-    /// Random, and the same for all of them.
+    /// The random cluster token, which must be equal on all members.
     pub(crate) word: String,
 }
 
-/// What was founded.
+/// The result of a restore.
 #[derive(Debug)]
 pub(crate) struct Restored {
     pub(crate) cluster_id: String,
-    /// What the backup says of itself.
+    /// The backup's header.
     pub(crate) header: pb::Header,
-    /// Entries whose events are lost.
+    /// The number of entries whose events are lost.
     pub(crate) lacking: u64,
-    /// Where the content is that the directory had before.
+    /// Where the directory's previous contents were moved.
     pub(crate) kept: Option<std::path::PathBuf>,
 }
 
-/// Makes the directory of a node. Nothing is left of it when that fails. Blocks.
+/// Creates a node's data directory from a backup. A failure leaves no partial data. Blocks.
 pub(crate) fn restore(
     from: impl Read,
     place: Reserved,
@@ -95,7 +95,7 @@ fn cluster_id(header: &pb::Header, founding: &Founding) -> String {
     format!("{:032x}", xxh3_128(text.as_bytes()))
 }
 
-/// One group on its way.
+/// The restore of one group.
 struct Restoring<'a> {
     group: GroupId,
     /// The last entry in the backup.
@@ -106,7 +106,7 @@ struct Restoring<'a> {
 }
 
 impl Restoring<'_> {
-    /// Reads the parts of the group; how many entries are lost.
+    /// Restores the group from its parts, and returns the number of lost entries.
     fn restore(
         self,
         reader: &mut Reader<impl Read>,
@@ -114,14 +114,16 @@ impl Restoring<'_> {
     ) -> Result<u64, BackupError> {
         let group = self.group;
         let wrong = |reason: String| BackupError::State { group, reason };
-        // The state goes on by one entry when it becomes another log's.
+        // Moving the state to the new cluster's log advances it by one entry.
         let last = self.last + 1;
         directory.begin_group(group, last)?;
         let (bytes, mut part) = state(reader)?;
         let mut state = GroupState::decode(&bytes).map_err(|e| wrong(e.to_string()))?;
         drop(bytes);
         if state.position().index != self.last {
-            return Err(wrong("its state is of another entry".to_owned()));
+            return Err(wrong(
+                "the state's index does not match the backup header".to_owned(),
+            ));
         }
         let mut missing: BTreeSet<u64> = state.needed_entries().into_iter().collect();
         let said = loop {
@@ -140,7 +142,7 @@ impl Restoring<'_> {
             part = reader.next()?;
         };
         if missing.len() as u64 != said {
-            return Err(wrong("events are missing".to_owned()));
+            return Err(wrong("events are missing from the backup".to_owned()));
         }
         if !missing.is_empty() {
             state.lose_entries(&missing);
@@ -151,7 +153,7 @@ impl Restoring<'_> {
     }
 }
 
-/// The state that comes next, and the part behind it.
+/// Reads all consecutive state chunks, and returns them with the part that follows.
 fn state(reader: &mut Reader<impl Read>) -> Result<(Bytes, Part), BackupError> {
     let mut state = BytesMut::new();
     loop {
