@@ -1,42 +1,42 @@
-//! Every metric: name, unit, help. The one place that knows names; others call the functions here
-//! and keep what they return, which makes counting one atomic operation.
+//! Defines the name, labels and help text of every metric.
 //!
-//! [`install`] comes first in a process: a handle taken before it counts nowhere.
+//! Other modules call the generated functions and keep the returned handles, so that an update is
+//! one atomic operation. Call [`install`] first: a handle created before it records nothing.
 
 use std::sync::OnceLock;
 
 use metrics::{Counter, Gauge, Histogram};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 
-/// Upper bounds of the buckets of operations per batch.
+/// Bucket bounds for operations per batch.
 const BATCH_BUCKETS: [f64; 9] = [1.0, 2.0, 4.0, 8.0, 16.0, 64.0, 256.0, 1024.0, 4096.0];
-/// Upper bounds of the buckets of durations, in seconds.
+/// Bucket bounds for durations, in seconds.
 const SECONDS_BUCKETS: [f64; 12] = [
     0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.5, 1.0, 2.0, 5.0,
 ];
 
-/// What kind of number a metric is.
+/// The Prometheus type of a metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Only grows.
+    /// A value that only increases.
     Counter,
-    /// Goes up and down.
+    /// A value that can increase and decrease.
     Gauge,
-    /// Counts of values by size.
+    /// A distribution of observed values.
     Histogram,
 }
 
-/// One line of the table.
+/// The definition of a metric.
 #[derive(Debug, Clone, Copy)]
 pub struct Metric {
-    /// Its name; the unit is part of it.
+    /// The metric name, including its unit.
     pub name: &'static str,
     /// Counter, gauge or histogram.
     pub kind: Kind,
-    /// Its labels; each takes few values, all of them known at compile time, node and group ids, or
-    /// names that an operator gave.
+    /// The label names. Each has few values: constants, node or group IDs, or names that an
+    /// operator configured.
     pub labels: &'static [&'static str],
-    /// What it tells, with its unit.
+    /// The help text.
     pub help: &'static str,
 }
 
@@ -61,7 +61,7 @@ macro_rules! find {
     (Histogram, $($rest:tt)*) => { metrics::histogram!($($rest)*) };
 }
 
-/// One without labels is looked for once in a process.
+/// Returns a metric's handle. Handles of metrics without labels are cached per process.
 macro_rules! take {
     ($kind:ident, $name:literal) => {{
         static HANDLE: OnceLock<handle!($kind)> = OnceLock::new();
@@ -101,23 +101,23 @@ metrics_table! {
     Counter session_opens() "roomcast_session_opens_total"
         "Engine.IO sessions opened";
     Counter clients(client) "roomcast_clients_total"
-        "Engine.IO sessions opened, by the kind of client that their handshakes were taken for";
+        "Engine.IO sessions opened, by the client library detected from the handshake";
     Counter session_closes(reason) "roomcast_session_closes_total"
         "Engine.IO sessions closed, by reason";
     Counter handshakes_refused(reason) "roomcast_handshakes_refused_total"
-        "Handshakes refused, by reason";
+        "Handshakes rejected, by reason";
     Counter protocol_errors(kind) "roomcast_protocol_errors_total"
-        "What clients sent against the rules, by kind; all but a large POST end their session";
+        "Protocol violations by clients, by kind; all except an oversized POST close the session";
     Counter json_mended() "roomcast_json_mended_total"
-        "Packets whose JSON had NaN or Infinity, as Python writes it: taken as null";
+        "Packets whose JSON contained NaN or Infinity (as Python writes them), read as null";
     Counter connections_refused() "roomcast_connections_refused_total"
-        "TCP connections refused at the limit of the client port";
+        "TCP connections rejected because the client port reached its connection limit";
     Counter limits_reached(limit) "roomcast_limits_reached_total"
-        "Times a client was held back or refused for too much at once, by configuration key";
+        "Times a client was throttled or rejected by a limit, by the limit's configuration key";
     Gauge sessions_max() "roomcast_sessions_max"
-        "Sessions that this node takes; above, a handshake goes elsewhere";
+        "Maximum Engine.IO sessions on this node; further handshakes are rejected";
     Gauge open_files_max() "roomcast_open_files_max"
-        "Files that this process may open; some of them are kept from connections";
+        "Open-file limit of this process; part of it is reserved and not used for connections";
     Counter messages_in() "roomcast_messages_in_total"
         "Messages received from clients";
     Counter bytes_in() "roomcast_in_bytes_total"
@@ -127,268 +127,283 @@ metrics_table! {
     Counter bytes_out() "roomcast_out_bytes_total"
         "Bytes of frames written to clients";
     Counter writes() "roomcast_writes_total"
-        "Vectored writes; frames by writes is how well writing coalesces";
+        "Vectored writes to clients; frames per write shows how well writes are coalesced";
     Counter outbox_full() "roomcast_outbox_full_total"
-        "Times a session's outbox was full";
+        "Times a session's send queue (outbox) was full";
     Counter handshake_headers_left_out() "roomcast_handshake_headers_left_out_total"
-        "Headers of handshakes that applications do not get, because there were too many";
+        "Handshake headers not passed to the application because there were too many";
     Counter http_requests(route, status) "roomcast_http_requests_total"
-        "HTTP requests answered, by route and status";
+        "HTTP requests served, by route and status";
     Counter grpc_calls(method, code) "roomcast_grpc_calls_total"
-        "gRPC calls of programs answered, by method and status code; of streams, their beginnings";
+        "gRPC API calls served, by method and status code; a stream is counted when it opens";
     Counter api_refusals(token, reason) "roomcast_api_refusals_total"
-        "Requests refused at the API port, by the name of their token (-: none that is known) and \
-         reason: the scope that it lacks, unauthenticated, or closed (this node has no tokens)";
+        "API requests rejected, by token name (- if unknown) and reason: the missing scope, \
+         unauthenticated, or closed (this node has no API tokens)";
 
-    // What operators keep in files that may change.
+    // Reloadable files.
     Counter file_reloads(key, outcome) "roomcast_file_reloads_total"
-        "Changed files that were read again, by key; refused: wrong, so the old one stays";
+        "Reloads of changed files, by configuration key and outcome: ok, or refused (the file is \
+         invalid and its previous contents stay in effect)";
     Gauge file_refused(key) "roomcast_file_refused"
-        "1 while a file has changed and is wrong, by key: what it said before is in force";
+        "1 while a changed file is invalid and its previous contents stay in effect, by \
+         configuration key";
 
-    // Tokens of clients.
+    // Client tokens.
     Counter token_checks(outcome) "roomcast_token_checks_total"
-        "Tokens checked, by outcome: verified, later (their provider is away), or a refusal's code";
+        "Client tokens checked, by outcome: verified, later (the identity provider is \
+         unreachable), or the rejection code";
     Histogram token_skew() "roomcast_token_skew_seconds"
-        "Seconds by which new tokens were issued in this node's future: how far clocks differ";
+        "Seconds by which a token's issue time was ahead of this node's clock (clock skew)";
     Counter key_fetches(outcome) "roomcast_key_fetches_total"
-        "Times that a provider was asked for the keys of its tokens, by outcome: fetched, failed";
+        "Requests for an identity provider's signing keys, by outcome: fetched, failed";
 
     // TLS.
     Gauge certificate_remaining_seconds(port) "roomcast_certificate_remaining_seconds"
-        "Seconds until the certificate of a port, or one of its chain, expires, by port";
+        "Seconds until the first certificate in a port's chain expires, by port";
     Counter tls_failures(port, reason) "roomcast_tls_handshakes_failed_total"
-        "Connections that ended in their TLS handshake, by port and reason";
+        "Failed TLS handshakes, by port and reason";
 
     // Sockets (Socket.IO).
     Gauge sockets() "roomcast_sockets"
         "Socket.IO sockets connected to this node";
     Counter connects(result) "roomcast_connects_total"
-        "Socket.IO connects, by result; no_namespace: nobody serves what was asked for";
+        "Socket.IO connection attempts, by result; no_namespace means that no handler serves the \
+         requested namespace";
     Counter tokens_expired() "roomcast_tokens_expired_total"
-        "Connections closed because a token had expired and no fresh one came";
+        "Connections closed because their token expired and was not refreshed";
     Counter disconnects(reason) "roomcast_disconnects_total"
         "Socket.IO sockets closed, by reason";
     Counter resumes(result) "roomcast_resumes_total"
-        "Resumes tried, by result: recovered, or why not";
+        "Session recovery attempts, by result: recovered, or the reason for failure";
     Gauge catching_up() "roomcast_catching_up_sockets"
-        "Sockets that read what they missed from the log";
+        "Sockets that are reading missed events from the Raft log";
     Counter fell_behind() "roomcast_sockets_fell_behind_total"
-        "Times that a live socket turned to catching up because its outbox was full";
+        "Times a socket switched from live delivery to catching up because its send queue was \
+         full";
     Counter events_published() "roomcast_events_published_total"
-        "Logged events that handlers of this node issued";
+        "Events published to the Raft log by handlers on this node";
     Counter deliveries() "roomcast_deliveries_total"
-        "Events put into outboxes of sockets";
+        "Events added to the send queues of sockets";
     Counter replayed() "roomcast_replayed_events_total"
-        "Events read from the log for sockets that catch up";
+        "Events read from the Raft log for sockets that are catching up";
     Counter volatile_dropped() "roomcast_volatile_dropped_total"
         "Volatile events dropped because a transport was not writable";
     Counter transient_dropped() "roomcast_transient_dropped_total"
-        "Transient events dropped at a bound: outbox, catching-up socket, fan-out or peer queue";
+        "Transient events dropped because a socket was catching up or a send, fan-out or peer \
+         queue was full";
     Counter refusals(code) "roomcast_refusals_total"
-        "Client operations refused, by error code";
+        "Client operations rejected, by error code";
     Counter handler_panics(handler) "roomcast_handler_panics_total"
-        "Handlers of the application that panicked, by which";
+        "Panics in application handlers, by handler";
     Counter webhooks(kind, outcome) "roomcast_webhooks_total"
-        "Webhooks, by kind and outcome: answered, refused, failed, overloaded, dropped";
+        "Webhook calls, by kind and outcome: answered, refused, failed, overloaded, dropped";
     Counter webhook_retries() "roomcast_webhook_retries_total"
-        "Attempts of webhooks that failed and were, or would have been, made again";
+        "Webhook attempts that failed with a retryable error";
     Counter webhook_receipts() "roomcast_webhook_receipts_total"
-        "Answers to webhooks that say nothing in words of their own, such as OK: no contents";
+        "Webhook responses with an unrecognized body, such as OK, that were treated as empty";
     Counter relay_sent(kind) "roomcast_relay_sent_total"
-        "Messages sent to other nodes outside the log, by kind";
+        "Messages sent to other nodes outside the Raft log, by kind";
     Counter forwards(result) "roomcast_forwarded_requests_total"
         "Requests of polling clients forwarded to the node that owns their session, by result";
     Counter forwarded_upgrades(result) "roomcast_forwarded_upgrades_total"
-        "Upgrades whose WebSocket landed on another node than their session, by result: moved, \
-         carried (the session stayed and its bytes are proxied), refused, lost";
+        "WebSocket upgrades that arrived at a node that does not own the session, by result: \
+         moved, carried (the session stayed and its traffic is proxied), refused, lost";
     Counter relay_received(kind) "roomcast_relay_received_total"
-        "Messages received from other nodes outside the log, by kind";
+        "Messages received from other nodes outside the Raft log, by kind";
     Counter relay_dropped(kind) "roomcast_relay_dropped_total"
         "Messages to other nodes dropped because their queue was full, by kind";
 
-    // Backends: programs that serve namespaces over a stream.
+    // Backends: external services that handle namespaces over a stream.
     Gauge backends() "roomcast_backends"
-        "Backends whose stream ends at this node";
+        "Backends connected to this node";
     Counter backend_calls(kind, result) "roomcast_backend_calls_total"
-        "Calls of this node's sockets to backends, by kind and result: done, lost (the backend \
-         went without an answer), timeout, overloaded";
+        "Backend calls for this node's sockets, by kind and result: done, lost (the backend \
+         disconnected before responding), timeout, overloaded";
     Gauge backend_calls_open() "roomcast_backend_calls_open"
-        "Calls of this node's sockets to backends that are open";
+        "Backend calls in flight for this node's sockets";
     Counter backend_waits() "roomcast_backend_waits_total"
-        "Connects and events that waited for a backend because none was there";
+        "Connects and events that had to wait because no backend was available";
     Histogram backend_call_seconds() "roomcast_backend_call_seconds"
-        "Seconds from the start of a call to a backend to its answer, waiting for a place included";
+        "Seconds from the start of a backend call to its response, including queueing";
     Counter backend_rebinds() "roomcast_backend_rebinds_total"
-        "Sockets of this node that were bound to another backend because theirs had gone";
+        "Sockets on this node that were reassigned because their backend disconnected";
 
-    // This process, and who else is there.
+    // The process and the cluster.
     Gauge build_info(version) "roomcast_build_info"
-        "Always 1, with the version of this program";
+        "Always 1; the label holds the Roomcast version";
     Gauge ready() "roomcast_ready"
-        "1 while this node takes new clients, as /readyz says";
+        "1 while this node accepts new clients, as reported by /readyz";
     Gauge memory_bytes() "roomcast_memory_bytes"
-        "Bytes of memory that this process has";
+        "Resident memory of this process, in bytes";
     Gauge memory_max_bytes() "roomcast_memory_max_bytes"
-        "Bytes of memory that it may have: its container's limit, or the machine's memory";
+        "Memory limit in bytes: the container's limit, or the machine's total memory";
     Counter cpu_milliseconds() "roomcast_cpu_milliseconds_total"
-        "Milliseconds that this process has kept processors busy";
+        "CPU time used by this process, in milliseconds";
     Counter spans(outcome) "roomcast_spans_total"
-        "Spans of traced events, by outcome: sent, failed (not taken by the collector), dropped";
+        "Trace spans, by outcome: sent, failed (not accepted by the collector), dropped";
     Gauge voters() "roomcast_voters"
-        "Members with a vote";
+        "Voters in the cluster";
     Gauge voters_up() "roomcast_voters_up"
-        "Members with a vote that answer this node, itself included; a quorum is more than half";
+        "Voters that this node can reach, including itself; a quorum is more than half of all \
+         voters";
 
-    // Log and replication.
+    // The Raft log and replication.
     Counter proposals(result) "roomcast_proposals_total"
-        "Batches sent to a leader by this node: sent, and sent again";
+        "Batches that this node proposed to a leader, by result: sent, sent_again";
     Counter operations() "roomcast_operations_total"
         "Operations proposed by this node";
     Histogram batch_operations() "roomcast_batch_operations"
         "Operations per batch";
     Histogram proposal_seconds() "roomcast_proposal_seconds"
-        "Seconds from proposing a batch to having applied it";
+        "Seconds from proposing a batch to applying it";
     Gauge proposals_waiting() "roomcast_proposals_waiting"
-        "Operations that wait to be proposed";
+        "Operations waiting to be proposed";
     Gauge applied_index(group) "roomcast_applied_index"
-        "Last applied entry, by group";
+        "Index of the last applied entry, by group";
     Gauge leading(group) "roomcast_leading"
-        "1 while this node leads the group";
+        "1 while this node is the leader, by group";
     Gauge peer_up(node) "roomcast_peer_up"
-        "1 while the node answers this one, by node; 0 while it does not";
+        "1 while a member responds to this node and 0 otherwise, by node";
     Gauge peer_round_trip_seconds(node) "roomcast_peer_round_trip_seconds"
-        "Seconds of a round trip to a member, by node: the shortest of the last three; NaN while \
-         the member does not respond";
+        "Round-trip time to a member in seconds (the shortest of the last three), by node; NaN \
+         while the member does not respond";
     Gauge peer_round_trip_max_seconds() "roomcast_peer_round_trip_max_seconds"
         "The peer-round-trip setting in seconds; NaN on a gateway";
     Gauge gateways_lost() "roomcast_gateways_lost"
-        "Gateways that lost their lease in the last hour without shutting down, and are not back";
+        "Gateways that lost their lease in the last hour without shutting down, and have not \
+         returned";
     Counter members_changed(change) "roomcast_members_changed_total"
-        "Changes of the cluster's members that this node has led: added, removed, votes";
+        "Membership changes led by this node, by change: added, removed, votes";
     Gauge membership_change_pending() "roomcast_membership_change_pending"
         "Groups whose membership is uncommitted or differs from group 0's, as this node sees it";
     Gauge other_cluster() "roomcast_other_cluster"
         "1 while a node of another cluster responds at the address of a member or seed; 2 when \
          this cluster has stopped serving because the other one is older";
     Counter leader_changes(group) "roomcast_leader_changes_total"
-        "Changes of a group's known leader";
+        "Leader changes seen by this node, by group";
     Gauge connecting() "roomcast_connecting"
-        "Clients whose CONNECT waits for the log";
+        "Clients whose CONNECT is waiting for the Raft log";
     Counter leaders_moved(reason) "roomcast_leaders_moved_total"
-        "Groups that this node handed over, by reason: spread, disk, unreachable, end, operator";
+        "Leadership transfers started by this node, by reason: spread, disk, unreachable, end, \
+         operator";
     Gauge log_first_index(group) "roomcast_log_first_index"
-        "First entry kept in this node's log, by group";
+        "Index of the first entry in this node's Raft log, by group";
     Histogram log_write_seconds() "roomcast_log_write_seconds"
-        "Seconds for one write and sync of the log, whatever it holds";
+        "Seconds to write and sync one batch of the Raft log, regardless of its size";
     Histogram fanout_seconds() "roomcast_fanout_seconds"
-        "Seconds from applying an entry with events to having them in the outboxes of all its \
-         sockets here";
+        "Seconds from applying an entry to queueing its events for all recipients on this node";
     Counter log_bytes_written() "roomcast_log_written_bytes_total"
-        "Bytes written to the log";
+        "Bytes written to the Raft log";
     Gauge log_disk_bytes() "roomcast_log_disk_bytes"
-        "Bytes of the log's files, preallocated ones included";
+        "Size of the Raft log's files in bytes, including preallocated space";
     Gauge log_memory_bytes() "roomcast_log_memory_bytes"
-        "Bytes of the log's index and of the entries that it keeps in memory";
+        "Memory used by the Raft log's index and entry cache, in bytes";
     Gauge disk_free_bytes() "roomcast_disk_free_bytes"
-        "Free bytes of the disk with the data directory";
+        "Free bytes on the disk that holds the data directory";
     Gauge disk_reserve_bytes() "roomcast_disk_reserve_bytes"
-        "Free bytes below which nothing new is written: disk-reserve-bytes";
+        "The disk-reserve-bytes setting: new writes are rejected when fewer bytes are free";
     Gauge log_space_low() "roomcast_log_space_low"
-        "1 while the log's disk has less than disk-reserve-bytes left, 2 below half of it";
+        "1 while free disk space is below disk-reserve-bytes; 2 while it is below half of that";
     Gauge disk_in_doubt() "roomcast_disk_in_doubt"
-        "1 while this node's disk may be an old one: it does not vote before it has caught up";
+        "1 while this node's data may be out of date; the node does not vote until it has caught \
+         up";
     Gauge replicas_differ() "roomcast_replicas_differ"
-        "1 once this node's state of a group was found not to be the other nodes', or two were and \
-         no majority says which one is right";
+        "1 once this node's state of a group is found to differ from the other replicas', or two \
+         replicas differ and no majority shows which is correct";
     Gauge log_stalled() "roomcast_log_stalled"
-        "1 while the log's disk does not keep up: this node takes no entries and leads no group";
+        "1 while the disk cannot keep up with the Raft log; this node then accepts no entries and \
+         leads no group";
     Gauge log_waiting_bytes() "roomcast_log_waiting_bytes"
-        "Bytes in memory that wait to be written to the log";
+        "Bytes queued in memory for writing to the Raft log";
     Counter log_reclaimed_bytes() "roomcast_log_reclaimed_bytes_total"
-        "Bytes of log files removed because nobody needs them any more";
+        "Bytes of Raft log files deleted because they were no longer needed";
     Counter log_copied_bytes() "roomcast_log_copied_bytes_total"
-        "Bytes copied to archives, so that the segments they stood in could go";
+        "Bytes copied to archives so that their segments could be deleted";
     Gauge history_holes(group) "roomcast_history_holes"
-        "Entries with events that can be replayed and that this node's log lacks, by group: after \
-         a snapshot from another node they are fetched from the others";
+        "Entries with replayable events that are missing from this node's log, by group; they are \
+         fetched from other nodes after a snapshot is installed";
     Counter backfilled_bytes() "roomcast_backfilled_bytes_total"
-        "Bytes of entries that were fetched from other nodes and stored";
+        "Bytes of missing entries fetched from other nodes and stored";
     Counter entries_applied() "roomcast_entries_applied_total"
-        "Entries applied";
+        "Raft log entries applied";
     Counter snapshots() "roomcast_snapshots_total"
         "Snapshots built";
     Counter snapshots_resumed() "roomcast_snapshots_resumed_total"
-        "Transfers of a snapshot to another node that went on where an earlier one broke";
+        "Snapshot transfers to another node that resumed after an interruption";
     Counter follow_sent_bytes(group) "roomcast_follow_sent_bytes_total"
-        "Bytes of entries that were sent to gateways, by group";
+        "Bytes of entries replicated to gateways, by group";
     Counter follow_changes() "roomcast_follow_changes_total"
-        "How often this gateway had to go to another replica of a group";
+        "Times this gateway switched to another replica of a group";
     Counter transfer_sent_bytes(kind) "roomcast_transfer_sent_bytes_total"
-        "Bytes sent in bulk, by kind: snapshot, history, state (to gateways), backup";
+        "Bytes sent in bulk transfers, by kind: snapshot, history, state (to gateways), backup";
     Counter detaches() "roomcast_detaches_total"
-        "Incarnations whose lease ran out, proposed by this node as leader";
+        "Detaches of a node incarnation whose lease expired, proposed by this node as leader";
     Counter acknowledge_reports() "roomcast_acknowledge_reports_total"
-        "Times the log was told what the clients of this node have, in any group";
+        "Reports of delivery progress that this node proposed for its clients, across all groups";
     Counter acknowledge_exceptions() "roomcast_acknowledge_exceptions_total"
-        "Sockets that were listed by themselves for it, because they lag or have caught up";
+        "Sockets listed individually in delivery progress reports because they lag or have caught \
+         up";
     Gauge acknowledge_lag_seconds(group) "roomcast_acknowledge_lag_seconds"
         "Age of the oldest event that some session has not acknowledged, in log time, by group";
     Gauge events_kept(group) "roomcast_events_kept"
-        "Events that can be replayed, by group";
+        "Retained events that can be replayed, by group";
     Gauge events_kept_bytes(group) "roomcast_events_kept_bytes"
-        "Bytes of events that can be replayed, as retention charges them, by group";
+        "Bytes of retained events, as counted toward retention limits, by group";
     Gauge subscribers(group) "roomcast_subscribers"
         "Durable subscribers, by group";
     Gauge events_spared(group) "roomcast_events_spared"
-        "Events kept beyond retention because durable subscribers are owed them, by group";
+        "Events kept beyond retention because durable subscribers have not received them, by \
+         group";
     Counter expiries_dropped() "roomcast_expiries_dropped_total"
-        "Expired sessions that no handler was told of: too many waited, or there was none yet";
+        "Session expiries not reported to a handler because the queue was full or no handler was \
+         registered yet";
     Gauge followers() "roomcast_followers"
-        "Followers of namespaces that this node serves";
+        "Stream consumers that follow a namespace on this node";
     Counter followers_refused() "roomcast_followers_refused_total"
-        "Followers refused because this node has as many as it may have";
+        "Stream consumers rejected because this node reached its limit";
     Counter follower_gaps() "roomcast_follower_gaps_total"
-        "Times a follower was told of a gap: what it had to be told was not kept any more";
+        "Gaps reported to stream consumers because the next records were no longer retained";
     Gauge presence_rooms() "roomcast_presence_rooms"
-        "Rooms whose membership this node follows for clients";
+        "Rooms whose presence this node tracks for clients";
     Counter presence_diffs(kind) "roomcast_presence_diffs_total"
-        "Diffs of memberships told to sockets, by kind: full, more (the list must be read anew)";
+        "Presence updates sent to sockets, by kind: full, or more (the client must reload the \
+         list)";
     Gauge lifecycle_records(group) "roomcast_lifecycle_records"
-        "Records of what became of sessions that followers can still be told, by group";
+        "Retained session lifecycle records that stream consumers can read, by group";
     Counter subscribers_ended(limit) "roomcast_subscribers_ended_total"
-        "Durable subscribers that ended as this node saw, by limit: window, events, bytes";
+        "Durable subscribers ended by a limit, as seen by this node, by limit: window, events, \
+         bytes";
     Counter sessions_crowded_out() "roomcast_sessions_crowded_out_total"
-        "Sessions that gave way to newer ones of their identity, as this node saw";
+        "Sessions evicted by newer sessions of the same identity, as seen by this node";
     Gauge revocations(group) "roomcast_revocations"
-        "Revocations of tokens in force, by group";
+        "Token revocations in effect, by group";
     Gauge setting(key) "roomcast_setting"
-        "Cluster settings in force, by key: milliseconds, bytes, or a count";
+        "Cluster settings in effect, by key, in milliseconds, bytes or as a count";
     Gauge setting_node(key) "roomcast_setting_node"
-        "Node whose configuration set a cluster setting, by key; 0: the founding one, or not known";
+        "ID of the node whose configuration set a cluster setting, by key; 0 if set at bootstrap \
+         or unknown";
     Gauge setting_changed(key) "roomcast_setting_changed_timestamp_seconds"
-        "When a cluster setting was changed, by key, in Unix time; 0: not known";
+        "Unix time of the last change to a cluster setting, by key; 0 if unknown";
     Gauge settings_differing() "roomcast_settings_differing"
-        "Cluster settings of which this node's own configuration says something else than is in \
-         force";
+        "Cluster settings whose value in effect differs from this node's configuration";
     Gauge lease_held(group) "roomcast_lease_held"
-        "1 while this node's lease in the group is renewed";
+        "1 while this node holds its lease, by group";
 }
 
-/// Renders what was counted.
+/// A handle for rendering the recorded metrics.
 #[derive(Debug, Clone)]
 pub struct Metrics(PrometheusHandle);
 
 impl Metrics {
-    /// The Prometheus text format.
+    /// Renders all metrics in the Prometheus text format.
     #[must_use]
     pub fn render(&self) -> String {
         self.0.run_upkeep();
         self.0.render()
     }
 
-    /// Moves pending histogram samples to their buckets. Bounds memory where nobody scrapes: call
-    /// it every few seconds.
+    /// Moves pending histogram samples to their buckets. Call it every few seconds to bound memory
+    /// when the metrics are not scraped.
     pub fn run_upkeep(&self) {
         self.0.run_upkeep();
     }
@@ -401,10 +416,10 @@ pub struct InstallError;
 
 static INSTALLED: OnceLock<Result<Metrics, InstallError>> = OnceLock::new();
 
-/// Makes this process count; later calls answer with the same metrics.
+/// Installs the global metrics recorder. Later calls return the same handle.
 ///
 /// # Errors
-/// When a recorder of somebody else is installed.
+/// Another recorder is already installed.
 pub fn install() -> Result<Metrics, InstallError> {
     INSTALLED.get_or_init(install_once).clone()
 }
@@ -430,12 +445,12 @@ fn buckets(mut builder: PrometheusBuilder) -> PrometheusBuilder {
         let matcher = Matcher::Full(metric.name.to_owned());
         builder = builder
             .set_buckets_for_metric(matcher, bounds)
-            .expect("there are bounds");
+            .expect("the bucket bounds are not empty");
     }
     builder
 }
 
-/// Describes a metric; one without labels is shown as zero from the start.
+/// Registers a metric's help text. A metric without labels is exported as zero from the start.
 fn describe(metric: &Metric) {
     match metric.kind {
         Kind::Counter => metrics::describe_counter!(metric.name, metric.help),

@@ -44,7 +44,8 @@ fn what_is_counted_is_rendered_with_its_help() {
     let text = rendered.render();
     for line in [
         "roomcast_replayed_events_total 0\n",
-        "# HELP roomcast_resumes_total Resumes tried, by result: recovered, or why not\n",
+        "# HELP roomcast_resumes_total Session recovery attempts, by result: recovered, or the \
+         reason for failure\n",
         "# TYPE roomcast_resumes_total counter\n",
         "roomcast_resumes_total{result=\"recovered\"} 2\n",
         "roomcast_applied_index{group=\"3\"} 17\n",
