@@ -1,5 +1,6 @@
-//! Certificates and private keys as operators have them: PEM files. What is wrong with one is said
-//! as the end of a sentence that begins with its name, and without any secret.
+//! Loads certificates and private keys from PEM files.
+//!
+//! Error messages continue a sentence that begins with the file's name, and never contain secrets.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -18,27 +19,27 @@ use super::expiry::expiry;
 use crate::files::{Watched, read_given};
 use crate::metrics;
 
-/// How often it is told how long a certificate is still good.
+/// The interval at which the certificate expiry metric is updated.
 const TELL: Duration = Duration::from_secs(10);
 
-/// A certificate and its key.
+/// The paths of a certificate and its private key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateFiles {
-    /// The certificate, then those between it and its CA.
+    /// A PEM file with the leaf certificate, followed by any intermediate certificates.
     pub certificate: PathBuf,
-    /// Its private key, not encrypted.
+    /// A PEM file with the unencrypted private key.
     pub key: PathBuf,
 }
 
-/// What was read of them.
+/// A loaded certificate chain with its key.
 pub(super) struct Certificate {
     pub(super) key: Arc<CertifiedKey>,
-    /// When the first of the chain expires.
+    /// The earliest expiry time in the chain.
     pub(super) expires: SystemTime,
 }
 
 impl CertificateFiles {
-    /// Both, if they belong together. Blocks.
+    /// Loads both files, and checks that the key matches the certificate. Blocks.
     pub(super) fn read(&self) -> Result<Certificate, String> {
         let named = |path: &Path| {
             let path = path.display().to_string();
@@ -48,28 +49,30 @@ impl CertificateFiles {
         let expires = chain.iter().filter_map(|der| expiry(der)).min();
         let key = private_key(&self.key).map_err(named(&self.key))?;
         let key = pair(chain, key).map_err(named(&self.certificate))?;
-        let expires = expires.ok_or("the certificate does not say until when it is good")?;
+        let expires = expires.ok_or("the certificate has no valid expiry date")?;
         Ok(Certificate {
             key: Arc::new(key),
             expires,
         })
     }
 
-    /// Tells the log what an operator should see to.
+    /// Logs a warning if the certificate has expired or the key is world-readable.
     fn warn(&self, port: &'static str, expires: SystemTime) {
         let certificate = self.certificate.display();
         if remaining(expires) <= 0.0 {
-            tracing::warn!(port, %certificate, "the certificate has expired: nobody will trust it");
+            tracing::warn!(port, %certificate,
+                "the certificate has expired; clients will reject it");
         }
         let key = std::fs::metadata(&self.key);
         if key.is_ok_and(|key| key.permissions().mode() & 0o004 != 0) {
             let key = self.key.display();
-            tracing::warn!(port, %key, "every user of this machine can read the key; chmod 600");
+            tracing::warn!(port, %key,
+                "the private key is readable by all users; run chmod 600 on it");
         }
     }
 }
 
-/// Looks after a port's certificate until told to stop.
+/// Reloads a port's certificate and updates its expiry metric until `stop` is cancelled.
 pub(super) async fn watch<T: Send + Sync + 'static>(
     port: &'static str,
     files: &CertificateFiles,
@@ -93,7 +96,7 @@ pub(super) async fn watch<T: Send + Sync + 'static>(
     }
 }
 
-/// Seconds until then; negative: since then.
+/// Returns the seconds until `expires`, which are negative if it has passed.
 fn remaining(expires: SystemTime) -> f64 {
     match expires.duration_since(SystemTime::now()) {
         Ok(left) => left.as_secs_f64(),
@@ -101,46 +104,46 @@ fn remaining(expires: SystemTime) -> f64 {
     }
 }
 
-/// The cryptography of all our TLS.
+/// Returns the cryptography provider for all TLS in this module.
 pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-/// The certificates of a file, in their order.
+/// Reads all certificates from a PEM file, in order.
 pub fn chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let pem = read_given(path)?;
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
     match chain {
         Ok(chain) if chain.is_empty() => Err("has no certificate".to_owned()),
         Ok(chain) => Ok(chain),
-        Err(error) => Err(format!("is no PEM: {error}")),
+        Err(error) => Err(format!("is not a valid PEM file: {error}")),
     }
 }
 
-/// The first private key of a file.
+/// Reads the first private key from a PEM file.
 pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
     let pem = read_given(path)?;
     PrivateKeyDer::from_pem_slice(&pem)
         .map_err(|_| "has no private key, or an encrypted one".to_owned())
 }
 
-/// The authorities of a file.
+/// Reads the CA certificates from a PEM file.
 pub fn roots(path: &Path) -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
     for certificate in chain(path)? {
         let added = roots.add(certificate);
-        added.map_err(|error| format!("has a certificate that is no authority's: {error}"))?;
+        added.map_err(|error| format!("has an invalid CA certificate: {error}"))?;
     }
     Ok(roots)
 }
 
-/// A chain with its key, if that is the first certificate's.
+/// Combines a chain with its key, which must match the first certificate.
 pub fn pair(
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<CertifiedKey, String> {
     CertifiedKey::from_der(chain, key, &provider()).map_err(|error| match error {
-        Error::InconsistentKeys(_) => "is for another key than the one given".to_owned(),
+        Error::InconsistentKeys(_) => "does not match the private key".to_owned(),
         error => format!("cannot be used with its key: {error}"),
     })
 }

@@ -1,23 +1,23 @@
-//! When a certificate expires (RFC 5280, 4.1.2.5): the one thing that its owner has to know and
-//! that rustls tells only to whoever is shown it.
+//! Parses a certificate's expiry time (RFC 5280, 4.1.2.5), which rustls does not expose for a
+//! server's own certificate.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::der::{SEQUENCE, element, inside};
 
-/// The version, which the first one leaves out.
+/// The tag of the version field, which version 1 certificates omit.
 const VERSION: u8 = 0xa0;
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
 
-/// The end of a certificate's validity; `None` when it is no certificate.
+/// Returns the `notAfter` time of a DER certificate, or `None` if it is malformed.
 pub(super) fn expiry(mut certificate: &[u8]) -> Option<SystemTime> {
     let mut signed = inside(SEQUENCE, &mut certificate)?;
     let mut rest = inside(SEQUENCE, &mut signed)?;
     if rest.first() == Some(&VERSION) {
         element(&mut rest)?;
     }
-    // Serial number, algorithm of the signature, issuer.
+    // Skip the serial number, the signature algorithm and the issuer.
     for _ in 0..3 {
         element(&mut rest)?;
     }
@@ -45,7 +45,7 @@ fn number(text: &[u8], digits: usize) -> Option<(u64, &[u8])> {
     Some((number, rest))
 }
 
-/// Unix time of a year and what follows it: `MMDDHHMMSSZ`. What lies before 1970 is 1970.
+/// Converts a year and `MMDDHHMMSSZ` to Unix time. Earlier dates are clamped to 1970-01-01.
 fn seconds(year: u64, rest: &[u8]) -> Option<u64> {
     let (month, rest) = number(rest, 2)?;
     let (day, rest) = number(rest, 2)?;
@@ -55,13 +55,13 @@ fn seconds(year: u64, rest: &[u8]) -> Option<u64> {
     if !(1..=12).contains(&month) || !(1..=31).contains(&day) {
         return None;
     }
-    // Years that begin in March: the leap day is their last.
+    // Start each year in March, so that the leap day is its last day.
     let (year, month) = match month {
         1 | 2 => (year.checked_sub(1)?, month + 9),
         _ => (year, month - 3),
     };
     let days = year * 365 + year / 4 - year / 100 + year / 400 + (month * 153 + 2) / 5 + day - 1;
-    // Days from March of the year 0 to 1970.
+    // Subtract the days from March of year 0 to the Unix epoch.
     let days = days.saturating_sub(719_468);
     Some(days * 86_400 + hour * 3_600 + minute * 60 + second)
 }

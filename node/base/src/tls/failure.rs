@@ -1,4 +1,4 @@
-//! Why a handshake fails, in the few words that a metric has for it.
+//! Applies the TLS handshake timeout and counts failed handshakes by reason.
 
 use std::io;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use crate::metrics;
 use roomcast_core::limits;
 
-/// Finishes a handshake in its time, or counts why not.
+/// Runs a handshake with a timeout, and counts any failure.
 pub(super) async fn handshake<T>(
     port: &'static str,
     handshake: impl Future<Output = io::Result<T>>,
@@ -24,7 +24,7 @@ pub(super) async fn handshake<T>(
     Err(error)
 }
 
-/// A word for it.
+/// Returns the metric label for a handshake error.
 pub(super) fn reason(error: &io::Error) -> &'static str {
     let inner = error.get_ref().and_then(|error| error.downcast_ref());
     match inner {

@@ -1,4 +1,4 @@
-//! A connection between two nodes, or to a node, with TLS or without.
+//! A TCP stream with optional TLS.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -8,16 +8,16 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
-/// See the module's text.
+/// A connection to or between nodes, with or without TLS.
 #[derive(Debug)]
 pub enum Link {
-    /// As it came.
+    /// An unencrypted connection.
     Plain(TcpStream),
-    /// Secured, from either end.
+    /// A TLS connection, as client or server.
     Secured(Box<TlsStream<TcpStream>>),
 }
 
-/// Does the same with either.
+/// Evaluates `$call` on the stream of either variant.
 macro_rules! either {
     ($link:expr, $stream:ident => $call:expr) => {
         match $link {

@@ -1,5 +1,7 @@
-//! TLS of the nodes among themselves: both ends show a certificate, and one that the cluster's CA
-//! has signed is a member's. Names say nothing: pods change their addresses.
+//! Mutual TLS between nodes.
+//!
+//! Any certificate signed by the cluster's CA identifies a member. Host names are not checked,
+//! because pods change their addresses.
 
 use std::io;
 use std::path::PathBuf;
@@ -27,34 +29,34 @@ use super::failure::{handshake, reason};
 use super::link::Link;
 use crate::files::Watched;
 
-/// Its label in metrics and the log.
+/// The port's label in metrics and log lines.
 const PORT: &str = "peer";
-/// What nodes speak with each other.
+/// The ALPN protocol between nodes.
 const PROTOCOL: &[u8] = b"h2";
-/// TLS wants a name of the other end; nobody looks at it.
+/// A placeholder: rustls requires a server name, but it is never checked.
 const NAME: &str = "node.invalid";
-/// The first byte of a connection with TLS: a handshake's record.
+/// The first byte of a TLS connection: the handshake record type.
 const HANDSHAKE: u8 = 0x16;
 
-/// What makes a node a member.
+/// The files for mutual TLS between nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberFiles {
-    /// This node's certificate, and its key.
+    /// This node's certificate and key.
     pub own: CertificateFiles,
-    /// The authorities that sign members' certificates.
+    /// The CA certificates that sign the members' certificates.
     pub ca: PathBuf,
 }
 
-/// What becomes of connections without TLS.
+/// Whether peer connections without TLS are allowed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Plain {
-    /// There are none.
+    /// TLS is required.
     Refused,
-    /// Taken; and made to a node that speaks no TLS.
+    /// Plaintext is accepted, and is used to connect to nodes that do not support TLS.
     Taken,
 }
 
-/// How this node connects to others, and they to it. Clones share it.
+/// The reloadable TLS configuration for connections between nodes. Clones share it.
 #[derive(Debug, Clone)]
 pub struct MemberTls {
     files: MemberFiles,
@@ -69,10 +71,10 @@ struct Ends {
 }
 
 impl MemberTls {
-    /// Reads the files for the first time. Blocks. `key` names them in the configuration.
+    /// Loads the files for the first time. `key` is their configuration key. Blocks.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// A file is unreadable or invalid.
     pub fn open(key: &'static str, files: MemberFiles, plain: Plain) -> Result<Self, String> {
         let own = &files.own;
         let paths = vec![own.certificate.clone(), own.key.clone(), files.ca.clone()];
@@ -84,15 +86,15 @@ impl MemberTls {
         Ok(Self { files, plain, ends })
     }
 
-    /// Takes changed files into use, and tells of the certificate's end, until told to stop.
+    /// Reloads changed files and reports the certificate's expiry until `stop` is cancelled.
     pub async fn watch(self, stop: CancellationToken) {
         watch(PORT, &self.files.own, &self.ends, |now| now.expires, stop).await;
     }
 
-    /// Takes a connection of another node. Bounded in time.
+    /// Performs the server handshake with another node, with a timeout.
     ///
     /// # Errors
-    /// When the other end is no member, or cannot be told to be one; it is counted.
+    /// The peer cannot be verified as a member. The failure is counted in a metric.
     pub async fn accept(&self, stream: TcpStream) -> io::Result<Link> {
         let config = Arc::clone(&self.ends.get().server);
         handshake(PORT, async {
@@ -109,21 +111,21 @@ impl MemberTls {
         .await
     }
 
-    /// Secures a connection to another node. `dial` makes one; it is asked again when the other end
-    /// speaks no TLS and may do so. The caller bounds the time.
+    /// Connects to another node with `dial` and performs the client handshake. Dials again without
+    /// TLS if the peer does not support it and plaintext is allowed. The caller sets the timeout.
     ///
     /// # Errors
-    /// When the other end is no member.
+    /// The connection fails, or the peer is not a member.
     pub async fn connect<D>(&self, mut dial: impl FnMut() -> D) -> io::Result<Link>
     where
         D: Future<Output = io::Result<TcpStream>>,
     {
         let config = Arc::clone(&self.ends.get().client);
-        let name = ServerName::try_from(NAME).expect("it is a name");
+        let name = ServerName::try_from(NAME).expect("NAME is a valid DNS name");
         let stream = dial().await?;
         match TlsConnector::from(config).connect(name, stream).await {
             Ok(stream) => Ok(Link::Secured(Box::new(stream.into()))),
-            // It may end the connection before its own first bytes are read.
+            // A plaintext peer may close the connection before its first bytes are read.
             Err(error)
                 if self.plain == Plain::Taken
                     && ["not_tls", "broken_off"].contains(&reason(&error)) =>
@@ -144,13 +146,13 @@ fn ends(files: &MemberFiles) -> Result<Ends, String> {
     let members =
         WebPkiClientVerifier::builder_with_provider(Arc::clone(&authorities), provider()).build();
     let members = members.map_err(|error| words(&error))?;
-    // The others would not know this node any more, and nobody would notice before the next start.
+    // Fail now. Peers would reject this node, and that would go unnoticed until a restart.
     let (certificate, rest) = own.key.cert.split_first().ok_or("has no certificate")?;
     let verified = members.verify_client_cert(certificate, rest, UnixTime::now());
     if let Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)) = verified {
         let authorities = files.ca.display();
         return Err(format!(
-            "has a certificate of none of the authorities in `{authorities}`"
+            "has a certificate that is not signed by any CA in `{authorities}`"
         ));
     }
     let shown = Arc::new(SingleCertAndKey::from(own.key));
@@ -161,7 +163,7 @@ fn ends(files: &MemberFiles) -> Result<Ends, String> {
         .with_client_cert_verifier(members)
         .with_cert_resolver(Arc::clone(&shown) as _);
     server.alpn_protocols = vec![PROTOCOL.to_vec()];
-    // Who resumes shows no certificate.
+    // Disable resumption, because a resumed session presents no certificate.
     server.session_storage = Arc::new(NoServerSessionStorage {});
     server.send_tls13_tickets = 0;
 
@@ -185,7 +187,7 @@ fn ends(files: &MemberFiles) -> Result<Ends, String> {
     })
 }
 
-/// Takes every certificate that the authorities have signed, whatever its names are.
+/// A verifier that accepts any certificate signed by the cluster's CAs, regardless of its names.
 #[derive(Debug)]
 struct Members {
     authorities: Arc<RootCertStore>,

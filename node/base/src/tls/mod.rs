@@ -1,8 +1,13 @@
-//! TLS: certificates from files that may change, and connections that are secured with them. Which
-//! port has which is for its owner; what goes over a connection is not known here.
+//! TLS for all ports, with certificates that are reloaded when their files change.
 //!
-//! In reading order: certificates and keys, and until when they are good; a port for everybody; the
-//! nodes among themselves; what somebody trusts who connects to a node; why a handshake fails.
+//! - `certificate`: loads certificates and keys.
+//! - `expiry`: parses a certificate's expiry time.
+//! - `port`: server TLS for the client and API ports.
+//! - `link`: a TCP stream with optional TLS.
+//! - `members`: mutual TLS between nodes.
+//! - `trust`: client TLS for command-line tools.
+//! - `failure`: the handshake timeout and failure metric.
+//! - `testing`: generates certificates for tests.
 
 mod certificate;
 mod expiry;

@@ -1,4 +1,4 @@
-//! A port that anybody may connect to, with a certificate that may change.
+//! Server TLS without client authentication, for the client and API ports.
 
 use std::io;
 use std::sync::Arc;
@@ -17,16 +17,16 @@ use super::certificate::{CertificateFiles, provider, watch};
 use super::failure::handshake;
 use crate::files::Watched;
 
-/// What the client port speaks: a WebSocket begins in HTTP/1.1, and a browser that finds HTTP/2
-/// would begin it there.
+/// ALPN protocols of the client port. WebSocket upgrades need HTTP/1.1, and a browser would use
+/// HTTP/2 for them if it were offered.
 pub const CLIENT_PROTOCOLS: &[&str] = &["http/1.1"];
-/// What the API port speaks: gRPC needs HTTP/2.
+/// ALPN protocols of the API port. gRPC needs HTTP/2.
 pub const API_PROTOCOLS: &[&str] = &["h2", "http/1.1"];
 
-/// The TLS of a port. Clones share it.
+/// The reloadable TLS configuration of a port. Clones share it.
 #[derive(Debug, Clone)]
 pub struct TlsPort {
-    /// Its label in metrics and the log.
+    /// The port's label in metrics and log lines.
     name: &'static str,
     files: CertificateFiles,
     served: Watched<Served>,
@@ -38,10 +38,10 @@ struct Served {
 }
 
 impl TlsPort {
-    /// Reads the certificate for the first time. Blocks. `key` names it in the configuration.
+    /// Loads the certificate for the first time. `key` is its configuration key. Blocks.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// A file is unreadable or invalid.
     pub fn open(
         name: &'static str,
         key: &'static str,
@@ -61,7 +61,7 @@ impl TlsPort {
         })
     }
 
-    /// Takes changed files into use, and tells of the certificate's end, until told to stop.
+    /// Reloads changed files and reports the certificate's expiry until `stop` is cancelled.
     pub async fn watch(self, stop: CancellationToken) {
         watch(
             self.name,
@@ -73,10 +73,10 @@ impl TlsPort {
         .await;
     }
 
-    /// Secures a connection that has just come, with the certificate of now. Bounded in time.
+    /// Performs the server handshake with the current certificate, with a timeout.
     ///
     /// # Errors
-    /// When the other end does not speak TLS, or not ours; it is counted.
+    /// The handshake fails. The failure is counted in a metric.
     pub async fn accept<S>(&self, stream: S) -> io::Result<TlsStream<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -98,8 +98,8 @@ fn served(files: &CertificateFiles, protocols: &[&str]) -> Result<Served, String
         .iter()
         .map(|name| name.as_bytes().to_vec())
         .collect();
-    // Clients that return resume by what they keep themselves, not by memory of ours. The keys of
-    // that are new with each certificate.
+    // Clients resume with session tickets, which need no server memory. The ticket keys are
+    // replaced whenever the certificate is reloaded.
     config.ticketer = Ticketer::new().map_err(|error| error.to_string())?;
     config.send_tls13_tickets = 1;
     Ok(Served {

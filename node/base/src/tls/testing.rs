@@ -1,4 +1,4 @@
-//! Certificates for tests, made as they are needed.
+//! Generates certificates for tests.
 
 use std::path::{Path, PathBuf};
 
@@ -6,10 +6,10 @@ use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, date_tim
 
 use super::{CertificateFiles, MemberFiles};
 
-/// Signs certificates.
+/// A certificate authority.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
-    /// Its own certificate.
+    /// The CA's own certificate.
     pub pem: String,
 }
 
@@ -50,7 +50,7 @@ impl Authority {
 }
 
 impl Issued {
-    /// Writes both into a directory, over what is there.
+    /// Writes the certificate and key to a directory, replacing existing files.
     pub fn write(&self, directory: &Path) -> CertificateFiles {
         let files = CertificateFiles {
             certificate: directory.join("tls.crt"),
@@ -62,7 +62,7 @@ impl Issued {
     }
 }
 
-/// What makes a node a member, in a directory of its own.
+/// Writes the files for mutual TLS to a node's directory.
 pub fn member(directory: &Path, authority: &Authority) -> MemberFiles {
     let ca: PathBuf = directory.join("ca.crt");
     std::fs::write(&ca, &authority.pem).unwrap();

@@ -1,4 +1,4 @@
-//! Handshakes over loopback: who gets in, who does not, and with which certificate.
+//! Tests over loopback which TLS handshakes succeed, and with which certificate.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::testing::{Authority, member};
 use super::*;
 
-/// Both ends of a new connection.
+/// Returns both ends of a new connection.
 async fn connection(listener: &TcpListener) -> (TcpStream, TcpStream) {
     let address = listener.local_addr().unwrap();
     let (near, far) = tokio::join!(TcpStream::connect(address), listener.accept());
@@ -27,7 +27,7 @@ fn trust(authority: &Authority) -> Trust {
     Trust::file(&path).unwrap()
 }
 
-/// Whether who trusts this authority gets a word through.
+/// Checks that a client with this trust store can exchange data with the port.
 async fn speaks(port: &TlsPort, trust: &Trust, host: &str) -> Result<(), String> {
     let (near, far) = connection(&listener().await).await;
     let address = format!("{host}:1");
@@ -63,7 +63,7 @@ async fn a_changed_certificate_is_shown_to_who_comes_then_and_a_wrong_one_is_not
         (near.unwrap(), far.unwrap())
     };
 
-    // A certificate whose key is another one's.
+    // A certificate with the wrong key.
     let issued = new.issue();
     std::fs::write(directory.path().join("tls.crt"), &issued.pem).unwrap();
     tokio::time::sleep(Duration::from_secs(3)).await;
@@ -148,7 +148,7 @@ async fn nodes_know_each_other_by_their_authority_alone() {
     );
     assert_eq!(failure::reason(&far.unwrap_err()), "refused_by_client");
 
-    // A stranger who trusts the cluster and has no certificate.
+    // A client that trusts the cluster's CA but has no certificate.
     let (near, far) = connection(&listener().await).await;
     let trust = trust(&ours);
     let (near, far) = tokio::join!(trust.secure("localhost:1", near), required[0].accept(far));
@@ -173,7 +173,7 @@ async fn while_tls_is_optional_nodes_meet_those_without() {
         let link = node.accept(far).await;
         assert_eq!(matches!(link, Ok(Link::Plain(_))), taken, "{link:?}");
     }
-    // A node without TLS greets with its settings.
+    // A node without TLS starts by sending its HTTP/2 settings.
     let listener = listener().await;
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {

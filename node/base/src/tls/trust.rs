@@ -1,4 +1,4 @@
-//! What an operator's command trusts when it connects to a node.
+//! Client TLS for command-line tools that connect to a node.
 
 use std::io;
 use std::path::Path;
@@ -12,7 +12,7 @@ use tokio_rustls::TlsConnector;
 use super::certificate::{provider, roots};
 use super::link::Link;
 
-/// Authorities; the names of a certificate count.
+/// A set of trusted CAs. The server's host name is verified against its certificate.
 #[derive(Clone)]
 pub struct Trust(TlsConnector);
 
@@ -23,18 +23,19 @@ impl std::fmt::Debug for Trust {
 }
 
 impl Trust {
-    /// Those of a PEM file.
+    /// Trusts the CAs in a PEM file.
     ///
     /// # Errors
-    /// What is wrong with it, as the end of a sentence that begins with its name.
+    /// The file is unreadable or invalid. The message continues a sentence that begins with the
+    /// file's name.
     pub fn file(path: &Path) -> Result<Self, String> {
         Self::of(roots(path)?)
     }
 
-    /// Those of this machine.
+    /// Trusts this machine's root certificates.
     ///
     /// # Errors
-    /// When it has none.
+    /// This machine has no root certificates.
     pub fn system() -> Result<Self, String> {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
@@ -53,7 +54,7 @@ impl Trust {
         Ok(Self(TlsConnector::from(Arc::new(config))))
     }
 
-    /// Secures a connection to `HOST:PORT`.
+    /// Performs the client handshake on a connection to `address` (`HOST:PORT`).
     pub async fn secure(&self, address: &str, stream: TcpStream) -> io::Result<Link> {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let host = host.trim_start_matches('[').trim_end_matches(']');

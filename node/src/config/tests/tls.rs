@@ -21,7 +21,7 @@ fn files_that_do_not_go_together_are_refused_with_what_is_missing() {
         ),
         (
             vec![("api-tls-cert-file", &ca), ("api-tls-key-file", &key)],
-            "api_tls_cert_file (flag --api-tls-cert-file) is for another key than the one given",
+            "api_tls_cert_file (flag --api-tls-cert-file) does not match the private key",
         ),
         (
             vec![
