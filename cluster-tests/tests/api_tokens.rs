@@ -149,7 +149,7 @@ async fn a_token_that_is_taken_out_of_the_file_opens_nothing_and_its_streams_end
 
     // A wrong file changes nothing.
     std::fs::write(&tokens, "short\n").unwrap();
-    while !cluster.nodes[0].output().contains("stays in force") {
+    while !cluster.nodes[0].output().contains("stay in effect") {
         sleep(Duration::from_millis(100)).await;
     }
     assert_eq!(publish(api, "billing").await, 200);

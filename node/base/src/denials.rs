@@ -1,5 +1,7 @@
-//! Whom this node refused lately, and why: a metric has the number, this has the names. It is kept
-//! in memory alone and bounded; a flood of refusals pushes out older ones.
+//! A bounded in-memory list of the connects, events and requests that this node recently rejected.
+//!
+//! Metrics count rejections; this list records who was rejected and why. New records evict the
+//! oldest ones.
 
 use std::collections::VecDeque;
 
@@ -9,43 +11,43 @@ use serde::{Deserialize, Serialize};
 use crate::clock::unix_ms;
 use roomcast_core::limits;
 
-/// What was refused.
+/// The kind of action that was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Refused {
-    /// A client's connect to a namespace.
+    /// A client's connection to a namespace.
     Connect,
     /// A client's event.
     Event,
-    /// A program's request.
+    /// An API request.
     Request,
 }
 
-/// Who asked, as far as it was known.
+/// The known details of a rejected caller.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Asker {
     /// The namespace.
     pub namespace: Option<String>,
-    /// Who it is; where its token was refused, only who it says to be.
+    /// The client's identity. If its token was rejected, this is an unverified claim.
     pub identity: Option<String>,
-    /// The socket's id.
+    /// The socket ID.
     pub socket: Option<String>,
     /// The event's name.
     pub event: Option<String>,
 }
 
-/// One refusal.
+/// The record of one rejection.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Denial {
-    /// When, in Unix milliseconds.
+    /// The time of the rejection, in Unix milliseconds.
     pub at_ms: u64,
-    /// What.
+    /// The kind of action.
     pub kind: Refused,
-    /// Why, in one word for programs.
+    /// A machine-readable error code.
     pub code: String,
-    /// Why, for people.
+    /// A human-readable reason.
     pub message: String,
-    /// To whom.
+    /// The rejected caller.
     #[serde(flatten)]
     pub asker: Asker,
 }
@@ -53,7 +55,7 @@ pub struct Denial {
 static LATELY: Mutex<VecDeque<Denial>> = Mutex::new(VecDeque::new());
 
 impl Asker {
-    /// Names as long as they are remembered.
+    /// Truncates all names to the stored length.
     fn cut(mut self) -> Self {
         let Self {
             namespace,
@@ -68,12 +70,12 @@ impl Asker {
     }
 }
 
-/// A text of its own: the old one may hold more memory than it shows.
+/// Copies a prefix into a new string, so that the original's larger allocation can be freed.
 fn cut(text: &str, chars_max: usize) -> String {
     text.chars().take(chars_max).collect()
 }
 
-/// Remembers a refusal.
+/// Records a rejection.
 pub fn note(kind: Refused, asker: Asker, code: &str, message: &str) {
     let at_ms = unix_ms();
     let denial = Denial {
@@ -90,7 +92,7 @@ pub fn note(kind: Refused, asker: Asker, code: &str, message: &str) {
     lately.push_back(denial);
 }
 
-/// The last ones that are `meant`, newest first.
+/// Returns up to `limit` records that match the filter, newest first.
 pub fn lately(limit: usize, meant: impl Fn(&Denial) -> bool) -> Vec<Denial> {
     let lately = LATELY.lock();
     let found = lately.iter().rev().filter(|denial| meant(denial));

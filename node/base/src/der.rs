@@ -1,9 +1,9 @@
-//! Elements of DER (X.690), in which keys and certificates are written.
+//! A minimal parser for DER (X.690), the encoding of keys and certificates.
 
 pub const SEQUENCE: u8 = 0x30;
 
-/// Takes the next element: its tag, and what is in it. `None`: it is damaged, does not say how long
-/// it is, or takes more than three bytes to say it.
+/// Consumes the next element, and returns its tag and contents. Returns `None` if the element is
+/// malformed, has an indefinite length, or uses more than three length bytes.
 pub(crate) fn element<'a>(rest: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
     let (&[tag, first], mut behind) = rest.split_first_chunk()?;
     let length = match first {
@@ -21,7 +21,7 @@ pub(crate) fn element<'a>(rest: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
     Some((tag, contents))
 }
 
-/// Takes what is in the next element, which has to be of this kind.
+/// Consumes the next element, and returns its contents if it has the expected tag.
 pub fn inside<'a>(expected: u8, rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let (tag, contents) = element(rest)?;
     (tag == expected).then_some(contents)

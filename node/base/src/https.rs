@@ -1,4 +1,4 @@
-//! Connections to servers of others over HTTP, with TLS where a URL asks for it.
+//! Outgoing HTTP and HTTPS connections to external servers.
 
 use std::io;
 use std::time::Duration;
@@ -6,11 +6,11 @@ use std::time::Duration;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::connect::HttpConnector;
 
-/// Makes them. Root certificates are read only when `is_secured`: without them, no server with TLS
-/// is trusted.
+/// Builds a connector. Root certificates are loaded only if `is_secured` is true; otherwise no
+/// HTTPS server is trusted.
 ///
 /// # Errors
-/// When this machine has no root certificates.
+/// This machine has no root certificates.
 pub fn connector(
     is_secured: bool,
     connect_timeout: Duration,

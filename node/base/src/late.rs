@@ -1,10 +1,10 @@
-//! What its holder gets only later: a node listens, and is asked things, before it is a member of
-//! its cluster.
+//! A cell for dependencies that are created after their user. For example, a node serves requests
+//! before it has joined its cluster.
 
 use std::fmt;
 use std::sync::OnceLock;
 
-/// A value that is set once, from when on everybody who shares the cell has it.
+/// A value that is set once, after the cell has been shared.
 pub struct Late<T>(OnceLock<T>);
 
 impl<T> Late<T> {
@@ -12,18 +12,18 @@ impl<T> Late<T> {
         Self(OnceLock::new())
     }
 
-    /// From now on the value is there. False when another one was there first: that one stays,
-    /// and the log says that the node was put together wrongly.
+    /// Sets the value. If it is already set, logs a wiring error, keeps the first value and returns
+    /// false.
     pub fn set(&self, value: T) -> bool {
         let is_first = self.0.set(value).is_ok();
         if !is_first {
             let what = std::any::type_name::<T>();
-            tracing::error!(what, "set twice: the first one stays");
+            tracing::error!(what, "a component was set twice; keeping the first value");
         }
         is_first
     }
 
-    /// The value, once it is there.
+    /// Returns the value if it has been set.
     pub fn get(&self) -> Option<&T> {
         self.0.get()
     }
@@ -35,7 +35,7 @@ impl<T> Default for Late<T> {
     }
 }
 
-/// Says whether it is there, not what it is: that is often half of the node.
+/// Shows only whether the value is set, because the value often references much of the node.
 impl<T> fmt::Debug for Late<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let is_set = self.0.get().is_some();

@@ -1,5 +1,4 @@
-//! Listening for connections: a backlog for the return of a dead node's clients, and patience when
-//! the system has run out of something.
+//! TCP listeners that tolerate reconnect storms and temporary resource exhaustion.
 
 use std::io;
 use std::net::SocketAddr;
@@ -10,10 +9,11 @@ use tracing::{debug, warn};
 
 use roomcast_core::limits;
 
-/// Binds a listener that can be bound again at once after a restart, with a long backlog.
+/// Binds a listener with `SO_REUSEADDR`, for fast restarts, and a backlog that is long enough for
+/// the reconnecting clients of a failed node.
 ///
 /// # Errors
-/// What the system says; the caller names the address.
+/// The operating system's error. The caller should add the address.
 pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() {
         TcpSocket::new_v4()?
@@ -21,26 +21,26 @@ pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
         TcpSocket::new_v6()?
     };
     socket.set_reuseaddr(true)?;
-    // Every connection inherits it.
+    // Accepted connections inherit this buffer size.
     socket.set_send_buffer_size(limits::SEND_BUFFER_BYTES)?;
     socket.bind(address)?;
     socket.listen(limits::LISTEN_BACKLOG)
 }
 
-/// The next connection. Waits until there is one, whatever fails meanwhile. Cancel safe.
+/// Waits for the next connection, and retries after any error. Cancel safe.
 pub async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     let (mut pause, longest_pause) = limits::ACCEPT_BACKOFF;
     loop {
         match listener.accept().await {
-            // Small frames leave at once; coalescing is the writer's work.
+            // Send small frames immediately; the writer does its own coalescing.
             Ok((stream, remote)) => match stream.set_nodelay(true) {
                 Ok(()) => return (stream, remote),
-                Err(error) => debug!(%remote, %error, "connection is gone already"),
+                Err(error) => debug!(%remote, %error, "an accepted connection is already closed"),
             },
             Err(error) if is_of_one_connection(&error) => {}
             Err(error) => {
                 let (at, pause_ms) = (listener.local_addr().ok(), pause.as_millis() as u64);
-                warn!(%error, ?at, pause_ms, "cannot accept");
+                warn!(%error, ?at, pause_ms, "cannot accept connections");
                 sleep(pause).await;
                 pause = (pause * 2).min(longest_pause);
             }
@@ -48,7 +48,7 @@ pub async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     }
 }
 
-/// Errors of a connection that died in the queue, not of the listener.
+/// Whether the error concerns one queued connection and not the listener.
 fn is_of_one_connection(error: &io::Error) -> bool {
     matches!(
         error.kind(),

@@ -1,6 +1,7 @@
-//! How much of something may happen in a second, and how much there may be at once: for one client,
-//! or for each of many by a key. Reads no clock. What nobody has used for a while is forgotten, so
-//! a flood of new keys costs no memory.
+//! Rate limiters and concurrency limiters, for one client or per key.
+//!
+//! Callers pass in the current time. Idle keys are forgotten, so a flood of new keys cannot exhaust
+//! memory.
 
 use std::collections::HashMap;
 use std::collections::hash_map::RandomState;
@@ -14,19 +15,20 @@ use tokio::time::Instant;
 
 use roomcast_core::limits;
 
-/// Parts of a table with locks of their own, so that cores seldom meet.
+/// The number of separately locked shards, to reduce contention.
 const SHARDS: usize = 16;
 
-/// So many a second, and what comes in a longer time at once.
+/// A rate per second, with a burst allowance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rate {
     count: NonZeroU64,
-    /// The time whose worth may come at once.
+    /// A burst may use this much time's worth of the rate.
     burst: Duration,
 }
 
 impl Rate {
-    /// `count` a second, 0 counts as 1, and [`limits::RATE_BURST`] of them at once.
+    /// Creates a rate of `count` per second with a burst of [`limits::RATE_BURST`]. A count of 0 is
+    /// treated as 1.
     #[must_use]
     pub const fn per_second(count: u64) -> Self {
         let count = match NonZeroU64::new(count) {
@@ -37,36 +39,36 @@ impl Rate {
         Self { count, burst }
     }
 
-    /// The same with only so much at once.
+    /// Sets the burst allowance to `burst`'s worth of the rate.
     #[must_use]
     pub const fn at_once(self, burst: Duration) -> Self {
         Self { burst, ..self }
     }
 
-    /// The time in which `amount` comes back.
+    /// Returns the time needed to refill `amount` tokens.
     fn time_of(self, amount: u64) -> Duration {
         let nanos = u128::from(amount) * 1_000_000_000 / u128::from(self.count.get());
         Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX / 4))
     }
 }
 
-/// What was taken at one rate: the moment when all of it is back.
+/// A token bucket, stored as the time at which it will be full again.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Bucket(Option<Instant>);
 
 impl Bucket {
-    /// Takes `amount` in any case, and tells how long to wait before there is more: not at all
-    /// within the rate.
+    /// Takes `amount` tokens even if that overdraws the bucket. Returns how long the caller must
+    /// wait before taking more, which is zero within the rate.
     pub fn take(&mut self, rate: Rate, amount: u64, now: Instant) -> Duration {
         let full = self.0.map_or(now, |full| full.max(now)) + rate.time_of(amount);
         self.0 = Some(full);
         full.saturating_duration_since(now + rate.burst)
     }
 
-    /// Takes `amount` if it is there.
+    /// Takes `amount` tokens if they are available.
     ///
     /// # Errors
-    /// How long until it is.
+    /// The time until they will be available.
     pub fn try_take(&mut self, rate: Rate, amount: u64, now: Instant) -> Result<(), Duration> {
         let mut next = *self;
         match next.take(rate, amount, now) {
@@ -78,7 +80,7 @@ impl Bucket {
         }
     }
 
-    /// Whether at least half of what may be taken at once is there again.
+    /// Whether the bucket is at least half full.
     pub fn is_calm(&self, rate: Rate, now: Instant) -> bool {
         self.0.is_none_or(|full| full <= now + rate.burst / 2)
     }
@@ -88,27 +90,27 @@ impl Bucket {
     }
 }
 
-/// A bucket for each of many keys.
+/// A token bucket per key.
 #[derive(Debug)]
 pub struct Buckets {
-    /// Of each of them.
+    /// The rate of each bucket.
     rate: Rate,
-    /// Keys are kept as hashes that nobody outside can foresee, whatever their length.
+    /// Keys are stored as randomly seeded hashes, which have a fixed size and are unpredictable.
     hasher: RandomState,
     shards: [Mutex<Shard>; SHARDS],
 }
 
 #[derive(Debug, Default)]
 struct Shard {
-    /// By the key's hash.
+    /// The buckets by key hash.
     buckets: HashMap<u64, Bucket>,
-    /// When those that are full again were last forgotten.
+    /// When full buckets were last evicted.
     tidied: Option<Instant>,
 }
 
 impl Shard {
-    /// Whether there is room for one more, after forgetting what is idle. Looked for once a second,
-    /// or each new key of a flood would cost a look at all others.
+    /// Whether another key fits, after evicting idle ones. Eviction runs at most once a second;
+    /// otherwise every new key in a flood would scan the whole shard.
     fn has_room(&mut self, now: Instant) -> bool {
         const ROOM: usize = limits::RATED_KEYS_MAX / SHARDS;
         let is_due = |tidied| now >= tidied + Duration::from_secs(1);
@@ -121,7 +123,7 @@ impl Shard {
 }
 
 impl Buckets {
-    /// None is used yet.
+    /// Creates an empty set of buckets.
     #[must_use]
     pub fn new(rate: Rate) -> Self {
         Self {
@@ -131,11 +133,13 @@ impl Buckets {
         }
     }
 
-    /// Takes one for `key`, if it is there. With [`limits::RATED_KEYS_MAX`] others in use it is not
-    /// counted: to refuse everybody new would be worse.
+    /// Takes one token from the bucket of `key`.
+    ///
+    /// If [`limits::RATED_KEYS_MAX`] other keys are in use, the call succeeds without being
+    /// counted. Rejecting every new key would be worse.
     ///
     /// # Errors
-    /// How long until there is one.
+    /// The time until a token will be available.
     pub fn try_take(&self, key: impl Hash, now: Instant) -> Result<(), Duration> {
         let key = self.hasher.hash_one(key);
         let mut shard = self.shards[key as usize % SHARDS].lock();
@@ -146,24 +150,24 @@ impl Buckets {
         bucket.try_take(self.rate, 1, now)
     }
 
-    /// What each may do.
+    /// Returns the rate per second of each key.
     #[must_use]
     pub fn rate(&self) -> u64 {
         self.rate.count.get()
     }
 }
 
-/// Places, so many for each of many keys. As many keys are known as have one.
+/// A semaphore per key. Only keys that hold a permit use memory.
 #[derive(Debug)]
 pub struct Places {
-    /// For each of them.
+    /// Maximum number of permits per key.
     max: usize,
     hasher: RandomState,
-    /// Taken ones, by the key's hash; never 0.
+    /// The number of permits held, by key hash. Counts are never 0.
     taken: Mutex<HashMap<u64, usize>>,
 }
 
-/// One place; it is free again when this is dropped.
+/// A permit from [`Places`], which is released when dropped.
 #[derive(Debug)]
 pub struct Place {
     places: Arc<Places>,
@@ -171,7 +175,7 @@ pub struct Place {
 }
 
 impl Places {
-    /// All are free.
+    /// Creates a limiter that allows `max` permits per key.
     #[must_use]
     pub fn new(max: usize) -> Arc<Self> {
         Arc::new(Self {
@@ -181,7 +185,7 @@ impl Places {
         })
     }
 
-    /// A place for `key`, if it has one left.
+    /// Takes a permit for `key`, or returns `None` if the key has reached its limit.
     pub fn take(self: &Arc<Self>, key: impl Hash) -> Option<Place> {
         let key = self.hasher.hash_one(key);
         let mut taken = self.taken.lock();

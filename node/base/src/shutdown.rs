@@ -1,4 +1,4 @@
-//! Tracked tasks and the signal that ends them. Owns no policy: who stops when is the app's.
+//! Task tracking and the shutdown signal. The caller decides the order in which tasks stop.
 
 use std::future::Future;
 
@@ -6,17 +6,17 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Spawns tasks that are waited for at the end, and tells them when to end. Clones share both.
+/// A set of tasks that can be signalled to stop and then awaited. Clones share the set.
 #[derive(Debug, Clone)]
 pub struct Tasks {
-    /// Every task spawned here that has not ended.
+    /// Tracks the tasks that are still running.
     tracker: TaskTracker,
-    /// Cancelled once, when tasks should come to their end.
+    /// Cancelled when the tasks should stop.
     stop: CancellationToken,
 }
 
 impl Tasks {
-    /// A new set of tasks.
+    /// Creates an empty set.
     #[must_use]
     pub fn new() -> Self {
         Self {
@@ -25,7 +25,8 @@ impl Tasks {
         }
     }
 
-    /// A set that is told to stop when this one is, can be stopped alone, and is waited for alone.
+    /// Creates a child set. It stops when this set stops, can be stopped alone, and is awaited
+    /// separately.
     #[must_use]
     pub fn child(&self) -> Self {
         Self {
@@ -43,12 +44,12 @@ impl Tasks {
         self.tracker.spawn(task)
     }
 
-    /// Asks every task to end; each decides how.
+    /// Signals every task to stop. Each task decides how to respond.
     pub fn stop(&self) {
         self.stop.cancel();
     }
 
-    /// Cancelled when [`Tasks::stop`] is called.
+    /// Returns a token that is cancelled when [`Tasks::stop`] is called.
     #[must_use]
     pub fn token(&self) -> CancellationToken {
         self.stop.clone()
@@ -65,14 +66,14 @@ impl Tasks {
         self.stop.cancelled().await;
     }
 
-    /// Completes when every task has ended. Tasks may still be spawned meanwhile; the caller makes
-    /// sure that they are not.
+    /// Completes when every task has ended. This does not prevent new tasks from being spawned; the
+    /// caller must ensure that.
     pub async fn ended(&self) {
         self.tracker.close();
         self.tracker.wait().await;
     }
 
-    /// Tasks that have not ended.
+    /// Returns the number of running tasks.
     #[must_use]
     pub fn count(&self) -> usize {
         self.tracker.len()

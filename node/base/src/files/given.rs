@@ -1,4 +1,4 @@
-//! Reads a file that people write, and no more of it than such a file has.
+//! Reads operator-provided files, with a size limit.
 
 use std::fs::File;
 use std::io::Read;
@@ -6,10 +6,11 @@ use std::path::Path;
 
 use roomcast_core::limits::CONFIG_FILE_BYTES_MAX;
 
-/// What is in a file. Blocks.
+/// Reads a whole file of at most [`CONFIG_FILE_BYTES_MAX`] bytes. Blocks.
 ///
 /// # Errors
-/// Why it cannot be had, as the end of a sentence that begins with the file's name.
+/// The file is unreadable or too large. The message continues a sentence that begins with the
+/// file's name.
 pub fn read_given(path: &Path) -> Result<Vec<u8>, String> {
     let unreadable = |error: std::io::Error| format!("cannot be read: {error}");
     let mut bytes = Vec::new();

@@ -1,6 +1,9 @@
-//! Small files: `replace` writes those that the node keeps beside its log, each as a whole and
-//! durably; `given` reads those that operators keep, and `watched` does it again when they change.
-//! `credentials` is the line format of secret and token files.
+//! Reads and writes small files.
+//!
+//! - `credentials`: the line format of secret and token files.
+//! - `given`: reads operator-provided files, with a size limit.
+//! - `replace`: atomically replaces the node's own metadata files.
+//! - `watched`: reloads files when they change.
 
 mod credentials;
 mod given;

@@ -1,4 +1,4 @@
-//! Replaces a small file as a whole, and durably.
+//! Replaces a small file atomically and durably.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -6,13 +6,13 @@ use std::path::Path;
 
 use serde::Serialize;
 
-/// Replaces a file of a directory by a value's JSON. Blocks.
+/// Replaces the file `name` in `dir` with `value` as JSON. Blocks.
 pub fn replace_json(dir: &Path, name: &str, value: &impl Serialize) -> io::Result<()> {
     let text = serde_json::to_string_pretty(value).map_err(io::Error::other)?;
     replace_file(dir, name, text.as_bytes())
 }
 
-/// Replaces a file of a directory. Blocks.
+/// Replaces the file `name` in `dir` with `content`. Blocks.
 pub fn replace_file(dir: &Path, name: &str, content: &[u8]) -> io::Result<()> {
     let temporary = dir.join(format!("{name}.tmp"));
     let mut file = File::create(&temporary)?;

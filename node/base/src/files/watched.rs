@@ -1,6 +1,7 @@
-//! What operators keep in files that may change while the node runs: tokens, keys, certificates,
-//! permissions. A changed file is read again within seconds; one that is wrong is refused as a
-//! whole, and what was read before stays in force.
+//! Reloads files that may change while the node runs: tokens, keys, certificates and policies.
+//!
+//! A changed file is reloaded within seconds. An invalid file is rejected entirely, and the
+//! previous value stays in effect.
 
 use std::fmt;
 use std::fs::Metadata;
@@ -15,30 +16,30 @@ use tokio_util::sync::CancellationToken;
 
 use crate::metrics;
 
-/// How often files are looked at. Kubernetes itself takes up to a minute to bring a new Secret.
+/// The polling interval. Kubernetes itself takes up to a minute to update a mounted Secret.
 const LOOK: Duration = Duration::from_secs(2);
 
-/// Reads the files anew. Blocks. The error says what is wrong, without any secret.
+/// Loads the files. Blocks. The error message must not contain secrets.
 type Read<T> = dyn Fn() -> Result<T, String> + Send + Sync;
 
-/// What was read last from files that may change. Clones share it.
+/// The latest valid value loaded from a set of files. Clones share it.
 pub struct Watched<T> {
     shared: Arc<Shared<T>>,
 }
 
 struct Shared<T> {
-    /// The configuration key that names the files; labels the metric.
+    /// The configuration key that names the files. It is used as a metric label.
     key: &'static str,
-    /// The files, as the operator wrote them: links are followed at each look, for Kubernetes
-    /// changes a Secret by turning a link.
+    /// The paths as configured. Symlinks are resolved on every poll, because Kubernetes updates a
+    /// Secret by swapping a symlink.
     paths: Vec<PathBuf>,
     value: RwLock<Arc<T>>,
-    /// How the files looked before they were read for `value`.
+    /// The files' metadata from just before the initial load.
     seen: Vec<Option<Look>>,
     read: Box<Read<T>>,
 }
 
-/// Tells a file that was changed or replaced from what it was.
+/// The metadata that reveals whether a file was modified or replaced.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Look {
     device: u64,
@@ -54,7 +55,7 @@ impl<T> Clone for Watched<T> {
     }
 }
 
-/// Names its files, not what is in them: that may be secret.
+/// Shows only the paths, because the contents may be secret.
 impl<T> fmt::Debug for Watched<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Watched").field(&self.shared.paths).finish()
@@ -62,16 +63,16 @@ impl<T> fmt::Debug for Watched<T> {
 }
 
 impl<T: Send + Sync + 'static> Watched<T> {
-    /// Reads the files for the first time. Blocks.
+    /// Loads the files for the first time. Blocks.
     ///
     /// # Errors
-    /// What `read` says.
+    /// The error from `read`.
     pub fn open(
         key: &'static str,
         paths: Vec<PathBuf>,
         read: impl Fn() -> Result<T, String> + Send + Sync + 'static,
     ) -> Result<Self, String> {
-        // Looked at first: a change during the reading is seen at the next look.
+        // Read the metadata first, so that the next poll detects a change during the load.
         let seen = paths.iter().map(look).collect();
         let value = RwLock::new(Arc::new(read()?));
         let read = Box::new(read);
@@ -87,13 +88,13 @@ impl<T: Send + Sync + 'static> Watched<T> {
         })
     }
 
-    /// What is in force now.
+    /// Returns the current value.
     pub fn get(&self) -> Arc<T> {
         Arc::clone(&self.shared.value.read())
     }
 
-    /// Looks after the files until told to stop; `changed` is called with each new value after it
-    /// came into force.
+    /// Polls the files until `stop` is cancelled. Calls `changed` after each new value takes
+    /// effect.
     pub async fn watch(&self, stop: CancellationToken, changed: impl Fn(&Arc<T>) + Send) {
         let mut seen = self.shared.seen.clone();
         let mut looks = interval(LOOK);
@@ -117,7 +118,7 @@ impl<T: Send + Sync + 'static> Watched<T> {
         }
     }
 
-    /// Puts into force what was read, or says why not.
+    /// Installs a reloaded value, or logs why it was rejected.
     fn take(&self, outcome: Result<T, String>) -> Option<Arc<T>> {
         let Shared { key, paths, .. } = &*self.shared;
         match outcome {
@@ -126,7 +127,7 @@ impl<T: Send + Sync + 'static> Watched<T> {
                 *self.shared.value.write() = Arc::clone(&value);
                 metrics::file_reloads(*key, "ok").increment(1);
                 metrics::file_refused(*key).set(0.0);
-                tracing::info!(key, ?paths, "a file changed and was read again");
+                tracing::info!(key, ?paths, "reloaded a changed file");
                 Some(value)
             }
             Err(error) => {
@@ -135,7 +136,7 @@ impl<T: Send + Sync + 'static> Watched<T> {
                 tracing::error!(
                     key,
                     error,
-                    "a changed file is wrong: what was read before stays in force"
+                    "a changed file is invalid; its previous contents stay in effect"
                 );
                 None
             }
@@ -144,7 +145,10 @@ impl<T: Send + Sync + 'static> Watched<T> {
 }
 
 impl<T> Shared<T> {
-    #[allow(clippy::type_complexity, reason = "it is taken apart at once")]
+    #[allow(
+        clippy::type_complexity,
+        reason = "the only caller destructures the result"
+    )]
     fn read_if_changed(
         &self,
         known: &[Option<Look>],
@@ -154,7 +158,7 @@ impl<T> Shared<T> {
     }
 }
 
-/// How a file looks now; `None`: it is not there.
+/// Returns a file's current metadata, or `None` if the file is missing.
 fn look(path: &PathBuf) -> Option<Look> {
     let look = |file: Metadata| Look {
         device: file.dev(),
@@ -212,7 +216,7 @@ mod tests {
         fs::write(&path, "wrong").unwrap();
         tokio::time::sleep(LOOK + LOOK / 2).await;
         assert_eq!(*watched.get(), 2);
-        // As editors and Kubernetes replace a file.
+        // Replace the file by renaming, as editors and Kubernetes do.
         fs::write(directory.path().join("new"), "3").unwrap();
         fs::rename(directory.path().join("new"), &path).unwrap();
         becomes(&watched, 3).await;

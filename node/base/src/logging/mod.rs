@@ -1,4 +1,7 @@
-//! The log for people: what of it is shown, and how what happens to thousands is said once.
+//! Sets up the server log.
+//!
+//! - `filter`: parses the log filter.
+//! - `seldom`: throttles repeated log lines.
 
 mod filter;
 mod seldom;
@@ -12,55 +15,55 @@ use std::sync::OnceLock;
 
 use tracing_subscriber::EnvFilter;
 
-/// The variable with the log filter, for example `info,roomcast::raft=debug`.
+/// The environment variable that holds the log filter, for example `info,roomcast::raft=debug`.
 pub const LOG_VARIABLE: &str = "ROOMCAST_LOG";
 
-/// Changes the filter of the log that [`start_log`] has started.
+/// Silences consensus errors in the subscriber that [`start_log`] installed.
 static HUSH: OnceLock<Box<dyn Fn() + Send + Sync>> = OnceLock::new();
 
-/// Consensus is about to stop, on purpose: what it calls errors from here on is just that.
+/// Silences consensus errors before a deliberate shutdown, during which they are expected.
 pub fn hush_consensus() {
     if let Some(hush) = HUSH.get() {
         hush();
     }
 }
 
-/// Sends the log to stderr, as text for people.
+/// Starts logging to stderr as human-readable text.
 ///
 /// # Errors
-/// When `ROOMCAST_LOG` is no filter.
+/// `ROOMCAST_LOG` is not a valid filter.
 ///
 /// # Panics
-/// When the process has a log already.
+/// If the process already has a global `tracing` subscriber.
 pub fn start_log() -> Result<(), LogError> {
     let given = std::env::var(LOG_VARIABLE).unwrap_or_default();
-    install(filter::read(&given)?).expect("the log is started once");
+    install(filter::read(&given)?).expect("no global tracing subscriber is installed yet");
     Ok(())
 }
 
-/// The same for an application, unless it has a log already; a filter that cannot be read is the
-/// default.
+/// Starts logging unless the application already has a subscriber. An invalid filter is reported
+/// and replaced with the default. Returns whether the subscriber was installed.
 pub fn start_log_if_none() -> bool {
     let given = std::env::var(LOG_VARIABLE).unwrap_or_default();
     let filter = filter::read(&given).unwrap_or_else(|error| {
         eprintln!("roomcast: {error}");
-        filter::read("").expect("the default is a filter")
+        filter::read("").expect("the default log filter is valid")
     });
     let installed = install(filter);
     if let Err(error) = &installed {
-        tracing::debug!(%error, "another log was there first");
+        tracing::debug!(%error, "a tracing subscriber is already installed");
     }
     installed.is_ok()
 }
 
-/// An error and what caused it, as one text: many say themselves only where it was.
+/// Formats an error with its chain of causes, which often hold the actual reason.
 #[must_use]
 pub fn with_causes(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
         let more = error.to_string();
-        // Some tell their cause themselves.
+        // Some errors already include their cause.
         if !text.ends_with(&more) {
             text.push_str(": ");
             text.push_str(&more);
@@ -75,7 +78,7 @@ fn install(filter: EnvFilter) -> Result<(), Box<dyn Error + Send + Sync>> {
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
         .with_ansi(std::io::stderr().is_terminal())
-        // A line that cannot be written, because it goes to a full disk, must not end its thread.
+        // A failed write, for example to a full disk, must not panic the logging thread.
         .log_internal_errors(false)
         .with_filter_reloading();
     let present = log.reload_handle();
@@ -83,7 +86,7 @@ fn install(filter: EnvFilter) -> Result<(), Box<dyn Error + Send + Sync>> {
     HUSH.get_or_init(|| {
         Box::new(move || {
             if let Err(error) = present.modify(filter::hush_consensus) {
-                tracing::debug!(%error, "the log's filter is as it was");
+                tracing::debug!(%error, "cannot update the log filter");
             }
         })
     });

@@ -1,4 +1,4 @@
-//! Says once a minute, with a count, what may happen to thousands of clients at once.
+//! Throttles log lines about events that can affect thousands of clients at once.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,17 +7,18 @@ use parking_lot::Mutex;
 
 use roomcast_core::limits;
 
-/// How long the first line waits for others that belong to it: a burst is one line with its count.
+/// The delay before the first line, so that a burst is logged as one line with a count.
 const GATHER: Duration = Duration::from_secs(1);
-/// From one line about a subject to the next.
+/// The minimum interval between lines about one subject.
 const EVERY: Duration = Duration::from_secs(60);
-/// What stands for the subjects beyond the limit: clients may choose their names.
+/// Replaces subjects beyond the limit. The limit exists because clients can choose subject names.
 const OTHERS: &str = "(others)";
 
-/// One kind of event, counted by subject: a namespace, a URL.
+/// Counts one kind of event by subject (such as a namespace or URL), and logs each subject at most
+/// once a minute.
 #[derive(Debug)]
 pub struct Seldom {
-    /// What has not been said yet, for each subject that has a line a minute.
+    /// The number of events not logged yet, for each active subject.
     unsaid: Mutex<BTreeMap<String, u64>>,
 }
 
@@ -28,7 +29,7 @@ impl Seldom {
         }
     }
 
-    /// Counts an event; `say` is told its subject and how many there were since the last line.
+    /// Counts an event. `say` later receives the subject and the count since the previous line.
     pub fn count(&'static self, subject: &str, say: fn(&str, u64)) {
         let subject = {
             let mut unsaid = self.unsaid.lock();
@@ -53,7 +54,7 @@ impl Seldom {
         });
     }
 
-    /// What has to be said now; a subject that was quiet for a minute is forgotten.
+    /// Takes the pending count. If it is zero, forgets the subject and returns `None`.
     fn take(&self, subject: &str) -> Option<u64> {
         let mut unsaid = self.unsaid.lock();
         let count = unsaid.get_mut(subject).map(std::mem::take)?;
@@ -75,7 +76,7 @@ mod tests {
         SAID.lock().push((subject.to_owned(), count));
     }
 
-    /// What was said since the last call, in the order of subjects.
+    /// Returns the lines logged since the last call, sorted by subject.
     fn said() -> Vec<(String, u64)> {
         let mut said = std::mem::take(&mut *SAID.lock());
         said.sort();

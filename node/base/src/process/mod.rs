@@ -1,4 +1,6 @@
-//! What touches the process as a whole: the open-files limit, signals, the parent.
+//! Process-wide concerns: the open-file limit, signals and the parent process.
+//!
+//! - `usage`: memory and CPU usage.
 
 mod usage;
 
@@ -13,11 +15,12 @@ pub use crate::logging::{LOG_VARIABLE, LogError, start_log, with_causes};
 use roomcast_core::limits;
 pub use usage::{memory_bytes, memory_max_bytes, processor_ms};
 
-/// Set by `roomcast dev` for its children: end when stdin does, because then the parent is gone.
+/// Set by `roomcast dev` for its children, which then exit when their stdin closes.
 pub const PARENT_VARIABLE: &str = "ROOMCAST_PARENT_PIPE";
 
-/// Raises the soft limit of open files to the hard one: a connection is a file, and the soft limit
-/// is 1,024 on most systems. Answers the limit in force.
+/// Raises the soft open-file limit to the hard limit, and returns the limit in effect.
+///
+/// Each connection needs a file descriptor, and the soft limit is 1,024 on most systems.
 #[must_use]
 pub fn raise_open_files() -> u64 {
     let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else {
@@ -26,14 +29,16 @@ pub fn raise_open_files() -> u64 {
     match setrlimit(Resource::RLIMIT_NOFILE, hard, hard) {
         Ok(()) => hard,
         Err(error) => {
-            tracing::warn!(%error, soft, "the limit of open files cannot be raised");
+            tracing::warn!(%error, soft, "cannot raise the limit of open files");
             soft
         }
     }
 }
 
-/// The first file that a connection of a client may not be. The system gives the lowest number that
-/// is free, so one with this number says that all below are taken, by whatever: no count is needed.
+/// Returns the lowest file descriptor number at which client connections are rejected.
+///
+/// The kernel always assigns the lowest free number. A descriptor with this number therefore shows
+/// that all lower ones are in use, without any counting.
 #[must_use]
 pub fn client_files_max() -> RawFd {
     let files = getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(soft, _)| soft);
@@ -41,7 +46,8 @@ pub fn client_files_max() -> RawFd {
     RawFd::try_from(files - kept).unwrap_or(RawFd::MAX)
 }
 
-/// The same for connections of operators and programs: clients must not keep them out.
+/// Like [`client_files_max`], for API connections. It is higher, so that clients cannot lock out
+/// operators and backends.
 #[must_use]
 pub fn api_files_max() -> RawFd {
     let clients = client_files_max();
@@ -49,11 +55,13 @@ pub fn api_files_max() -> RawFd {
     clients.saturating_add(kept.min(clients) / 2)
 }
 
-/// Ends this process at once when stdin ends, if the parent asked for it. A pipe tells of every
-/// way a parent can end, `kill -9` too. Nothing acknowledged is lost: it is on disk.
+/// Exits the process as soon as stdin closes, if [`PARENT_VARIABLE`] is set to 1.
+///
+/// The pipe closes however the parent ends, including `kill -9`. Acknowledged data is already on
+/// disk, so none is lost.
 ///
 /// # Errors
-/// When the watching thread cannot be started.
+/// The watcher thread cannot be started.
 pub fn end_with_parent() -> std::io::Result<()> {
     if std::env::var_os(PARENT_VARIABLE).is_none_or(|value| value != "1") {
         return Ok(());
@@ -69,15 +77,16 @@ pub fn end_with_parent() -> std::io::Result<()> {
     Ok(())
 }
 
-/// SIGHUP, for a node that reads its configuration anew: from now on it does not end the process.
+/// Installs a SIGHUP handler for reloading the configuration. SIGHUP then no longer terminates the
+/// process.
 ///
 /// # Errors
-/// When the system refuses a handler.
+/// The handler cannot be installed.
 pub fn take_hangups() -> std::io::Result<Signal> {
     signal(SignalKind::hangup())
 }
 
-/// SIGINT and SIGTERM, which mean the same here: end in good order.
+/// Listens for SIGINT and SIGTERM, which both request a graceful shutdown.
 #[derive(Debug)]
 pub struct EndSignals {
     interrupt: Signal,
@@ -85,10 +94,10 @@ pub struct EndSignals {
 }
 
 impl EndSignals {
-    /// Takes over both signals.
+    /// Installs handlers for both signals.
     ///
     /// # Errors
-    /// When the system refuses a handler.
+    /// A handler cannot be installed.
     pub fn take() -> std::io::Result<Self> {
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,
@@ -96,7 +105,7 @@ impl EndSignals {
         })
     }
 
-    /// Waits for the next one and names it. Cancel safe.
+    /// Waits for the next signal and returns its name. Cancel safe.
     pub async fn next(&mut self) -> &'static str {
         tokio::select! {
             _ = self.interrupt.recv() => "SIGINT",

@@ -1,21 +1,21 @@
-//! What this process uses of the machine, and what it may.
+//! The memory and CPU usage of this process, and its memory limit.
 
 use std::fs::read_to_string;
 
 use nix::sys::resource::{UsageWho, getrusage};
 
-/// Where a container's limit stands: cgroups 2, then 1.
+/// The files that hold a container's memory limit, for cgroup v2 and v1.
 const LIMITS: [&str; 2] = [
     "/sys/fs/cgroup/memory.max",
     "/sys/fs/cgroup/memory/memory.limit_in_bytes",
 ];
 
-/// Bytes of memory that the process has; 0 when the system does not say.
+/// Returns the resident memory of this process, or 0 if it is unavailable.
 pub fn memory_bytes() -> u64 {
     named_bytes("/proc/self/status", "VmRSS:").unwrap_or(0)
 }
 
-/// Bytes that it may have: its container's limit, or the machine's memory.
+/// Returns the container's memory limit or the machine's memory, whichever is less.
 pub fn memory_max_bytes() -> u64 {
     let machine = named_bytes("/proc/meminfo", "MemTotal:").unwrap_or(u64::MAX);
     let limits = LIMITS.iter().filter_map(|path| {
@@ -25,7 +25,7 @@ pub fn memory_max_bytes() -> u64 {
     limits.fold(machine, u64::min)
 }
 
-/// A line such as `MemTotal:  24576 kB`.
+/// Parses a line such as `MemTotal:  24576 kB` into bytes.
 fn named_bytes(path: &str, name: &str) -> Option<u64> {
     let text = read_to_string(path).ok()?;
     let rest = text.lines().find_map(|line| line.strip_prefix(name))?;
@@ -33,7 +33,7 @@ fn named_bytes(path: &str, name: &str) -> Option<u64> {
     Some(kib.parse::<u64>().ok()? * 1024)
 }
 
-/// Milliseconds that it has kept processors busy.
+/// Returns the user and system CPU time of this process, in milliseconds.
 pub fn processor_ms() -> u64 {
     let Ok(usage) = getrusage(UsageWho::RUSAGE_SELF) else {
         return 0;

@@ -1,5 +1,6 @@
-//! Brings spans to a collector: OTLP over HTTP, in batches. A collector that is slow or away costs
-//! spans, never events.
+//! Exports spans to a collector in batches, using OTLP over HTTP.
+//!
+//! If the collector is slow or unreachable, spans are dropped. Events are never affected.
 
 use std::io;
 use std::sync::OnceLock;
@@ -23,16 +24,16 @@ use crate::metrics;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
 
-/// The path of traces below a collector's address.
+/// The path that is appended to the collector's URL.
 const PATH: &str = "/v1/traces";
-/// How long a batch waits for more.
+/// How long a batch waits for more spans.
 const GATHER: Duration = Duration::from_secs(2);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 static SPANS: OnceLock<mpsc::Sender<Span>> = OnceLock::new();
 static FAILED: Seldom = Seldom::new();
 
-/// Takes a span along, if there is room.
+/// Queues a span for export, or drops it if the queue is full.
 pub(super) fn send(span: Span) {
     let is_taken = SPANS
         .get()
@@ -42,11 +43,11 @@ pub(super) fn send(span: Span) {
     }
 }
 
-/// From now on one event in `one_in` is traced, and told to the collector at `endpoint`. A process
-/// has one collector: later calls change nothing.
+/// Starts tracing one in `one_in` events, and returns the task that exports to `endpoint`. A
+/// process has one collector, so later calls have no effect.
 ///
 /// # Errors
-/// When it is reached over TLS and this machine has no root certificates.
+/// The endpoint uses HTTPS and this machine has no root certificates.
 pub fn start(
     endpoint: &Uri,
     one_in: u32,
@@ -92,7 +93,7 @@ impl Collector {
                 }
             };
             if timeout(GATHER, more).await.is_err() {
-                tracing::trace!("no more spans came");
+                tracing::trace!("exporting a partial batch of spans");
             }
             let count = batch.len() as u64;
             match self.tell(std::mem::take(&mut batch)).await {
@@ -100,7 +101,7 @@ impl Collector {
                 Err(why) => {
                     metrics::spans("failed").increment(count);
                     FAILED.count(&format!("{}: {why}", self.url), |what, count| {
-                        tracing::warn!(what, count, "traces are not taken");
+                        tracing::warn!(what, count, "cannot export traces to the collector");
                     });
                 }
             }
@@ -134,7 +135,7 @@ impl Collector {
             .body(Full::new(traces.encode_to_vec().into()))
             .map_err(|error| error.to_string())?;
         let answer = timeout(ANSWER_TIMEOUT, self.http.request(request)).await;
-        let answer = answer.map_err(|_| "no answer in time".to_owned())?;
+        let answer = answer.map_err(|_| "request timed out".to_owned())?;
         let answer = answer.map_err(|error| with_causes(&error))?;
         match answer.status().is_success() {
             true => Ok(()),

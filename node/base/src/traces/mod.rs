@@ -1,8 +1,12 @@
-//! Traces of events for OpenTelemetry. An event's place in the log names its trace, so every node
-//! knows by itself whether an event is traced and under which id: nothing about it travels with the
-//! event, and nothing is decided twice. Off, it costs one look at an atomic number.
+//! OpenTelemetry traces of events.
 //!
-//! In reading order: an event's trace; the messages of the protocol; their way to a collector.
+//! - `trace`: sampling, and the spans of an event.
+//! - `otlp`: the OTLP protobuf messages.
+//! - `export`: sends spans to a collector.
+//!
+//! The trace ID and the sampling decision are derived from the event's offset. All nodes therefore
+//! agree on both, and no trace context travels with the event. When tracing is off, it costs one
+//! atomic load.
 
 mod trace;
 

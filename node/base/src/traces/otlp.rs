@@ -1,14 +1,14 @@
-//! The messages of OTLP that a trace needs (opentelemetry-proto, `trace/v1`), by the numbers of
-//! their fields.
+//! The subset of the OTLP messages that traces need. Field numbers follow opentelemetry-proto,
+//! `trace/v1`.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use prost::Message;
 
-/// A span of an event that somebody sends.
+/// The span kind for publishing an event.
 const KIND_PRODUCER: i32 = 4;
-/// A span of an event that somebody gets.
+/// The span kind for receiving an event.
 const KIND_CONSUMER: i32 = 5;
 
 #[derive(Clone, PartialEq, Message)]
@@ -47,7 +47,7 @@ pub(super) struct Scope {
     pub(super) version: String,
 }
 
-/// Something that took time.
+/// A timed operation within a trace.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Span {
     #[prost(bytes = "bytes", tag = "1")]
@@ -68,7 +68,7 @@ pub(crate) struct Span {
     attributes: Vec<Attribute>,
 }
 
-/// What else is known of it.
+/// A key-value pair that describes a span or resource.
 #[derive(Clone, PartialEq, Message)]
 pub struct Attribute {
     #[prost(string, tag = "1")]

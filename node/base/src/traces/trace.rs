@@ -1,4 +1,4 @@
-//! Which events are traced, and what is told of them.
+//! Samples events and builds their spans.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -10,20 +10,20 @@ use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128};
 use super::export;
 use super::otlp::{Attribute, Span};
 
-/// What makes the id of the span that all others of its trace hang from.
+/// The hash seed that derives the root span's ID from the trace ID.
 const ROOT_SEED: u64 = 1;
-/// Rooms that a span names.
+/// Maximum number of rooms listed in a span.
 const ROOMS_MAX: usize = 5;
 
-/// One event in so many is traced; 0: none.
+/// One in this many events is traced. 0 disables tracing.
 static ONE_IN: AtomicU32 = AtomicU32::new(0);
 
-/// From now on events are traced.
+/// Enables tracing.
 pub(super) fn begin(one_in: u32) {
     ONE_IN.store(one_in, Ordering::Relaxed);
 }
 
-/// Whether any event is traced.
+/// Whether tracing is enabled.
 pub fn are_on() -> bool {
     ONE_IN.load(Ordering::Relaxed) > 0
 }
@@ -35,7 +35,7 @@ pub struct Trace {
     offset: Offset,
 }
 
-/// The trace of the event at an offset; `None` when it is not traced.
+/// Returns the trace of the event at `offset`, or `None` if the event is not sampled.
 pub fn of_event(offset: Offset) -> Option<Trace> {
     let one_in = ONE_IN.load(Ordering::Relaxed);
     if one_in == 0 {
@@ -51,8 +51,8 @@ pub fn of_event(offset: Offset) -> Option<Trace> {
 }
 
 impl Trace {
-    /// The event was published by way of this node, and its sender has been answered; a repeated
-    /// publish found it in the log.
+    /// Records that the event was published through this node and acknowledged. `is_repeated` means
+    /// that the publish was a duplicate of an event already in the log.
     pub fn published(self, took: Duration, is_repeated: bool, mut about: Vec<Attribute>) {
         about.push(Attribute::text("roomcast.offset", self.offset.to_string()));
         match is_repeated {
@@ -67,7 +67,7 @@ impl Trace {
         }
     }
 
-    /// The event has gone to this node's sockets.
+    /// Records that the event was delivered to this node's sockets.
     pub fn delivered(self, took: Duration, sockets: u64, namespace: &str, rooms: &[Arc<str>]) {
         let rooms: Vec<&str> = rooms.iter().take(ROOMS_MAX).map(|room| &**room).collect();
         let about = vec![
