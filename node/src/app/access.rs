@@ -17,9 +17,9 @@ pub(super) fn served(node: &Node) -> Served {
         status: Arc::<Admin>::clone(admin),
         admin: Arc::<Admin>::clone(admin),
         metrics: node.metrics.clone(),
-        insight: Arc::clone(&node.insight),
+        diagnostics: Arc::clone(&node.diagnostics),
         nodes: Some(Arc::<Admin>::clone(admin)),
-        http: http.merge(http::insight::router(Arc::clone(&node.insight))),
+        http: http.merge(http::diagnostics::router(Arc::clone(&node.diagnostics))),
         grpc: grpc.merge(node.backends.router()),
     }
 }

@@ -26,7 +26,7 @@ use crate::app::demo::Demo;
 use crate::backend::{BackendDoor, BackendSettings, Backends};
 use crate::client_port::{ClientPort, ClientPortParts, Cors, HttpSettings, Readiness};
 use crate::config::{Mode, Policy, Role, ServeConfig};
-use crate::diagnostics::{self, Insight};
+use crate::diagnostics::{self, Diagnostics};
 use crate::pubsub::{Permits, Pubsub};
 use crate::socketio::{Clients, Door, Gate, NamespaceError, Namespaces, SharedHandler};
 use admin::Admin;
@@ -106,7 +106,7 @@ fn serve_api(
     tasks: &Tasks,
 ) -> Result<http::Gate, ServeError> {
     let tasks = tasks.child();
-    let looking = Arc::clone(&node.insight).run();
+    let looking = Arc::clone(&node.diagnostics).run();
     tasks.spawn(tasks.token().run_until_cancelled_owned(looking));
     let gate = access::gate(config, &tasks)?;
     let router = access::served(node).behind(gate.clone());
@@ -202,7 +202,7 @@ impl Front {
         );
         self.tasks
             .spawn(self.tasks.token().run_until_cancelled_owned(report));
-        let watch = Arc::clone(&node.insight).watch_gateways(Arc::clone(adapter));
+        let watch = Arc::clone(&node.diagnostics).watch_gateways(Arc::clone(adapter));
         self.tasks
             .spawn(self.tasks.token().run_until_cancelled_owned(watch));
     }
@@ -210,7 +210,7 @@ impl Front {
 
 struct Node {
     admin: Arc<Admin>,
-    insight: Arc<Insight>,
+    diagnostics: Arc<Diagnostics>,
     operations: Arc<Operations>,
     metrics: Metrics,
     backends: BackendDoor,
@@ -222,7 +222,7 @@ impl Node {
         let backends = BackendDoor::default();
         Self {
             admin: Arc::new(Admin::new(config, backends.clone())),
-            insight: Arc::new(Insight::new(config.node_id, metrics.clone())),
+            diagnostics: Arc::new(Diagnostics::new(config.node_id, metrics.clone())),
             operations: Arc::default(),
             metrics,
             backends,
@@ -234,10 +234,10 @@ impl Node {
     fn knows(&self, adapter: &Arc<Adapter>) {
         self.admin.adapter_started(adapter);
         let standing = Arc::clone(adapter);
-        self.insight
+        self.diagnostics
             .unlock(adapter, move || report::standing(&standing));
         let forwarded = ForNodes(access::served(self).for_nodes());
-        adapter.serve_asked(self.insight.responder(forwarded));
+        adapter.serve_asked(self.diagnostics.responder(forwarded));
     }
 }
 

@@ -46,5 +46,8 @@ pub(super) fn open_admin_ui(
         );
     }
     let opens = move |token: &str, scope| gate.opens(token, scope);
-    opened.open(namespace, AdminUi::new(Arc::clone(&node.insight), opens))
+    opened.open(
+        namespace,
+        AdminUi::new(Arc::clone(&node.diagnostics), opens),
+    )
 }

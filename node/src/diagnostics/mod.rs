@@ -44,11 +44,11 @@ mod story;
 
 mod namespaces;
 
-mod insight;
+mod diagnostics;
 
+pub(crate) use diagnostics::Diagnostics;
 pub(crate) use explain::{About, Explanation, Question, Weight};
 pub(crate) use gateways::announce_shutdown;
-pub(crate) use insight::Insight;
 pub(crate) use namespaces::NamespaceLine;
 pub(crate) use problems::{Problem, Problems};
 pub(crate) use round_trips::RoundTrip;

@@ -13,7 +13,7 @@ mod backup;
 mod port;
 mod source;
 
-pub(crate) mod insight;
+pub(crate) mod diagnostics;
 
 mod elsewhere;
 

@@ -14,16 +14,16 @@ use serde::{Deserialize, Serialize};
 
 use super::backup;
 use super::console;
+use super::diagnostics;
 use super::elsewhere::{self, OtherNodes};
 use super::gate::{self, Access, Gate};
-use super::insight;
 use super::json::{self, Given, OPENAPI, Parameters};
 use super::refused::{Refused, method, unknown};
 use super::source::{
     AdminError, AdminSource, NamespaceReport, NodeReport, SnapshotReport, StatusSource,
 };
 use crate::config::host_port;
-use crate::diagnostics::{Insight, Problems};
+use crate::diagnostics::{Diagnostics, Problems};
 use roomcast_base::metrics::{self, Metrics};
 use roomcast_core::ids::{GroupId, NodeId};
 
@@ -41,7 +41,7 @@ pub(super) struct Api {
     status: Arc<dyn StatusSource>,
     pub(super) admin: Arc<dyn AdminSource>,
     metrics: Metrics,
-    insight: Arc<Insight>,
+    diagnostics: Arc<Diagnostics>,
 }
 
 /// Additional routes for [`router`]. The routers must not have fallbacks of their own.
@@ -87,7 +87,7 @@ pub fn router(
     let served = Served {
         status,
         admin,
-        insight: Arc::new(Insight::new(0, metrics.clone())),
+        diagnostics: Arc::new(Diagnostics::new(0, metrics.clone())),
         metrics,
         nodes: None,
         http,
@@ -101,7 +101,7 @@ pub(crate) struct Served {
     pub(crate) status: Arc<dyn StatusSource>,
     pub(crate) admin: Arc<dyn AdminSource>,
     pub(crate) metrics: Metrics,
-    pub(crate) insight: Arc<Insight>,
+    pub(crate) diagnostics: Arc<Diagnostics>,
     /// Forwards `?node=` requests. `None` disables forwarding.
     pub(crate) nodes: Option<Arc<dyn OtherNodes>>,
     /// See [`Extra::http`].
@@ -171,7 +171,7 @@ impl Served {
             status: Arc::clone(&self.status),
             admin: Arc::clone(&self.admin),
             metrics: self.metrics.clone(),
-            insight: Arc::clone(&self.insight),
+            diagnostics: Arc::clone(&self.diagnostics),
         }
     }
 }
@@ -272,7 +272,7 @@ async fn report(State(api): State<Api>, given: Given) -> Result<Json<StatusAnswe
 }
 
 async fn problems(State(api): State<Api>, given: Given) -> Result<Json<Problems>, Refused> {
-    insight::problems(&api.insight, given).await
+    diagnostics::problems(&api.diagnostics, given).await
 }
 
 /// Returns the body of `GET /v1/status`, for the gRPC service.

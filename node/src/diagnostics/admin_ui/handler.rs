@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::telling::Telling;
 use crate::config::Scope;
-use crate::diagnostics::Insight;
+use crate::diagnostics::Diagnostics;
 use crate::socketio::{
     Ack, Admission, Broadcast, ConnectRequest, Event, Handler, Io, Operation, Recovery, Rejection,
     Socket,
@@ -31,17 +31,17 @@ type Opens = dyn Fn(&str, Scope) -> bool + Send + Sync;
 
 /// The handler of the Admin UI's namespace.
 pub(crate) struct AdminUi {
-    insight: Arc<Insight>,
+    diagnostics: Arc<Diagnostics>,
     opens: Arc<Opens>,
 }
 
 impl AdminUi {
     pub(crate) fn new(
-        insight: Arc<Insight>,
+        diagnostics: Arc<Diagnostics>,
         opens: impl Fn(&str, Scope) -> bool + Send + Sync + 'static,
     ) -> Self {
         Self {
-            insight,
+            diagnostics,
             opens: Arc::new(opens),
         }
     }
@@ -72,7 +72,7 @@ impl Handler for AdminUi {
         let features = json!({ "supportedFeatures": FEATURES });
         let (opens, page) = (Arc::clone(&self.opens), socket.clone());
         let is_open = move || opens(password(page.auth()), Scope::Operate);
-        let telling = Telling::new(socket, Arc::clone(&self.insight));
+        let telling = Telling::new(socket, Arc::clone(&self.diagnostics));
         telling.tell("config", vec![features]);
         tokio::spawn(telling.run(is_open));
     }

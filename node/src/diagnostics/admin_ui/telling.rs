@@ -9,7 +9,7 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::told;
 use crate::adapter::{Adapter, Stamped};
-use crate::diagnostics::{Insight, Totals};
+use crate::diagnostics::{Diagnostics, Totals};
 use crate::socketio::Socket;
 use roomcast_core::ids::{NodeId, Position};
 use roomcast_core::limits;
@@ -23,14 +23,14 @@ const STATS_LOOKS: u32 = 4;
 /// Sends updates to one Admin UI client.
 pub(super) struct Telling {
     socket: Socket,
-    insight: Arc<Insight>,
+    diagnostics: Arc<Diagnostics>,
 }
 
 impl Telling {
-    pub(super) fn new(socket: &Socket, insight: Arc<Insight>) -> Self {
+    pub(super) fn new(socket: &Socket, diagnostics: Arc<Diagnostics>) -> Self {
         Self {
             socket: socket.clone(),
-            insight,
+            diagnostics,
         }
     }
 
@@ -123,8 +123,8 @@ impl Telling {
     }
 
     async fn nodes(&self, before: &mut BTreeMap<NodeId, Totals>) {
-        let nodes = self.insight.totals().await;
-        let namespaces = self.insight.namespaces().await;
+        let nodes = self.diagnostics.totals().await;
+        let namespaces = self.diagnostics.namespaces().await;
         // The counts are cluster-wide. Report them for one node, and zero for the others.
         let first = nodes.iter().map(|(node, _)| *node).min();
         for (node, totals) in nodes {

@@ -10,13 +10,13 @@ use tower::ServiceExt;
 
 use super::Fake;
 use crate::api::http::backup;
-use crate::api::http::insight;
+use crate::api::http::diagnostics;
 use crate::api::http::json::{self, OPENAPI};
 use crate::api::http::port::{command_routes, open_routes};
 use crate::api::http::rights::right;
 use crate::api::http::{Access, Extra, router};
 use crate::api::operations::Operations;
-use crate::diagnostics::Insight;
+use crate::diagnostics::Diagnostics;
 
 const METHODS: [Method; 5] = [
     Method::GET,
@@ -33,13 +33,13 @@ async fn routes() -> BTreeSet<(String, Method)> {
     paths.extend(command_routes().iter().map(|(path, _)| *path));
     paths.extend(backup::routes().iter().map(|(path, _)| *path));
     paths.extend(json::routes().iter().map(|(path, _)| *path));
-    paths.extend(insight::routes().iter().map(|(path, _)| *path));
+    paths.extend(diagnostics::routes().iter().map(|(path, _)| *path));
     let fake = Arc::new(Fake::default());
     let metrics = roomcast_base::metrics::install().unwrap();
-    let insight = insight::router(Arc::new(Insight::new(0, metrics.clone())));
+    let diagnostics = diagnostics::router(Arc::new(Diagnostics::new(0, metrics.clone())));
     let extra = Extra {
         access: Access::Open,
-        http: json::router(Arc::new(Operations::default())).merge(insight),
+        http: json::router(Arc::new(Operations::default())).merge(diagnostics),
         grpc: axum::Router::new(),
     };
     let router = router(Arc::clone(&fake) as _, fake as _, metrics, extra);

@@ -18,7 +18,7 @@ use tower::ServiceExt;
 use super::Fake;
 use crate::api::grpc;
 use crate::api::http::backup;
-use crate::api::http::insight;
+use crate::api::http::diagnostics;
 use crate::api::http::json::{self, OPENAPI};
 use crate::api::http::port::{command_routes, open_routes};
 use crate::api::http::rights::{RIGHTS, right};
@@ -26,7 +26,7 @@ use crate::api::http::{Gate, Served};
 use crate::api::operations::Operations;
 use crate::backend::BackendDoor;
 use crate::config::{ApiOpen, ApiTokens, Scope};
-use crate::diagnostics::Insight;
+use crate::diagnostics::Diagnostics;
 
 /// The protobuf definitions of the port's services.
 const PROTOS: [&str; 2] = [
@@ -57,13 +57,13 @@ fn gate(open: ApiOpen) -> (watch::Sender<ApiTokens>, Gate) {
 fn served(http: Router, grpc: Router) -> Served {
     let fake = Arc::new(Fake::default());
     let metrics = roomcast_base::metrics::install().unwrap();
-    let insight = Arc::new(Insight::new(0, metrics.clone()));
+    let diagnostics = Arc::new(Diagnostics::new(0, metrics.clone()));
     Served {
         status: Arc::clone(&fake) as _,
         admin: fake,
         metrics,
-        http: http.merge(insight::router(Arc::clone(&insight))),
-        insight,
+        http: http.merge(diagnostics::router(Arc::clone(&diagnostics))),
+        diagnostics,
         nodes: None,
         grpc,
     }
@@ -132,7 +132,11 @@ fn every_route_and_method_has_its_scope_and_nothing_else_has_one() {
     served.extend(command_routes().iter().map(|(path, _)| (*path).to_owned()));
     served.extend(backup::routes().iter().map(|(path, _)| (*path).to_owned()));
     served.extend(json::routes().iter().map(|(path, _)| (*path).to_owned()));
-    served.extend(insight::routes().iter().map(|(path, _)| (*path).to_owned()));
+    served.extend(
+        diagnostics::routes()
+            .iter()
+            .map(|(path, _)| (*path).to_owned()),
+    );
     for proto in PROTOS {
         let behind = |line: &str, word: &str| {
             let rest = line.trim().strip_prefix(word)?;

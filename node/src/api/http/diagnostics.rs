@@ -13,14 +13,14 @@ use super::port::all;
 use super::refused::Refused;
 use crate::api::messages;
 use crate::diagnostics::{
-    About, Explanation, Insight, NamespaceLine, Problems, Question, SeriesReport, SlowSocket,
+    About, Diagnostics, Explanation, NamespaceLine, Problems, Question, SeriesReport, SlowSocket,
 };
 use crate::socketio::{Code, Refusal};
 use roomcast_base::denials::{self, Denial};
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 
-type Shared = Arc<Insight>;
+type Shared = Arc<Diagnostics>;
 type Answer<T> = Result<Json<T>, Refused>;
 
 pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
@@ -34,28 +34,28 @@ pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
 }
 
 /// The diagnostics routes as a router, for [`super::Extra`].
-pub(crate) fn router(insight: Shared) -> Router {
-    all(routes()).with_state(insight)
+pub(crate) fn router(diagnostics: Shared) -> Router {
+    all(routes()).with_state(diagnostics)
 }
 
 /// Lists the current problems. Any caller that may read the status may read them.
-pub(super) async fn problems(insight: &Insight, given: Given) -> Answer<Problems> {
+pub(super) async fn problems(diagnostics: &Diagnostics, given: Given) -> Answer<Problems> {
     let mut query = Parameters::of(given)?;
     let own = query.flag("own", false)?;
     query.end()?;
     Ok(Json(match own {
-        true => insight.own_problems(),
-        false => insight.problems().await,
+        true => diagnostics.own_problems(),
+        false => diagnostics.problems().await,
     }))
 }
 
-async fn series(State(insight): State<Shared>, given: Given) -> Answer<SeriesReport> {
+async fn series(State(diagnostics): State<Shared>, given: Given) -> Answer<SeriesReport> {
     let mut query = Parameters::of(given)?;
     let last = query
         .number("last")?
         .map_or(usize::MAX, |last| last as usize);
     query.end()?;
-    Ok(Json(insight.series(last)))
+    Ok(Json(diagnostics.series(last)))
 }
 
 #[derive(Serialize)]
@@ -76,11 +76,11 @@ struct SlowList {
     slow: Vec<SlowSocket>,
 }
 
-async fn slow(State(insight): State<Shared>, given: Given) -> Answer<SlowList> {
+async fn slow(State(diagnostics): State<Shared>, given: Given) -> Answer<SlowList> {
     let mut query = Parameters::of(given)?;
     let only = socket(&mut query)?;
     query.end()?;
-    let slow = insight.slow(only).await;
+    let slow = diagnostics.slow(only).await;
     Ok(Json(SlowList { slow }))
 }
 
@@ -90,13 +90,13 @@ struct NamespaceList {
     next: Option<String>,
 }
 
-async fn namespaces(State(insight): State<Shared>, given: Given) -> Answer<NamespaceList> {
+async fn namespaces(State(diagnostics): State<Shared>, given: Given) -> Answer<NamespaceList> {
     let mut query = Parameters::of(given)?;
     let limit = messages::limit(query.limit()?, limits::SOCKETS_PAGE_MAX)?;
     let (after, search) = (query.one("after")?, query.one("search")?);
     query.end()?;
     let search = search.unwrap_or_default().to_lowercase();
-    let mut namespaces = insight.namespaces().await;
+    let mut namespaces = diagnostics.namespaces().await;
     namespaces.retain(|of| {
         let is_later = after.as_ref().is_none_or(|after| of.name > *after);
         is_later && of.name.to_lowercase().contains(&search)
@@ -108,7 +108,7 @@ async fn namespaces(State(insight): State<Shared>, given: Given) -> Answer<Names
     Ok(Json(NamespaceList { namespaces, next }))
 }
 
-async fn explain(State(insight): State<Shared>, given: Given) -> Answer<Explanation> {
+async fn explain(State(diagnostics): State<Shared>, given: Given) -> Answer<Explanation> {
     let mut query = Parameters::of(given)?;
     let namespace = messages::namespace(query.one("namespace")?.unwrap_or_default())?;
     let about = About {
@@ -131,7 +131,7 @@ async fn explain(State(insight): State<Shared>, given: Given) -> Answer<Explanat
     if offset.is_some() && key.is_some() {
         return Err(Refusal::invalid("offset and key cannot be used together").into());
     }
-    let explained = insight.explain(Question { namespace, about }).await;
+    let explained = diagnostics.explain(Question { namespace, about }).await;
     let waits = || Refusal::new(Code::Unavailable, "this node is waiting for its cluster");
     Ok(Json(explained.ok_or_else(waits)?))
 }

@@ -30,7 +30,7 @@ const READINGS_MAX: usize = 31;
 
 /// Answers diagnostic queries. Until the node has joined its cluster, it reports on this node only.
 #[derive(Debug)]
-pub(crate) struct Insight {
+pub(crate) struct Diagnostics {
     /// The configured node id.
     node: NodeId,
     metrics: Metrics,
@@ -55,7 +55,7 @@ struct Past {
     series: Series,
 }
 
-impl Insight {
+impl Diagnostics {
     /// Creates the diagnostics of a node. `node` is 0 if the node has no id yet.
     #[must_use]
     pub(crate) fn new(node: NodeId, metrics: Metrics) -> Self {
