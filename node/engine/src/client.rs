@@ -170,8 +170,8 @@ impl ClientKind {
 /// A client that is opening a session: its [`Handshake`] and its detected kind.
 #[derive(Debug)]
 pub struct Newcomer {
-    pub(crate) handshake: Handshake,
-    pub(crate) kind: ClientKind,
+    pub handshake: Handshake,
+    pub kind: ClientKind,
 }
 
 /// Skips detection and only honours `roomcast=1`.

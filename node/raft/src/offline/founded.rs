@@ -85,10 +85,10 @@ fn data(dir: &Path) -> io::Result<Vec<String>> {
 /// The new cluster, and the node that the directory is for.
 #[derive(Debug, Clone)]
 pub struct Founded {
-    pub(crate) cluster_id: String,
-    pub(crate) node_id: NodeId,
-    pub(crate) members: Vec<PeerAddress>,
-    pub(crate) groups: u32,
+    pub cluster_id: String,
+    pub node_id: NodeId,
+    pub members: Vec<PeerAddress>,
+    pub groups: u32,
 }
 
 /// A data directory under construction. Dropping it unfinished deletes the new data.

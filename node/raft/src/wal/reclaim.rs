@@ -51,9 +51,9 @@ pub struct Part {
     /// The entry's index.
     pub index: u64,
     /// The part's number within the entry.
-    pub(crate) number: u32,
+    pub number: u32,
     /// Estimated size in a trimmed payload: at least half of the real size with its framing.
-    pub(crate) bytes: u32,
+    pub bytes: u32,
 }
 
 /// The result of one [`Wal::reclaim`] call.
