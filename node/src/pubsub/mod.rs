@@ -49,7 +49,7 @@ use roomcast_core::limits;
 pub struct Pubsub {
     presence: Presence,
     /// Whether `auth.identity` and `auth.data`, which a client declares about itself, are ignored.
-    ignores_claims: bool,
+    ignores_declared_identity: bool,
     /// Enforces the policy file. `None` allows everything.
     permits: Option<Permits>,
     floods: Floods,
@@ -61,7 +61,7 @@ impl Pubsub {
     #[must_use]
     pub fn without_claims() -> Self {
         Self {
-            ignores_claims: true,
+            ignores_declared_identity: true,
             ..Self::default()
         }
     }
@@ -85,14 +85,11 @@ impl Pubsub {
     pub fn limited(self, floods: Floods) -> Self {
         Self { floods, ..self }
     }
-}
 
-#[async_trait]
-impl Handler for Pubsub {
     /// Takes the identity and data that a client declares in `auth.identity` and `auth.data`,
     /// unless the handler ignores them.
-    async fn admit(&self, request: &ConnectRequest<'_>) -> Result<Admission, Rejection> {
-        if self.ignores_claims {
+    fn declared_admission(&self, request: &ConnectRequest<'_>) -> Result<Admission, Rejection> {
+        if self.ignores_declared_identity {
             return Ok(Admission::default());
         }
         let identity = request
@@ -117,7 +114,10 @@ impl Handler for Pubsub {
             ..Admission::default()
         })
     }
+}
 
+#[async_trait]
+impl Handler for Pubsub {
     /// Applies the policy. A verified token overrides the identity that the client declares.
     async fn decide_with(
         &self,
@@ -130,7 +130,7 @@ impl Handler for Pubsub {
         };
         let admission = match known.claims {
             Some(_) => Admission::default(),
-            None => self.admit(request).await?,
+            None => self.declared_admission(request)?,
         };
         Ok(Decision {
             admission,

@@ -5,8 +5,7 @@ use roomcast_proto::command::{Allowed, Token};
 use serde_json::Value;
 
 use super::auth::Subscriber;
-use super::decision::Decision;
-use super::handler::{Admission, Rejection};
+use super::handler::{Admission, Decision, Rejection};
 use crate::auth::jwt::Claims;
 use roomcast_core::limits;
 

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use roomcast_proto::command::{Connect, Resume, op::Kind};
+use roomcast_proto::command::op::Kind;
+use roomcast_proto::command::{Connect, Resume};
 use roomcast_proto::engineio::Messages;
 use roomcast_proto::socketio::Parser;
 use serde_json::Value;
@@ -16,10 +17,11 @@ use tokio::time::Instant;
 use super::applicant::{Applicant, shown_data, within_bounds};
 use super::auth::{Brought, Earlier};
 use super::caught::caught;
-use super::decision::{Decision, Known};
 use super::extensions::Kept;
 use super::guard::Guard;
-use super::handler::{Admission, ConnectRequest, Recovery, Rejection, SharedHandler, Unadmitted};
+use super::handler::{
+    Admission, ConnectRequest, Decision, Known, Recovery, Rejection, SharedHandler, Unadmitted,
+};
 use super::pass::Pass;
 use super::slot::Slot;
 use super::socket::Socket;

@@ -1,5 +1,6 @@
-//! What an application implements for a namespace.
+//! The [`Handler`] trait that serves a namespace, and the types that it receives and returns.
 
+use std::any::type_name;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -10,40 +11,38 @@ use serde_json::Value;
 
 use super::ack::Ack;
 use super::arguments::{self, ArgumentError};
-use super::decision::{Decision, Known};
 use super::io::Io;
 use super::namespace::Outcome;
 use super::refusal::{Code, Refusal};
 use super::socket::Socket;
+use crate::auth::jwt::Claims;
+use roomcast_core::ids::SocketId;
 use roomcast_engine::Handshake;
 
-/// One namespace's handlers. Those of one socket run in order; a slow one delays only its own
-/// socket.
+/// The callbacks that serve one namespace.
+///
+/// Most applications build a handler from closures with [`Namespace`](super::Namespace). Implement
+/// this trait to wrap another handler, to use a token's claims when admitting a client, or to
+/// choose the client's rooms.
+///
+/// An implementation must provide [`decide_with`](Handler::decide_with), `on_connect`, `on_event`
+/// and `on_disconnect`. The callbacks of one socket run one at a time and in order, so a slow
+/// callback delays only its own socket.
 #[async_trait]
 pub trait Handler: Send + Sync + 'static {
-    /// Decides about a connect, and says who it is. It runs before connects and resumes alike: a
-    /// resume must yield the session's identity.
+    /// Decides whether a client may connect, who it is, and which rooms it is in.
+    ///
+    /// The server calls this once per CONNECT packet, after it has verified the client's token. That
+    /// includes session recovery, which succeeds only if the decision yields the session's identity
+    /// again. If the decision leaves them unset, the identity is the token's `sub` claim and the
+    /// data is its `data` claim.
+    ///
+    /// Return `Ok(Decision::default())` to admit every client. A handler that does not implement
+    /// this method rejects every client.
     ///
     /// # Errors
-    /// A [`Rejection`] is sent to the client as CONNECT_ERROR, which a stock client does not retry.
-    async fn admit(&self, request: &ConnectRequest<'_>) -> Result<Admission, Rejection>;
-
-    /// As [`Handler::admit`], for handlers that may have to put a client off: what passes by itself
-    /// is no [`Rejection`], which a stock client does not come back from.
-    ///
-    /// # Errors
-    /// A rejection, or that the client had better come again.
-    async fn decide(&self, request: &ConnectRequest<'_>) -> Result<Admission, Unadmitted> {
-        let admitted = self.admit(request).await;
-        admitted.map_err(Unadmitted::Rejected)
-    }
-
-    /// As [`Handler::decide`], for handlers that also look at what the client's token says, if it
-    /// was checked, or decide about rooms. Whatever they leave open, the identity is whom the token
-    /// is about, and the data its claim `data`.
-    ///
-    /// # Errors
-    /// The same.
+    /// [`Unadmitted::Rejected`] sends a CONNECT_ERROR, after which a Socket.IO client does not
+    /// retry. For a temporary failure, return [`Unadmitted::Later`] instead.
     async fn decide_with(
         &self,
         request: &ConnectRequest<'_>,
@@ -51,6 +50,34 @@ pub trait Handler: Send + Sync + 'static {
     ) -> Result<Decision, Unadmitted> {
         let _: Known<'_> = known;
         self.decide(request).await.map(Decision::from)
+    }
+
+    /// A released form of [`Handler::decide_with`], without claims or rooms. The default of
+    /// `decide_with` calls it.
+    #[doc(hidden)]
+    async fn decide(&self, request: &ConnectRequest<'_>) -> Result<Admission, Unadmitted> {
+        let admitted = self.admit(request).await;
+        admitted.map_err(Unadmitted::Rejected)
+    }
+
+    /// A released form of [`Handler::decide_with`], which also cannot report a temporary failure.
+    /// The default of `decide` calls it.
+    ///
+    /// Released programs also call it on handlers that they wrap, so its default calls
+    /// `decide_with`. That closes a cycle for a handler that implements none of the three methods.
+    #[doc(hidden)]
+    async fn admit(&self, request: &ConnectRequest<'_>) -> Result<Admission, Rejection> {
+        let handler = type_name::<Self>();
+        if IN_DEFAULT_ADMIT.try_with(|outer| *outer == handler) == Ok(true) {
+            tracing::error!(handler, "a handler does not implement `decide_with`");
+            return Err(Rejection::internal());
+        }
+        let deciding = self.decide_with(request, Known::default());
+        match IN_DEFAULT_ADMIT.scope(handler, deciding).await {
+            Ok(decision) => Ok(decision.admission),
+            Err(Unadmitted::Rejected(rejection)) => Err(rejection),
+            Err(Unadmitted::Later) => Err(Rejection::internal()),
+        }
     }
 
     /// Called after the client has sent a fresh token, so [`Socket::claims`] may have changed. The
@@ -93,6 +120,11 @@ pub trait Handler: Send + Sync + 'static {
     }
 }
 
+tokio::task_local! {
+    /// The handler type whose default [`Handler::admit`] is running, to detect a cycle of defaults.
+    static IN_DEFAULT_ADMIT: &'static str;
+}
+
 /// A session that ended while its client was disconnected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExpiredSession {
@@ -115,6 +147,64 @@ pub struct ConnectRequest<'a> {
     pub auth: &'a Value,
     /// The Engine.IO handshake.
     pub handshake: &'a Arc<Handshake>,
+}
+
+/// What the node has established about a connecting client. Passed to [`Handler::decide_with`].
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Known<'a> {
+    /// The claims of the client's verified token. `None` for a guest, or if the node does not check
+    /// tokens.
+    pub claims: Option<&'a Claims>,
+    /// The ID that the client's socket is expected to get.
+    pub socket: Option<SocketId>,
+}
+
+/// The result of admitting a client: who it is, and which rooms it is in.
+///
+/// Start from `Decision::default()` or convert an [`Admission`] with `into()`, and then set the
+/// fields that you need.
+#[derive(Debug, Clone, Default)]
+pub struct Decision {
+    /// The client's identity, data and recovery mode.
+    pub admission: Admission,
+    /// The rooms that a new session starts in.
+    pub rooms: Vec<String>,
+    /// The rooms that a recovered session may stay in, or `None` for all.
+    ///
+    /// The session leaves its other rooms as part of the recovery, and gets no further events from
+    /// them. Rooms that the server joined it to are kept.
+    pub may_stay: Option<RoomSet>,
+    /// The backend that made the decision.
+    pub(crate) served_by: Option<ServedBy>,
+}
+
+/// The backend that a socket is bound to. It is stored with the connection, and moves with it to
+/// another node.
+#[derive(Debug, Clone)]
+pub(crate) struct ServedBy {
+    /// The ID of the backend's stream.
+    pub(crate) backend: Arc<str>,
+    /// The socket ID under which the backend admitted the client. `None` after the backend has been
+    /// told that the socket is connected.
+    pub(crate) admitted: Option<SocketId>,
+}
+
+/// A set of rooms, given by exact names and by prefixes.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct RoomSet {
+    /// Exact room names.
+    pub names: Vec<String>,
+    /// Prefixes. Every room whose name starts with one of them is in the set.
+    pub beginnings: Vec<String>,
+}
+
+impl From<Admission> for Decision {
+    fn from(admission: Admission) -> Self {
+        Self {
+            admission,
+            ..Self::default()
+        }
+    }
 }
 
 /// The identity and settings that the application assigns to an admitted client.
@@ -236,3 +326,70 @@ impl Event {
 
 /// A namespace's handler, shared by its sockets.
 pub type SharedHandler = Arc<dyn Handler>;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::socketio::testing::handshake;
+
+    /// Defines a handler that ignores all events and has the given methods.
+    macro_rules! handler {
+        ($name:ident { $($method:tt)* }) => {
+            struct $name;
+
+            #[async_trait]
+            impl Handler for $name {
+                $($method)*
+                async fn on_connect(&self, _: &Socket) {}
+                async fn on_event(&self, _: &Socket, _: Event, _: Option<Ack>) {}
+                async fn on_disconnect(&self, _: &Socket, _: &str) {}
+            }
+        };
+    }
+
+    handler!(Current {
+        async fn decide_with(
+            &self,
+            request: &ConnectRequest<'_>,
+            _: Known<'_>,
+        ) -> Result<Decision, Unadmitted> {
+            let mut decision = Decision::default();
+            decision.admission.identity = Some(request.namespace.to_owned());
+            Ok(decision)
+        }
+    });
+    handler!(Released {
+        async fn admit(&self, request: &ConnectRequest<'_>) -> Result<Admission, Rejection> {
+            Current.admit(request).await
+        }
+    });
+    handler!(Incomplete {});
+
+    /// Returns the identity that each of the three methods yields, or `None` for an error.
+    async fn identities(handler: &dyn Handler) -> [Option<String>; 3] {
+        let request = ConnectRequest {
+            namespace: "/ann",
+            auth: &Value::Null,
+            handshake: &Arc::new(handshake()),
+        };
+        let decision = handler.decide_with(&request, Known::default()).await;
+        [
+            decision.ok().map(|decision| decision.admission),
+            handler.decide(&request).await.ok(),
+            handler.admit(&request).await.ok(),
+        ]
+        .map(|admission| admission.map(|admission| admission.identity.unwrap_or_default()))
+    }
+
+    #[tokio::test]
+    async fn the_released_methods_and_decide_with_reach_each_other() {
+        let ann = ["/ann"; 3].map(|name| Some(name.to_owned()));
+        assert_eq!(identities(&Current).await, ann);
+        assert_eq!(identities(&Released).await, ann);
+    }
+
+    #[tokio::test]
+    async fn a_handler_that_does_not_decide_rejects_every_client() {
+        assert_eq!(identities(&Incomplete).await, [None, None, None]);
+    }
+}

@@ -10,7 +10,6 @@
 //!   is said to whom it turns away, and who goes first, the places of the connection's sockets and
 //!   the events that wait in each, handlers that panic, the event `ack`, and moves to other nodes.
 
-mod decision;
 mod handler;
 
 mod arguments;
@@ -74,15 +73,14 @@ pub use arguments::{ArgumentError, Binary};
 pub(crate) use broadcast::Class;
 pub use broadcast::{Broadcast, Unlogged};
 pub use client::{Clients, Door};
-pub(crate) use decision::ServedBy;
-pub use decision::{Decision, Known, RoomSet};
 pub use extensions::Extensions;
 pub use follow::{Follow, FollowOptions, Followed, What};
 pub use gate::Gate;
 pub(crate) use guard::Guard;
+pub(crate) use handler::ServedBy;
 pub use handler::{
-    Admission, ConnectRequest, Event, ExpiredSession, Handler, Recovery, Rejection, SharedHandler,
-    Unadmitted,
+    Admission, ConnectRequest, Decision, Event, ExpiredSession, Handler, Known, Recovery,
+    Rejection, RoomSet, SharedHandler, Unadmitted,
 };
 pub use io::Io;
 pub use namespace::{

@@ -142,18 +142,25 @@ mod tests {
     use async_trait::async_trait;
 
     use super::*;
-    use crate::socketio::{Ack, Admission, ConnectRequest, Event, Rejection, Socket};
+    use crate::socketio::{
+        Ack, Admission, ConnectRequest, Decision, Event, Known, Socket, Unadmitted,
+    };
 
     /// Admits every client with the handler's own name as the identity.
     struct Named(&'static str);
 
     #[async_trait]
     impl Handler for Named {
-        async fn admit(&self, _: &ConnectRequest<'_>) -> Result<Admission, Rejection> {
+        async fn decide_with(
+            &self,
+            _: &ConnectRequest<'_>,
+            _: Known<'_>,
+        ) -> Result<Decision, Unadmitted> {
             Ok(Admission {
                 identity: Some(self.0.to_owned()),
                 ..Admission::default()
-            })
+            }
+            .into())
         }
 
         async fn on_connect(&self, _: &Socket) {}
@@ -184,8 +191,12 @@ mod tests {
             auth: &serde_json::Value::Null,
             handshake: &handshake,
         };
-        let admission = namespaces.find(name)?.admit(&request).await;
-        admission.expect("everybody is admitted").identity
+        let handler = namespaces.find(name)?;
+        let decision = handler.decide_with(&request, Known::default()).await;
+        decision
+            .expect("every client is admitted")
+            .admission
+            .identity
     }
 
     #[tokio::test]

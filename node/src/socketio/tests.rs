@@ -66,7 +66,11 @@ impl Script {
 
 #[async_trait]
 impl Handler for Script {
-    async fn admit(&self, request: &ConnectRequest<'_>) -> Result<Admission, Rejection> {
+    async fn decide_with(
+        &self,
+        request: &ConnectRequest<'_>,
+        _: Known<'_>,
+    ) -> Result<Decision, Unadmitted> {
         if request.auth.get("gate").is_some() {
             self.pass_gate().await;
         }
@@ -74,9 +78,10 @@ impl Handler for Script {
             return Err(Rejection {
                 message: "not you".into(),
                 data: Some(json!({ "code": 7 })),
-            });
+            }
+            .into());
         }
-        Ok(Admission::default())
+        Ok(Decision::default())
     }
 
     async fn on_connect(&self, socket: &Socket) {

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::pubsub::Pubsub;
 use crate::socketio::testing::{Node, Wire};
 use crate::socketio::{
-    Ack, Admission, ConnectRequest, Event, Handler, Namespaces, Rejection, Socket,
+    Ack, ConnectRequest, Decision, Event, Handler, Known, Namespaces, Socket, Unadmitted,
 };
 use roomcast_core::limits;
 
@@ -270,8 +270,12 @@ struct Strict(Pubsub);
 
 #[async_trait]
 impl Handler for Strict {
-    async fn admit(&self, request: &ConnectRequest<'_>) -> Result<Admission, Rejection> {
-        self.0.admit(request).await
+    async fn decide_with(
+        &self,
+        request: &ConnectRequest<'_>,
+        known: Known<'_>,
+    ) -> Result<Decision, Unadmitted> {
+        self.0.decide_with(request, known).await
     }
 
     async fn on_connect(&self, _: &Socket) {}

@@ -17,8 +17,12 @@ struct Quiet;
 
 #[async_trait]
 impl Handler for Quiet {
-    async fn admit(&self, _: &ConnectRequest<'_>) -> Result<Admission, Rejection> {
-        Ok(Admission::default())
+    async fn decide_with(
+        &self,
+        _: &ConnectRequest<'_>,
+        _: Known<'_>,
+    ) -> Result<Decision, Unadmitted> {
+        Ok(Decision::default())
     }
 
     async fn on_connect(&self, _: &Socket) {}

@@ -15,7 +15,7 @@ use super::handlers::{ConnectHandler, DisconnectHandler, ExpireHandler};
 use super::middleware::{ConnectService, EventService};
 use crate::socketio::ack::Ack;
 use crate::socketio::handler::{
-    Admission, ConnectRequest, Event, ExpiredSession, Handler, Rejection,
+    ConnectRequest, Decision, Event, ExpiredSession, Handler, Known, Unadmitted,
 };
 use crate::socketio::io::Io;
 use crate::socketio::refusal::{Code, Refusal};
@@ -125,8 +125,13 @@ impl Routes {
 
 #[async_trait]
 impl Handler for Routes {
-    async fn admit(&self, request: &ConnectRequest<'_>) -> Result<Admission, Rejection> {
-        self.connects.clone().oneshot(Connect::new(request)).await
+    async fn decide_with(
+        &self,
+        request: &ConnectRequest<'_>,
+        _: Known<'_>,
+    ) -> Result<Decision, Unadmitted> {
+        let admitted = self.connects.clone().oneshot(Connect::new(request));
+        Ok(admitted.await?.into())
     }
 
     async fn on_connect(&self, socket: &Socket) {

@@ -27,13 +27,18 @@ impl Echo {
 
 #[async_trait]
 impl Handler for Echo {
-    async fn admit(&self, request: &ConnectRequest<'_>) -> Result<Admission, Rejection> {
+    async fn decide_with(
+        &self,
+        request: &ConnectRequest<'_>,
+        _: Known<'_>,
+    ) -> Result<Decision, Unadmitted> {
         match request.auth.get("refuse") {
-            None => Ok(Admission::default()),
+            None => Ok(Decision::default()),
             Some(why) => Err(Rejection {
                 message: "not you".into(),
                 data: Some(why.clone()),
-            }),
+            }
+            .into()),
         }
     }
 
