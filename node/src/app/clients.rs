@@ -4,10 +4,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::auth::tokens::Tokens;
+use crate::auth::Authenticator;
+use crate::auth::tokens::TokenVerifier;
 use crate::config::{Mode, Permissions, ServeConfig};
 use crate::pubsub::Permits;
-use crate::socketio::Guard;
 use roomcast_base::files::Watched;
 use roomcast_base::shutdown::Tasks;
 
@@ -15,7 +15,7 @@ use roomcast_base::shutdown::Tasks;
 pub(super) struct ClientAccess {
     /// The permission policy, if a policy file is configured.
     pub(super) permits: Option<Permits>,
-    tokens: Option<Arc<Tokens>>,
+    tokens: Option<Arc<TokenVerifier>>,
     recheck: Option<Duration>,
     is_development: bool,
     /// The namespace of the Socket.IO Admin UI, which has its own password.
@@ -36,7 +36,7 @@ impl ClientAccess {
             Ok::<_, io::Error>(Permits::new(file, is_development))
         };
         let tokens = match config.jwt.is_given() {
-            true => Some(Tokens::open(&config.jwt).map_err(|wrong| other("jwt", &wrong))?),
+            true => Some(TokenVerifier::open(&config.jwt).map_err(|wrong| other("jwt", &wrong))?),
             false => None,
         };
         Ok(Self {
@@ -73,7 +73,7 @@ impl ClientAccess {
     }
 
     /// Returns the client authenticator, or `None` if tokens are not verified.
-    pub(super) fn guard(&self) -> Option<Guard> {
+    pub(super) fn guard(&self) -> Option<Authenticator> {
         let tokens = Arc::clone(self.tokens.as_ref()?);
         let (permits, is_development) = (self.permits.clone(), self.is_development);
         // In development, namespaces that the policy file does not list allow guests.
@@ -81,8 +81,8 @@ impl ClientAccess {
             Some(permits) if permits.lists(namespace) => permits.takes_guests(namespace),
             _ => is_development,
         };
-        let guard = Guard::new(tokens, self.recheck, takes_guests);
-        Some(guard.leaving_alone(self.admin_ui.clone()))
+        let guard = Authenticator::new(tokens, self.recheck, takes_guests);
+        Some(guard.exempting(self.admin_ui.clone()))
     }
 }
 

@@ -1,9 +1,33 @@
-//! Authentication and authorization of clients.
+//! Authenticates clients by their tokens, and decides what they may do.
 //!
-//! - `tokens`: finds a client's token and the keys that verify it.
-//! - `jwt`: verifies a JSON Web Token.
-//! - `policy`: turns verified claims into permissions.
+//! - `authenticator`: decides whether a client needs a token, and tracks a socket's token.
+//! - `tokens`: finds a client's token, and selects the keys that verify it.
+//! - `jwt`: validates a token's claims and verifies its signature.
+//! - `policy`: turns verified claims into rights in rooms.
+//! - `revocation`: describes which tokens to revoke.
+//!
+//! This module knows nothing about sockets or handlers. `socketio` and `pubsub` call it.
+//!
+//! # The path of a token
+//!
+//! 1. `socketio::connect` receives a CONNECT packet and calls [`Authenticator::authenticate`].
+//! 2. [`tokens::TokenVerifier`] takes the token from `auth.token`, the `Authorization` header or a
+//!    cookie. A client without a token is a guest, or is rejected.
+//! 3. Unless the token is cached, [`jwt`] checks its times and audience. It then verifies the
+//!    signature with keys from a file or from the token's OpenID provider.
+//! 4. `socketio::connect` passes the verified claims to the namespace's `Handler::decide_with`.
+//! 5. The built-in handler's `pubsub::authorizer` substitutes the claims into the [`policy`]. The
+//!    resulting [`policy::Grants`] decide the client's rooms, and authorize each later event.
+//! 6. `socketio::connect` writes the session to the log, with the token's `jti` and `iat`. The
+//!    state machine rejects a revoked token there.
+//! 7. The socket holds a [`SessionToken`]. `socketio::token_renewal` closes the connection when the
+//!    token expires or is revoked, and accepts fresh tokens before that.
 
+mod authenticator;
 pub mod jwt;
 pub(crate) mod policy;
+mod revocation;
 pub(crate) mod tokens;
+
+pub(crate) use authenticator::{Authenticator, SessionToken};
+pub use revocation::Revocation;

@@ -6,7 +6,7 @@ use std::path::Path;
 use clap::{ArgMatches, Command};
 
 use super::value;
-use crate::auth::jwt::{Claims, Unproven};
+use crate::auth::jwt::{Claims, UnverifiedToken};
 use crate::config::Permissions;
 use roomcast_base::clock::unix_time;
 
@@ -66,8 +66,9 @@ pub fn policy(matches: &ArgMatches) -> Result<String, PolicyError> {
     let permissions = permissions.map_err(|wrong| refuse(POLICY, format!("`{path}` {wrong}")))?;
     let claims = match text(TOKEN) {
         Some(token) => {
-            let token = Unproven::read(token).map_err(|refused| refuse(TOKEN, refused.message))?;
-            Some(token.claimed().clone())
+            let token =
+                UnverifiedToken::read(token).map_err(|refused| refuse(TOKEN, refused.message))?;
+            Some(token.unverified_claims().clone())
         }
         None => None,
     };

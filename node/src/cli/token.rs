@@ -156,7 +156,7 @@ fn refuse(flag: &'static str, (wrong, right): (String, String)) -> TokenError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::auth::jwt::{Keys, Proof, Unproven};
+    use crate::auth::jwt::{Keys, SignatureCheck, UnverifiedToken};
 
     fn run(flags: &[&str]) -> Result<String, String> {
         let line = ["token"].iter().chain(flags);
@@ -186,10 +186,10 @@ mod tests {
             r#"data={"name":"Ada"}"#,
         ])
         .unwrap();
-        let proof = Unproven::read(&text)
+        let proof = UnverifiedToken::read(&text)
             .unwrap()
-            .prove(&Keys::secrets(&first).unwrap());
-        let Proof::Genuine(verified) = proof else {
+            .verify_signature(&Keys::secrets(&first).unwrap());
+        let SignatureCheck::Valid(verified) = proof else {
             panic!("the first line has signed: {proof:?}");
         };
         assert_eq!(verified.expires_s, verified.issued_s.unwrap() + 7200);

@@ -27,7 +27,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use crate::config::{Grants, Right};
+use crate::auth::policy::{Grants, Right};
 use crate::socketio::{
     Ack, Admission, ConnectRequest, Decision, Event, Handler, Known, Operation, Place, Rejection,
     Socket, Unadmitted,

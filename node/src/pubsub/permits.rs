@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::answer::Refusal;
 use crate::auth::jwt::Claims;
-use crate::config::{Grants, Permissions, Right, Rights};
+use crate::auth::policy::{Grants, Permissions, Right};
 use crate::socketio::{Admission, Decision, Rejection, RoomSet, Socket, Target, WeakSocket};
 use roomcast_base::files::Watched;
 use roomcast_core::ids::SocketId;
@@ -269,12 +269,7 @@ pub(super) fn check_name(grants: Option<&Grants>, event: &Bytes) -> Result<(), R
 /// Checks that a client has a right in a room. Without grants, everything is allowed.
 pub(super) fn check(grants: Option<&Grants>, room: &str, right: Right) -> Result<(), Refusal> {
     let Some(grants) = grants else { return Ok(()) };
-    let rights = grants.rights(room);
-    let has = match right {
-        Right::Join => rights.may_be_in(),
-        right => rights.has(right),
-    };
-    match has {
+    match grants.allows(room, right) {
         true => Ok(()),
         false => Err(forbidden(right, room)),
     }
@@ -296,8 +291,7 @@ pub(super) fn check_read(
 
 /// Checks that a client may leave a room. It may not leave a room that it joins automatically.
 pub(super) fn check_leave(grants: Option<&Grants>, room: &str) -> Result<(), Refusal> {
-    let rights = grants.map_or(Rights::default(), |grants| grants.rights(room));
-    match rights.has(Right::Joined) {
+    match grants.is_some_and(|grants| grants.allows(room, Right::Joined)) {
         true => Err(Refusal::forbidden(format!(
             "this client cannot leave {room:?}: the policy keeps it in that room"
         ))),

@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
 use super::ack::Ack;
-use super::connect::Connecting;
+use super::connect::{Connecting, connection_full};
 use super::gate::Gate;
 use super::handler::{Event, Rejection, SharedHandler};
 use super::namespaces::Namespaces;
@@ -23,7 +23,6 @@ use super::refusal::{Code, Refusal};
 use super::slot::{Incoming, Slot};
 use super::slots::Slots;
 use super::socket::Socket;
-use super::turned_away::connection_full;
 use super::turns::Turns;
 use crate::adapter::{Adapter, Answer, Application, Disconnection};
 use roomcast_base::late::Late;
@@ -405,7 +404,7 @@ impl Client {
             adapter: Arc::clone(&self.clients.adapter),
             session: self.session.clone(),
             handshake: Arc::clone(&self.handshake),
-            guard: self.clients.namespaces.guard().cloned(),
+            authenticator: self.clients.namespaces.authenticator().cloned(),
             namespace,
             handler,
             slot,

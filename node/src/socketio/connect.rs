@@ -1,35 +1,38 @@
-//! A CONNECT packet on its way to a live socket: admission, then a resume, then a fresh connect.
-//! What passes by itself is waited for, then the transport is closed; never a CONNECT_ERROR, which
-//! a stock client does not come back from. (docs/design.md, "How connections end".)
+//! Takes a CONNECT packet to an attached socket.
+//!
+//! The steps are: authenticate the client, ask the handler, try to resume the previous session, and
+//! otherwise create a new one.
+//!
+//! A temporary failure is retried until a deadline, and then closes the transport. It never causes
+//! a CONNECT_ERROR, because a Socket.IO client does not retry after one (docs/design.md, "How
+//! connections end").
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use roomcast_proto::command::op::Kind;
-use roomcast_proto::command::{Connect, Resume};
+use roomcast_proto::command::{Allowed, Connect, Resume, Token};
 use roomcast_proto::engineio::Messages;
 use roomcast_proto::socketio::Parser;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::applicant::{Applicant, shown_data, within_bounds};
-use super::auth::{Brought, Earlier};
+use super::auth::{Brought, Earlier, Subscriber};
 use super::caught::caught;
 use super::extensions::Kept;
-use super::guard::Guard;
 use super::handler::{
     Admission, ConnectRequest, Decision, Known, Recovery, Rejection, SharedHandler, Unadmitted,
 };
-use super::pass::Pass;
 use super::slot::Slot;
 use super::socket::Socket;
-use super::turned_away::{
-    full, invalid_subscriber, lacks, token_revoked, too_many_rooms, too_many_sessions,
-};
+use super::token_renewal::enforce_expiry;
 use super::turns::Turns;
 use crate::adapter::{Adapter, Attach, Attached, Completion, Failure, Group, LocalSocket, Opening};
+use crate::auth::jwt::Claims;
+use crate::auth::tokens::VerifyError;
+use crate::auth::{Authenticator, SessionToken};
 use roomcast_base::denials::{self, Refused};
 use roomcast_base::metrics;
 use roomcast_core::ids::{Pid, SocketId};
@@ -46,11 +49,57 @@ pub(crate) struct Connecting {
     pub(crate) session: SessionHandle,
     pub(crate) handshake: Arc<Handshake>,
     /// Checks the client's token, if tokens are configured.
-    pub(crate) guard: Option<Guard>,
+    pub(crate) authenticator: Option<Authenticator>,
     pub(crate) namespace: Arc<str>,
     pub(crate) handler: SharedHandler,
     pub(crate) slot: Arc<Slot>,
     pub(super) turns: Arc<Turns>,
+}
+
+/// The parameters of an admitted client that go into its `Connect` or `Resume` operation.
+pub(super) struct Applicant {
+    pub(super) identity: Option<String>,
+    pub(super) data: Bytes,
+    pub(super) recoverable: bool,
+    pub(super) subscriber: Option<Subscriber>,
+    pub(super) manual: bool,
+    /// The rooms that a new session starts in.
+    pub(super) rooms: Vec<String>,
+    /// The rooms that the client may be in, or `None` for any. A resume leaves the other rooms that
+    /// the client had joined.
+    pub(super) allowed: Option<Allowed>,
+    /// Identifies the client's token, so that it can be revoked.
+    pub(super) token: Option<Token>,
+}
+
+impl Applicant {
+    pub(super) fn new(
+        decision: Decision,
+        recoverable: bool,
+        subscriber: Option<Subscriber>,
+        manual: bool,
+    ) -> Self {
+        let Admission { identity, data, .. } = decision.admission;
+        Self {
+            identity,
+            data: data.map_or_else(Bytes::new, |data| data.to_string().into()),
+            recoverable,
+            subscriber,
+            manual,
+            rooms: decision.rooms,
+            allowed: decision.may_stay.map(|rooms| Allowed {
+                rooms: rooms.names,
+                prefixes: rooms.beginnings,
+            }),
+            token: None,
+        }
+    }
+
+    /// Returns the name of the durable subscriber, unless the client asks to end it.
+    pub(super) fn subscriber_name(&self) -> Option<String> {
+        let subscriber = self.subscriber.as_ref().filter(|of| !of.end)?;
+        Some(subscriber.name.clone())
+    }
 }
 
 /// An attached socket, its group, and whether it recovered a previous session.
@@ -122,11 +171,11 @@ impl Connecting {
         let resumed = brought.earlier.as_ref().and_then(|earlier| earlier.pid);
         let resumed = resumed.and_then(|pid| self.look(|state| state.socket_of(&pid)));
         let id = resumed.unwrap_or(new_id);
-        let (pass, mut decision) = match self.admit(&request, id).await {
+        let (session_token, mut decision) = match self.admit(&request, id).await {
             Ok(admitted) => admitted,
             Err(Unadmitted::Rejected(rejection)) => {
                 metrics::connects("rejected").increment(1);
-                return self.reject(&rejection, self.claimed(&brought.auth));
+                return self.reject(&rejection, self.unverified_subject(&brought.auth));
             }
             Err(Unadmitted::Later) => {
                 metrics::connects("undecided").increment(1);
@@ -140,7 +189,7 @@ impl Connecting {
         }
         let served_by = decision.served_by.take();
         let recoverable = self.is_recoverable(&brought, decision.admission.recovery);
-        let is_guest = self.guard.is_some() && pass.is_none();
+        let is_guest = self.authenticator.is_some() && session_token.is_none();
         if let (Some(_), Some(lacks)) = (&subscriber, lacks(recoverable, is_guest)) {
             metrics::connects("rejected").increment(1);
             return self.reject(
@@ -149,7 +198,7 @@ impl Connecting {
             );
         }
         let applicant = Applicant {
-            token: pass.as_ref().map(Pass::of_log),
+            token: session_token.as_ref().map(SessionToken::revocation_key),
             ..Applicant::new(decision, recoverable, subscriber, brought.manual)
         };
         let deadline = Instant::now() + limits::OPERATION_DEADLINE;
@@ -162,7 +211,7 @@ impl Connecting {
         match attached {
             Ok(in_place) => {
                 let auth = brought.auth;
-                let mut kept = Kept::of(auth.to_string().as_bytes(), pass);
+                let mut kept = Kept::of(auth.to_string().as_bytes(), session_token);
                 drop(auth);
                 kept.lost = lost(&in_place, before).into();
                 if let Some(served_by) = served_by {
@@ -210,14 +259,20 @@ impl Connecting {
         &self,
         request: &ConnectRequest<'_>,
         id: SocketId,
-    ) -> Result<(Option<Pass>, Decision), Unadmitted> {
-        let mut pass = None;
-        if let Some(guard) = &self.guard {
-            let token = guard.admit(request, self.session.is_in_namespace());
+    ) -> Result<(Option<SessionToken>, Decision), Unadmitted> {
+        let mut session_token = None;
+        if let Some(authenticator) = &self.authenticator {
+            let token = authenticator.authenticate(
+                request.namespace,
+                request.auth,
+                request.handshake,
+                self.session.is_in_namespace(),
+            );
             let token = Box::pin(token).await?;
-            pass = token.map(|token| Pass::new(guard.clone(), token, Duration::ZERO));
+            session_token =
+                token.map(|token| SessionToken::new(authenticator.clone(), token, Duration::ZERO));
         }
-        let claims = pass.as_ref().map(Pass::claims);
+        let claims = session_token.as_ref().map(SessionToken::claims);
         let claims = claims.as_deref();
         let known = Known {
             claims,
@@ -230,15 +285,19 @@ impl Connecting {
             *identity = identity.take().or(claims.subject().map(str::to_owned));
             *data = data.take().or_else(|| shown_data(claims));
         }
-        Ok((pass, decision))
+        Ok((session_token, decision))
     }
 
     /// Runs the connect handler of an attached socket, and then its queued events.
     pub(super) async fn in_place(self, (local, group, recovered): InPlace, kept: Kept) {
         self.session.mark_in_namespace();
         let slot = Arc::downgrade(&self.slot);
-        if let Some(pass) = kept.pass.clone() {
-            tokio::spawn(pass.expire(self.session.clone(), slot.clone()));
+        if let Some(session_token) = kept.session_token.clone() {
+            tokio::spawn(enforce_expiry(
+                session_token,
+                self.session.clone(),
+                slot.clone(),
+            ));
         }
         let socket = Socket {
             local,
@@ -431,8 +490,10 @@ impl Connecting {
     }
 
     /// Returns the unverified `sub` of a rejected client's token.
-    fn claimed(&self, auth: &Value) -> Option<String> {
-        self.guard.as_ref()?.claimed(auth, &self.handshake)
+    fn unverified_subject(&self, auth: &Value) -> Option<String> {
+        self.authenticator
+            .as_ref()?
+            .unverified_subject(auth, &self.handshake)
     }
 
     /// Rejects the client or closes its transport, depending on the error.
@@ -458,6 +519,105 @@ impl Connecting {
         self.slot.fail();
         if self.session.try_push(&Frames::of(messages)).is_err() {
             tracing::debug!("a rejected client disconnected before the error was sent");
+        }
+    }
+}
+
+/// Returns the `data` claim for member lists. An oversized claim is omitted rather than rejected,
+/// because the provider set it, not the client.
+fn shown_data(claims: &Claims) -> Option<Value> {
+    let data = claims.all().get("data")?;
+    let fits = data.to_string().len() <= limits::MEMBER_DATA_BYTES_MAX;
+    fits.then(|| data.clone())
+}
+
+/// Checks the size of the identity and the data, which are replicated with the session.
+fn within_bounds(admission: &Admission) -> Result<(), Rejection> {
+    let identity = admission.identity.as_ref().map_or(0, String::len);
+    let data = admission.data.as_ref();
+    let data = data.map_or(0, |data| data.to_string().len());
+    if identity > limits::IDENTITY_BYTES_MAX || data > limits::MEMBER_DATA_BYTES_MAX {
+        tracing::error!(
+            identity,
+            data,
+            "the handler admitted a client with an identity or data above the size limit"
+        );
+        return Err(Rejection::internal());
+    }
+    Ok(())
+}
+
+/// The connection has reached its limit of namespaces.
+pub(super) fn connection_full() -> Rejection {
+    let limit = limits::NAMESPACES_PER_SESSION_MAX;
+    Rejection {
+        message: format!("too many namespaces on one connection: at most {limit}"),
+        data: Some(json!({ "code": "connection_full", "namespaces_per_connection": limit })),
+    }
+}
+
+/// A cluster limit has been reached. The operator must raise it, or the client must use an existing
+/// name.
+fn full(what: &str, limit_name: &str, limit: u32) -> Rejection {
+    Rejection {
+        message: format!("too many {what}: {limit_name} is {limit}"),
+        data: Some(json!({ "code": format!("{what}_full"), limit_name: limit })),
+    }
+}
+
+/// The identity must end another session first.
+fn too_many_sessions(limit: u32) -> Rejection {
+    Rejection {
+        message: format!("this identity already has {limit} sessions, which is the limit"),
+        data: Some(json!({ "code": "too_many_sessions", "sessions_per_identity_max": limit })),
+    }
+}
+
+/// The policy or the provider's claims must change.
+fn too_many_rooms(limit: u32) -> Rejection {
+    Rejection {
+        message: format!(
+            "this token joins more rooms than a socket may be in, or a room whose name is too \
+             long: rooms_per_socket_max is {limit}"
+        ),
+        data: Some(json!({ "code": "token_invalid", "rooms_per_socket_max": limit })),
+    }
+}
+
+/// The client needs a fresh token.
+fn token_revoked() -> Rejection {
+    Rejection {
+        message: "the token was revoked: sign in again".to_owned(),
+        data: Some(json!({ "code": "token_revoked" })),
+    }
+}
+
+/// Returns the reason why a client cannot be a durable subscriber, if there is one.
+fn lacks(recoverable: bool, is_guest: bool) -> Option<&'static str> {
+    match (recoverable, is_guest) {
+        (false, _) => Some("a durable subscriber needs recovery, which is off"),
+        // Any other guest could take the subscriber over by using the same name.
+        (true, true) => Some("a durable subscriber needs a token"),
+        (true, false) => None,
+    }
+}
+
+/// The client's code must change. The subscriber's pending events are kept.
+fn invalid_subscriber(message: String) -> Rejection {
+    Rejection {
+        message,
+        data: Some(json!({ "code": "invalid" })),
+    }
+}
+
+impl From<VerifyError> for Unadmitted {
+    fn from(error: VerifyError) -> Self {
+        match error {
+            VerifyError::Rejected { code, message } => Self::Rejected(Rejection {
+                message,
+                data: Some(json!({ "code": code })),
+            }),
+            VerifyError::Unavailable => Self::Later,
         }
     }
 }

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::Value;
 
-use super::pass::Pass;
 use crate::adapter::Adapter;
+use crate::auth::SessionToken;
 use roomcast_core::limits;
 
 /// A type map that holds one value per type for one connection of a socket. See
@@ -56,7 +56,7 @@ pub(crate) struct Kept {
     /// `auth`, parsed on first use.
     read: OnceLock<Value>,
     /// The client's token, if the node checks tokens.
-    pub(super) pass: Option<Arc<Pass>>,
+    pub(super) session_token: Option<Arc<SessionToken>>,
     /// The rooms that this resume removed the session from.
     pub(super) lost: Box<[Arc<str>]>,
     /// The application's values.
@@ -64,9 +64,9 @@ pub(crate) struct Kept {
 }
 
 impl Kept {
-    pub(super) fn of(auth: &[u8], pass: Option<Pass>) -> Self {
+    pub(super) fn of(auth: &[u8], session_token: Option<SessionToken>) -> Self {
         let mut kept = Self {
-            pass: pass.map(Arc::new),
+            session_token: session_token.map(Arc::new),
             ..Self::default()
         };
         if auth.len() <= limits::AUTH_BYTES_KEPT_MAX {

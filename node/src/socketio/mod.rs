@@ -43,13 +43,9 @@ mod client;
 mod namespaces;
 
 mod auth;
-mod guard;
-mod pass;
-
-mod applicant;
+mod token_renewal;
 
 mod connect;
-mod turned_away;
 mod turns;
 
 mod slot;
@@ -68,6 +64,7 @@ mod tests;
 
 pub(crate) use crate::adapter::UnloggedClass;
 pub use crate::adapter::{Answer, Answers, ServerAnswers};
+pub use crate::auth::Revocation;
 pub use ack::Ack;
 pub use arguments::{ArgumentError, Binary};
 pub(crate) use broadcast::Class;
@@ -76,7 +73,6 @@ pub use client::{Clients, Door};
 pub use extensions::Extensions;
 pub use follow::{Follow, FollowOptions, Followed, What};
 pub use gate::Gate;
-pub(crate) use guard::Guard;
 pub(crate) use handler::ServedBy;
 pub use handler::{
     Admission, ConnectRequest, Decision, Event, ExpiredSession, Handler, Known, Recovery,
@@ -94,7 +90,6 @@ pub(crate) use operation::{OperationResult, Place};
 pub use query::{HistoryFrom, HistoryPage, RemoteSocket};
 pub(crate) use refusal::refused;
 pub use refusal::{Code, Refusal};
-pub use revocation::Revocation;
 pub(crate) use socket::WeakSocket;
 pub use socket::{Question, Socket};
 pub use target::{Rooms, Target};

@@ -20,18 +20,15 @@ use roomcast_proto::peer::{MovedClient, MovedPacket, MovedSocket, MovedToken};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::applicant::Applicant;
 use super::client::{Client, Clients};
-use super::connect::Connecting;
+use super::connect::{Applicant, Connecting};
 use super::extensions::Kept;
-use super::guard::Guard;
 use super::handler::ServedBy;
-use super::pass::Pass;
 use super::slot::Slot;
 use super::socket::Socket;
 use crate::adapter::{Asked, Attached, Disconnection, Frozen, Opening};
-use crate::auth::jwt::Claims;
-use crate::auth::tokens::Verified;
+use crate::auth::jwt::{Claims, VerifiedToken};
+use crate::auth::{Authenticator, SessionToken};
 use roomcast_core::ids::Pid;
 use roomcast_core::limits;
 use roomcast_engine::moving::{Adopted, Departed, Left};
@@ -160,9 +157,11 @@ impl Clients {
 impl Connecting {
     /// Resumes a socket that has moved here. Reports whether it attached before its handler runs.
     async fn arrive(self, mut socket: MovedSocket, place: oneshot::Sender<bool>) {
-        let pass = socket.token.take().zip(self.guard.clone());
-        let pass = pass.and_then(|(pass, guard)| token_from_wire(pass, guard));
-        let kept = Kept::of(&std::mem::take(&mut socket.auth), pass);
+        let session_token = socket.token.take().zip(self.authenticator.clone());
+        let session_token = session_token.and_then(|(session_token, authenticator)| {
+            token_from_wire(session_token, authenticator)
+        });
+        let kept = Kept::of(&std::mem::take(&mut socket.auth), session_token);
         if !socket.backend.is_empty() {
             kept.extensions.insert(ServedBy {
                 backend: std::mem::take(&mut socket.backend).into(),
@@ -244,32 +243,32 @@ fn moved_socket(socket: &Socket, frozen: Frozen) -> MovedSocket {
         asked: frozen.asked.iter().map(|open| open.request).collect(),
         asked_ids: frozen.asked.iter().map(|open| open.id).collect(),
         auth: socket.kept.auth_text(),
-        token: socket.kept.pass.as_deref().map(token_to_wire),
+        token: socket.kept.session_token.as_deref().map(token_to_wire),
         backend: served_by.map_or_else(String::new, |by| by.backend.to_string()),
     }
 }
 
-fn token_to_wire(pass: &Pass) -> MovedToken {
-    let token = pass.token();
+fn token_to_wire(session_token: &SessionToken) -> MovedToken {
+    let token = session_token.token();
     let claims = serde_json::to_vec(token.claims.all()).expect("values are JSON");
     MovedToken {
         claims: claims.into(),
         expires_s: token.expires_s,
         issued_s: token.issued_s,
         id: token.id.clone(),
-        age_ms: u64::try_from(pass.age().as_millis()).unwrap_or(u64::MAX),
+        age_ms: u64::try_from(session_token.age().as_millis()).unwrap_or(u64::MAX),
     }
 }
 
-fn token_from_wire(moved: MovedToken, guard: Guard) -> Option<Pass> {
-    let token = Verified {
+fn token_from_wire(moved: MovedToken, authenticator: Authenticator) -> Option<SessionToken> {
+    let token = VerifiedToken {
         claims: Arc::new(Claims::new(serde_json::from_slice(&moved.claims).ok()?)),
         expires_s: moved.expires_s,
         issued_s: moved.issued_s,
         id: moved.id,
     };
     let age = Duration::from_millis(moved.age_ms);
-    Some(Pass::new(guard, Arc::new(token), age))
+    Some(SessionToken::new(authenticator, Arc::new(token), age))
 }
 
 fn handshake_to_wire(handshake: &Handshake) -> MovedClient {

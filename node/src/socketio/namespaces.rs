@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use super::guard::Guard;
 use super::handler::{Handler, SharedHandler};
+use crate::auth::Authenticator;
 use roomcast_core::limits;
 
 /// A predicate on namespace names.
@@ -32,7 +32,7 @@ pub struct Namespaces {
     /// The application state that all handlers share.
     state: http::Extensions,
     /// Checks clients' tokens, if tokens are configured.
-    guard: Option<Guard>,
+    authenticator: Option<Authenticator>,
 }
 
 impl fmt::Debug for Namespaces {
@@ -90,8 +90,8 @@ impl Namespaces {
 
     /// Authenticates the clients of all namespaces, whichever handler serves them.
     #[must_use]
-    pub(crate) fn behind(mut self, guard: Option<Guard>) -> Self {
-        self.guard = guard;
+    pub(crate) fn behind(mut self, authenticator: Option<Authenticator>) -> Self {
+        self.authenticator = authenticator;
         self
     }
 
@@ -100,8 +100,8 @@ impl Namespaces {
         self.exact.contains_key(name)
     }
 
-    pub(super) fn guard(&self) -> Option<&Guard> {
-        self.guard.as_ref()
+    pub(super) fn authenticator(&self) -> Option<&Authenticator> {
+        self.authenticator.as_ref()
     }
 
     pub(crate) fn state(&self) -> &http::Extensions {

@@ -1,61 +1,14 @@
 //! Revokes clients' tokens across the cluster (docs/design.md, "Revocation").
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::join_all;
-use roomcast_proto::command::revoke::Whose;
-use roomcast_proto::command::{Revoke, op::Kind};
+use roomcast_proto::command::op::Kind;
 
 use super::io::Io;
 use super::operation::{Operation, OperationError, OperationResult};
-use roomcast_base::clock::unix_time;
-use roomcast_core::limits;
+use crate::auth::Revocation;
 use roomcast_state::LEVEL_OF_RIGHTS;
-
-/// Selects the tokens to revoke, and how long the revocation lasts.
-///
-/// ```no_run
-/// # async fn example(io: roomcast::Io) -> Result<(), roomcast::OperationError> {
-/// use roomcast::Revocation;
-///
-/// io.revoke(Revocation::of_identity("u42")).await?; // all tokens issued so far
-/// io.revoke(Revocation::of_token("b3f1")).await?; // the token with this `jti`
-/// # Ok(())
-/// # }
-/// ```
-#[derive(Debug, Clone)]
-#[must_use = "a revocation does nothing until it is passed to `Io::revoke`"]
-pub struct Revocation {
-    whose: Whose,
-    kept: Duration,
-}
-
-impl Revocation {
-    /// Selects all tokens of an identity that were issued in the current second or earlier.
-    pub fn of_identity(identity: impl Into<String>) -> Self {
-        Self::new(Whose::Identity(identity.into()))
-    }
-
-    /// Selects one token by its `jti` claim.
-    pub fn of_token(id: impl Into<String>) -> Self {
-        Self::new(Whose::TokenId(id.into()))
-    }
-
-    fn new(whose: Whose) -> Self {
-        let kept = limits::REVOCATION_KEPT;
-        Self { whose, kept }
-    }
-
-    /// Sets how long the cluster remembers the revocation. The default is 30 days.
-    ///
-    /// It must be at least the lifetime of a token. A token that outlives its revocation is
-    /// accepted again.
-    pub fn kept_for(mut self, time: Duration) -> Self {
-        self.kept = time;
-        self
-    }
-}
 
 impl Io {
     /// Revokes tokens in all namespaces of the cluster.
@@ -85,22 +38,18 @@ impl Io {
             );
             return Err(OperationError::Unavailable);
         }
-        let revoke = Revoke {
-            whose: Some(revocation.whose),
-            issued_s: unix_time().as_secs(),
-            kept_ms: u64::try_from(revocation.kept.as_millis()).unwrap_or(u64::MAX),
-        };
+        let revoke = revocation.into_command();
         let everywhere = groups.iter().map(|group| {
             let kind = Kind::Revoke(revoke.clone());
             Operation::new(Arc::clone(group), None, kind).start()
         });
-        together(&join_all(everywhere).await)
+        combine(&join_all(everywhere).await)
     }
 }
 
 /// Combines the results of all groups. The error says "not applied" only if no group has applied
 /// the revocation.
-fn together(results: &[OperationResult]) -> Result<(), OperationError> {
+fn combine(results: &[OperationResult]) -> Result<(), OperationError> {
     let failed = results.iter().find_map(|result| result.as_ref().err());
     match failed {
         None => Ok(()),
@@ -127,16 +76,16 @@ mod tests {
             Ok((offset, false))
         };
         let unavailable = || Err(OperationError::Unavailable);
-        assert_eq!(together(&[done(), done()]), Ok(()));
+        assert_eq!(combine(&[done(), done()]), Ok(()));
         assert_eq!(
-            together(&[done(), unavailable()]),
+            combine(&[done(), unavailable()]),
             Err(OperationError::UnknownOutcome)
         );
         assert_eq!(
-            together(&[unavailable(), unavailable()]),
+            combine(&[unavailable(), unavailable()]),
             Err(OperationError::Unavailable)
         );
         let invalid = Err(OperationError::Invalid);
-        assert_eq!(together(&[done(), invalid]), invalid.map(|_| ()));
+        assert_eq!(combine(&[done(), invalid]), invalid.map(|_| ()));
     }
 }

@@ -4,7 +4,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use roomcast_proto::command::{Acknowledge, Join, Leave, op::Kind};
+use roomcast_proto::command::op::Kind;
+use roomcast_proto::command::{Acknowledge, Join, Leave};
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::plain;
 use serde::Serialize;
@@ -20,6 +21,7 @@ use super::operation::{Operation, OperationError};
 use super::slot::Slot;
 use super::target::{Origin, Rooms, Target};
 use crate::adapter::{Adapter, Answer, Answers, Group, LocalSocket, offset, socket_ref};
+use crate::auth::jwt::Claims;
 use roomcast_core::ids::Position;
 use roomcast_core::limits;
 use roomcast_engine::{CloseReason, Handshake};
@@ -87,6 +89,16 @@ impl Socket {
     #[must_use]
     pub fn identity(&self) -> Option<&str> {
         self.local.identity.as_deref()
+    }
+
+    /// Returns the claims of the client's token, if the node checks tokens and the client sent one.
+    /// They can change when the client sends a fresh token.
+    #[must_use]
+    pub fn claims(&self) -> Option<Arc<Claims>> {
+        self.kept
+            .session_token
+            .as_ref()
+            .map(|session_token| session_token.claims())
     }
 
     /// Whether this connection recovered a previous session.

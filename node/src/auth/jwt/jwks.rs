@@ -16,7 +16,7 @@ struct Set {
 
 /// The metadata of a key.
 #[derive(Deserialize)]
-struct About {
+struct KeyMetadata {
     kid: Option<String>,
     alg: Option<String>,
     #[serde(rename = "use")]
@@ -32,7 +32,7 @@ pub(super) fn read(text: &str) -> Result<Vec<Key>, String> {
 }
 
 fn key(value: Value) -> Option<Key> {
-    let About { kid, alg, purpose } = About::deserialize(&value).ok()?;
+    let KeyMetadata { kid, alg, purpose } = KeyMetadata::deserialize(&value).ok()?;
     // A symmetric key in a public set is not secret: anyone may have read it.
     let is_public = value.get("kty")? != "oct";
     if !is_public || purpose.is_some_and(|purpose| purpose != "sig") {

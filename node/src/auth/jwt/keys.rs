@@ -129,9 +129,9 @@ impl Keys {
                 | SectionKind::RsaPrivateKey
                 | SectionKind::EcPrivateKey => return Err(PRIVATE.to_owned()),
                 SectionKind::Certificate => {
-                    let cure = "openssl x509 -pubkey -noout -in certificate.pem";
+                    let command = "openssl x509 -pubkey -noout -in certificate.pem";
                     return Err(format!(
-                        "has a certificate; extract its public key with: {cure}"
+                        "has a certificate; extract its public key with: {command}"
                     ));
                 }
                 _ => return Err("has a PEM block that is not a public key".to_owned()),
@@ -162,7 +162,7 @@ impl Keys {
     }
 
     /// Whether a key has this `kid`.
-    pub(super) fn knows(&self, id: &str) -> bool {
+    pub(super) fn has_id(&self, id: &str) -> bool {
         self.0.iter().any(|key| key.id.as_deref() == Some(id))
     }
 
@@ -170,12 +170,12 @@ impl Keys {
     ///
     /// If the token's `kid` is known, these are the keys with that `kid`. If it is unknown, they
     /// are the keys without a `kid`. A token without a `kid` is tried against all keys.
-    pub(super) fn fitting<'a>(
+    pub(super) fn candidates<'a>(
         &'a self,
         id: Option<&'a str>,
         algorithm: Algorithm,
     ) -> impl Iterator<Item = &'a Key> {
-        let named = id.filter(|id| self.knows(id));
+        let named = id.filter(|id| self.has_id(id));
         let keys = self.0.iter().filter(move |key| match (named, id) {
             (Some(name), _) => key.id.as_deref() == Some(name),
             (None, Some(_)) => key.id.is_none(),
@@ -201,12 +201,12 @@ pub(crate) fn secret_lines(text: &str) -> Result<Vec<&str>, String> {
     }
     for (line, number) in &lines {
         if line.len() < SECRET_BYTES_MIN {
-            let wrong = format!("has a secret of fewer than {SECRET_BYTES_MIN} bytes");
-            return Err(format!("{wrong} in line {number}"));
+            let problem = format!("has a secret of fewer than {SECRET_BYTES_MIN} bytes");
+            return Err(format!("{problem} in line {number}"));
         }
         if line.len() > SECRET_BYTES_MAX {
-            let wrong = format!("has more than {SECRET_BYTES_MAX} bytes");
-            return Err(format!("{wrong} in line {number}"));
+            let problem = format!("has more than {SECRET_BYTES_MAX} bytes");
+            return Err(format!("{problem} in line {number}"));
         }
     }
     Ok(lines.into_iter().map(|(line, _)| line).collect())

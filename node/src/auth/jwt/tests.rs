@@ -10,12 +10,12 @@ fn expected(claim: &str, value: &str) -> Expected {
     Expected { claim, value }
 }
 
-fn check(text: &str, keys: &Keys, expected: &[Expected]) -> Result<Verified, String> {
-    let refused = |refused: Refused| format!("{}: {}", refused.code, refused.message);
-    let unproven = Unproven::read(text).map_err(refused)?;
+fn check(text: &str, keys: &Keys, expected: &[Expected]) -> Result<VerifiedToken, String> {
+    let refused = |refused: InvalidToken| format!("{}: {}", refused.code, refused.message);
+    let unproven = UnverifiedToken::read(text).map_err(refused)?;
     unproven.check(expected, NOW_S).map_err(refused)?;
-    match unproven.prove(keys) {
-        Proof::Genuine(verified) => Ok(verified),
+    match unproven.verify_signature(keys) {
+        SignatureCheck::Valid(verified) => Ok(verified),
         other => Err(format!("{other:?}")),
     }
 }
@@ -250,4 +250,28 @@ fn a_set_is_the_same_in_any_order() {
         .unwrap()
         .retain(|key| key["kid"] != "p256");
     assert_ne!(keys, Keys::set(&set.to_string()).unwrap());
+}
+
+#[test]
+fn a_claim_is_found_by_its_whole_name_or_by_its_path() {
+    let Value::Object(all) = json!({
+        "sub": "u42", "teams": ["red", 7, null, ["x"]], "level": 3, "admin": true,
+        "https://acme.example/roles": ["a"], "realm_access": { "roles": ["b"], "x.y": "c" },
+    }) else {
+        unreachable!()
+    };
+    let claims = Claims::new(all);
+    assert_eq!(claims.subject(), Some("u42"));
+    for (name, texts) in [
+        ("teams", &["red", "7"][..]),
+        ("level", &["3"]),
+        ("admin", &[]),
+        ("https://acme.example/roles", &["a"]),
+        ("realm_access.roles", &["b"]),
+        ("realm_access.x.y", &["c"]),
+        ("realm_access", &[]),
+        ("nothing", &[]),
+    ] {
+        assert_eq!(claims.texts(name), texts, "{name}");
+    }
 }

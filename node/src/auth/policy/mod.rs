@@ -1,5 +1,6 @@
-//! The permission file: who may do what in which rooms, where no program of the user's decides.
-//! What is not listed is forbidden.
+//! The policy file, which says what clients of the built-in handler may do in which rooms.
+//!
+//! Everything that is not listed is forbidden.
 //!
 //! ```toml
 //! ["/"]
@@ -10,28 +11,18 @@
 //! "lobby"        = "join history"
 //! ```
 //!
-//! In reading order: the file (here), what a rule allows, for which rooms it does, and what one
-//! client may do by all of them.
+//! [`Permissions`] is the parsed file. Each rule gives [`Rights`] in the rooms that match a
+//! `Pattern`. Substituting one client's claims into the rules yields that client's [`Grants`].
 
-mod rights;
-
-mod pattern;
-
-mod grants;
-
-#[cfg(test)]
-mod tests;
-
+use std::collections::BTreeMap;
+use std::fmt;
 use std::path::Path;
 
 use toml::{Table, Value};
 
 use crate::auth::jwt::Claims;
-use crate::config::NamespacePattern;
-use crate::config::text;
-pub use grants::{Grants, TooMany};
-use pattern::Pattern;
-pub use rights::{Right, Rights};
+use crate::config::{NamespacePattern, text};
+use roomcast_core::limits;
 
 /// The key of the table that holds a namespace's rules for clients without a token.
 const GUESTS: &str = "guests";
@@ -46,7 +37,7 @@ pub struct Permissions {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 struct NamespaceRules {
     /// The rules for clients with a token.
-    known: Vec<Rule>,
+    authenticated: Vec<Rule>,
     /// The rules for clients without a token. `None` rejects such clients.
     guests: Option<Vec<Rule>>,
 }
@@ -78,14 +69,15 @@ impl Permissions {
         let mut namespaces = Vec::new();
         for (name, rules) in table {
             let pattern = NamespacePattern::parse(&name)
-                .map_err(|wrong| format!("has the namespace `{name}`, which {wrong}"))?;
+                .map_err(|problem| format!("has the namespace `{name}`, which {problem}"))?;
             let Value::Table(rules) = rules else {
                 return Err(format!(
                     "has `{name}` outside of a namespace: list rooms below a header such as \
                      [\"/\"]"
                 ));
             };
-            let rules = NamespaceRules::read(rules).map_err(|wrong| format!("{name}: {wrong}"))?;
+            let rules =
+                NamespaceRules::read(rules).map_err(|problem| format!("{name}: {problem}"))?;
             namespaces.push((pattern, rules));
         }
         if namespaces.is_empty() {
@@ -121,7 +113,7 @@ impl Permissions {
             return Ok(None);
         };
         match (claims, &rules.guests) {
-            (Some(claims), _) => Grants::of(&rules.known, claims).map(Some),
+            (Some(claims), _) => Grants::of(&rules.authenticated, claims).map(Some),
             (None, Some(guests)) => Grants::of(guests, &Claims::default()).map(Some),
             (None, None) => Ok(None),
         }
@@ -132,7 +124,7 @@ impl Permissions {
     pub fn missing(&self, namespace: &str, claims: &Claims) -> Vec<&str> {
         let rules = self.rules(namespace).into_iter();
         let named = rules
-            .flat_map(|rules| &rules.known)
+            .flat_map(|rules| &rules.authenticated)
             .flat_map(|rule| rule.rooms.claims());
         let mut missing: Vec<&str> = named.filter(|name| claims.texts(name).is_empty()).collect();
         missing.sort_unstable();
@@ -147,11 +139,11 @@ impl Permissions {
 
     /// Returns the rules of the most specific name or pattern that matches.
     fn rules(&self, namespace: &str) -> Option<&NamespaceRules> {
-        let fitting = self.namespaces.iter().filter_map(|(pattern, rules)| {
+        let matching = self.namespaces.iter().filter_map(|(pattern, rules)| {
             let fit = pattern.fit(namespace)?;
             Some((fit, rules))
         });
-        let (_, rules) = fitting.max_by_key(|(fit, _)| *fit)?;
+        let (_, rules) = matching.max_by_key(|(fit, _)| *fit)?;
         Some(rules)
     }
 }
@@ -161,17 +153,17 @@ impl NamespaceRules {
         let mut rules = Self::default();
         for (name, value) in table {
             match value {
-                Value::Table(guests) if name == GUESTS => rules.guests = Some(of_guests(guests)?),
-                value => rules.known.push(Rule::read(&name, &value)?),
+                Value::Table(guests) if name == GUESTS => rules.guests = Some(guest_rules(guests)?),
+                value => rules.authenticated.push(Rule::read(&name, &value)?),
             }
         }
         Ok(rules)
     }
 }
 
-fn of_guests(table: Table) -> Result<Vec<Rule>, String> {
+fn guest_rules(table: Table) -> Result<Vec<Rule>, String> {
     let read = |(name, value): (String, Value)| {
-        let rule = Rule::read(&name, &value).map_err(|wrong| format!("{GUESTS}: {wrong}"))?;
+        let rule = Rule::read(&name, &value).map_err(|problem| format!("{GUESTS}: {problem}"))?;
         let claim = rule.rooms.claims().next().map(str::to_owned);
         match claim {
             Some(claim) => Err(format!(
@@ -185,7 +177,7 @@ fn of_guests(table: Table) -> Result<Vec<Rule>, String> {
 
 impl Rule {
     fn read(name: &str, value: &Value) -> Result<Self, String> {
-        let of_room = |wrong: String| format!("`{name}` {wrong}");
+        let of_room = |problem: String| format!("`{name}` {problem}");
         let rooms = Pattern::parse(name).map_err(of_room)?;
         let rights = match value {
             Value::String(words) => Rights::parse(words),
@@ -194,7 +186,361 @@ impl Rule {
             ),
         };
         let rights = rights.map_err(of_room)?;
-        rooms.refuse(rights).map_err(of_room)?;
+        rooms.check_rights(rights).map_err(of_room)?;
         Ok(Self { rooms, rights })
     }
 }
+
+/// The claim that grants one token more than the rules do: `{"order:7": "join history"}`.
+const ROOMS: &str = "rooms";
+
+/// The error for a token whose claims expand to more than [`limits::GRANTED_ROOMS_MAX`] rooms.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the claims of this token expand to more than {} rooms",
+    limits::GRANTED_ROOMS_MAX
+)]
+pub struct TooMany;
+
+/// What one client may do in a namespace: the policy's rules with the client's claims substituted,
+/// plus the rights in the token's `rooms` claim.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Grants {
+    rooms: BTreeMap<String, Rights>,
+    /// Rights by prefix of the room name.
+    prefixes: BTreeMap<String, Rights>,
+    /// Whether the client may send private messages to sockets.
+    to_sockets: bool,
+}
+
+impl Grants {
+    fn of(rules: &[Rule], claims: &Claims) -> Result<Self, TooMany> {
+        let mut grants = Self::default();
+        for Rule { rooms, rights } in rules {
+            let (parts, is_prefix) = match rooms {
+                Pattern::Sockets => {
+                    grants.to_sockets = true;
+                    continue;
+                }
+                Pattern::Rooms { parts, is_prefix } => (parts, *is_prefix),
+            };
+            let names_max = limits::GRANTED_ROOMS_MAX - grants.len();
+            for name in expand(parts, claims, names_max).ok_or(TooMany)? {
+                let map = match is_prefix {
+                    true => &mut grants.prefixes,
+                    false => &mut grants.rooms,
+                };
+                add(map, name, *rights);
+            }
+        }
+        let own = claims
+            .all()
+            .get(ROOMS)
+            .and_then(serde_json::Value::as_object);
+        for (name, words) in own.into_iter().flatten() {
+            if grants.len() >= limits::GRANTED_ROOMS_MAX {
+                return Err(TooMany);
+            }
+            // An unknown right, perhaps of a later version, does not invalidate the others.
+            let words = words.as_str().unwrap_or_default().split([' ', ',']);
+            let known = words.filter_map(|word| Rights::parse(word).ok());
+            let rights = known.fold(Rights::default(), Rights::and);
+            add(&mut grants.rooms, name.clone(), rights);
+        }
+        Ok(grants)
+    }
+
+    fn len(&self) -> usize {
+        self.rooms.len() + self.prefixes.len()
+    }
+
+    /// Returns the client's rights in a room.
+    #[must_use]
+    pub fn rights(&self, room: &str) -> Rights {
+        let named = self.rooms.get(room).copied().unwrap_or_default();
+        let prefixes = self.prefixes.iter();
+        let matching = prefixes.filter(|(prefix, _)| room.starts_with(prefix.as_str()));
+        matching.fold(named, |rights, (_, more)| rights.and(*more))
+    }
+
+    /// Whether the client may publish to the private rooms of sockets.
+    #[must_use]
+    pub fn reaches_sockets(&self) -> bool {
+        self.to_sockets
+    }
+
+    /// Returns the rooms that the client joins automatically.
+    pub fn joined(&self) -> impl Iterator<Item = &str> {
+        let rooms = self.rooms.iter();
+        let joined = rooms.filter(|(_, rights)| rights.has(Right::Joined));
+        joined.map(|(room, _)| room.as_str())
+    }
+
+    /// Returns the rooms that the client may be a member of, as exact names and as prefixes.
+    #[must_use]
+    pub fn may_be_in(&self) -> (Vec<String>, Vec<String>) {
+        let of = |map: &BTreeMap<String, Rights>| {
+            let rooms = map.iter().filter(|(_, rights)| rights.may_be_in());
+            rooms.map(|(room, _)| room.clone()).collect()
+        };
+        (of(&self.rooms), of(&self.prefixes))
+    }
+
+    /// Returns the client's rights for display, one entry per room or prefix. The entry of a room
+    /// combines all rules that match it.
+    pub fn lines(&self) -> impl Iterator<Item = (String, Rights)> {
+        let rooms = self.rooms.keys();
+        let rooms = rooms.map(|room| (room.clone(), self.rights(room)));
+        let prefixes = self.prefixes.iter();
+        let prefixes = prefixes.map(|(room, rights)| (format!("{room}*"), *rights));
+        let sockets = self.to_sockets.then(|| {
+            let publish = Rights::only(Right::Publish);
+            ("{socket}".to_owned(), publish)
+        });
+        rooms.chain(prefixes).chain(sockets)
+    }
+
+    /// Whether the client has `right` in a room. [`Right::Joined`] implies [`Right::Join`].
+    pub(crate) fn allows(&self, room: &str, right: Right) -> bool {
+        let rights = self.rights(room);
+        match right {
+            Right::Join => rights.may_be_in(),
+            right => rights.has(right),
+        }
+    }
+}
+
+fn add(map: &mut BTreeMap<String, Rights>, name: String, rights: Rights) {
+    let known = map.entry(name).or_default();
+    *known = known.and(rights);
+}
+
+/// The pattern for the private rooms of sockets. Publishing to one sends a private message.
+const SOCKET: &str = "{socket}";
+
+/// The rooms that a rule applies to.
+///
+/// `{claim}` expands to the claim's value, or to one room per item if the claim is a list. A
+/// trailing `*` matches any suffix. `{{` and `}}` are literal braces.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Pattern {
+    /// Rooms by name.
+    Rooms {
+        parts: Vec<Part>,
+        /// Whether the pattern ends with `*`.
+        is_prefix: bool,
+    },
+    /// The private rooms of sockets.
+    Sockets,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Part {
+    Text(String),
+    Claim(String),
+}
+
+impl Pattern {
+    fn parse(text: &str) -> Result<Self, String> {
+        if text == SOCKET {
+            return Ok(Self::Sockets);
+        }
+        let (mut rest, is_prefix) = match text.strip_suffix('*') {
+            Some(rest) => (rest, true),
+            None => (text, false),
+        };
+        if rest.contains('*') {
+            return Err("has a * that is not at its end".to_owned());
+        }
+        let mut parts = Vec::new();
+        let mut plain = String::new();
+        while let Some(at) = rest.find(['{', '}']) {
+            let (before, brace) = rest.split_at(at);
+            plain.push_str(before);
+            let after = &brace[1..];
+            if after.starts_with(&brace[..1]) {
+                plain.push_str(&brace[..1]);
+                rest = &after[1..];
+                continue;
+            }
+            let claim = match (brace.starts_with('{'), after.split_once('}')) {
+                (true, Some((claim, after))) if !claim.is_empty() && !claim.contains('{') => {
+                    rest = after;
+                    claim
+                }
+                _ => {
+                    return Err(
+                        "has a brace without a claim name; expected a form such as {sub}"
+                            .to_owned(),
+                    );
+                }
+            };
+            if claim == "socket" {
+                return Err(
+                    "combines {socket} with other text; {socket} must stand alone".to_owned(),
+                );
+            }
+            if !plain.is_empty() {
+                parts.push(Part::Text(std::mem::take(&mut plain)));
+            }
+            parts.push(Part::Claim(claim.to_owned()));
+        }
+        plain.push_str(rest);
+        if !plain.is_empty() {
+            parts.push(Part::Text(plain));
+        }
+        if parts.is_empty() && !is_prefix {
+            return Err("is not a valid room name".to_owned());
+        }
+        Ok(Self::Rooms { parts, is_prefix })
+    }
+
+    /// Rejects rights that make no sense for this kind of pattern.
+    fn check_rights(&self, rights: Rights) -> Result<(), String> {
+        let problem = match self {
+            Self::Sockets if rights != Rights::only(Right::Publish) => {
+                "matches the private rooms of sockets, where only \"publish\" can be allowed"
+            }
+            Self::Rooms {
+                is_prefix: true, ..
+            } if rights.has(Right::Joined) => {
+                "matches many rooms, but `joined` needs a single room"
+            }
+            _ => return Ok(()),
+        };
+        Err(problem.to_owned())
+    }
+
+    /// Returns the claims that the pattern refers to.
+    fn claims(&self) -> impl Iterator<Item = &str> {
+        let parts = match self {
+            Self::Rooms { parts, .. } => &parts[..],
+            Self::Sockets => &[],
+        };
+        parts.iter().filter_map(|part| match part {
+            Part::Claim(claim) => Some(claim.as_str()),
+            Part::Text(_) => None,
+        })
+    }
+}
+
+/// Expands a pattern to one name per combination of claim values, or returns `None` if there would
+/// be more than `names_max`.
+///
+/// A missing or empty claim yields no names. Claim values are literal: `*` and braces in them have
+/// no special meaning.
+fn expand(parts: &[Part], claims: &Claims, names_max: usize) -> Option<Vec<String>> {
+    let mut names = vec![String::new()];
+    for part in parts {
+        let texts = match part {
+            Part::Text(text) => vec![text.clone()],
+            Part::Claim(claim) => {
+                let texts = claims.texts(claim).into_iter();
+                texts.filter(|text| !text.is_empty()).collect()
+            }
+        };
+        if names.len().saturating_mul(texts.len()) > names_max {
+            return None;
+        }
+        let longer = |name: &String| texts.iter().map(|text| format!("{name}{text}")).collect();
+        names = names.iter().flat_map::<Vec<_>, _>(longer).collect();
+    }
+    Some(names)
+}
+
+/// One thing that a client may do with a room.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Right {
+    /// Join the room.
+    Join,
+    /// Publish to the room.
+    Publish,
+    /// List the room's members.
+    Members,
+    /// Read the room's history.
+    History,
+    /// Subscribe to changes in the room's membership.
+    Presence,
+    /// The client joins the room automatically when it connects, and cannot leave it.
+    Joined,
+}
+
+const RIGHT_NAMES: [(&str, Right); 6] = [
+    ("join", Right::Join),
+    ("publish", Right::Publish),
+    ("members", Right::Members),
+    ("history", Right::History),
+    ("presence", Right::Presence),
+    ("joined", Right::Joined),
+];
+
+impl Right {
+    /// Returns the right's name in the policy file.
+    #[must_use]
+    pub fn word(self) -> &'static str {
+        let word = RIGHT_NAMES.iter().find(|(_, right)| *right == self);
+        word.expect("every right has a name").0
+    }
+
+    const fn bit(self) -> u8 {
+        1 << self as u8
+    }
+}
+
+/// A set of [`Right`]s.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Rights(u8);
+
+impl Rights {
+    /// Parses rights that are separated by spaces or commas.
+    ///
+    /// # Errors
+    /// A message that names the unknown right.
+    pub fn parse(words: &str) -> Result<Self, String> {
+        let mut rights = Self::default();
+        let is_break = |c: char| c == ',' || c.is_whitespace();
+        for word in words.split(is_break).filter(|word| !word.is_empty()) {
+            let Some((_, right)) = RIGHT_NAMES.iter().find(|(known, _)| *known == word) else {
+                let known = RIGHT_NAMES.map(|(word, _)| word).join(" ");
+                return Err(format!("has the unknown right `{word}`; expected: {known}"));
+            };
+            rights = rights.and(Self::only(*right));
+        }
+        Ok(rights)
+    }
+
+    /// Returns the set that contains only `right`.
+    #[must_use]
+    pub const fn only(right: Right) -> Self {
+        Self(right.bit())
+    }
+
+    /// Returns the union of two sets.
+    #[must_use]
+    pub const fn and(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    /// Whether the set contains `right`.
+    #[must_use]
+    pub const fn has(self, right: Right) -> bool {
+        self.0 & right.bit() != 0
+    }
+
+    /// Whether these rights allow a client to be a member of the room.
+    #[must_use]
+    pub const fn may_be_in(self) -> bool {
+        self.has(Right::Join) || self.has(Right::Joined)
+    }
+}
+
+impl fmt::Display for Rights {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let words = RIGHT_NAMES.iter().filter(|(_, right)| self.has(*right));
+        let words: Vec<_> = words.map(|(word, _)| *word).collect();
+        f.write_str(&words.join(" "))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -90,9 +90,9 @@ fn a_token_may_give_more_and_its_text_is_no_pattern() {
         assert_eq!(grants.rights(room).to_string(), rights, "{room}");
     }
     assert_eq!(grants.joined().collect::<Vec<_>>(), ["user:ada"]);
-    let (rooms, beginnings) = grants.may_be_in();
+    let (rooms, prefixes) = grants.may_be_in();
     assert_eq!(rooms, ["all*", "lobby", "order:7", "team:x*", "user:ada"]);
-    assert!(beginnings.is_empty());
+    assert!(prefixes.is_empty());
 }
 
 #[test]

@@ -22,9 +22,9 @@ use roomcast_base::logging::with_causes;
 
 const CONFIGURATION: &str = "/.well-known/openid-configuration";
 /// The maximum size of a response. Providers send 1 to 10 KB.
-const ANSWER_BYTES_MAX: usize = 512 * 1024;
+const RESPONSE_BYTES_MAX: usize = 512 * 1024;
 /// The maximum number of characters from a provider that an error quotes.
-const SHOWN_MAX: usize = 200;
+const QUOTED_CHARS_MAX: usize = 200;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const AGENT: &str = concat!("roomcast/", env!("CARGO_PKG_VERSION"));
 
@@ -56,15 +56,15 @@ impl Client {
     pub(super) async fn keys(&self, issuer: &str) -> Result<Keys, String> {
         let base = issuer.strip_suffix('/').unwrap_or(issuer);
         let text = self.get(&format!("{base}{CONFIGURATION}"), issuer).await?;
-        let address = keys_address(&text, issuer)?;
+        let address = find_jwks_uri(&text, issuer)?;
         let text = self.get(&address, issuer).await?;
-        Keys::set(&text).map_err(|wrong| format!("{} {wrong}", shown(&address)))
+        Keys::set(&text).map_err(|wrong| format!("{} {wrong}", quoted(&address)))
     }
 
     async fn get(&self, address: &str, issuer: &str) -> Result<String, String> {
-        let wrong = |why: &str| format!("{} {why}", shown(address));
+        let wrong = |why: &str| format!("{} {why}", quoted(address));
         let url: Uri = address.parse().map_err(|_| wrong("is not a valid URL"))?;
-        if !may_ask(&url, issuer) {
+        if !may_fetch(&url, issuer) {
             return Err(wrong("does not use TLS, so keys are not fetched from it"));
         }
         let request = Request::get(url)
@@ -72,16 +72,16 @@ impl Client {
             .header(USER_AGENT, AGENT)
             .body(Empty::new())
             .map_err(|error| error.to_string())?;
-        let answer = self.http.request(request).await;
-        let answer = answer.map_err(|error| wrong(&with_causes(&error)))?;
-        match answer.status() {
+        let response = self.http.request(request).await;
+        let response = response.map_err(|error| wrong(&with_causes(&error)))?;
+        match response.status() {
             StatusCode::OK => {}
             status if status.is_redirection() => {
                 return Err(wrong("responded with a redirect, which is not followed"));
             }
             status => return Err(wrong(&format!("responded with status {status}"))),
         }
-        let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX);
+        let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX);
         let body = body.collect().await;
         let body = body.map_err(|error| wrong(&format!("cannot be read: {error}")))?;
         String::from_utf8(body.to_bytes().into()).map_err(|_| wrong("is not valid UTF-8"))
@@ -90,27 +90,27 @@ impl Client {
 
 /// Whether an issuer's keys may be fetched from `url`. A remote issuer must not be able to make
 /// this node send requests to its own machine.
-fn may_ask(url: &Uri, issuer: &str) -> bool {
+fn may_fetch(url: &Uri, issuer: &str) -> bool {
     let is_secured = url.scheme_str() == Some("https");
     is_safe_source(url) && (is_secured || issuer.starts_with("http:"))
 }
 
 /// Returns the `jwks_uri` of a discovery document, after checking the document's issuer.
-pub(super) fn keys_address(configuration: &str, issuer: &str) -> Result<String, String> {
-    let told: Configuration = serde_json::from_str(configuration)
+pub(super) fn find_jwks_uri(configuration: &str, issuer: &str) -> Result<String, String> {
+    let document: Configuration = serde_json::from_str(configuration)
         .map_err(|_| format!("its {CONFIGURATION} is not a valid OpenID configuration"))?;
-    if told.issuer != issuer {
-        let name = shown(&told.issuer);
+    if document.issuer != issuer {
+        let name = quoted(&document.issuer);
         return Err(format!(
             "the provider's issuer is {name}: use exactly that value in jwt-issuers"
         ));
     }
-    Ok(told.jwks_uri)
+    Ok(document.jwks_uri)
 }
 
 /// Truncates and escapes untrusted text for a log line.
-fn shown(text: &str) -> String {
-    let start: String = text.chars().take(SHOWN_MAX).collect();
+fn quoted(text: &str) -> String {
+    let start: String = text.chars().take(QUOTED_CHARS_MAX).collect();
     start.escape_debug().to_string()
 }
 

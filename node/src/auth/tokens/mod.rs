@@ -1,21 +1,396 @@
-//! Whether the token that a client brings is genuine. What it allows is for others to say.
+//! Finds a client's token, and verifies it with the keys of the right source.
 //!
-//! In reading order: where a client has its token; who verifies it; a provider's keys, and how they
-//! are fetched; what was verified before.
-
-mod source;
-
-mod tokens;
+//! - `provider`: keeps an OpenID provider's keys up to date.
+//! - `fetch`: fetches those keys over HTTP.
+//!
+//! [`TokenVerifier`] only establishes that a token is authentic. The policy decides what it allows.
 
 mod fetch;
 mod provider;
 
-mod proven;
+#[cfg(test)]
+mod tests;
 
-use std::time::Duration;
+use std::collections::HashMap;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
 
-pub(crate) use crate::auth::jwt::Verified;
-pub(crate) use tokens::{Tokens, Unverified};
+use fetch::Client;
+use http::Uri;
+use http::header::{AUTHORIZATION, COOKIE, HOST, ORIGIN};
+use parking_lot::Mutex;
+use provider::Provider;
+use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
+use serde_json::Value;
 
-/// How long a token is still accepted after it has expired, to allow for clock skew.
-pub(crate) const LEEWAY: Duration = Duration::from_secs(crate::auth::jwt::LEEWAY_S);
+use crate::auth::jwt::{
+    Expected, InvalidToken, Keys, LEEWAY_S, SignatureCheck, UnverifiedToken, VerifiedToken,
+};
+use crate::config::{JwtConfig, TokenCookie, jwt_public_keys, jwt_secrets};
+use roomcast_base::clock::unix_time;
+use roomcast_base::files::Watched;
+use roomcast_base::metrics;
+use roomcast_base::shutdown::Tasks;
+use roomcast_engine::Handshake;
+
+const NO_SECRET: &str =
+    "it is signed with a secret (HS256), but this server has no jwt-secret-file";
+const NO_ISSUER: &str = "its issuer (`iss`) is not in this server's jwt-issuers; the values must match exactly, \
+     including any trailing slash";
+const ROOTS: &str = "install ca-certificates, or set SSL_CERT_FILE to a file of root certificates";
+const BAD_SIGNATURE: &str = "its signature matches no key of this server";
+
+/// Verifies clients' tokens against the configured secrets, public keys and providers.
+#[derive(Debug)]
+pub(crate) struct TokenVerifier {
+    secrets: Option<Watched<Keys>>,
+    public: Option<Watched<Keys>>,
+    providers: Vec<Arc<Provider>>,
+    audience: Vec<Expected>,
+    cookie: Option<TokenCookie>,
+    cache: TokenCache,
+}
+
+/// Why a token was not accepted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum VerifyError {
+    /// The token is permanently invalid, and the client is rejected.
+    Rejected {
+        /// The machine-readable error code.
+        code: &'static str,
+        /// What is wrong, and how to fix it. Never quotes the token.
+        message: String,
+    },
+    /// The token's provider is unreachable. The client should retry.
+    Unavailable,
+}
+
+impl From<InvalidToken> for VerifyError {
+    fn from(InvalidToken { code, message }: InvalidToken) -> Self {
+        Self::Rejected { code, message }
+    }
+}
+
+impl TokenVerifier {
+    /// Reads the key files. Blocks.
+    ///
+    /// # Errors
+    /// If a file is invalid, or if this machine has no root certificates to reach a provider.
+    pub(crate) fn open(config: &JwtConfig) -> Result<Arc<Self>, String> {
+        let providers = match config.issuers.is_empty() {
+            true => Vec::new(),
+            false => {
+                let client = Client::new(&config.issuers);
+                let client =
+                    Arc::new(client.map_err(|error| format!("jwt-issuers: {error}; {ROOTS}"))?);
+                let provider = |issuer: &String| Provider::new(issuer, Arc::clone(&client));
+                config.issuers.iter().map(provider).collect()
+            }
+        };
+        Ok(Arc::new(Self {
+            secrets: watch_keys("jwt-secret-file", config.secret_file.as_ref(), jwt_secrets)?,
+            public: watch_keys("jwt-key-file", config.key_file.as_ref(), jwt_public_keys)?,
+            providers,
+            audience: config.audience.clone(),
+            cookie: config.cookie.clone(),
+            cache: TokenCache::default(),
+        }))
+    }
+
+    /// Creates a verifier that uses only a file of secrets.
+    #[cfg(test)]
+    pub(crate) fn from_secrets(path: &Path) -> Result<Arc<Self>, String> {
+        Self::open(&JwtConfig {
+            issuers: Vec::new(),
+            audience: Vec::new(),
+            secret_file: Some(path.to_owned()),
+            key_file: None,
+            cookie: None,
+            recheck: None,
+        })
+    }
+
+    /// Starts the tasks that reload the key files and fetch the providers' keys. A provider's
+    /// tokens cannot be verified before this call.
+    pub(crate) fn start(self: &Arc<Self>, tasks: &Tasks) {
+        for file in [&self.secrets, &self.public].into_iter().flatten() {
+            let (file, stop) = (file.clone(), tasks.token());
+            tasks.spawn(async move { file.watch(stop, |_| ()).await });
+        }
+        for provider in &self.providers {
+            tasks.spawn(Arc::clone(provider).run(tasks.token()));
+        }
+    }
+
+    /// Returns the token of a connect request, if it has one.
+    pub(crate) fn find_token(
+        &self,
+        auth: &Value,
+        handshake: &Handshake,
+    ) -> Result<Option<String>, VerifyError> {
+        find_in_request(auth, handshake, self.cookie.as_ref())
+    }
+
+    /// Verifies a token's signature, times and audience. May wait for the provider's keys.
+    pub(crate) async fn verify(&self, token: &str) -> Result<Arc<VerifiedToken>, VerifyError> {
+        let checked = self.verify_at(token, unix_time().as_secs()).await;
+        let outcome = match &checked {
+            Ok(_) => "verified",
+            Err(VerifyError::Rejected { code, .. }) => *code,
+            Err(VerifyError::Unavailable) => "later",
+        };
+        metrics::token_checks(outcome).increment(1);
+        checked
+    }
+
+    async fn verify_at(&self, text: &str, now_s: u64) -> Result<Arc<VerifiedToken>, VerifyError> {
+        let digest = Digest::of(text);
+        if let Some(verified) = self.cache.get(&digest) {
+            verified.check(now_s)?;
+            return Ok(verified);
+        }
+        let token = UnverifiedToken::read(text)?;
+        token.check(&self.audience, now_s)?;
+        let (verified, keys) = self.verify_signature(&token).await?;
+        let ahead_s = verified.issued_s.unwrap_or_default().saturating_sub(now_s);
+        if ahead_s > 0 {
+            metrics::token_skew().record(ahead_s as f64);
+        }
+        let verified = Arc::new(verified);
+        let entry = (Arc::clone(&verified), Arc::downgrade(&keys));
+        self.cache.insert(digest, text.len(), entry, now_s);
+        Ok(verified)
+    }
+
+    /// Verifies the signature with the keys of the one source that may have signed the token. A
+    /// secret never verifies a provider's token, and a provider's keys never verify another
+    /// provider's token.
+    async fn verify_signature(
+        &self,
+        token: &UnverifiedToken<'_>,
+    ) -> Result<(VerifiedToken, Arc<Keys>), VerifyError> {
+        let file = if token.uses_secret() {
+            let secrets = self.secrets.as_ref();
+            secrets.ok_or_else(|| InvalidToken::invalid(NO_SECRET))?
+        } else {
+            let its = |provider: &&Arc<Provider>| Some(provider.issuer()) == token.issuer();
+            if let Some(provider) = self.providers.iter().find(its) {
+                return provider.verify_signature(token).await;
+            }
+            let public = self.public.as_ref();
+            public.ok_or_else(|| InvalidToken::invalid(NO_ISSUER))?
+        };
+        let keys = file.get();
+        match token.verify_signature(&keys) {
+            SignatureCheck::Valid(verified) => Ok((verified, keys)),
+            SignatureCheck::Invalid | SignatureCheck::UnknownKey => {
+                Err(InvalidToken::invalid(BAD_SIGNATURE).into())
+            }
+        }
+    }
+}
+
+type ReadKeys = fn(&Path) -> Result<Keys, (String, String)>;
+
+/// Opens a key file for reloading, if one is configured.
+fn watch_keys(
+    key: &'static str,
+    path: Option<&PathBuf>,
+    read: ReadKeys,
+) -> Result<Option<Watched<Keys>>, String> {
+    let Some(path) = path.cloned() else {
+        return Ok(None);
+    };
+    let paths = vec![path.clone()];
+    let read =
+        move || read(&path).map_err(|(wrong, right)| format!("{key} {wrong}; expected: {right}"));
+    Watched::open(key, paths, read).map(Some)
+}
+
+/// The error code for a cookie that was sent by a page of another origin.
+const ORIGIN_FORBIDDEN: &str = "origin_forbidden";
+/// Query parameters in which clients commonly put a token.
+const PARAMETERS: [&str; 3] = ["token", "access_token", "jwt"];
+
+/// Returns the token of a connect request, if it has one.
+///
+/// The first of `auth.token`, the `Authorization` header and the cookie wins. A token in the URL is
+/// rejected, because URLs end up in logs.
+fn find_in_request(
+    auth: &Value,
+    handshake: &Handshake,
+    cookie: Option<&TokenCookie>,
+) -> Result<Option<String>, VerifyError> {
+    match &auth["token"] {
+        // Pages send these values when no user is logged in.
+        Value::Null => {}
+        Value::String(token) if token.is_empty() => {}
+        Value::String(token) => return Ok(Some(bearer(token).unwrap_or(token).to_owned())),
+        _ => return Err(InvalidToken::invalid("`auth.token` is not a string").into()),
+    }
+    let header = handshake.header(AUTHORIZATION.as_str());
+    if let Some(token) = header.and_then(bearer) {
+        return Ok(Some(token.to_owned()));
+    }
+    if let Some(cookie) = cookie
+        && let Some(token) = cookie_value(handshake, &cookie.name)
+    {
+        return match may_use_cookie(handshake, cookie) {
+            true => Ok(Some(token.to_owned())),
+            false => Err(origin_forbidden()),
+        };
+    }
+    let is_in_url = |name: &&&str| handshake.query(name).is_some_and(|value| !value.is_empty());
+    match PARAMETERS.iter().find(is_in_url) {
+        None => Ok(None),
+        Some(name) => {
+            let why = format!(
+                "it was sent in the URL (`{name}`), which ends up in logs; pass it in `auth` \
+                 instead: auth: cb => getToken().then(token => cb({{ token }}))"
+            );
+            Err(InvalidToken::invalid(why).into())
+        }
+    }
+}
+
+/// Returns the text after the case-insensitive scheme `Bearer` (RFC 9110, 11.1).
+fn bearer(text: &str) -> Option<&str> {
+    let (scheme, token) = text.trim().split_once(' ')?;
+    let token = token.trim_start();
+    (scheme.eq_ignore_ascii_case("bearer") && !token.is_empty()).then_some(token)
+}
+
+/// Returns the value of a cookie. HTTP/2 may send each cookie in a separate header (RFC 9113,
+/// 8.2.3).
+fn cookie_value<'a>(handshake: &'a Handshake, name: &str) -> Option<&'a str> {
+    let headers = handshake.headers.get_all(COOKIE).into_iter();
+    let texts = headers.filter_map(|header| std::str::from_utf8(header.as_bytes()).ok());
+    let mut pairs = texts
+        .flat_map(|text| text.split(';'))
+        .filter_map(|pair| pair.trim().split_once('='));
+    let (_, value) = pairs.find(|(own, _)| *own == name)?;
+    let value = value.trim_matches('"');
+    (!value.is_empty()).then_some(value)
+}
+
+/// Whether the page that opened the connection may authenticate with its user's cookie.
+///
+/// Browsers let any page open a WebSocket and attach the cookie to it. A request without `Origin`
+/// is not cross-origin: browsers omit the header only on same-origin requests.
+fn may_use_cookie(handshake: &Handshake, cookie: &TokenCookie) -> bool {
+    let Some(listed) = &cookie.origins else {
+        return true;
+    };
+    if !handshake.headers.contains_key(ORIGIN) {
+        return true;
+    }
+    let Some(origin) = handshake.header(ORIGIN.as_str()) else {
+        return false;
+    };
+    listed.iter().any(|own| own == origin) || is_same_origin(handshake, origin)
+}
+
+/// Whether `origin` matches the `Host` header. If a proxy sets `X-Forwarded-Proto`, the scheme must
+/// match too.
+fn is_same_origin(handshake: &Handshake, origin: &str) -> bool {
+    let (Ok(origin), Some(host)) = (origin.parse::<Uri>(), handshake.header(HOST.as_str())) else {
+        return false;
+    };
+    let (scheme, port) = match origin.scheme_str() {
+        Some("https") => ("https", ":443"),
+        Some("http") => ("http", ":80"),
+        _ => return false,
+    };
+    let forwarded = handshake.header("x-forwarded-proto").unwrap_or(scheme);
+    let forwarded = forwarded.split(',').next().unwrap_or_default().trim();
+    // Some proxies report `ws` or `wss`.
+    let is_same_scheme = forwarded == scheme || forwarded == scheme.replace("http", "ws");
+    let authority = origin
+        .authority()
+        .map_or("", |authority| authority.as_str());
+    let host = host.strip_suffix(port).unwrap_or(host);
+    is_same_scheme && authority.eq_ignore_ascii_case(host)
+}
+
+fn origin_forbidden() -> VerifyError {
+    VerifyError::Rejected {
+        code: ORIGIN_FORBIDDEN,
+        message: "a page of another origin may not use this cookie: list the origin in the \
+            server's cors-origins, or give the token as `auth`"
+            .to_owned(),
+    }
+}
+
+/// The maximum total size of the cached tokens: 20,000 tokens of 1.6 KB. Above it, expired entries
+/// are evicted. If that frees too little, the cache is cleared.
+const CACHE_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+/// The SHA-256 of a token. The token itself is not stored.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+struct Digest([u8; SHA256_OUTPUT_LEN]);
+
+impl Digest {
+    fn of(token: &str) -> Self {
+        let digest = digest(&SHA256, token.as_bytes());
+        Self(
+            digest
+                .as_ref()
+                .try_into()
+                .expect("a SHA-256 digest has this length"),
+        )
+    }
+}
+
+/// A verified token and the keys that verified it. After those keys have been replaced, the token
+/// must be verified again.
+type CacheEntry = (Arc<VerifiedToken>, Weak<Keys>);
+
+/// Tokens that have already been verified. After a load balancer restarts, all clients reconnect at
+/// once with tokens that this node has seen before.
+#[derive(Default)]
+struct TokenCache(Mutex<CacheEntries>);
+
+#[derive(Default)]
+struct CacheEntries {
+    entries: HashMap<Digest, (usize, CacheEntry)>,
+    bytes: usize,
+}
+
+impl fmt::Debug for TokenCache {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Proven({})", self.0.lock().entries.len())
+    }
+}
+
+impl TokenCache {
+    fn get(&self, digest: &Digest) -> Option<Arc<VerifiedToken>> {
+        let cached = self.0.lock();
+        let (_, (verified, keys)) = cached.entries.get(digest)?;
+        (keys.strong_count() > 0).then(|| Arc::clone(verified))
+    }
+
+    /// Caches a token. `bytes` is the token's length.
+    fn insert(&self, digest: Digest, bytes: usize, entry: CacheEntry, now_s: u64) {
+        let mut cached = self.0.lock();
+        if cached.bytes + bytes > CACHE_BYTES_MAX {
+            cached.evict(now_s);
+        }
+        let before = cached.entries.insert(digest, (bytes, entry));
+        cached.bytes += bytes;
+        cached.bytes -= before.map_or(0, |(bytes, _)| bytes);
+    }
+}
+
+impl CacheEntries {
+    /// Scans the whole cache, and therefore frees at least half of it.
+    fn evict(&mut self, now_s: u64) {
+        self.entries.retain(|_, (_, (verified, keys))| {
+            keys.strong_count() > 0 && now_s < verified.expires_s.saturating_add(LEEWAY_S)
+        });
+        self.bytes = self.entries.values().map(|(bytes, _)| bytes).sum();
+        if self.bytes > CACHE_BYTES_MAX / 2 {
+            *self = Self::default();
+        }
+    }
+}

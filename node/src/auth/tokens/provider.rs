@@ -13,9 +13,9 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::Unverified;
+use super::VerifyError;
 use super::fetch::Client;
-use crate::auth::jwt::{Keys, Proof, Refused, Unproven, Verified};
+use crate::auth::jwt::{InvalidToken, Keys, SignatureCheck, UnverifiedToken, VerifiedToken};
 use roomcast_base::logging::Seldom;
 use roomcast_base::metrics;
 
@@ -24,19 +24,19 @@ const REFRESH: Duration = Duration::from_secs(5 * 60);
 /// The interval after a failed fetch.
 const RETRY: Duration = Duration::from_secs(30);
 /// The minimum interval when tokens name an unknown key. Anyone can create such a token.
-const AGAIN: Duration = Duration::from_secs(10);
+const REFRESH_MIN: Duration = Duration::from_secs(10);
 /// How long keys are trusted while the provider responds.
 const TRUSTED: Duration = Duration::from_secs(10 * 60);
 /// How long keys are trusted while the provider is unreachable.
-const KEPT: Duration = Duration::from_secs(60 * 60);
+const TRUSTED_WHILE_UNREACHABLE: Duration = Duration::from_secs(60 * 60);
 /// The timeout of one fetch.
-const DEADLINE: Duration = Duration::from_secs(5);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a token waits for the next fetch to finish.
-const PATIENCE: Duration = Duration::from_secs(20);
+const FETCH_WAIT_MAX: Duration = Duration::from_secs(20);
 
-const FORGED: &str = "its signature matches no key of its issuer";
+const BAD_SIGNATURE: &str = "its signature matches no key of its issuer";
 
-static AWAY: Seldom = Seldom::new();
+static FETCH_FAILED: Seldom = Seldom::new();
 
 type Fetch = dyn Fn() -> BoxFuture<'static, Result<Keys, String>> + Send + Sync;
 
@@ -44,23 +44,23 @@ pub(super) struct Provider {
     /// The `iss` claim of the provider's tokens.
     issuer: String,
     fetch: Box<Fetch>,
-    known: watch::Sender<Known>,
+    state: watch::Sender<KeyState>,
     /// Notified when a caller needs newer keys.
-    wanted: Notify,
+    refresh_wanted: Notify,
 }
 
 /// The result of the latest fetches.
 #[derive(Clone, Default)]
-struct Known {
+struct KeyState {
     keys: Option<Arc<Keys>>,
     /// When the fetch that returned `keys` started.
     since: Option<Instant>,
     /// Whether the last fetch failed.
-    is_away: bool,
+    is_unreachable: bool,
     /// Whether a fetch is in progress.
-    is_asking: bool,
+    is_fetching: bool,
     /// The number of finished fetches.
-    ended: u64,
+    fetch_count: u64,
 }
 
 impl fmt::Debug for Provider {
@@ -85,8 +85,8 @@ impl Provider {
         Arc::new(Self {
             issuer: issuer.to_owned(),
             fetch: Box::new(fetch),
-            known: watch::Sender::new(Known::default()),
-            wanted: Notify::new(),
+            state: watch::Sender::new(KeyState::default()),
+            refresh_wanted: Notify::new(),
         })
     }
 
@@ -95,52 +95,56 @@ impl Provider {
     }
 
     /// Verifies a token's signature. Returns its contents and the keys that verified it.
-    pub(super) async fn prove(
+    pub(super) async fn verify_signature(
         &self,
-        token: &Unproven<'_>,
-    ) -> Result<(Verified, Arc<Keys>), Unverified> {
-        let keys = self.keys().await.ok_or(Unverified::Later)?;
-        match token.prove(&keys) {
-            Proof::Genuine(verified) => return Ok((verified, keys)),
-            Proof::Forged => return Err(Refused::invalid(FORGED).into()),
+        token: &UnverifiedToken<'_>,
+    ) -> Result<(VerifiedToken, Arc<Keys>), VerifyError> {
+        let keys = self.keys().await.ok_or(VerifyError::Unavailable)?;
+        match token.verify_signature(&keys) {
+            SignatureCheck::Valid(verified) => return Ok((verified, keys)),
+            SignatureCheck::Invalid => return Err(InvalidToken::invalid(BAD_SIGNATURE).into()),
             // The provider may have rotated its keys since the last fetch.
-            Proof::UnknownKey => self.next_fetch().await,
+            SignatureCheck::UnknownKey => self.next_fetch().await,
         }
-        let known = self.known.borrow().clone();
-        let keys = known.keys.filter(|_| !known.is_away);
-        let keys = keys.ok_or(Unverified::Later)?;
-        match token.prove(&keys) {
-            Proof::Genuine(verified) => Ok((verified, keys)),
-            Proof::Forged | Proof::UnknownKey => Err(Refused::invalid(FORGED).into()),
+        let state = self.state.borrow().clone();
+        let keys = state.keys.filter(|_| !state.is_unreachable);
+        let keys = keys.ok_or(VerifyError::Unavailable)?;
+        match token.verify_signature(&keys) {
+            SignatureCheck::Valid(verified) => Ok((verified, keys)),
+            SignatureCheck::Invalid | SignatureCheck::UnknownKey => {
+                Err(InvalidToken::invalid(BAD_SIGNATURE).into())
+            }
         }
     }
 
     /// Returns the keys that are currently trusted. Waits for a fetch only if the last one did not
     /// fail.
     async fn keys(&self) -> Option<Arc<Keys>> {
-        let known = self.known.borrow().clone();
-        if let Some(keys) = known.trusted() {
+        let state = self.state.borrow().clone();
+        if let Some(keys) = state.trusted() {
             return Some(keys);
         }
-        if known.is_away {
-            self.wanted.notify_one();
+        if state.is_unreachable {
+            self.refresh_wanted.notify_one();
             return None;
         }
         self.next_fetch().await;
-        self.known.borrow().trusted()
+        self.state.borrow().trusted()
     }
 
     /// Waits until the current fetch has finished, or the next one if none is in progress.
     async fn next_fetch(&self) {
-        let mut known = self.known.subscribe();
-        let Known {
-            ended, is_asking, ..
-        } = *known.borrow_and_update();
-        if !is_asking {
-            self.wanted.notify_one();
+        let mut state = self.state.subscribe();
+        let KeyState {
+            fetch_count,
+            is_fetching,
+            ..
+        } = *state.borrow_and_update();
+        if !is_fetching {
+            self.refresh_wanted.notify_one();
         }
-        let next = known.wait_for(|known| known.ended > ended);
-        if timeout(PATIENCE, next).await.is_err() {
+        let next = state.wait_for(|state| state.fetch_count > fetch_count);
+        if timeout(FETCH_WAIT_MAX, next).await.is_err() {
             tracing::debug!(
                 issuer = self.issuer,
                 "timed out waiting for the provider's keys"
@@ -151,58 +155,62 @@ impl Provider {
     /// Fetches keys periodically until `stop` is cancelled.
     pub(super) async fn run(self: Arc<Self>, stop: CancellationToken) {
         loop {
-            let began = Instant::now();
+            let started = Instant::now();
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = self.ask(began) => {}
+                () = self.refresh(started) => {}
             }
-            let pause = match self.known.borrow().is_away {
+            let pause = match self.state.borrow().is_unreachable {
                 true => RETRY,
                 false => REFRESH,
             };
-            let wanted = async {
-                self.wanted.notified().await;
-                sleep_until(began + AGAIN).await;
+            let refresh_wanted = async {
+                self.refresh_wanted.notified().await;
+                sleep_until(started + REFRESH_MIN).await;
             };
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = sleep_until(began + pause) => {}
-                () = wanted => {}
+                () = sleep_until(started + pause) => {}
+                () = refresh_wanted => {}
             }
         }
     }
 
-    async fn ask(&self, began: Instant) {
-        self.known.send_modify(|known| known.is_asking = true);
-        let fetched = timeout(DEADLINE, (self.fetch)()).await;
+    async fn refresh(&self, started: Instant) {
+        self.state.send_modify(|state| state.is_fetching = true);
+        let fetched = timeout(FETCH_TIMEOUT, (self.fetch)()).await;
         let fetched = fetched.unwrap_or_else(|_| Err("the request timed out".to_owned()));
         let outcome = if fetched.is_ok() { "fetched" } else { "failed" };
         metrics::key_fetches(outcome).increment(1);
         if let Err(error) = &fetched {
-            AWAY.count(&format!("{}: {error}", self.issuer), |issuer, count| {
+            FETCH_FAILED.count(&format!("{}: {error}", self.issuer), |issuer, count| {
                 tracing::warn!(issuer, count, "cannot fetch the keys of a token provider");
             });
         }
-        self.known.send_modify(|known| {
-            known.take(fetched, began);
-            known.is_asking = false;
-            known.ended += 1;
+        self.state.send_modify(|state| {
+            state.update(fetched, started);
+            state.is_fetching = false;
+            state.fetch_count += 1;
         });
     }
 }
 
-impl Known {
+impl KeyState {
     fn trusted(&self) -> Option<Arc<Keys>> {
-        let time = if self.is_away { KEPT } else { TRUSTED };
+        let time = if self.is_unreachable {
+            TRUSTED_WHILE_UNREACHABLE
+        } else {
+            TRUSTED
+        };
         let is_trusted = self.since?.elapsed() < time;
         self.keys.clone().filter(|_| is_trusted)
     }
 
-    fn take(&mut self, fetched: Result<Keys, String>, began: Instant) {
-        self.is_away = fetched.is_err();
+    fn update(&mut self, fetched: Result<Keys, String>, started: Instant) {
+        self.is_unreachable = fetched.is_err();
         match fetched {
             Ok(keys) => {
-                self.since = Some(began);
+                self.since = Some(started);
                 // Keep the `Arc` if the keys are unchanged, so that cached tokens stay valid.
                 if self.keys.as_deref() != Some(&keys) {
                     self.keys = Some(Arc::new(keys));

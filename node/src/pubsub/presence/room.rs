@@ -6,7 +6,7 @@ use roomcast_proto::offset::Offset;
 use serde_json::{Map, Value, json};
 
 use super::diff::Diff;
-use crate::config::Right;
+use crate::auth::policy::Right;
 use crate::pubsub::answer::{Code, Refusal, reply};
 use crate::pubsub::members::{fitting, member_bytes, member_json};
 use crate::pubsub::permits::Permits;

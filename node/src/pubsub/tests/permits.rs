@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use tempfile::TempDir;
 
 use super::*;
+use crate::auth::Authenticator;
 use crate::auth::jwt;
-use crate::auth::tokens::Tokens;
+use crate::auth::tokens::TokenVerifier;
 use crate::config::Permissions;
 use crate::pubsub::Permits;
-use crate::socketio::Guard;
 use crate::socketio::testing::Wire;
 use roomcast_base::files::Watched;
 use roomcast_base::shutdown::Tasks;
@@ -70,15 +70,16 @@ impl Guarded {
         let permits = Permits::new(permissions, false);
         let tasks = Tasks::new();
         tasks.spawn(permits.clone().watch(tasks.token()));
-        let tokens = Tokens::of_secrets(&secrets).unwrap();
+        let tokens = TokenVerifier::from_secrets(&secrets).unwrap();
         let guests = permits.clone();
         let takes_guests = move |namespace: &str| guests.takes_guests(namespace);
-        let guard = Guard::new(tokens, Some(std::time::Duration::ZERO), takes_guests);
+        let authenticator =
+            Authenticator::new(tokens, Some(std::time::Duration::ZERO), takes_guests);
         let pubsub = Pubsub::without_claims().permitting(Some(permits));
         let namespaces = Namespaces::closed()
             .open("/", pubsub.clone())
             .open("/unlisted", pubsub)
-            .behind(Some(guard));
+            .behind(Some(authenticator));
         Self {
             node: Node::start(namespaces).await,
             file,

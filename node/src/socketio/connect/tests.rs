@@ -57,7 +57,7 @@ async fn connect(
         adapter: Arc::clone(&node.adapter),
         session: session(100),
         handshake: Arc::new(handshake()),
-        guard: None,
+        authenticator: None,
         namespace: "/".into(),
         slot: Slot::connecting(Arc::clone(&handler), &Arc::new(Slots::default())),
         handler,

@@ -144,7 +144,7 @@ fn keys_come_by_tls_or_from_this_machine_to_itself() {
         ("https://a.example/keys", HERE, true),
     ] {
         assert_eq!(
-            may_ask(&url.parse().unwrap(), issuer),
+            may_fetch(&url.parse().unwrap(), issuer),
             is_good,
             "{url} {issuer}"
         );

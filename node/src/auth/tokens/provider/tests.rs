@@ -43,10 +43,10 @@ impl Scene {
         }
     }
 
-    async fn prove(&self, key: &str) -> Result<String, Unverified> {
+    async fn verify_signature(&self, key: &str) -> Result<String, VerifyError> {
         let text = token(&json!({ "alg": "RS256" }), &claims(json!({})), key);
-        let token = Unproven::read(&text).unwrap();
-        let (verified, _) = self.provider.prove(&token).await?;
+        let token = UnverifiedToken::read(&text).unwrap();
+        let (verified, _) = self.provider.verify_signature(&token).await?;
         Ok(verified.claims.subject().unwrap().to_owned())
     }
 
@@ -61,14 +61,14 @@ impl Drop for Scene {
     }
 }
 
-fn forged() -> Unverified {
-    Refused::invalid(FORGED).into()
+fn forged() -> VerifyError {
+    InvalidToken::invalid(BAD_SIGNATURE).into()
 }
 
 #[tokio::test(start_paused = true)]
 async fn all_who_come_at_once_wait_for_one_fetch() {
     let scene = Scene::new(Some("rsa"));
-    let proved = join_all((0..20).map(|_| scene.prove("rsa"))).await;
+    let proved = join_all((0..20).map(|_| scene.verify_signature("rsa"))).await;
     assert!(proved.iter().all(Result::is_ok));
     assert_eq!(scene.asked(), 1);
 }
@@ -76,14 +76,18 @@ async fn all_who_come_at_once_wait_for_one_fetch() {
 #[tokio::test(start_paused = true)]
 async fn a_new_key_is_fetched_for_the_first_token_that_needs_it() {
     let scene = Scene::new(Some("rsa"));
-    scene.prove("rsa").await.unwrap();
+    scene.verify_signature("rsa").await.unwrap();
     *scene.key.lock() = Some("rsa-next");
     let start = Instant::now();
-    let proved = join_all((0..20).map(|_| scene.prove("rsa-next"))).await;
+    let proved = join_all((0..20).map(|_| scene.verify_signature("rsa-next"))).await;
     assert!(proved.iter().all(Result::is_ok));
     assert_eq!(scene.asked(), 2);
-    assert!(start.elapsed() <= AGAIN + Duration::from_secs(1));
-    assert_eq!(scene.prove("rsa").await, Err(forged()), "its key is gone");
+    assert!(start.elapsed() <= REFRESH_MIN + Duration::from_secs(1));
+    assert_eq!(
+        scene.verify_signature("rsa").await,
+        Err(forged()),
+        "its key is gone"
+    );
 }
 
 /// Anyone can send such tokens at any rate.
@@ -92,7 +96,7 @@ async fn tokens_of_unknown_keys_make_a_fetch_every_ten_seconds_at_most() {
     let scene = Scene::new(Some("rsa"));
     let start = Instant::now();
     while start.elapsed() < MINUTE {
-        assert_eq!(scene.prove("rsa-next").await, Err(forged()));
+        assert_eq!(scene.verify_signature("rsa-next").await, Err(forged()));
     }
     assert!(scene.asked() <= 8, "{}", scene.asked());
 }
@@ -100,30 +104,36 @@ async fn tokens_of_unknown_keys_make_a_fetch_every_ten_seconds_at_most() {
 #[tokio::test(start_paused = true)]
 async fn a_key_that_was_taken_away_counts_for_nothing_after_ten_minutes() {
     let scene = Scene::new(Some("rsa"));
-    scene.prove("rsa").await.unwrap();
+    scene.verify_signature("rsa").await.unwrap();
     *scene.key.lock() = Some("rsa-next");
     tokio::time::sleep(TRUSTED).await;
-    assert_eq!(scene.prove("rsa").await, Err(forged()));
+    assert_eq!(scene.verify_signature("rsa").await, Err(forged()));
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_last_keys_serve_for_an_hour_while_the_provider_is_away() {
     let scene = Scene::new(Some("rsa"));
-    scene.prove("rsa").await.unwrap();
+    scene.verify_signature("rsa").await.unwrap();
     *scene.key.lock() = None;
     for _ in 0..58 {
         tokio::time::sleep(MINUTE).await;
         let start = Instant::now();
-        scene.prove("rsa").await.unwrap();
+        scene.verify_signature("rsa").await.unwrap();
         assert_eq!(start.elapsed(), Duration::ZERO, "nobody waits for it");
     }
-    assert_eq!(scene.prove("rsa-next").await, Err(Unverified::Later));
+    assert_eq!(
+        scene.verify_signature("rsa-next").await,
+        Err(VerifyError::Unavailable)
+    );
     tokio::time::sleep(3 * MINUTE).await;
-    assert_eq!(scene.prove("rsa").await, Err(Unverified::Later));
-    assert!(scene.provider.known.borrow().keys.is_none());
+    assert_eq!(
+        scene.verify_signature("rsa").await,
+        Err(VerifyError::Unavailable)
+    );
+    assert!(scene.provider.state.borrow().keys.is_none());
     *scene.key.lock() = Some("rsa");
     tokio::time::sleep(RETRY).await;
-    scene.prove("rsa").await.unwrap();
+    scene.verify_signature("rsa").await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -132,9 +142,12 @@ async fn a_provider_that_never_answers_makes_nobody_wait_long() {
     let stop = CancellationToken::new();
     tokio::spawn(Arc::clone(&provider).run(stop.clone()));
     let text = token(&json!({ "alg": "RS256" }), &claims(json!({})), "rsa");
-    let token = Unproven::read(&text).unwrap();
+    let token = UnverifiedToken::read(&text).unwrap();
     let start = Instant::now();
-    assert_eq!(provider.prove(&token).await.unwrap_err(), Unverified::Later);
-    assert!(start.elapsed() <= DEADLINE + Duration::from_millis(1));
+    assert_eq!(
+        provider.verify_signature(&token).await.unwrap_err(),
+        VerifyError::Unavailable
+    );
+    assert!(start.elapsed() <= FETCH_TIMEOUT + Duration::from_millis(1));
     stop.cancel();
 }

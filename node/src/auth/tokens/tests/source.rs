@@ -5,7 +5,7 @@ use http::HeaderValue;
 use http::header::HeaderName;
 use serde_json::json;
 
-use super::*;
+use crate::auth::tokens::*;
 
 fn handshake(query: &[(&str, &str)], headers: &[(&'static str, &str)]) -> Handshake {
     let mut map = HeaderMap::new();
@@ -32,10 +32,10 @@ fn cookie(origins: Option<&[&str]>) -> TokenCookie {
 /// Returns the token, or the error's code and message.
 fn find_in(auth: &Value, query: &[(&str, &str)], headers: &[(&'static str, &str)]) -> String {
     let cookie = cookie(Some(&["https://app.example"]));
-    match find(auth, &handshake(query, headers), Some(&cookie)) {
+    match find_in_request(auth, &handshake(query, headers), Some(&cookie)) {
         Ok(token) => token.unwrap_or_default(),
-        Err(Unverified::Refused { code, message }) => format!("{code}: {message}"),
-        Err(Unverified::Later) => unreachable!(),
+        Err(VerifyError::Rejected { code, message }) => format!("{code}: {message}"),
+        Err(VerifyError::Unavailable) => unreachable!(),
     }
 }
 
@@ -155,7 +155,7 @@ fn in_development_a_cookie_is_good_for_every_page_and_without_a_name_for_none() 
         ("cookie", "session=t"),
     ];
     let came = handshake(&[], &headers);
-    let found = find(&json!({}), &came, Some(&cookie(None)));
+    let found = find_in_request(&json!({}), &came, Some(&cookie(None)));
     assert_eq!(found, Ok(Some("t".to_owned())));
-    assert_eq!(find(&json!({}), &came, None), Ok(None));
+    assert_eq!(find_in_request(&json!({}), &came, None), Ok(None));
 }

@@ -1,10 +1,13 @@
 //! Tests which keys verify which tokens, and that real providers' tokens are accepted.
 
+mod cache;
+mod source;
+
 use serde_json::json;
 
 use super::*;
 use crate::auth::jwt::testing::{NOW_S, SECRET, claims, file, path, token, token_by_secret};
-use crate::auth::tokens::fetch::keys_address;
+use crate::auth::tokens::fetch::find_jwks_uri;
 
 const ISSUER: &str = "https://a.example/";
 
@@ -20,8 +23,8 @@ fn config() -> JwtConfig {
 }
 
 /// Creates a verifier whose provider responds immediately with these keys.
-fn with_provider(config: &JwtConfig, issuer: &str, keys: impl Into<String>) -> Arc<Tokens> {
-    let mut tokens = Tokens::open(config).unwrap();
+fn with_provider(config: &JwtConfig, issuer: &str, keys: impl Into<String>) -> Arc<TokenVerifier> {
+    let mut tokens = TokenVerifier::open(config).unwrap();
     let keys = keys.into();
     let provider = Provider::fetching(issuer, move || {
         let keys = Keys::set(&keys);
@@ -31,10 +34,10 @@ fn with_provider(config: &JwtConfig, issuer: &str, keys: impl Into<String>) -> A
     tokens
 }
 
-async fn refusal(tokens: &Tokens, text: &str) -> String {
-    match tokens.check_at(text, NOW_S).await.unwrap_err() {
-        Unverified::Refused { code, message } => format!("{code}: {message}"),
-        Unverified::Later => "later".to_owned(),
+async fn refusal(tokens: &TokenVerifier, text: &str) -> String {
+    match tokens.verify_at(text, NOW_S).await.unwrap_err() {
+        VerifyError::Rejected { code, message } => format!("{code}: {message}"),
+        VerifyError::Unavailable => "later".to_owned(),
     }
 }
 
@@ -45,7 +48,7 @@ async fn tokens_of_known_providers_verify() {
     ] {
         let known: Value = serde_json::from_str(&file(&format!("provider.{name}.json"))).unwrap();
         let issuer = known["configuration"]["issuer"].as_str().unwrap();
-        let address = keys_address(&known["configuration"].to_string(), issuer).unwrap();
+        let address = find_jwks_uri(&known["configuration"].to_string(), issuer).unwrap();
         assert!(address.starts_with("https://"), "{address}");
         let audience = known["audience"].as_str().unwrap();
         let (claim, value) = audience.split_once('=').unwrap_or(("aud", audience));
@@ -63,7 +66,7 @@ async fn tokens_of_known_providers_verify() {
 
         let key = if name == "supabase" { "p256" } else { "rsa" };
         let text = token(&known["header"], &claims(known["claims"].clone()), key);
-        let verified = tokens.check_at(&text, NOW_S).await.unwrap();
+        let verified = tokens.verify_at(&text, NOW_S).await.unwrap();
         assert_eq!(verified.claims.subject(), known["claims"]["sub"].as_str());
         assert_eq!(verified.expires_s, NOW_S + 3600, "{name}");
         let mut other = claims(known["claims"].clone());
@@ -100,7 +103,7 @@ async fn only_who_may_have_signed_a_token_is_asked() {
         signed("ES256", Value::Null, "p256"),
         signed("ES256", json!("https://other.example/"), "p256"),
     ] {
-        tokens.check_at(&good, NOW_S).await.unwrap();
+        tokens.verify_at(&good, NOW_S).await.unwrap();
     }
     for forged in [
         signed("RS256", Value::Null, "rsa"),
@@ -126,15 +129,15 @@ async fn a_token_is_verified_once_until_its_time_or_its_key_is_over() {
         secret_file,
         ..config()
     };
-    let tokens = Tokens::open(&config).unwrap();
+    let tokens = TokenVerifier::open(&config).unwrap();
     let text = token_by_secret(&claims(json!({})));
-    let first = tokens.check_at(&text, NOW_S).await.unwrap();
-    let second = tokens.check_at(&text, NOW_S + 3629).await.unwrap();
+    let first = tokens.verify_at(&text, NOW_S).await.unwrap();
+    let second = tokens.verify_at(&text, NOW_S + 3629).await.unwrap();
     assert!(Arc::ptr_eq(&first, &second));
-    let expired = tokens.check_at(&text, NOW_S + 3630).await;
+    let expired = tokens.verify_at(&text, NOW_S + 3630).await;
     assert!(matches!(
         expired,
-        Err(Unverified::Refused {
+        Err(VerifyError::Rejected {
             code: "token_expired",
             ..
         })
@@ -144,7 +147,7 @@ async fn a_token_is_verified_once_until_its_time_or_its_key_is_over() {
     tokens.start(&tasks);
     std::fs::write(secrets.path(), "another secret, from now on the only one").unwrap();
     let start = std::time::Instant::now();
-    while tokens.check_at(&text, NOW_S).await.is_ok() {
+    while tokens.verify_at(&text, NOW_S).await.is_ok() {
         assert!(
             start.elapsed().as_secs() < 30,
             "the old secret is still good"
@@ -157,14 +160,14 @@ async fn a_token_is_verified_once_until_its_time_or_its_key_is_over() {
 
 #[tokio::test]
 async fn a_server_without_such_keys_says_which_it_would_need() {
-    let tokens = Tokens::open(&config()).unwrap();
+    let tokens = TokenVerifier::open(&config()).unwrap();
     let refused = refusal(&tokens, &token_by_secret(&claims(json!({})))).await;
     assert!(refused.contains("jwt-secret-file"), "{refused}");
     let text = token(&json!({ "alg": "RS256" }), &claims(json!({})), "rsa");
     let refused = refusal(&tokens, &text).await;
     assert!(refused.contains("jwt-issuers"), "{refused}");
     let secret_file = Some("nowhere".into());
-    let missing = Tokens::open(&JwtConfig {
+    let missing = TokenVerifier::open(&JwtConfig {
         secret_file,
         ..config()
     })

@@ -1,0 +1,102 @@
+//! Closes a connection when its token expires or is revoked, and handles the `token` event.
+//!
+//! After the transport closes, a Socket.IO client reconnects with a fresh token. A client can avoid
+//! the reconnect by sending a fresh token in the `token` event first.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::time::Instant;
+
+use super::ack::Ack;
+use super::handler::{Event, SharedHandler};
+use super::refusal::{Code, Refusal};
+use super::slot::Slot;
+use super::socket::Socket;
+use crate::auth::SessionToken;
+use crate::auth::tokens::VerifyError;
+use roomcast_base::metrics;
+use roomcast_engine::{CloseReason, SessionHandle};
+
+/// The event with which a client sends a fresh token.
+const TOKEN: &str = "token";
+
+/// The interval for checking that a socket still exists and its token has not been revoked.
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Closes the transport when the token of the socket in `slot` expires or is revoked.
+pub(super) async fn enforce_expiry(
+    token: Arc<SessionToken>,
+    session: SessionHandle,
+    slot: Weak<Slot>,
+) {
+    // A fresh token may move the deadline at any time. Its revocation is checked here, because
+    // the log knows only the token that the session connected with.
+    while let Some(end) = token.deadline() {
+        let now = Instant::now();
+        if end <= now {
+            metrics::tokens_expired().increment(1);
+            return session.close(CloseReason::TokenExpired);
+        }
+        tokio::select! {
+            biased;
+            _ = session.closed() => return,
+            () = tokio::time::sleep_until(end.min(now + CHECK_INTERVAL)) => {}
+        }
+        let Some(slot) = slot.upgrade().filter(|slot| !slot.is_over()) else {
+            return;
+        };
+        let socket = slot.socket();
+        if socket.is_some_and(|of| {
+            of.group
+                .view()
+                .is_revoked(of.identity(), &token.revocation_key())
+        }) {
+            return session.close(CloseReason::TokenRevoked);
+        }
+    }
+}
+
+impl Socket {
+    /// Whether an event carries a fresh token. The name `token` is reserved on sockets that have
+    /// one.
+    pub(super) fn is_renewed_by(&self, event: &Event) -> bool {
+        event.name == TOKEN && self.kept.session_token.is_some()
+    }
+
+    /// Handles the `token` event, and notifies the handler.
+    pub(super) async fn renew(&self, handler: &SharedHandler, event: &Event, ack: Option<Ack>) {
+        let Some(session_token) = &self.kept.session_token else {
+            return;
+        };
+        let renewed = match event.read::<String>() {
+            Ok(token) => {
+                let is_revoked = |key: &_| self.group.view().is_revoked(self.identity(), key);
+                session_token
+                    .renew(&token, is_revoked)
+                    .await
+                    .map_err(refusal)
+            }
+            Err(error) => Err(Refusal::invalid(format!("the token: {error}"))),
+        };
+        if renewed.is_ok() {
+            handler.on_renewed(self).await;
+        }
+        match (renewed, ack) {
+            (Ok(()), Some(ack)) => ack.send(json!({ "ok": true })),
+            (Err(refusal), Some(ack)) => ack.refuse(&refusal),
+            (Err(refusal), None) => refusal.count(),
+            (Ok(()), None) => {}
+        }
+    }
+}
+
+fn refusal(error: VerifyError) -> Refusal {
+    match error {
+        VerifyError::Rejected { code, message } => Refusal::new(Code::Other(code), message),
+        VerifyError::Unavailable => {
+            Refusal::new(Code::Unavailable, "the token's provider is unreachable")
+        }
+    }
+}
