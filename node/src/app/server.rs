@@ -252,7 +252,7 @@ impl ServerBuilder {
         let opened = open_to(&backends, opened, opens_all);
         node.backends.unlock(&backends);
         let opened = observing::open_admin_ui(&config, &node, opened, gate);
-        let opened = opened.with_state(state).behind(clients.guard());
+        let opened = opened.with_state(state).with_authenticator(clients.guard());
         front.accept_clients(&config, &node, &adapter, opened);
         node.operations
             .unlock(Io::new(Arc::clone(&adapter), "/".into()));

@@ -71,7 +71,7 @@ pub(super) fn answer(socket: &Socket, ack: Option<Ack>, outcome: Option<done::Ou
 /// Sends an acknowledgement after the client has received the events up to `answer.after`.
 async fn give(socket: &Socket, ack: Ack, answer: done::Answer) {
     match answer.after.parse::<Offset>() {
-        Ok(after) => socket.has_passed(after).await,
+        Ok(after) => socket.wait_for_fanout(after).await,
         Err(_) if answer.after.is_empty() => {}
         Err(wrong) => tracing::warn!(%wrong,
             "a backend's acknowledgement has an invalid `after` offset"),

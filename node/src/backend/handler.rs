@@ -146,7 +146,7 @@ impl Handler for BackendHandler {
                 tracing::debug!(socket = socket.id(), "a socket has no backend yet");
             }
             // No backend would learn of the socket before its first event, so make it reconnect.
-            Err(Untied::Overloaded) => socket.close_for_now(),
+            Err(Untied::Overloaded) => socket.close_for_retry(),
         }
     }
 
@@ -244,7 +244,7 @@ impl Handler for BackendHandler {
         let Some(bound) = hub.bindings.take(socket) else {
             return;
         };
-        let goes_on = socket.goes_on(reason).await;
+        let goes_on = socket.continues_elsewhere(reason).await;
         let mut turn = bound.turn.lock().await;
         let deadline = Instant::now() + limits::BACKEND_END_DEADLINE;
         if turn.over || goes_on {

@@ -97,7 +97,7 @@ impl BackendHandler {
                         socket.disconnect(false);
                     }
                     Some(done::Outcome::Reconnect(_)) => {
-                        socket.close_for_now();
+                        socket.close_for_retry();
                         turn.over = true;
                         return Err(Untied::Unwanted);
                     }

@@ -29,8 +29,8 @@ use async_trait::async_trait;
 
 use crate::auth::policy::{Grants, Right};
 use crate::socketio::{
-    Ack, Admission, ConnectRequest, Decision, Event, Handler, Known, Operation, Place, Rejection,
-    Socket, Unadmitted,
+    Ack, AckTiming, Admission, ConnectRequest, Decision, Event, Handler, Known, Operation,
+    Rejection, Socket, Unadmitted,
 };
 use answer::{Code, Refusal, ok_offset, refused, reply};
 pub use floods::Floods;
@@ -228,7 +228,7 @@ fn with<T>(request: Result<T, Refusal>, ack: Option<Ack>, go: impl FnOnce(T, Opt
 /// Acknowledges at the operation's position in the log. The client gets no event of a room before
 /// the acknowledgement of its join, and misses none after it.
 fn in_order(operation: Operation, ack: Option<Ack>) {
-    operation.answer(ack, Place::InOrder, |result| match result {
+    operation.answer(ack, AckTiming::InOrder, |result| match result {
         Ok((offset, _)) => ok_offset(&offset, false),
         Err(refusal) => refused(&refusal),
     });
@@ -237,7 +237,7 @@ fn in_order(operation: Operation, ack: Option<Ack>) {
 fn send(socket: &Socket, publish: Publish, ack: Option<Ack>) {
     let broadcast = socket.publish(publish.target).key(publish.key);
     match broadcast.emit_as(publish.class, publish.event, publish.attachments) {
-        Ok(Some(logged)) => logged.answer(ack, Place::Immediate, |result| match result {
+        Ok(Some(logged)) => logged.answer(ack, AckTiming::Immediate, |result| match result {
             Ok((offset, duplicate)) => ok_offset(&offset, duplicate),
             Err(refusal) => refused(&refusal),
         }),

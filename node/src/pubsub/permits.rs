@@ -31,8 +31,8 @@ const SERVED_MIN: usize = 1024;
 /// The interval for polling whether a socket's operations have completed.
 const SETTLE_STEP: Duration = Duration::from_millis(50);
 
-/// One connection of a socket. See [`Socket::life`].
-type Life = (SocketId, u64);
+/// One connection of a socket. See [`Socket::connection_id`].
+type ConnectionId = (SocketId, u64);
 
 /// The policy file, and the sockets of this node that it applies to. Clones share their state.
 #[derive(Debug, Clone)]
@@ -47,7 +47,7 @@ pub(crate) struct Permits {
 /// The sockets of this node that the policy applies to.
 #[derive(Debug, Default)]
 struct Served {
-    sockets: BTreeMap<Life, WeakSocket>,
+    sockets: BTreeMap<ConnectionId, WeakSocket>,
     /// The size at which dead sockets are next pruned. A socket that is taken over by another
     /// connection is not reported.
     looked_through_at: usize,
@@ -59,7 +59,8 @@ impl Served {
             self.sockets.retain(|_, socket| socket.upgrade().is_some());
             self.looked_through_at = 2 * self.sockets.len();
         }
-        self.sockets.insert(socket.life(), socket.downgrade());
+        self.sockets
+            .insert(socket.connection_id(), socket.downgrade());
     }
 }
 
@@ -89,7 +90,7 @@ impl Permits {
                 match self.lists(socket.namespace()) {
                     true => self.settle(&socket),
                     // The client reconnects and is then rejected with the reason.
-                    false => socket.close_for_now(),
+                    false => socket.close_for_retry(),
                 }
             }
         };
@@ -123,7 +124,7 @@ impl Permits {
     }
 
     pub(super) fn left(&self, socket: &Socket) {
-        self.served.lock().sockets.remove(&socket.life());
+        self.served.lock().sockets.remove(&socket.connection_id());
     }
 
     /// Decides whether a client may connect. Returns `None` if the policy does not apply to the
@@ -163,7 +164,12 @@ impl Permits {
     pub(super) fn of(&self, socket: &Socket) -> Option<Arc<Grants>> {
         let permissions = self.file.get();
         let known: Option<Granted> = socket.extensions().get();
-        let is_served = || self.served.lock().sockets.contains_key(&socket.life());
+        let is_served = || {
+            self.served
+                .lock()
+                .sockets
+                .contains_key(&socket.connection_id())
+        };
         let is_known = known.is_some() || is_served();
         if !is_known && !permissions.lists(socket.namespace()) {
             return None;
@@ -196,13 +202,13 @@ impl Permits {
     /// A pending join was authorized under the old rights, so the check is repeated after pending
     /// operations have completed.
     pub(super) fn settle(&self, socket: &Socket) {
-        let is_settled = socket.is_settled();
+        let operations_completed = socket.operations_completed();
         self.settle_now(socket);
-        if !is_settled {
+        if !operations_completed {
             let (permits, socket) = (self.clone(), socket.clone());
             tokio::spawn(async move {
                 let settled = async {
-                    while !socket.is_settled() {
+                    while !socket.operations_completed() {
                         sleep(SETTLE_STEP).await;
                     }
                 };
@@ -228,7 +234,7 @@ impl Permits {
             tokio::spawn(async move {
                 match left.await {
                     Ok(_) => tell_left(&socket, gone),
-                    Err(_) => socket.close_for_now(),
+                    Err(_) => socket.close_for_retry(),
                 }
             });
         }

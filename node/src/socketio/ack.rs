@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use super::arguments;
-use super::asker::{self, Asker};
+use super::event_context::{self, EventContext};
 use super::refusal::Refusal;
 use crate::adapter::{Answer, LocalSocket};
 use roomcast_base::denials::{self, Refused};
@@ -56,20 +56,20 @@ impl Ack {
 
     /// Replies with an error, and counts the error in the metrics.
     pub fn refuse(self, refusal: &Refusal) {
-        let answer = asker::on_behalf(Some(self.asker()), || refusal.to_answer());
+        let answer = event_context::run_with(Some(self.context()), || refusal.to_answer());
         let Answer { data, attachments } = answer;
         self.send_raw(&data, attachments);
     }
 
     /// Records an error that the application has formatted itself in the list of denials.
     pub(crate) fn note_refusal(&self, code: &str, message: &str) {
-        denials::note(Refused::Event, (&self.asker()).into(), code, message);
+        denials::note(Refused::Event, (&self.context()).into(), code, message);
     }
 
     /// Returns the sender of the event. The task-local may be unset, because a handler may
     /// acknowledge from a task of its own.
-    fn asker(&self) -> Asker {
-        asker::present().unwrap_or_else(|| Asker::new(&self.socket, ""))
+    fn context(&self) -> EventContext {
+        event_context::current().unwrap_or_else(|| EventContext::new(&self.socket, ""))
     }
 
     /// Acknowledges at a log position: after the events before it, and before the events after it.

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use roomcast_proto::command::{Publish, op::Kind};
+use roomcast_proto::command::op::Kind;
+use roomcast_proto::command::{DisconnectSockets, Publish, Selector, SocketsJoin, SocketsLeave};
 use roomcast_proto::socketio::args;
 use serde::Serialize;
 
@@ -32,6 +33,9 @@ pub(crate) enum Class {
 /// written to the replicated log, delivered in log order, and replayed to disconnected clients when
 /// they recover their session. [`Broadcast::volatile`], [`Broadcast::transient`] and
 /// [`Broadcast::local`] bypass the log.
+///
+/// [`Broadcast::sockets_join`] and the other bulk operations apply to all sessions that are in the
+/// target rooms at the operation's log position, on any node, including disconnected ones.
 ///
 /// ```no_run
 /// # async fn example(socket: roomcast::Socket) -> Result<(), roomcast::OperationError> {
@@ -119,7 +123,7 @@ impl Broadcast {
     pub fn emit<A: Serialize>(self, name: &str, args: A) -> Operation {
         match arguments::event(name, &args) {
             Ok((event, attachments)) => self.emit_raw(event, attachments),
-            Err(error) => Operation::refused(self.origin.group, no_json(&error)),
+            Err(error) => Operation::refused(self.origin.group, serialization_error(&error)),
         }
     }
 
@@ -168,7 +172,7 @@ impl Broadcast {
         name: &str,
         args: A,
     ) -> Result<Answers, OperationError> {
-        let event = arguments::event(name, &args).map_err(|error| no_json(&error));
+        let event = arguments::event(name, &args).map_err(|error| serialization_error(&error));
         let (event, attachments) = event?;
         self.emit_with_ack_raw(event, attachments).await
     }
@@ -224,6 +228,44 @@ impl Broadcast {
         };
         Operation::new(group, socket, Kind::Publish(publish))
     }
+
+    /// Makes the selected sockets join rooms. When the operation completes, it is committed and
+    /// applied on this node.
+    ///
+    /// It is atomic. It fails with `Invalid` if any socket would be in too many rooms, or if more
+    /// than 100,000 memberships would change.
+    pub fn sockets_join(self, rooms: impl Rooms) -> Operation {
+        let rooms = rooms.into_names();
+        self.select(|sockets| Kind::SocketsJoin(SocketsJoin { sockets, rooms }))
+    }
+
+    /// Makes the selected sockets leave rooms.
+    ///
+    /// It fails with `Invalid` if one of the rooms is a socket's private room, or if more than
+    /// 100,000 memberships would change.
+    pub fn sockets_leave(self, rooms: impl Rooms) -> Operation {
+        let rooms = rooms.into_names();
+        self.select(|sockets| Kind::SocketsLeave(SocketsLeave { sockets, rooms }))
+    }
+
+    /// Ends the sessions of the selected sockets, at most 100,000. With `close`, also closes their
+    /// connections.
+    ///
+    /// Selected sessions that are already disconnected can no longer be recovered. Each disconnect
+    /// handler runs once, on the socket's node.
+    pub fn disconnect_sockets(self, close: bool) -> Operation {
+        self.select(|sockets| Kind::DisconnectSockets(DisconnectSockets { sockets, close }))
+    }
+
+    fn select(self, kind: impl FnOnce(Option<Selector>) -> Kind) -> Operation {
+        let Self { origin, target, .. } = self;
+        let selector = Selector {
+            namespace: origin.namespace.to_string(),
+            rooms: target.rooms,
+            except: target.except,
+        };
+        Operation::new(origin.group, origin.socket, kind(Some(selector)))
+    }
 }
 
 /// A broadcast that bypasses the log. Create one with [`Broadcast::volatile`],
@@ -252,7 +294,7 @@ impl Unlogged {
     /// # Errors
     /// `TooLarge`, `EventName` or `Arguments`, as for a logged event.
     pub fn emit<A: Serialize>(self, name: &str, args: A) -> Result<(), OperationError> {
-        let event = arguments::event(name, &args).map_err(|error| no_json(&error));
+        let event = arguments::event(name, &args).map_err(|error| serialization_error(&error));
         let (event, attachments) = event?;
         self.emit_raw(event, attachments)
     }
@@ -310,7 +352,7 @@ fn check(event: &Bytes, attachments: &[Bytes], bytes_max: usize) -> Result<(), O
     Ok(())
 }
 
-fn no_json(error: &serde_json::Error) -> OperationError {
+fn serialization_error(error: &serde_json::Error) -> OperationError {
     tracing::error!(%error, "cannot serialize an event's arguments as JSON");
     OperationError::Arguments
 }

@@ -16,14 +16,13 @@ use tokio::time::{Instant, sleep};
 
 use super::ack::Ack;
 use super::connect::{Connecting, connection_full};
+use super::connect_queue::ConnectQueue;
 use super::gate::Gate;
 use super::handler::{Event, Rejection, SharedHandler};
 use super::namespaces::Namespaces;
 use super::refusal::{Code, Refusal};
-use super::slot::{Incoming, Slot};
-use super::slots::Slots;
+use super::slot::{Incoming, Slot, Slots};
 use super::socket::Socket;
-use super::turns::Turns;
 use crate::adapter::{Adapter, Answer, Application, Disconnection};
 use roomcast_base::late::Late;
 use roomcast_base::logging::Seldom;
@@ -50,7 +49,7 @@ pub struct Clients {
     /// The rate limit for CONNECT packets per connection, if any.
     connects: Option<Rate>,
     /// Prioritizes resumes when many clients connect at once.
-    turns: Arc<Turns>,
+    connect_queue: Arc<ConnectQueue>,
 }
 
 impl Clients {
@@ -72,7 +71,7 @@ impl Clients {
             namespaces,
             event_bytes_max,
             connects,
-            turns: Arc::default(),
+            connect_queue: Arc::default(),
         });
         let application: Arc<dyn Application> = Arc::<Self>::clone(&clients);
         let events = clients.adapter.server_events();
@@ -132,7 +131,9 @@ impl Acceptor for Door {
         let reason = match self.clients.get() {
             None => "this node is waiting for its cluster",
             Some(clients) if !clients.adapter.has_lease() => "no quorum",
-            Some(clients) if clients.turns.is_full() => "too many clients are connecting at once",
+            Some(clients) if clients.connect_queue.is_full() => {
+                "too many clients are connecting at once"
+            }
             Some(_) => return Ok(()),
         };
         Err(Refused {
@@ -177,7 +178,7 @@ pub(super) struct Client {
     pub(super) decoder: Decoder,
     pub(super) slots: Arc<Slots>,
     /// One permit per CONNECT in progress.
-    under_way: Arc<Semaphore>,
+    connects_in_progress: Arc<Semaphore>,
     /// This connection's token bucket for [`Clients::connects`].
     connects: Bucket,
     /// Whether the client has left a namespace, or may have done so on another node.
@@ -229,7 +230,7 @@ impl Handler for Client {
     }
 
     fn is_quiet(&self) -> bool {
-        self.has_nothing_under_way()
+        self.is_quiescent()
     }
 
     async fn on_close(&mut self, reason: CloseReason) {
@@ -255,7 +256,7 @@ impl Client {
                 clients.packet_bytes_max(),
             ),
             slots: Arc::default(),
-            under_way: Arc::new(Semaphore::new(limits::NAMESPACES_PER_SESSION_MAX)),
+            connects_in_progress: Arc::new(Semaphore::new(limits::NAMESPACES_PER_SESSION_MAX)),
             connects: Bucket::default(),
             has_left: false,
         }
@@ -288,7 +289,7 @@ impl Client {
                     args,
                     attachments,
                 };
-                slot.take(Incoming::Event { event, ack: id }).await;
+                slot.dispatch(Incoming::Event { event, ack: id }).await;
                 Ok(())
             }
             Packet::Ack {
@@ -342,15 +343,15 @@ impl Client {
     }
 
     async fn connect(&mut self, namespace: &str, auth: Option<Bytes>) -> Result<(), CloseReason> {
-        self.wait_for_turn().await;
+        self.throttle_connect().await;
         let known = self.slots.get(namespace);
         if let Some(slot) = known.filter(|slot| !slot.is_over()) {
-            connected_already(&slot);
+            repeat_connect_response(&slot);
             return Ok(());
         }
         if self.slots.is_full() {
             metrics::connects("connection_full").increment(1);
-            return self.turn_away(namespace, &connection_full());
+            return self.reject(namespace, &connection_full());
         }
         let Some(handler) = self.clients.namespaces.find(namespace) else {
             NOT_SERVED.count(namespace, |namespace, count| {
@@ -362,21 +363,21 @@ impl Client {
                 );
             });
             metrics::connects("no_namespace").increment(1);
-            return self.turn_away(namespace, &Rejection::new("Invalid namespace"));
+            return self.reject(namespace, &Rejection::new("Invalid namespace"));
         };
         // A connect keeps running even if the client leaves the namespace, so their number is
         // bounded here. No packets are read while this waits.
-        let place = Arc::clone(&self.under_way).acquire_owned().await;
+        let permit = Arc::clone(&self.connects_in_progress).acquire_owned().await;
         let connecting = self.connecting(namespace, handler);
         tokio::spawn(async move {
             connecting.run(auth).await;
-            drop(place);
+            drop(permit);
         });
         Ok(())
     }
 
     /// Delays a client that sends CONNECT packets too fast. No packets are read from it meanwhile.
-    async fn wait_for_turn(&mut self) {
+    async fn throttle_connect(&mut self) {
         let Some(rate) = self.clients.connects else {
             return;
         };
@@ -388,7 +389,7 @@ impl Client {
     }
 
     /// Sends a CONNECT_ERROR for a namespace. The connection stays open.
-    fn turn_away(&self, namespace: &str, rejection: &Rejection) -> Result<(), CloseReason> {
+    fn reject(&self, namespace: &str, rejection: &Rejection) -> Result<(), CloseReason> {
         rejection.note(namespace, None);
         let messages = rejection.messages(self.clients.adapter.parser(), namespace);
         let pushed = self.session.try_push(&Frames::of(messages));
@@ -408,7 +409,7 @@ impl Client {
             namespace,
             handler,
             slot,
-            turns: Arc::clone(&self.clients.turns),
+            connect_queue: Arc::clone(&self.clients.connect_queue),
         }
     }
 }
@@ -418,7 +419,7 @@ impl Client {
 /// The client may have missed the first response because its application disconnected and
 /// reconnected, as React's strict mode does. If the first connect is still in progress, its
 /// response serves both.
-fn connected_already(slot: &Slot) {
+fn repeat_connect_response(slot: &Slot) {
     if let Some(Socket { local, .. }) = slot.socket() {
         let pid = local.recoverable.then(|| local.pid.reveal());
         let messages = local

@@ -19,16 +19,16 @@ use serde_json::{Value, json};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::auth::{Brought, Earlier, Subscriber};
-use super::caught::caught;
-use super::extensions::Kept;
+use super::catch_panic::catch_panic;
+use super::connect_payload::{ConnectPayload, PreviousSession, Subscriber};
+use super::connect_queue::ConnectQueue;
+use super::extensions::ConnectionState;
 use super::handler::{
     Admission, ConnectRequest, Decision, Known, Recovery, Rejection, SharedHandler, Unadmitted,
 };
 use super::slot::Slot;
 use super::socket::Socket;
 use super::token_renewal::enforce_expiry;
-use super::turns::Turns;
 use crate::adapter::{Adapter, Attach, Attached, Completion, Failure, Group, LocalSocket, Opening};
 use crate::auth::jwt::Claims;
 use crate::auth::tokens::VerifyError;
@@ -53,11 +53,11 @@ pub(crate) struct Connecting {
     pub(crate) namespace: Arc<str>,
     pub(crate) handler: SharedHandler,
     pub(crate) slot: Arc<Slot>,
-    pub(super) turns: Arc<Turns>,
+    pub(super) connect_queue: Arc<ConnectQueue>,
 }
 
 /// The parameters of an admitted client that go into its `Connect` or `Resume` operation.
-pub(super) struct Applicant {
+pub(super) struct ConnectParams {
     pub(super) identity: Option<String>,
     pub(super) data: Bytes,
     pub(super) recoverable: bool,
@@ -72,7 +72,7 @@ pub(super) struct Applicant {
     pub(super) token: Option<Token>,
 }
 
-impl Applicant {
+impl ConnectParams {
     pub(super) fn new(
         decision: Decision,
         recoverable: bool,
@@ -103,10 +103,10 @@ impl Applicant {
 }
 
 /// An attached socket, its group, and whether it recovered a previous session.
-pub(super) type InPlace = (Arc<LocalSocket>, Arc<Group>, bool);
+pub(super) type AttachedSocket = (Arc<LocalSocket>, Arc<Group>, bool);
 
 /// Why an admitted client did not get a socket.
-enum Unplaced {
+enum AttachError {
     /// A temporary failure. The transport is closed.
     Failed(Failure),
     /// The cluster already has this many namespaces.
@@ -121,14 +121,17 @@ enum Unplaced {
     TokenRevoked,
 }
 
-impl From<Failure> for Unplaced {
+impl From<Failure> for AttachError {
     fn from(failure: Failure) -> Self {
         Self::Failed(failure)
     }
 }
 
 /// Returns those of `rooms` that the resume removed the session from.
-fn lost((local, group, recovered): &InPlace, mut rooms: Vec<Arc<str>>) -> Vec<Arc<str>> {
+fn lost_rooms(
+    (local, group, recovered): &AttachedSocket,
+    mut rooms: Vec<Arc<str>>,
+) -> Vec<Arc<str>> {
     group.look(|state| {
         let session = state.session_by_id(&local.id).filter(|_| *recovered);
         rooms.retain(|room| session.is_some_and(|of| !of.is_in(room)));
@@ -137,45 +140,45 @@ fn lost((local, group, recovered): &InPlace, mut rooms: Vec<Arc<str>>) -> Vec<Ar
 }
 
 /// Returns the metric label for the outcome of an admitted connect.
-fn outcome(attached: &Result<InPlace, Unplaced>) -> &'static str {
+fn outcome(attached: &Result<AttachedSocket, AttachError>) -> &'static str {
     match attached {
         Ok((_, _, true)) => "recovered",
         Ok((_, _, false)) => "new",
-        Err(Unplaced::NamespacesFull(_)) => "namespaces_full",
-        Err(Unplaced::SubscribersFull(_)) => "subscribers_full",
-        Err(Unplaced::TooManySessions(_)) => "too_many_sessions",
-        Err(Unplaced::TooManyRooms(_)) => "too_many_rooms",
-        Err(Unplaced::TokenRevoked) => "token_revoked",
-        Err(Unplaced::Failed(Failure::Overloaded)) => "overloaded",
-        Err(Unplaced::Failed(_)) => "unavailable",
+        Err(AttachError::NamespacesFull(_)) => "namespaces_full",
+        Err(AttachError::SubscribersFull(_)) => "subscribers_full",
+        Err(AttachError::TooManySessions(_)) => "too_many_sessions",
+        Err(AttachError::TooManyRooms(_)) => "too_many_rooms",
+        Err(AttachError::TokenRevoked) => "token_revoked",
+        Err(AttachError::Failed(Failure::Overloaded)) => "overloaded",
+        Err(AttachError::Failed(_)) => "unavailable",
     }
 }
 
 impl Connecting {
     /// Runs until the socket is attached and its queue is drained, or until the connect has failed.
     pub(crate) async fn run(self, auth: Option<Bytes>) {
-        let brought = Brought::read(auth, &self.handshake);
-        let subscriber = match brought.subscriber.clone() {
+        let payload = ConnectPayload::read(auth, &self.handshake);
+        let subscriber = match payload.subscriber.clone() {
             Ok(subscriber) => subscriber,
-            Err(wrong) => {
+            Err(message) => {
                 metrics::connects("rejected").increment(1);
-                return self.reject(&invalid_subscriber(wrong), None);
+                return self.reject(&invalid_subscriber(message), None);
             }
         };
         let request = ConnectRequest {
             namespace: &self.namespace,
-            auth: &brought.auth,
+            auth: &payload.auth,
             handshake: &self.handshake,
         };
         let new_id = self.adapter.entropy().socket_id();
-        let resumed = brought.earlier.as_ref().and_then(|earlier| earlier.pid);
+        let resumed = payload.previous.as_ref().and_then(|previous| previous.pid);
         let resumed = resumed.and_then(|pid| self.look(|state| state.socket_of(&pid)));
         let id = resumed.unwrap_or(new_id);
         let (session_token, mut decision) = match self.admit(&request, id).await {
             Ok(admitted) => admitted,
             Err(Unadmitted::Rejected(rejection)) => {
                 metrics::connects("rejected").increment(1);
-                return self.reject(&rejection, self.unverified_subject(&brought.auth));
+                return self.reject(&rejection, self.unverified_subject(&payload.auth));
             }
             Err(Unadmitted::Later) => {
                 metrics::connects("undecided").increment(1);
@@ -183,51 +186,58 @@ impl Connecting {
                 return self.session.close(CloseReason::Overloaded);
             }
         };
-        if let Err(rejection) = within_bounds(&decision.admission) {
+        if let Err(rejection) = check_admission_size(&decision.admission) {
             metrics::connects("rejected").increment(1);
             return self.reject(&rejection, decision.admission.identity);
         }
         let served_by = decision.served_by.take();
-        let recoverable = self.is_recoverable(&brought, decision.admission.recovery);
+        let recoverable = self.is_recoverable(&payload, decision.admission.recovery);
         let is_guest = self.authenticator.is_some() && session_token.is_none();
-        if let (Some(_), Some(lacks)) = (&subscriber, lacks(recoverable, is_guest)) {
+        if let (Some(_), Some(subscriber_error)) =
+            (&subscriber, subscriber_error(recoverable, is_guest))
+        {
             metrics::connects("rejected").increment(1);
             return self.reject(
-                &invalid_subscriber(lacks.to_owned()),
+                &invalid_subscriber(subscriber_error.to_owned()),
                 decision.admission.identity,
             );
         }
-        let applicant = Applicant {
+        let params = ConnectParams {
             token: session_token.as_ref().map(SessionToken::revocation_key),
-            ..Applicant::new(decision, recoverable, subscriber, brought.manual)
+            ..ConnectParams::new(decision, recoverable, subscriber, payload.manual)
         };
         let deadline = Instant::now() + limits::OPERATION_DEADLINE;
-        let before = self.rooms_at_stake(&applicant, brought.earlier.as_ref());
-        let turn = self.turns.begin();
-        let attached = self.attach(&applicant, brought.earlier, new_id, deadline);
+        let before = self.rooms_before_resume(&params, payload.previous.as_ref());
+        let queued = self.connect_queue.begin();
+        let attached = self.attach(&params, payload.previous, new_id, deadline);
         let attached = attached.await;
-        drop(turn);
+        drop(queued);
         metrics::connects(outcome(&attached)).increment(1);
         match attached {
-            Ok(in_place) => {
-                let auth = brought.auth;
-                let mut kept = Kept::of(auth.to_string().as_bytes(), session_token);
+            Ok(attached) => {
+                let auth = payload.auth;
+                let mut connection =
+                    ConnectionState::of(auth.to_string().as_bytes(), session_token);
                 drop(auth);
-                kept.lost = lost(&in_place, before).into();
+                connection.lost_rooms = lost_rooms(&attached, before).into();
                 if let Some(served_by) = served_by {
-                    kept.extensions.insert(served_by);
+                    connection.extensions.insert(served_by);
                 }
-                self.in_place(in_place, kept).await;
+                self.serve(attached, connection).await;
             }
-            Err(unplaced) => self.turn_away(&unplaced, applicant.identity),
+            Err(error) => self.fail(&error, params.identity),
         }
     }
 
     /// Returns the rooms of the resumed session, if the client's new rights may remove some of
     /// them.
-    fn rooms_at_stake(&self, applicant: &Applicant, earlier: Option<&Earlier>) -> Vec<Arc<str>> {
-        let pid = earlier.and_then(|earlier| earlier.pid);
-        let pid = pid.filter(|_| applicant.allowed.is_some());
+    fn rooms_before_resume(
+        &self,
+        params: &ConnectParams,
+        previous: Option<&PreviousSession>,
+    ) -> Vec<Arc<str>> {
+        let pid = previous.and_then(|previous| previous.pid);
+        let pid = pid.filter(|_| params.allowed.is_some());
         pid.map_or_else(Vec::new, |pid| {
             self.look(|state| state.rooms_by_right(&pid))
         })
@@ -239,17 +249,17 @@ impl Connecting {
 
     /// Whether the client gets a `pid` and offsets. The application's setting and the client's
     /// preference decide. Otherwise the detected client library does.
-    fn is_recoverable(&self, brought: &Brought, recovery: Recovery) -> bool {
-        let is_judged = self.session.client() != ClientKind::Unjudged;
-        if brought.is_dart && is_judged && !self.session.client().takes_codes() {
+    fn is_recoverable(&self, payload: &ConnectPayload, recovery: Recovery) -> bool {
+        let is_detected = self.session.client() != ClientKind::Unjudged;
+        if payload.is_dart && is_detected && !self.session.client().takes_codes() {
             self.session.set_client(ClientKind::Dart);
         }
-        let returns = brought.earlier.as_ref().is_some_and(|of| of.pid.is_some());
+        let has_pid = payload.previous.as_ref().is_some_and(|of| of.pid.is_some());
         let client = self.session.client();
-        let uses_offsets = client.uses_offsets() || returns && client != ClientKind::Dart;
-        let granted = brought.wish.is_granted(recovery, uses_offsets);
+        let uses_offsets = client.uses_offsets() || has_pid && client != ClientKind::Dart;
+        let granted = payload.preference.is_granted(recovery, uses_offsets);
         let (sid, client) = (self.session.sid(), client.label());
-        tracing::debug!(?sid, client, wish = ?brought.wish, ?recovery, granted, "recovery");
+        tracing::debug!(?sid, client, wish = ?payload.preference, ?recovery, granted, "recovery");
         granted
     }
 
@@ -278,21 +288,25 @@ impl Connecting {
             claims,
             socket: Some(id),
         };
-        let decided = caught("admit", self.handler.decide_with(request, known)).await;
+        let decided = catch_panic("admit", self.handler.decide_with(request, known)).await;
         let mut decision = decided.unwrap_or_else(|| Err(Rejection::internal().into()))?;
         if let Some(claims) = claims {
             let Admission { identity, data, .. } = &mut decision.admission;
             *identity = identity.take().or(claims.subject().map(str::to_owned));
-            *data = data.take().or_else(|| shown_data(claims));
+            *data = data.take().or_else(|| data_claim(claims));
         }
         Ok((session_token, decision))
     }
 
     /// Runs the connect handler of an attached socket, and then its queued events.
-    pub(super) async fn in_place(self, (local, group, recovered): InPlace, kept: Kept) {
+    pub(super) async fn serve(
+        self,
+        (local, group, recovered): AttachedSocket,
+        connection: ConnectionState,
+    ) {
         self.session.mark_in_namespace();
         let slot = Arc::downgrade(&self.slot);
-        if let Some(session_token) = kept.session_token.clone() {
+        if let Some(session_token) = connection.session_token.clone() {
             tokio::spawn(enforce_expiry(
                 session_token,
                 self.session.clone(),
@@ -305,7 +319,7 @@ impl Connecting {
             adapter: self.adapter,
             handshake: self.handshake,
             recovered,
-            kept: Arc::new(kept),
+            connection: Arc::new(connection),
             slot,
         };
         self.slot.attached(socket).await;
@@ -313,18 +327,18 @@ impl Connecting {
 
     async fn attach(
         &self,
-        applicant: &Applicant,
-        earlier: Option<Earlier>,
+        params: &ConnectParams,
+        previous: Option<PreviousSession>,
         new_id: SocketId,
         deadline: Instant,
-    ) -> Result<InPlace, Unplaced> {
+    ) -> Result<AttachedSocket, AttachError> {
         let mut refused = None;
         if self.session.is_closed() {
             return Err(Failure::Unavailable.into());
         }
-        if let Some(earlier) = earlier.filter(|_| applicant.recoverable) {
-            let _returning = self.turns.returning();
-            match self.resume(applicant, &earlier, deadline).await? {
+        if let Some(previous) = previous.filter(|_| params.recoverable) {
+            let _resuming = self.connect_queue.resuming();
+            match self.resume(params, &previous, deadline).await? {
                 Ok(attached) => {
                     metrics::resumes("recovered").increment(1);
                     return Ok(attached);
@@ -335,43 +349,46 @@ impl Connecting {
                 }
             }
         }
-        self.turns.after_the_returning().await;
-        self.connect(applicant, refused, new_id, deadline).await
+        self.connect_queue.yield_to_resumes().await;
+        self.connect(params, refused, new_id, deadline).await
     }
 
     async fn resume(
         &self,
-        applicant: &Applicant,
-        earlier: &Earlier,
+        params: &ConnectParams,
+        previous: &PreviousSession,
         deadline: Instant,
-    ) -> Result<Result<InPlace, ResumeRefusal>, Failure> {
-        let subscriber = applicant.subscriber_name();
-        if earlier.pid.is_none() && subscriber.is_none() {
+    ) -> Result<Result<AttachedSocket, ResumeRefusal>, Failure> {
+        let subscriber = params.subscriber_name();
+        if previous.pid.is_none() && subscriber.is_none() {
             return Ok(Err(ResumeRefusal::Unknown));
         }
         let group = self.adapter.group_of(&self.namespace);
-        if applicant.allowed.is_some() && group.look(GroupState::feature_level) < LEVEL_OF_RIGHTS {
+        if params.allowed.is_some() && group.look(GroupState::feature_level) < LEVEL_OF_RIGHTS {
             // An older node would keep the session in rooms that it may no longer be in.
             return Ok(Err(ResumeRefusal::Unknown));
         }
         // A subscriber that resumes by name gets its real `pid` from the operation's result.
-        let pid = earlier.pid.unwrap_or_else(|| self.adapter.entropy().pid());
+        let pid = previous.pid.unwrap_or_else(|| self.adapter.entropy().pid());
         let resume = Resume {
             pid: pid.0.to_vec().into(),
             namespace: self.namespace.to_string(),
-            identity: applicant.identity.clone(),
-            offset: earlier.offset,
+            identity: params.identity.clone(),
+            offset: previous.offset,
             moved: false,
             subscriber,
-            manual: applicant.manual,
-            allowed: applicant.allowed.clone(),
-            token: applicant.token.clone(),
+            manual: params.manual,
+            allowed: params.allowed.clone(),
+            token: params.token.clone(),
         };
         let opening = Opening::Connect {
             resume_refused: None,
         };
-        let attach = |reply| self.attach_of(applicant, pid, None, opening.clone(), reply);
-        match self.until(deadline, &Kind::Resume(resume), attach).await {
+        let attach = |reply| self.attach_request(params, pid, None, opening.clone(), reply);
+        match self
+            .submit_until(deadline, &Kind::Resume(resume), attach)
+            .await
+        {
             (Attached::Socket { socket, recovered }, group) => Ok(Ok((socket, group, recovered))),
             (Attached::NotRecovered(reason), _) => Ok(Err(reason)),
             (Attached::Refused(_), _) => Ok(Err(ResumeRefusal::Invalid)),
@@ -381,50 +398,50 @@ impl Connecting {
 
     async fn connect(
         &self,
-        applicant: &Applicant,
+        params: &ConnectParams,
         refused: Option<ResumeRefusal>,
         id: SocketId,
         deadline: Instant,
-    ) -> Result<InPlace, Unplaced> {
+    ) -> Result<AttachedSocket, AttachError> {
         let pid = self.adapter.entropy().pid();
         let connect = Connect {
             id: id.0.to_vec().into(),
             pid: pid.0.to_vec().into(),
             namespace: self.namespace.to_string(),
-            identity: applicant.identity.clone(),
-            data: applicant.data.clone(),
-            recoverable: applicant.recoverable,
-            rooms: applicant.rooms.clone(),
-            subscriber: applicant.subscriber.as_ref().map(|of| of.name.clone()),
-            manual: applicant.manual,
-            end_subscriber: applicant.subscriber.as_ref().is_some_and(|of| of.end),
-            token: applicant.token.clone(),
+            identity: params.identity.clone(),
+            data: params.data.clone(),
+            recoverable: params.recoverable,
+            rooms: params.rooms.clone(),
+            subscriber: params.subscriber.as_ref().map(|of| of.name.clone()),
+            manual: params.manual,
+            end_subscriber: params.subscriber.as_ref().is_some_and(|of| of.end),
+            token: params.token.clone(),
         };
         let kind = Kind::Connect(connect);
         let opening = Opening::Connect {
             resume_refused: refused,
         };
-        let attach = |reply| self.attach_of(applicant, pid, Some(id), opening.clone(), reply);
-        match self.until(deadline, &kind, attach).await {
+        let attach = |reply| self.attach_request(params, pid, Some(id), opening.clone(), reply);
+        match self.submit_until(deadline, &kind, attach).await {
             (Attached::Socket { socket, recovered }, group) => Ok((socket, group, recovered)),
             (Attached::Failed(failure), _) => Err(failure.into()),
             (Attached::Refused(Refusal::NamespacesFull), group) => {
                 let limit = group.view().settings().namespaces_max;
-                Err(Unplaced::NamespacesFull(limit))
+                Err(AttachError::NamespacesFull(limit))
             }
             (Attached::Refused(Refusal::SubscribersFull), group) => {
                 let limit = group.view().settings().subscribers_max;
-                Err(Unplaced::SubscribersFull(limit))
+                Err(AttachError::SubscribersFull(limit))
             }
             (Attached::Refused(Refusal::TooManySessions), group) => {
                 let limit = group.view().settings().sessions_per_identity_max;
-                Err(Unplaced::TooManySessions(limit))
+                Err(AttachError::TooManySessions(limit))
             }
             (Attached::Refused(Refusal::Limit), group) => {
                 let limit = group.view().settings().rooms_per_socket_max;
-                Err(Unplaced::TooManyRooms(limit))
+                Err(AttachError::TooManyRooms(limit))
             }
-            (Attached::Refused(Refusal::TokenRevoked), _) => Err(Unplaced::TokenRevoked),
+            (Attached::Refused(Refusal::TokenRevoked), _) => Err(AttachError::TokenRevoked),
             (Attached::Refused(refusal), _) => {
                 tracing::warn!(?refusal, "the state machine rejected a connect");
                 Err(Failure::Unavailable.into())
@@ -438,7 +455,7 @@ impl Connecting {
     ///
     /// A socket that has already been attached is always returned. Otherwise no task would ever
     /// disconnect it.
-    pub(super) async fn until(
+    pub(super) async fn submit_until(
         &self,
         deadline: Instant,
         kind: &Kind,
@@ -469,9 +486,9 @@ impl Connecting {
         }
     }
 
-    pub(super) fn attach_of(
+    pub(super) fn attach_request(
         &self,
-        applicant: &Applicant,
+        params: &ConnectParams,
         pid: Pid,
         id: Option<SocketId>,
         opening: Opening,
@@ -480,8 +497,8 @@ impl Connecting {
         Attach {
             session: self.session.clone(),
             namespace: Arc::clone(&self.namespace),
-            identity: applicant.identity.as_deref().map(Arc::from),
-            recoverable: applicant.recoverable,
+            identity: params.identity.as_deref().map(Arc::from),
+            recoverable: params.recoverable,
             pid,
             id,
             opening,
@@ -497,24 +514,24 @@ impl Connecting {
     }
 
     /// Rejects the client or closes its transport, depending on the error.
-    fn turn_away(&self, unplaced: &Unplaced, who: Option<String>) {
-        match *unplaced {
-            Unplaced::NamespacesFull(limit) => {
-                self.reject(&full("namespaces", "namespaces_max", limit), who);
+    fn fail(&self, error: &AttachError, identity: Option<String>) {
+        match *error {
+            AttachError::NamespacesFull(limit) => {
+                self.reject(&full("namespaces", "namespaces_max", limit), identity);
             }
-            Unplaced::SubscribersFull(limit) => {
-                self.reject(&full("subscribers", "subscribers_max", limit), who);
+            AttachError::SubscribersFull(limit) => {
+                self.reject(&full("subscribers", "subscribers_max", limit), identity);
             }
-            Unplaced::TooManySessions(limit) => self.reject(&too_many_sessions(limit), who),
-            Unplaced::TooManyRooms(limit) => self.reject(&too_many_rooms(limit), who),
-            Unplaced::TokenRevoked => self.reject(&token_revoked(), who),
-            Unplaced::Failed(Failure::Overloaded) => self.session.close(CloseReason::Overloaded),
-            Unplaced::Failed(_) => self.session.close(CloseReason::NoQuorum),
+            AttachError::TooManySessions(limit) => self.reject(&too_many_sessions(limit), identity),
+            AttachError::TooManyRooms(limit) => self.reject(&too_many_rooms(limit), identity),
+            AttachError::TokenRevoked => self.reject(&token_revoked(), identity),
+            AttachError::Failed(Failure::Overloaded) => self.session.close(CloseReason::Overloaded),
+            AttachError::Failed(_) => self.session.close(CloseReason::NoQuorum),
         }
     }
 
-    fn reject(&self, rejection: &Rejection, who: Option<String>) {
-        rejection.note(&self.namespace, who);
+    fn reject(&self, rejection: &Rejection, identity: Option<String>) {
+        rejection.note(&self.namespace, identity);
         let messages = rejection.messages(self.adapter.parser(), &self.namespace);
         self.slot.fail();
         if self.session.try_push(&Frames::of(messages)).is_err() {
@@ -525,14 +542,14 @@ impl Connecting {
 
 /// Returns the `data` claim for member lists. An oversized claim is omitted rather than rejected,
 /// because the provider set it, not the client.
-fn shown_data(claims: &Claims) -> Option<Value> {
+fn data_claim(claims: &Claims) -> Option<Value> {
     let data = claims.all().get("data")?;
     let fits = data.to_string().len() <= limits::MEMBER_DATA_BYTES_MAX;
     fits.then(|| data.clone())
 }
 
 /// Checks the size of the identity and the data, which are replicated with the session.
-fn within_bounds(admission: &Admission) -> Result<(), Rejection> {
+fn check_admission_size(admission: &Admission) -> Result<(), Rejection> {
     let identity = admission.identity.as_ref().map_or(0, String::len);
     let data = admission.data.as_ref();
     let data = data.map_or(0, |data| data.to_string().len());
@@ -593,7 +610,7 @@ fn token_revoked() -> Rejection {
 }
 
 /// Returns the reason why a client cannot be a durable subscriber, if there is one.
-fn lacks(recoverable: bool, is_guest: bool) -> Option<&'static str> {
+fn subscriber_error(recoverable: bool, is_guest: bool) -> Option<&'static str> {
     match (recoverable, is_guest) {
         (false, _) => Some("a durable subscriber needs recovery, which is off"),
         // Any other guest could take the subscriber over by using the same name.
@@ -624,11 +641,11 @@ impl From<VerifyError> for Unadmitted {
 
 impl Rejection {
     /// Records the rejection in the list of denials.
-    pub(super) fn note(&self, namespace: &str, who: Option<String>) {
+    pub(super) fn note(&self, namespace: &str, identity: Option<String>) {
         let code = self.data.as_ref().and_then(|data| data["code"].as_str());
         let asker = denials::Asker {
             namespace: Some(namespace.to_owned()),
-            identity: who,
+            identity: identity,
             ..denials::Asker::default()
         };
         let code = code.unwrap_or("rejected");

@@ -49,7 +49,7 @@ impl Extensions {
 /// A socket's local state for the lifetime of its connection. `Debug` hides it, because it may
 /// contain tokens.
 #[derive(Default)]
-pub(crate) struct Kept {
+pub(crate) struct ConnectionState {
     /// The client's `auth` without `pid` and `offset`, or empty if it was too long. It is stored as
     /// JSON text, which can be twenty times smaller than a `Value`.
     auth: Bytes,
@@ -58,26 +58,26 @@ pub(crate) struct Kept {
     /// The client's token, if the node checks tokens.
     pub(super) session_token: Option<Arc<SessionToken>>,
     /// The rooms that this resume removed the session from.
-    pub(super) lost: Box<[Arc<str>]>,
+    pub(super) lost_rooms: Box<[Arc<str>]>,
     /// The application's values.
     pub(crate) extensions: Extensions,
 }
 
-impl Kept {
+impl ConnectionState {
     pub(super) fn of(auth: &[u8], session_token: Option<SessionToken>) -> Self {
-        let mut kept = Self {
+        let mut connection = Self {
             session_token: session_token.map(Arc::new),
             ..Self::default()
         };
         if auth.len() <= limits::AUTH_BYTES_KEPT_MAX {
-            kept.auth = Bytes::copy_from_slice(auth);
+            connection.auth = Bytes::copy_from_slice(auth);
         } else {
             tracing::debug!(
                 bytes = auth.len(),
                 "a client's auth is too long to be stored"
             );
         }
-        kept
+        connection
     }
 
     pub(super) fn auth(&self) -> &Value {
@@ -90,9 +90,9 @@ impl Kept {
     }
 }
 
-impl fmt::Debug for Kept {
+impl fmt::Debug for ConnectionState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Kept")
+        f.write_str("ConnectionState")
     }
 }
 
@@ -112,11 +112,11 @@ mod tests {
 
     #[test]
     fn an_auth_is_kept_as_long_as_it_has_its_place() {
-        let kept = |length| {
+        let connection = |length| {
             let auth = serde_json::json!({ "token": "t".repeat(length) });
-            Kept::of(auth.to_string().as_bytes(), None)
+            ConnectionState::of(auth.to_string().as_bytes(), None)
         };
-        assert_eq!(kept(3).auth()["token"], "ttt");
-        assert_eq!(kept(limits::AUTH_BYTES_KEPT_MAX).auth(), &Value::Null);
+        assert_eq!(connection(3).auth()["token"], "ttt");
+        assert_eq!(connection(limits::AUTH_BYTES_KEPT_MAX).auth(), &Value::Null);
     }
 }

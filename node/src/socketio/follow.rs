@@ -101,21 +101,23 @@ pub struct Follow {
     applied: watch::Receiver<u64>,
     /// When the next progress marker is due.
     mark_at: Instant,
-    _place: Place,
+    _permit: FollowPermit,
 }
 
 /// Counts one stream towards the node's limit.
 #[derive(Debug)]
-struct Place(#[expect(dead_code, reason = "dropping it releases the permit")] OwnedSemaphorePermit);
+struct FollowPermit(
+    #[expect(dead_code, reason = "dropping it releases the permit")] OwnedSemaphorePermit,
+);
 
-impl Place {
+impl FollowPermit {
     fn new(permit: OwnedSemaphorePermit) -> Self {
         metrics::followers().increment(1.0);
         Self(permit)
     }
 }
 
-impl Drop for Place {
+impl Drop for FollowPermit {
     fn drop(&mut self) {
         metrics::followers().decrement(1.0);
     }
@@ -162,7 +164,7 @@ impl Io {
             cursor: None,
             items: VecDeque::new(),
             mark_at: Instant::now() + limits::FOLLOW_MARK_EVERY,
-            _place: Place::new(permit),
+            _permit: FollowPermit::new(permit),
         })
     }
 }
@@ -222,9 +224,9 @@ impl Follow {
     /// Finds the start position, and queues the initial marker or gap.
     async fn start(&mut self) -> Result<(), OperationError> {
         let group = &self.group;
-        let founded = self.applied.wait_for(|_| group.epoch() != 0);
-        let founded = tokio::time::timeout(limits::READ_WAIT_DEADLINE, founded);
-        if !founded.await.is_ok_and(|waited| waited.is_ok()) {
+        let bootstrapped = self.applied.wait_for(|_| group.epoch() != 0);
+        let bootstrapped = tokio::time::timeout(limits::READ_WAIT_DEADLINE, bootstrapped);
+        if !bootstrapped.await.is_ok_and(|waited| waited.is_ok()) {
             return Err(OperationError::Unavailable);
         }
         self.epoch = self.group.epoch();
@@ -269,8 +271,8 @@ impl Follow {
         });
     }
 
-    /// Waits for entries after `told`, or queues a progress marker when one is due.
-    async fn wait(&mut self, told: Position) -> Result<(), OperationError> {
+    /// Waits for entries after `delivered`, or queues a progress marker when one is due.
+    async fn wait(&mut self, delivered: Position) -> Result<(), OperationError> {
         // Unrelated entries may arrive continuously, and must not delay the marker.
         if Instant::now() < self.mark_at {
             let more = tokio::time::timeout_at(self.mark_at, self.applied.changed());
@@ -281,7 +283,7 @@ impl Follow {
             }
         }
         self.mark_at = Instant::now() + limits::FOLLOW_MARK_EVERY;
-        self.push(told, What::Mark);
+        self.push(delivered, What::Mark);
         Ok(())
     }
 

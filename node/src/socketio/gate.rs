@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use http::HeaderMap;
 use tokio::time::timeout;
 
-use super::caught::caught;
+use super::catch_panic::catch_panic;
 use roomcast_core::limits;
 use roomcast_engine::{Denied, Forbidden, Handshake, Refused};
 
@@ -38,7 +38,7 @@ impl Gate {
 
     /// Runs the filter. A timeout is a temporary failure, and a panic rejects the client.
     pub(super) async fn ask(&self, handshake: &Handshake) -> Result<HeaderMap, Denied> {
-        let asked = caught("allow", (self.0)(handshake.clone()));
+        let asked = catch_panic("allow", (self.0)(handshake.clone()));
         match timeout(limits::ALLOW_DEADLINE, asked).await {
             Ok(Some(allowed)) => Ok(allowed?),
             Ok(None) => Err(Denied::Forbidden(Forbidden {

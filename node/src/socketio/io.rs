@@ -2,14 +2,18 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+use roomcast_proto::command::SetData;
+use roomcast_proto::command::op::Kind;
 use serde::Serialize;
 
 use super::broadcast::{Broadcast, Unlogged};
 use super::extensions;
 use super::handler::Event;
-use super::operation::Operation;
+use super::operation::{Operation, OperationError};
 use super::target::{Origin, Rooms, Target};
 use crate::adapter::{Adapter, Group};
+use roomcast_core::ids::SocketId;
 
 /// A handle to one namespace across the whole cluster, like `io.of(name)` in Socket.IO.
 ///
@@ -105,4 +109,48 @@ impl Io {
     pub(super) fn group(&self) -> &Arc<Group> {
         self.adapter.group_of(&self.namespace)
     }
+
+    /// Makes every socket of the namespace join rooms. See [`Broadcast::sockets_join`].
+    pub fn sockets_join(&self, rooms: impl Rooms) -> Operation {
+        self.everyone().sockets_join(rooms)
+    }
+
+    /// Makes every socket of the namespace leave rooms. See [`Broadcast::sockets_leave`].
+    pub fn sockets_leave(&self, rooms: impl Rooms) -> Operation {
+        self.everyone().sockets_leave(rooms)
+    }
+
+    /// Ends every session of the namespace. See [`Broadcast::disconnect_sockets`].
+    pub fn disconnect_sockets(&self, close: bool) -> Operation {
+        self.everyone().disconnect_sockets(close)
+    }
+
+    /// Replaces the data that member lists show for a socket. The limit is 4,096 bytes of JSON.
+    ///
+    /// It fails with `Gone` if the socket is neither connected nor recoverable.
+    pub fn set_data(&self, socket: SocketId, data: impl Serialize) -> Operation {
+        set_data(self.everyone().origin, socket, &data)
+    }
+
+    /// Like [`Io::set_data`], but takes JSON text, which is not validated. Empty text removes the
+    /// data.
+    pub(crate) fn set_data_raw(&self, socket: SocketId, data: Bytes) -> Operation {
+        set_data_raw(self.everyone().origin, socket, data)
+    }
+}
+
+pub(super) fn set_data(origin: Origin, socket: SocketId, data: &impl Serialize) -> Operation {
+    match serde_json::to_vec(data) {
+        Ok(data) => set_data_raw(origin, socket, data.into()),
+        Err(_) => Operation::refused(origin.group, OperationError::Arguments),
+    }
+}
+
+fn set_data_raw(origin: Origin, socket: SocketId, data: Bytes) -> Operation {
+    let set = SetData {
+        namespace: origin.namespace.to_string(),
+        socket_id: socket.0.to_vec().into(),
+        data,
+    };
+    Operation::new(origin.group, origin.socket, Kind::SetData(set))
 }

@@ -1,61 +1,69 @@
-//! Socket.IO v5 over Engine.IO sessions, and the interface that applications are written on.
+//! Socket.IO protocol 5 on top of Engine.IO, and the API that applications are written against.
 //!
-//! In reading order:
-//! - what an application writes: a handler, most easily a namespace of typed functions, and a gate
-//!   that sees each client before it has a session;
-//! - what it is given: one socket, or the whole cluster; ways to reach many sockets; operations on
-//!   the log, and how they end; clients' answers; what it may keep, follow and read;
-//! - how packets get to it: a connection's client and the namespaces that are open, what a client
-//!   brings with a connect, who needs a token and for how long it counts, the connect itself, what
-//!   is said to whom it turns away, and who goes first, the places of the connection's sockets and
-//!   the events that wait in each, handlers that panic, the event `ack`, and moves to other nodes.
-
-mod handler;
+//! What an application implements:
+//! - `handler`: the [`Handler`] trait, and the types of its admission decision.
+//! - `namespace`: builds a handler from typed functions and middlewares.
+//! - `namespaces`: maps namespace names to handlers.
+//! - `arguments`: converts event arguments between Rust types and JSON.
+//! - `gate`: the application's filter for Engine.IO handshakes.
+//!
+//! What a handler is given:
+//! - `socket`: one connected socket.
+//! - `io`: a namespace across the whole cluster.
+//! - `broadcast`: emits to and operates on a selection of sockets.
+//! - `target`: the recipients and the origin of an event.
+//! - `operation`: a write to the replicated log, and its errors.
+//! - `ack`: the acknowledgement of a client's event.
+//! - `refusal`: the error for a rejected event.
+//! - `extensions`: per-connection and application state.
+//! - `query`: reads sockets, rooms, members and history.
+//! - `follow`: streams events and lifecycle records.
+//! - `roster`: room snapshots for presence.
+//! - `revocation`: revokes tokens across the cluster.
+//! - `server_side`: events between the application's instances.
+//!
+//! How packets reach a handler:
+//! - `client`: reassembles a connection's packets and routes them to sockets.
+//! - `connect_payload`: parses the payload of a CONNECT packet.
+//! - `connect`: authenticates, admits and attaches a socket.
+//! - `connect_queue`: lets resuming clients go before new ones.
+//! - `slot`: passes one socket's events to its handler, in order.
+//! - `event_context`: attributes errors to the event being handled.
+//! - `catch_panic`: contains panics in handlers.
+//! - `cursor`: the built-in `ack` event.
+//! - `token_renewal`: token expiry, and the built-in `token` event.
+//! - `moving`: moves a connection's sockets to another node.
 
 mod arguments;
-mod namespace;
-
 mod gate;
-
-mod io;
-mod socket;
-
-mod broadcast;
-mod revocation;
-mod selected;
-mod server_side;
-mod target;
-
-mod operation;
-mod refusal;
-mod traced;
-
-mod ack;
-mod answers;
-mod asker;
-
-mod extensions;
-mod follow;
-mod query;
-mod roster;
-
-mod client;
+mod handler;
+mod namespace;
 mod namespaces;
 
-mod auth;
-mod token_renewal;
+mod ack;
+mod broadcast;
+mod extensions;
+mod follow;
+mod io;
+mod operation;
+mod query;
+mod refusal;
+mod revocation;
+mod roster;
+mod server_side;
+mod socket;
+mod target;
 
+mod catch_panic;
+mod client;
 mod connect;
-mod turns;
-
-mod slot;
-mod slots;
-
-mod caught;
-
-mod acknowledged;
-
+mod connect_payload;
+mod connect_queue;
+mod cursor;
+mod event_context;
 mod moving;
+mod slot;
+mod token_renewal;
 
 #[cfg(test)]
 pub(crate) mod testing;
@@ -85,8 +93,8 @@ pub use namespace::{
     Outcome, Reply, Routes, ServerHandler, from_fn,
 };
 pub use namespaces::{Namespaces, Opener};
+pub(crate) use operation::{AckTiming, OperationResult};
 pub use operation::{Operation, OperationError};
-pub(crate) use operation::{OperationResult, Place};
 pub use query::{HistoryFrom, HistoryPage, RemoteSocket};
 pub(crate) use refusal::refused;
 pub use refusal::{Code, Refusal};

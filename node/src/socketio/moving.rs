@@ -21,8 +21,8 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::client::{Client, Clients};
-use super::connect::{Applicant, Connecting};
-use super::extensions::Kept;
+use super::connect::{ConnectParams, Connecting};
+use super::extensions::ConnectionState;
 use super::handler::ServedBy;
 use super::slot::Slot;
 use super::socket::Socket;
@@ -37,7 +37,7 @@ use roomcast_engine::{ClientKind, CloseReason, Handshake, SessionHandle};
 impl Client {
     /// Waits until no socket has work in progress, then freezes all sockets and serializes them.
     pub(super) async fn leave(&mut self) -> Option<Departed> {
-        while !self.has_nothing_under_way() {
+        while !self.is_quiescent() {
             tokio::time::sleep(limits::MOVE_SETTLE_STEP).await;
         }
         let partial = self.partial()?;
@@ -71,7 +71,7 @@ impl Client {
     }
 
     /// Whether no socket has work in progress that only this node can finish.
-    pub(super) fn has_nothing_under_way(&self) -> bool {
+    pub(super) fn is_quiescent(&self) -> bool {
         self.slots.all().iter().all(|slot| slot.is_quiet())
     }
 
@@ -131,17 +131,17 @@ impl Clients {
         if let Some(partial) = moved.partial {
             client.assemble(partial)?;
         }
-        let mut placed = Vec::with_capacity(moved.sockets.len());
+        let mut reports = Vec::with_capacity(moved.sockets.len());
         for socket in moved.sockets {
             let handler = self.namespaces.find(&socket.namespace)?;
             let connecting = client.connecting(&socket.namespace, handler);
-            let (place, is_placed) = oneshot::channel();
-            placed.push(is_placed);
-            tokio::spawn(connecting.arrive(socket, place));
+            let (report, is_attached) = oneshot::channel();
+            reports.push(is_attached);
+            tokio::spawn(connecting.arrive(socket, report));
         }
         let in_place = async move {
-            for is_placed in placed {
-                if !is_placed.await.unwrap_or(false) {
+            for is_attached in reports {
+                if !is_attached.await.unwrap_or(false) {
                     return false;
                 }
             }
@@ -156,31 +156,31 @@ impl Clients {
 
 impl Connecting {
     /// Resumes a socket that has moved here. Reports whether it attached before its handler runs.
-    async fn arrive(self, mut socket: MovedSocket, place: oneshot::Sender<bool>) {
+    async fn arrive(self, mut socket: MovedSocket, report: oneshot::Sender<bool>) {
         let session_token = socket.token.take().zip(self.authenticator.clone());
         let session_token = session_token.and_then(|(session_token, authenticator)| {
             token_from_wire(session_token, authenticator)
         });
-        let kept = Kept::of(&std::mem::take(&mut socket.auth), session_token);
+        let connection = ConnectionState::of(&std::mem::take(&mut socket.auth), session_token);
         if !socket.backend.is_empty() {
-            kept.extensions.insert(ServedBy {
+            connection.extensions.insert(ServedBy {
                 backend: std::mem::take(&mut socket.backend).into(),
                 admitted: None,
             });
         }
         let (attached, group) = self.resume_moved(socket).await;
-        let placed = match attached {
+        let attached = match attached {
             Attached::Socket { socket, recovered } => Some((socket, group, recovered)),
             other => {
                 tracing::debug!(?other, "cannot resume a socket that moved to this node");
                 None
             }
         };
-        if place.send(placed.is_some()).is_err() {
+        if report.send(attached.is_some()).is_err() {
             tracing::trace!("the connection closed before its moved sockets were attached");
         }
-        match placed {
-            Some(placed) => self.in_place(placed, kept).await,
+        match attached {
+            Some(attached) => self.serve(attached, connection).await,
             None => self.slot.fail(),
         }
     }
@@ -202,7 +202,7 @@ impl Connecting {
             allowed: None,
             token: None,
         };
-        let applicant = Applicant {
+        let params = ConnectParams {
             identity: moved.identity,
             data: Bytes::new(),
             recoverable: moved.recoverable,
@@ -222,15 +222,16 @@ impl Connecting {
         let opening = Opening::Moved {
             asked: asked.collect(),
         };
-        let attach = |reply| self.attach_of(&applicant, pid, None, opening.clone(), reply);
+        let attach = |reply| self.attach_request(&params, pid, None, opening.clone(), reply);
         let deadline = Instant::now() + limits::OPERATION_DEADLINE;
-        self.until(deadline, &Kind::Resume(resume), attach).await
+        self.submit_until(deadline, &Kind::Resume(resume), attach)
+            .await
     }
 }
 
 fn moved_socket(socket: &Socket, frozen: Frozen) -> MovedSocket {
     let local = &socket.local;
-    let served_by: Option<ServedBy> = socket.kept.extensions.get();
+    let served_by: Option<ServedBy> = socket.connection.extensions.get();
     let served_by = served_by.filter(|by| by.admitted.is_none());
     MovedSocket {
         namespace: local.namespace.to_string(),
@@ -242,8 +243,12 @@ fn moved_socket(socket: &Socket, frozen: Frozen) -> MovedSocket {
         op: frozen.delivered.op,
         asked: frozen.asked.iter().map(|open| open.request).collect(),
         asked_ids: frozen.asked.iter().map(|open| open.id).collect(),
-        auth: socket.kept.auth_text(),
-        token: socket.kept.session_token.as_deref().map(token_to_wire),
+        auth: socket.connection.auth_text(),
+        token: socket
+            .connection
+            .session_token
+            .as_deref()
+            .map(token_to_wire),
         backend: served_by.map_or_else(String::new, |by| by.backend.to_string()),
     }
 }
@@ -307,7 +312,7 @@ impl Socket {
     /// Whether the session continues on a later connection, in which case this disconnect should
     /// not be reported. A move to another node can still fail, so this waits for the outcome in the
     /// log.
-    pub(crate) async fn goes_on(&self, reason: &str) -> bool {
+    pub(crate) async fn continues_elsewhere(&self, reason: &str) -> bool {
         let has_moved = reason == CloseReason::Moved.disconnect_reason();
         let deadline = Instant::now() + limits::OPERATION_DEADLINE;
         while has_moved && self.is_undecided() && Instant::now() < deadline {

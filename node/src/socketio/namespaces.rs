@@ -90,7 +90,7 @@ impl Namespaces {
 
     /// Authenticates the clients of all namespaces, whichever handler serves them.
     #[must_use]
-    pub(crate) fn behind(mut self, authenticator: Option<Authenticator>) -> Self {
+    pub(crate) fn with_authenticator(mut self, authenticator: Option<Authenticator>) -> Self {
         self.authenticator = authenticator;
         self
     }

@@ -2,6 +2,7 @@
 
 use std::future::IntoFuture;
 use std::sync::Arc;
+use std::time::Instant;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -10,10 +11,10 @@ use roomcast_proto::offset::Offset;
 use tokio::sync::oneshot;
 
 use super::ack::Ack;
-use super::asker;
+use super::event_context;
 use super::refusal::Refusal;
-use super::traced::Traced;
 use crate::adapter::{Completion, Failure, Group, LocalSocket, Outcome};
+use roomcast_base::traces::{self, Attribute};
 use roomcast_core::ids::Position;
 
 /// The error for an operation that failed or whose outcome is unknown.
@@ -69,7 +70,7 @@ pub struct Operation {
 
 /// When an acknowledgement is sent, relative to the socket's events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum AckTiming {
     /// At the operation's position in the log.
     InOrder,
     /// As soon as the operation is committed.
@@ -98,14 +99,14 @@ impl Operation {
     pub(crate) fn answer(
         self,
         ack: Option<Ack>,
-        place: Place,
+        timing: AckTiming,
         answer: impl FnOnce(Result<(Offset, bool), Refusal>) -> String + Send + 'static,
     ) {
-        let (group, asker) = (Arc::clone(&self.group), asker::present());
+        let (group, context) = (Arc::clone(&self.group), event_context::current());
         self.issue(move |result| {
             let Some(ack) = ack else {
                 if let Err(error) = result {
-                    asker::on_behalf(asker, || Refusal::from(error).count());
+                    event_context::run_with(context, || Refusal::from(error).count());
                 }
                 return;
             };
@@ -114,10 +115,12 @@ impl Operation {
                 .map(|(offset, _)| Position::new(offset.index, offset.op));
             let args = match result {
                 Ok(applied) => answer(Ok(applied)),
-                Err(error) => asker::on_behalf(asker, || answer(Err(refusal(&group, error)))),
+                Err(error) => {
+                    event_context::run_with(context, || answer(Err(refusal(&group, error))))
+                }
             };
-            match (place, position) {
-                (Place::InOrder, Some(position)) => ack.send_at(position, args.as_bytes()),
+            match (timing, position) {
+                (AckTiming::InOrder, Some(position)) => ack.send_at(position, args.as_bytes()),
                 _ => ack.send_now(args.as_bytes()),
             }
         });
@@ -187,10 +190,10 @@ impl IntoFuture for Operation {
 /// Converts an operation's error for a client. If a disk problem makes the group unavailable, the
 /// message says so.
 pub(super) fn refusal(group: &Group, error: OperationError) -> Refusal {
-    let told = Refusal::from(error);
+    let refusal = Refusal::from(error);
     match (error, group.trouble()) {
-        (OperationError::Unavailable, Some(trouble)) => Refusal::new(told.code, trouble),
-        _ => told,
+        (OperationError::Unavailable, Some(trouble)) => Refusal::new(refusal.code, trouble),
+        _ => refusal,
     }
 }
 
@@ -216,5 +219,26 @@ fn result_of(outcome: Outcome) -> OperationResult {
             Failure::Overloaded => OperationError::Overloaded,
             Failure::TooLarge => OperationError::TooLarge,
         }),
+    }
+}
+
+/// The start time of a publish. Whether it is traced is known only after it has an offset.
+struct Traced(Instant);
+
+impl Traced {
+    /// Returns `None` if tracing is off or the operation is not a publish.
+    fn begin(kind: &Kind) -> Option<Self> {
+        let is_event = matches!(kind, Kind::Publish(_));
+        (traces::are_on() && is_event).then(|| Self(Instant::now()))
+    }
+
+    /// Records the publish after its sender has been acknowledged, possibly on a retry.
+    fn end(self, offset: Offset, is_repeated: bool, socket: Option<&LocalSocket>) {
+        if let Some(trace) = traces::of_event(offset) {
+            let sender = socket.map(|socket| socket.id.to_string());
+            let sender = sender.map(|id| Attribute::text("roomcast.socket", id));
+            let about = sender.into_iter().collect();
+            trace.published(self.0.elapsed(), is_repeated, about);
+        }
     }
 }

@@ -10,7 +10,6 @@ use super::broadcast::Broadcast;
 use super::io::Io;
 use super::operation::{self, OperationError};
 use super::refusal::Refusal;
-use super::socket::Socket;
 use crate::adapter::offset;
 use roomcast_core::ids::{Position, SocketId};
 use roomcast_core::limits;
@@ -79,12 +78,10 @@ impl Broadcast {
     #[must_use]
     pub fn fetch_sockets(&self) -> Vec<RemoteSocket> {
         let (view, target) = (self.origin.group.view(), &self.target);
-        let meant = view.targets(&self.origin.namespace, &target.rooms, &target.except);
-        meant.into_iter().map(RemoteSocket::of).collect()
+        let selected = view.targets(&self.origin.namespace, &target.rooms, &target.except);
+        selected.into_iter().map(RemoteSocket::of).collect()
     }
-}
 
-impl Broadcast {
     /// Returns one page of [`Broadcast::fetch_sockets`], and the `after` value for the next page if
     /// there is one.
     ///
@@ -109,9 +106,10 @@ impl Broadcast {
         let (view, target) = (self.origin.group.view(), &self.target);
         let names = (&target.rooms[..], &target.except[..]);
         let namespace = &self.origin.namespace;
-        let meant = view.search_targets(namespace, names, search, after, limit.saturating_add(1));
+        let selected =
+            view.search_targets(namespace, names, search, after, limit.saturating_add(1));
         let (mut page, mut bytes, mut last) = (Vec::new(), 0, None);
-        for session in meant {
+        for session in selected {
             bytes += session_bytes(session);
             let full = page.len() == limit || bytes > limits::PAGE_BYTES_MAX;
             if full && last.is_some() {
@@ -282,39 +280,5 @@ impl Io {
             more: page.more || cut.is_some(),
             offset: offset(epoch, cut.unwrap_or(page.through)).to_string(),
         })
-    }
-}
-
-impl Socket {
-    /// Whether `room` is the private room of an existing socket.
-    #[must_use]
-    pub fn is_socket_room(&self, room: &str) -> bool {
-        let id = SocketId::parse(room);
-        id.is_some_and(|id| self.group.look(|state| state.session_by_id(&id).is_some()))
-    }
-
-    /// Returns a page of a room's members in this socket's namespace. See [`Io::members`].
-    #[must_use]
-    pub fn members(
-        &self,
-        room: &str,
-        after: Option<SocketId>,
-        limit: usize,
-        away: bool,
-    ) -> (MembersPage, Offset) {
-        self.io().members(room, after, limit, away)
-    }
-
-    /// Returns a page of a room's history in this socket's namespace. See [`Io::history`].
-    ///
-    /// # Errors
-    /// As for [`Io::history`].
-    pub async fn history(
-        &self,
-        room: &str,
-        from: HistoryFrom,
-        limit: usize,
-    ) -> Result<HistoryPage, OperationError> {
-        self.io().history(room, from, limit).await
     }
 }

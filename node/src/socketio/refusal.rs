@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use serde_json::json;
 
-use super::asker;
+use super::event_context;
 use super::operation::OperationError;
 use crate::adapter::Answer;
 use roomcast_base::denials::{self, Asker, Refused};
@@ -117,7 +117,7 @@ impl Refusal {
         let code = self.code.word();
         tracing::debug!(code, message = %self.message, "an event was rejected");
         metrics::refusals(code).increment(1);
-        let (kind, asker) = match asker::present() {
+        let (kind, asker) = match event_context::current() {
             Some(asker) => (Refused::Event, (&asker).into()),
             None => (Refused::Request, Asker::default()),
         };

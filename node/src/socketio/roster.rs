@@ -49,11 +49,11 @@ impl Io {
     ///
     /// # Errors
     /// `Arguments` if the arguments cannot be serialized as JSON.
-    pub(crate) fn telling(
+    pub(crate) fn local_event(
         &self,
         name: &str,
         args: impl Serialize,
-    ) -> Result<Telling, OperationError> {
+    ) -> Result<LocalEvent, OperationError> {
         let event = arguments::event(name, &args);
         let (event, attachments) = event.map_err(|_| OperationError::Arguments)?;
         let event = Event {
@@ -67,7 +67,7 @@ impl Io {
             request: None,
         };
         let (epoch, parser) = (self.group().epoch(), self.adapter.parser());
-        Ok(Telling(Stamped::new(Arc::new(event), epoch, parser)))
+        Ok(LocalEvent(Stamped::new(Arc::new(event), epoch, parser)))
     }
 }
 
@@ -79,7 +79,7 @@ impl Roster<'_> {
 
     /// Returns the sockets whose membership changed between `after` and the snapshot, or `None` if
     /// those records are no longer retained.
-    pub(crate) fn touched(&self, after: Offset) -> Option<BTreeSet<SocketId>> {
+    pub(crate) fn changed_since(&self, after: Offset) -> Option<BTreeSet<SocketId>> {
         if after.epoch != self.epoch {
             return None;
         }
@@ -98,11 +98,11 @@ impl Roster<'_> {
         let FollowPage::Told { items, .. } = self.view.follow_page(&query, cursor) else {
             return None;
         };
-        let touched = items.iter().filter_map(|item| match item {
+        let changed_since = items.iter().filter_map(|item| match item {
             FollowItem::Record(record) => Some(record.socket),
             FollowItem::Event(_) => None,
         });
-        Some(touched.collect())
+        Some(changed_since.collect())
     }
 
     /// Returns all members in order of ID.
@@ -129,29 +129,12 @@ impl Roster<'_> {
 /// An encoded, unlogged event for sockets on this node. Each socket gets it after the events and
 /// acknowledgements that were already sent to it.
 #[derive(Debug)]
-pub(crate) struct Telling(Stamped);
+pub(crate) struct LocalEvent(Stamped);
 
-impl Telling {
+impl LocalEvent {
     /// Sends the event to a socket of the namespace. Returns false if it was not sent, because the
     /// socket's send queue is full, or the socket is catching up or gone.
-    pub(crate) fn tell(&mut self, socket: &Socket) -> bool {
+    pub(crate) fn send_to(&mut self, socket: &Socket) -> bool {
         socket.local.deliver_transient(&mut self.0)
-    }
-}
-
-impl Socket {
-    /// Identifies this connection of the session. Each resume has a new value.
-    pub(crate) fn life(&self) -> (SocketId, u64) {
-        (self.local.id, self.local.generation)
-    }
-
-    /// Whether all operations issued for this socket have completed.
-    pub(crate) fn is_settled(&self) -> bool {
-        self.local.has_completed_operations()
-    }
-
-    /// Whether delivery to this socket has stopped permanently.
-    pub(crate) fn is_gone(&self) -> bool {
-        self.local.is_stopped()
     }
 }

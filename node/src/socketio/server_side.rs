@@ -11,7 +11,7 @@ use roomcast_proto::socketio::{args, plain};
 use serde::Serialize;
 
 use super::arguments;
-use super::caught::caught;
+use super::catch_panic::catch_panic;
 use super::client::Clients;
 use super::handler::{Event, ExpiredSession};
 use super::io::Io;
@@ -91,7 +91,7 @@ impl Io {
 impl Application for Clients {
     fn on_server_event(self: Arc<Self>, event: ServerEvent) -> BoxFuture<'static, Bytes> {
         let answered = async move {
-            let answer = caught("server_event", self.handle(event)).await;
+            let answer = catch_panic("server_event", self.handle(event)).await;
             answer.unwrap_or_else(|| Refusal::internal().to_answer().data)
         };
         answered.boxed()
@@ -117,7 +117,7 @@ impl Application for Clients {
                 data: plain::read(&session.data).ok(),
             };
             // A panic has been counted and needs no further handling.
-            let _: Option<()> = caught("expire", handler.on_expire(&io, expired)).await;
+            let _: Option<()> = catch_panic("expire", handler.on_expire(&io, expired)).await;
         };
         expiring.boxed()
     }

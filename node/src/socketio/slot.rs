@@ -15,10 +15,9 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::ack::Ack;
-use super::asker::{self, Asker};
-use super::caught::caught;
+use super::catch_panic::catch_panic;
+use super::event_context::{self, EventContext};
 use super::handler::{Event, SharedHandler};
-use super::slots::Slots;
 use super::socket::Socket;
 use crate::adapter::{Disconnection, Holder};
 use roomcast_base::metrics;
@@ -53,7 +52,7 @@ pub(crate) struct Slot {
     handler: SharedHandler,
     inner: Mutex<Inner>,
     /// Notified when the queue has space again.
-    room: Notify,
+    space: Notify,
     /// All slots of the connection, including this one. Weak, because they own this slot.
     siblings: Weak<Slots>,
 }
@@ -79,7 +78,7 @@ struct Inner {
 
 impl Inner {
     /// Whether an event of this size may be queued. An empty queue accepts any event.
-    fn has_room(&self, bytes: usize) -> bool {
+    fn has_space(&self, bytes: usize) -> bool {
         let fits = self.queued_bytes + bytes <= limits::SOCKET_EVENT_BYTES_QUEUED_MAX;
         self.queue.len() < limits::SOCKET_EVENTS_QUEUED_MAX && (fits || self.queue.is_empty())
     }
@@ -105,7 +104,7 @@ impl Slot {
         Arc::new(Self {
             handler,
             inner: Mutex::new(inner),
-            room: Notify::new(),
+            space: Notify::new(),
             siblings: Arc::downgrade(siblings),
         })
     }
@@ -116,7 +115,7 @@ impl Slot {
         inner.failed = true;
         inner.queue.clear();
         inner.queued_bytes = 0;
-        self.room.notify_one();
+        self.space.notify_one();
     }
 
     /// Whether the connect was rejected or the socket has ended, so that the client may connect to
@@ -158,10 +157,10 @@ impl Slot {
 
     /// Handles or queues an event. Waits while the queue is full, which stops reading from the
     /// client.
-    pub(crate) async fn take(self: &Arc<Self>, incoming: Incoming) {
+    pub(crate) async fn dispatch(self: &Arc<Self>, incoming: Incoming) {
         let bytes = incoming.bytes();
         let socket = loop {
-            let room = self.room.notified();
+            let space = self.space.notified();
             {
                 let mut inner = self.inner.lock();
                 if inner.failed || inner.ended.is_some() {
@@ -171,13 +170,13 @@ impl Slot {
                     inner.busy = true;
                     break socket;
                 }
-                if inner.has_room(bytes) {
+                if inner.has_space(bytes) {
                     inner.queue.push_back(incoming);
                     inner.queued_bytes += bytes;
                     return;
                 }
             }
-            room.await;
+            space.await;
         };
         let handler = Arc::clone(&self.handler);
         let running = socket.clone();
@@ -211,7 +210,7 @@ impl Slot {
         }
         inner.ended = Some(how);
         inner.queue.push_back(Incoming::Disconnected { reason });
-        self.room.notify_one();
+        self.space.notify_one();
         if let (false, Some(socket)) = (inner.busy, inner.socket.clone()) {
             inner.busy = true;
             tokio::spawn(Arc::clone(self).drain(socket));
@@ -240,7 +239,7 @@ impl Slot {
     async fn drain(self: Arc<Self>, socket: Socket) {
         loop {
             let next = self.inner.lock().pop();
-            self.room.notify_one();
+            self.space.notify_one();
             match next {
                 Some(incoming) => handle(&self.handler, &socket, incoming).await,
                 None if self.finish() => {}
@@ -285,14 +284,14 @@ async fn handle(handler: &SharedHandler, socket: &Socket, incoming: Incoming) {
     match incoming {
         Incoming::Event { event, ack } => {
             let ack = ack.map(|id| Ack::new(Arc::clone(&socket.local), id));
-            let asker = Asker::new(&socket.local, &event.name);
+            let context = EventContext::new(&socket.local, &event.name);
             if socket.is_renewed_by(&event) {
                 // Boxed, so that this rare and large future does not enlarge that of every event.
                 let renewing = Box::pin(socket.renew(handler, &event, ack));
-                panicked("renewal", asker::handling(asker, renewing)).await;
+                panicked("renewal", event_context::scope(context, renewing)).await;
             } else {
                 let handling = handler.on_event(socket, event, ack);
-                panicked("event", asker::handling(asker, handling)).await;
+                panicked("event", event_context::scope(context, handling)).await;
             }
         }
         Incoming::Disconnected { reason } => {
@@ -304,5 +303,59 @@ async fn handle(handler: &SharedHandler, socket: &Socket, incoming: Incoming) {
 /// Runs a handler and returns whether it panicked. After a panic in an event handler, the dropped
 /// `Ack` replies with an error and the socket stays connected.
 async fn panicked(handler: &'static str, running: impl Future<Output = ()>) -> bool {
-    caught(handler, running).await.is_none()
+    catch_panic(handler, running).await.is_none()
+}
+
+/// The slots of one connection, by namespace. The packet reader shares them with handlers, which
+/// may disconnect them all.
+///
+/// They are sorted, so that a connection is always torn down in the same order. A `Vec` is used
+/// because most connections have one socket, and a `BTreeMap` allocates room for at least eleven.
+#[derive(Debug, Default)]
+pub(crate) struct Slots(Mutex<Vec<Named>>);
+
+type Named = (Arc<str>, Arc<Slot>);
+
+fn find(slots: &[Named], namespace: &str) -> Result<usize, usize> {
+    slots.binary_search_by(|(name, _)| (**name).cmp(namespace))
+}
+
+impl Slots {
+    pub(crate) fn get(&self, namespace: &str) -> Option<Arc<Slot>> {
+        let slots = self.0.lock();
+        let at = find(&slots, namespace).ok()?;
+        Some(Arc::clone(&slots[at].1))
+    }
+
+    pub(crate) fn insert(&self, namespace: Arc<str>, slot: Arc<Slot>) {
+        let mut slots = self.0.lock();
+        match find(&slots, &namespace) {
+            Ok(at) => slots[at].1 = slot,
+            Err(at) => {
+                slots.reserve_exact(1);
+                slots.insert(at, (namespace, slot));
+            }
+        }
+    }
+
+    pub(crate) fn remove(&self, namespace: &str) -> Option<Arc<Slot>> {
+        let mut slots = self.0.lock();
+        let at = find(&slots, namespace).ok()?;
+        Some(slots.remove(at).1)
+    }
+
+    pub(crate) fn all(&self) -> Vec<Arc<Slot>> {
+        let slots = self.0.lock();
+        slots.iter().map(|(_, slot)| Arc::clone(slot)).collect()
+    }
+
+    /// Whether the connection has reached its limit of namespaces. Rejected and ended slots are
+    /// removed first.
+    pub(crate) fn is_full(&self) -> bool {
+        let mut slots = self.0.lock();
+        if slots.len() >= limits::NAMESPACES_PER_SESSION_MAX {
+            slots.retain(|(_, slot)| !slot.is_over());
+        }
+        slots.len() >= limits::NAMESPACES_PER_SESSION_MAX
+    }
 }

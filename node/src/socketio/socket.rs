@@ -14,17 +14,19 @@ use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
 use super::broadcast::{Broadcast, Unlogged};
-use super::extensions::{self, Extensions, Kept};
+use super::extensions::{self, ConnectionState, Extensions};
 use super::handler::Event;
-use super::io::Io;
+use super::io::{Io, set_data};
 use super::operation::{Operation, OperationError};
+use super::query::{HistoryFrom, HistoryPage};
 use super::slot::Slot;
 use super::target::{Origin, Rooms, Target};
 use crate::adapter::{Adapter, Answer, Answers, Group, LocalSocket, offset, socket_ref};
 use crate::auth::jwt::Claims;
-use roomcast_core::ids::Position;
+use roomcast_core::ids::{Position, SocketId};
 use roomcast_core::limits;
 use roomcast_engine::{CloseReason, Handshake};
+use roomcast_state::MembersPage;
 
 /// One client's connection to one namespace.
 ///
@@ -47,7 +49,7 @@ pub struct Socket {
     pub(crate) adapter: Arc<Adapter>,
     pub(crate) handshake: Arc<Handshake>,
     pub(crate) recovered: bool,
-    pub(crate) kept: Arc<Kept>,
+    pub(crate) connection: Arc<ConnectionState>,
     /// Weak, because the slot owns the socket.
     pub(crate) slot: Weak<Slot>,
 }
@@ -95,7 +97,7 @@ impl Socket {
     /// They can change when the client sends a fresh token.
     #[must_use]
     pub fn claims(&self) -> Option<Arc<Claims>> {
-        self.kept
+        self.connection
             .session_token
             .as_ref()
             .map(|session_token| session_token.claims())
@@ -121,7 +123,7 @@ impl Socket {
     /// all of it in [`crate::Connect`].
     #[must_use]
     pub fn auth(&self) -> &Value {
-        self.kept.auth()
+        self.connection.auth()
     }
 
     /// Returns a type map for the application's per-connection state.
@@ -150,7 +152,7 @@ impl Socket {
     /// ```
     #[must_use]
     pub fn extensions(&self) -> &Extensions {
-        &self.kept.extensions
+        &self.connection.extensions
     }
 
     /// Returns the application state of type `T`. See [`crate::ServerBuilder::state`].
@@ -192,7 +194,11 @@ impl Socket {
 
     /// Returns the rooms that this resume removed the session from.
     pub(crate) fn lost_rooms(&self) -> Vec<String> {
-        self.kept.lost.iter().map(ToString::to_string).collect()
+        self.connection
+            .lost_rooms
+            .iter()
+            .map(ToString::to_string)
+            .collect()
     }
 
     /// Whether a room is, or was, the private room of a session.
@@ -348,7 +354,7 @@ impl Socket {
     }
 
     /// Waits, with a timeout, until this node has fanned out the log up to `offset`.
-    pub(crate) async fn has_passed(&self, offset: Offset) {
+    pub(crate) async fn wait_for_fanout(&self, offset: Offset) {
         let position = Position::new(offset.index, offset.op);
         let is_of_log = offset.epoch == self.group.epoch();
         let passed = async {
@@ -402,12 +408,64 @@ impl Socket {
 
     /// Closes the connection for a temporary failure. The client reconnects and recovers its
     /// session.
-    pub(crate) fn close_for_now(&self) {
+    pub(crate) fn close_for_retry(&self) {
         self.local.session.close(CloseReason::Overloaded);
     }
 
     fn operation(&self, kind: Kind) -> Operation {
         Operation::new(Arc::clone(&self.group), Some(Arc::clone(&self.local)), kind)
+    }
+
+    /// Replaces the data that member lists show for this socket. See [`Io::set_data`].
+    pub fn set_data(&self, data: impl Serialize) -> Operation {
+        set_data(self.own().origin, self.local.id, &data)
+    }
+
+    /// Identifies this connection of the session. Each resume has a new value.
+    pub(crate) fn connection_id(&self) -> (SocketId, u64) {
+        (self.local.id, self.local.generation)
+    }
+
+    /// Whether all operations issued for this socket have completed.
+    pub(crate) fn operations_completed(&self) -> bool {
+        self.local.has_completed_operations()
+    }
+
+    /// Whether delivery to this socket has stopped permanently.
+    pub(crate) fn is_gone(&self) -> bool {
+        self.local.is_stopped()
+    }
+
+    /// Whether `room` is the private room of an existing socket.
+    #[must_use]
+    pub fn is_socket_room(&self, room: &str) -> bool {
+        let id = SocketId::parse(room);
+        id.is_some_and(|id| self.group.look(|state| state.session_by_id(&id).is_some()))
+    }
+
+    /// Returns a page of a room's members in this socket's namespace. See [`Io::members`].
+    #[must_use]
+    pub fn members(
+        &self,
+        room: &str,
+        after: Option<SocketId>,
+        limit: usize,
+        away: bool,
+    ) -> (MembersPage, Offset) {
+        self.io().members(room, after, limit, away)
+    }
+
+    /// Returns a page of a room's history in this socket's namespace. See [`Io::history`].
+    ///
+    /// # Errors
+    /// As for [`Io::history`].
+    pub async fn history(
+        &self,
+        room: &str,
+        from: HistoryFrom,
+        limit: usize,
+    ) -> Result<HistoryPage, OperationError> {
+        self.io().history(room, from, limit).await
     }
 }
 

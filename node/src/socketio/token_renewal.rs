@@ -62,12 +62,12 @@ impl Socket {
     /// Whether an event carries a fresh token. The name `token` is reserved on sockets that have
     /// one.
     pub(super) fn is_renewed_by(&self, event: &Event) -> bool {
-        event.name == TOKEN && self.kept.session_token.is_some()
+        event.name == TOKEN && self.connection.session_token.is_some()
     }
 
     /// Handles the `token` event, and notifies the handler.
     pub(super) async fn renew(&self, handler: &SharedHandler, event: &Event, ack: Option<Ack>) {
-        let Some(session_token) = &self.kept.session_token else {
+        let Some(session_token) = &self.connection.session_token else {
             return;
         };
         let renewed = match event.read::<String>() {

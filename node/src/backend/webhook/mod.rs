@@ -189,7 +189,7 @@ impl Handler for Webhook {
                     "closed connections because the connected webhook failed"
                 );
             });
-            socket.close_for_now();
+            socket.close_for_retry();
         }
     }
 
@@ -213,7 +213,7 @@ impl Handler for Webhook {
     /// Runs in the background, so the deadline is longer than a client would wait.
     async fn on_disconnect(&self, socket: &Socket, reason: &str) {
         // The session continues on another connection, which sends its own `connected`.
-        if socket.goes_on(reason).await {
+        if socket.continues_elsewhere(reason).await {
             return;
         }
         if self.notices.fetch_add(1, Ordering::Relaxed) < limits::WEBHOOK_NOTICES_MAX {

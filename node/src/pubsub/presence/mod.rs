@@ -31,7 +31,7 @@ use super::answer::{Refusal, reply};
 use super::permits::Permits;
 use super::request::{argument, parse_offset, room_name};
 use crate::socketio::{Ack, Event, Io, OperationError, Socket};
-use room::{Grant, Life, Request, Room, Start, Subscribe};
+use room::{ConnectionId, Grant, Request, Room, Start, Subscribe};
 use roomcast_base::metrics;
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
@@ -52,7 +52,7 @@ struct Places {
     /// The request channel of each room's task.
     rooms: BTreeMap<Key, mpsc::Sender<Request>>,
     /// The rooms that each connection subscribes to.
-    sockets: BTreeMap<Life, BTreeSet<String>>,
+    sockets: BTreeMap<ConnectionId, BTreeSet<String>>,
 }
 
 #[derive(Deserialize, Default)]
@@ -83,7 +83,7 @@ impl Presence {
         // A join may be pending: clients need not wait for its acknowledgement before they
         // subscribe.
         let joined = async {
-            while !socket.is_settled() {
+            while !socket.operations_completed() {
                 sleep(limits::PRESENCE_INTERVAL / 10).await;
             }
         };
@@ -121,7 +121,7 @@ impl Presence {
         let socket = &subscribe.socket.clone();
         let key = (socket.namespace().to_owned(), room.to_owned());
         let mut places = self.places.lock();
-        let rooms = places.sockets.get(&socket.life());
+        let rooms = places.sockets.get(&socket.connection_id());
         let is_new = rooms.is_none_or(|rooms| !rooms.contains(room));
         let are_many = is_new
             && rooms.is_some_and(|rooms| rooms.len() >= limits::PRESENCE_ROOMS_PER_SOCKET_MAX);
@@ -137,7 +137,7 @@ impl Presence {
         });
         match sender.try_send(request) {
             Ok(()) => {
-                let rooms = places.sockets.entry(socket.life()).or_default();
+                let rooms = places.sockets.entry(socket.connection_id()).or_default();
                 rooms.insert(room.to_owned());
             }
             Err(TrySendError::Full(request)) => {
@@ -174,7 +174,9 @@ impl Presence {
             let ended = room.ended();
             if !ended.is_empty() {
                 let mut places = self.places.lock();
-                ended.iter().for_each(|life| places.leave(life, &key.1));
+                ended
+                    .iter()
+                    .for_each(|connection_id| places.leave(connection_id, &key.1));
             }
             if room.is_idle() {
                 let mut places = self.places.lock();
@@ -188,9 +190,9 @@ impl Presence {
     /// Ends a subscription. The room's task sends the acknowledgement, so no diff follows it.
     fn end(&self, socket: &Socket, room: &str, ack: Option<Ack>) {
         let key = (socket.namespace().to_owned(), room.to_owned());
-        let life = socket.life();
+        let connection_id = socket.connection_id();
         let mut places = self.places.lock();
-        let request = Request::End { life, ack };
+        let request = Request::End { connection_id, ack };
         let unsent = match places.rooms.get(&key) {
             Some(sender) => sender.try_send(request).err(),
             None => Some(TrySendError::Closed(request)),
@@ -203,17 +205,17 @@ impl Presence {
             Some(TrySendError::Closed(request)) => request.ended(),
             None => {}
         }
-        places.leave(&life, room);
+        places.leave(&connection_id, room);
     }
 }
 
 impl Places {
     /// Records that a connection no longer subscribes to a room.
-    fn leave(&mut self, life: &Life, room: &str) {
-        if let Some(rooms) = self.sockets.get_mut(life) {
+    fn leave(&mut self, connection_id: &ConnectionId, room: &str) {
+        if let Some(rooms) = self.sockets.get_mut(connection_id) {
             rooms.remove(room);
             if rooms.is_empty() {
-                self.sockets.remove(life);
+                self.sockets.remove(connection_id);
             }
         }
     }

@@ -17,7 +17,7 @@ use roomcast_core::limits;
 use roomcast_state::Member;
 
 /// One connection of a session.
-pub(super) type Life = (SocketId, u64);
+pub(super) type ConnectionId = (SocketId, u64);
 
 /// A client's request to a room's task.
 #[derive(Debug)]
@@ -25,7 +25,10 @@ pub(super) enum Request {
     /// Start a subscription.
     Subscribe(Subscribe),
     /// End a subscription.
-    End { life: Life, ack: Option<Ack> },
+    End {
+        connection_id: ConnectionId,
+        ack: Option<Ack>,
+    },
 }
 
 impl Request {
@@ -85,9 +88,9 @@ pub(super) struct Room {
     end: Offset,
     /// The offset at which the members were last read.
     read: Offset,
-    subscribers: BTreeMap<Life, Subscriber>,
+    subscribers: BTreeMap<ConnectionId, Subscriber>,
     /// Connections whose subscription has ended or was rejected.
-    ended: Vec<Life>,
+    ended: Vec<ConnectionId>,
     /// Decides which subscribers may still get diffs.
     permits: Option<Permits>,
 }
@@ -116,7 +119,7 @@ impl Room {
 
     /// Returns the connections that have disconnected, left the room or been rejected since the
     /// last call. Those that unsubscribed are not included.
-    pub(super) fn ended(&mut self) -> Vec<Life> {
+    pub(super) fn ended(&mut self) -> Vec<ConnectionId> {
         std::mem::take(&mut self.ended)
     }
 
@@ -128,11 +131,12 @@ impl Room {
             self.tell(diff, end);
         }
         let (members, ended) = (&self.members, &mut self.ended);
-        self.subscribers.retain(|life, subscriber| {
+        self.subscribers.retain(|connection_id, subscriber| {
             let has_gone = subscriber.socket.is_gone();
-            let has_left = subscriber.grant == Grant::Members && !members.contains_key(&life.0);
+            let has_left =
+                subscriber.grant == Grant::Members && !members.contains_key(&connection_id.0);
             if has_gone || has_left {
-                ended.push(*life);
+                ended.push(*connection_id);
             }
             !(has_gone || has_left)
         });
@@ -145,10 +149,10 @@ impl Room {
             return;
         };
         let (name, ended) = (&self.name, &mut self.ended);
-        self.subscribers.retain(|life, subscriber| {
+        self.subscribers.retain(|connection_id, subscriber| {
             let may = permits.may_read(&subscriber.socket, name, Right::Presence);
             if !may {
-                ended.push(*life);
+                ended.push(*connection_id);
             }
             may
         });
@@ -159,8 +163,8 @@ impl Room {
         let mut diff = Diff::default();
         let roster = self.io.roster(&self.name);
         let now = roster.offset();
-        if let Some(touched) = roster.touched(self.read) {
-            for id in touched {
+        if let Some(changed_since) = roster.changed_since(self.read) {
+            for id in changed_since {
                 let member = roster.member(&id);
                 diff.note(self.members.get(&id), member.as_ref());
                 match member {
@@ -207,12 +211,12 @@ impl Room {
 
     /// Sends an event to the subscribers whose `behind` flag has the given value.
     fn send(&mut self, object: Map<String, Value>, kind: &'static str, behind: bool) {
-        let Ok(mut telling) = self.io.telling("presence", Value::from(object)) else {
+        let Ok(mut local_event) = self.io.local_event("presence", Value::from(object)) else {
             return;
         };
         let subscribers = self.subscribers.values_mut();
         for subscriber in subscribers.filter(|subscriber| subscriber.behind == behind) {
-            subscriber.behind = !telling.tell(&subscriber.socket);
+            subscriber.behind = !local_event.send_to(&subscriber.socket);
             metrics::presence_diffs(kind).increment(u64::from(!subscriber.behind));
         }
     }
@@ -230,8 +234,8 @@ impl Room {
     /// Handles a request. Called between two diffs.
     pub(super) fn take(&mut self, request: Request) {
         match request {
-            Request::End { life, .. } => {
-                self.subscribers.remove(&life);
+            Request::End { connection_id, .. } => {
+                self.subscribers.remove(&connection_id);
                 request.ended();
             }
             Request::Subscribe(subscribe) => self.subscribe(subscribe),
@@ -245,9 +249,9 @@ impl Room {
             start,
             grant,
         } = subscribe;
-        let life = socket.life();
-        if grant == Grant::Members && !self.members.contains_key(&life.0) {
-            self.ended.push(life);
+        let connection_id = socket.connection_id();
+        if grant == Grant::Members && !self.members.contains_key(&connection_id.0) {
+            self.ended.push(connection_id);
             let refusal = Refusal::new(
                 Code::Forbidden,
                 "only members of a room may subscribe to its presence",
@@ -261,14 +265,14 @@ impl Room {
         // Send immediately, so that the response precedes the first diff.
         ack.send_now(Value::from(vec![answer]).to_string().as_bytes());
         if socket.is_gone() {
-            self.ended.push(life);
+            self.ended.push(connection_id);
         } else {
             let subscriber = Subscriber {
                 socket,
                 grant,
                 behind: false,
             };
-            self.subscribers.insert(life, subscriber);
+            self.subscribers.insert(connection_id, subscriber);
         }
     }
 
@@ -291,13 +295,14 @@ impl Room {
     fn since(&self, from: Offset) -> Value {
         // A member that changes in the next diff is reported twice: in its old state here, and in
         // its new state there.
-        let touched = self.io.roster(&self.name).touched(from);
-        let few = touched.filter(|touched| touched.len() <= limits::PRESENCE_DIFF_MAX);
-        let Some(touched) = few else {
+        let changed_since = self.io.roster(&self.name).changed_since(from);
+        let few =
+            changed_since.filter(|changed_since| changed_since.len() <= limits::PRESENCE_DIFF_MAX);
+        let Some(changed_since) = few else {
             return self.page(None);
         };
         let (mut join, mut leave, mut bytes) = (Vec::new(), Vec::new(), 0);
-        for id in touched {
+        for id in changed_since {
             match self.members.get(&id) {
                 Some(member) => {
                     bytes += member_bytes(member);

@@ -79,7 +79,7 @@ impl Guarded {
         let namespaces = Namespaces::closed()
             .open("/", pubsub.clone())
             .open("/unlisted", pubsub)
-            .behind(Some(authenticator));
+            .with_authenticator(Some(authenticator));
         Self {
             node: Node::start(namespaces).await,
             file,

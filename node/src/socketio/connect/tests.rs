@@ -9,7 +9,7 @@ use crate::adapter::testing::session;
 use crate::socketio::ack::Ack;
 use crate::socketio::handler::{Event, Handler};
 use crate::socketio::operation::Operation;
-use crate::socketio::slots::Slots;
+use crate::socketio::slot::Slots;
 use crate::socketio::testing::{Node, handshake};
 use crate::socketio::{Io, Namespaces, Revocation};
 
@@ -33,9 +33,9 @@ impl Handler for Quiet {
 }
 
 /// Returns the client Ann, with a token that was issued at `issued_s`.
-fn ann(issued_s: u64, id: &str) -> Applicant {
+fn ann(issued_s: u64, id: &str) -> ConnectParams {
     let id = id.to_owned();
-    Applicant {
+    ConnectParams {
         identity: Some("ann".to_owned()),
         data: Bytes::new(),
         recoverable: true,
@@ -49,9 +49,9 @@ fn ann(issued_s: u64, id: &str) -> Applicant {
 
 async fn connect(
     node: &Node,
-    applicant: &Applicant,
-    earlier: Option<&LocalSocket>,
-) -> Result<InPlace, Unplaced> {
+    params: &ConnectParams,
+    previous: Option<&LocalSocket>,
+) -> Result<AttachedSocket, AttachError> {
     let handler: SharedHandler = Arc::new(Quiet);
     let connecting = Connecting {
         adapter: Arc::clone(&node.adapter),
@@ -61,17 +61,15 @@ async fn connect(
         namespace: "/".into(),
         slot: Slot::connecting(Arc::clone(&handler), &Arc::new(Slots::default())),
         handler,
-        turns: Arc::default(),
+        connect_queue: Arc::default(),
     };
-    let earlier = earlier.map(|socket| Earlier {
+    let previous = previous.map(|socket| PreviousSession {
         pid: Some(socket.pid),
         offset: None,
     });
     let deadline = Instant::now() + limits::OPERATION_DEADLINE;
     let new_id = node.adapter.entropy().socket_id();
-    connecting
-        .attach(applicant, earlier, new_id, deadline)
-        .await
+    connecting.attach(params, previous, new_id, deadline).await
 }
 
 #[tokio::test]
@@ -88,8 +86,8 @@ async fn a_revoked_token_is_refused_and_a_newer_one_is_not() {
     io.revoke(Revocation::of_token("old")).await.unwrap();
     assert_eq!(socket.session.closing().await, CloseReason::TokenRevoked);
     assert!(!stays.session.is_closed());
-    for earlier in [None, Some(&*socket)] {
-        let refused = connect(&node, &old, earlier).await;
+    for previous in [None, Some(&*socket)] {
+        let refused = connect(&node, &old, previous).await;
         assert_eq!(outcome(&refused), "token_revoked");
     }
     assert_eq!(outcome(&connect(&node, &other, None).await), "new");
@@ -118,7 +116,7 @@ async fn a_resume_leaves_the_rooms_that_its_client_has_lost() {
         let joined = Operation::new(Arc::clone(&group), None, Kind::Join(join));
         joined.await.unwrap();
     }
-    let less = Applicant {
+    let less = ConnectParams {
         allowed: Some(Allowed {
             rooms: Vec::new(),
             prefixes: vec!["k".to_owned()],

@@ -7,7 +7,7 @@ use roomcast_proto::offset::Offset;
 
 use super::ack::Ack;
 use super::handler::Event;
-use super::operation::Place;
+use super::operation::AckTiming;
 use super::refusal::Refusal;
 use super::socket::Socket;
 use crate::adapter::Answer;
@@ -24,7 +24,8 @@ impl Socket {
     /// Like `may_acknowledge`, for applications that receive every event. The node takes only an
     /// `ack` with an offset of this log, which cannot be meant for the application.
     pub(crate) fn acknowledges(&self, event: &Event) -> bool {
-        self.may_acknowledge(event) && handled(event).is_ok_and(|offset| self.log_has(offset))
+        self.may_acknowledge(event)
+            && acknowledged_offset(event).is_ok_and(|offset| self.log_has(offset))
     }
 
     fn log_has(&self, offset: Offset) -> bool {
@@ -41,17 +42,16 @@ impl Socket {
                  cluster that has since been bootstrapped again"
             ))),
         };
-        match handled(event).and_then(of_this_log) {
-            Ok(offset) => {
-                self.acknowledge(offset)
-                    .answer(ack, Place::InOrder, |result| match result {
-                        Ok((offset, _)) => format!(r#"[{{"ok":true,"offset":"{offset}"}}]"#),
-                        Err(refusal) => {
-                            let Answer { data, .. } = refusal.to_answer();
-                            String::from_utf8_lossy(&data).into_owned()
-                        }
-                    })
-            }
+        match acknowledged_offset(event).and_then(of_this_log) {
+            Ok(offset) => self
+                .acknowledge(offset)
+                .answer(ack, AckTiming::InOrder, |result| match result {
+                    Ok((offset, _)) => format!(r#"[{{"ok":true,"offset":"{offset}"}}]"#),
+                    Err(refusal) => {
+                        let Answer { data, .. } = refusal.to_answer();
+                        String::from_utf8_lossy(&data).into_owned()
+                    }
+                }),
             Err(refusal) => match ack {
                 Some(ack) => ack.refuse(&refusal),
                 None => refusal.count(),
@@ -61,7 +61,7 @@ impl Socket {
 }
 
 /// Reads the offset up to which the client has processed all events.
-fn handled(event: &Event) -> Result<Offset, Refusal> {
+fn acknowledged_offset(event: &Event) -> Result<Offset, Refusal> {
     let missing = || Refusal::invalid("the offset is missing");
     let given = event.args.first().ok_or_else(missing)?;
     let text = serde_json::from_slice::<Option<String>>(given)

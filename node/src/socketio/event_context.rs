@@ -13,17 +13,17 @@ const NAME_BYTES: usize = 47;
 
 /// A socket and the name of the event that it sent.
 #[derive(Debug, Clone)]
-pub(super) struct Asker {
+pub(super) struct EventContext {
     socket: Arc<LocalSocket>,
     name: [u8; NAME_BYTES],
     name_bytes: u8,
 }
 
 tokio::task_local! {
-    static ASKER: Asker;
+    static CURRENT: EventContext;
 }
 
-impl Asker {
+impl EventContext {
     pub(super) fn new(socket: &Arc<LocalSocket>, event: &str) -> Self {
         let mut length = event.len().min(NAME_BYTES);
         while !event.is_char_boundary(length) {
@@ -39,28 +39,31 @@ impl Asker {
     }
 }
 
-/// Runs a future with `asker` as the current event.
-pub(super) fn handling<F: Future>(asker: Asker, handling: F) -> impl Future<Output = F::Output> {
-    ASKER.scope(asker, handling)
+/// Runs a future with `context` as the current event.
+pub(super) fn scope<F: Future>(
+    context: EventContext,
+    future: F,
+) -> impl Future<Output = F::Output> {
+    CURRENT.scope(context, future)
 }
 
 /// Returns the event that this task is handling.
-pub(super) fn present() -> Option<Asker> {
-    ASKER.try_with(Asker::clone).ok()
+pub(super) fn current() -> Option<EventContext> {
+    CURRENT.try_with(EventContext::clone).ok()
 }
 
-/// Runs a closure with `asker` as the current event, in a task that is not handling one.
-pub(super) fn on_behalf<T>(asker: Option<Asker>, then: impl FnOnce() -> T) -> T {
-    match asker {
-        Some(asker) => ASKER.sync_scope(asker, then),
+/// Runs a closure with `context` as the current event, in a task that is not handling one.
+pub(super) fn run_with<T>(context: Option<EventContext>, then: impl FnOnce() -> T) -> T {
+    match context {
+        Some(context) => CURRENT.sync_scope(context, then),
         None => then(),
     }
 }
 
-impl From<&Asker> for denials::Asker {
-    fn from(asker: &Asker) -> Self {
-        let Asker { socket, name, .. } = asker;
-        let name = std::str::from_utf8(&name[..usize::from(asker.name_bytes)]);
+impl From<&EventContext> for denials::Asker {
+    fn from(context: &EventContext) -> Self {
+        let EventContext { socket, name, .. } = context;
+        let name = std::str::from_utf8(&name[..usize::from(context.name_bytes)]);
         let name = name.ok().filter(|name| !name.is_empty());
         Self {
             namespace: Some(socket.namespace.to_string()),

@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use roomcast_base::metrics;
 
 /// Runs a handler. If it panics, logs and counts the panic and returns `None`.
-pub(super) async fn caught<T>(
+pub(super) async fn catch_panic<T>(
     handler: &'static str,
     running: impl Future<Output = T>,
 ) -> Option<T> {

@@ -20,13 +20,13 @@ const PONG: &str = "pong";
 
 /// The parsed payload of a CONNECT packet.
 #[derive(Debug, PartialEq)]
-pub(super) struct Brought {
+pub(super) struct ConnectPayload {
     /// The part that is passed to the application.
     pub(super) auth: Value,
     /// The session that the client wants to resume, if any.
-    pub(super) earlier: Option<Earlier>,
+    pub(super) previous: Option<PreviousSession>,
     /// Whether the client wants recovery.
-    pub(super) wish: Wish,
+    pub(super) preference: RecoveryPreference,
     /// The durable subscriber that the client connects as, or an error message for the client.
     pub(super) subscriber: Result<Option<Subscriber>, String>,
     /// Whether only the `ack` event advances the cursor.
@@ -46,7 +46,7 @@ pub(super) struct Subscriber {
 
 /// A client's reference to a previous session.
 #[derive(Debug, PartialEq)]
-pub(super) struct Earlier {
+pub(super) struct PreviousSession {
     /// `None` if the client sent no valid `pid`.
     pub(super) pid: Option<Pid>,
     pub(super) offset: Option<resume::Offset>,
@@ -54,7 +54,7 @@ pub(super) struct Earlier {
 
 /// A client's recovery preference, from `auth.recovery` or the handshake's query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wish {
+pub(super) enum RecoveryPreference {
     /// `recovery: true` or `recovery=1`.
     Asked,
     /// `recovery: false` or `recovery=0`. This overrides a request in the other place.
@@ -63,7 +63,7 @@ pub(super) enum Wish {
     Unsaid,
 }
 
-impl Wish {
+impl RecoveryPreference {
     fn read(auth: &Map<String, Value>, handshake: &Handshake) -> Self {
         let (said, query) = (auth.get("recovery"), handshake.query("recovery"));
         if said == Some(&Value::Bool(false)) || query == Some("0") {
@@ -87,7 +87,7 @@ impl Wish {
     }
 }
 
-impl Brought {
+impl ConnectPayload {
     /// Parses the client's `auth`, and removes `pid` and `offset` from it.
     pub(super) fn read(auth: Option<Bytes>, handshake: &Handshake) -> Self {
         let parsed = auth.and_then(|auth| plain::read::<Map<String, Value>>(&auth).ok());
@@ -102,25 +102,27 @@ impl Brought {
         let subscriber = read_subscriber(&auth);
         let is_subscriber = matches!(&subscriber, Ok(Some(subscriber)) if !subscriber.end);
         let ends = matches!(&subscriber, Ok(Some(subscriber)) if subscriber.end);
-        let earlier = match auth.remove("pid") {
+        let previous = match auth.remove("pid") {
             _ if ends => None,
             // A durable subscriber can resume by name alone.
-            None | Some(Value::Null) if is_subscriber => Some(Earlier { pid: None, offset }),
+            None | Some(Value::Null) if is_subscriber => {
+                Some(PreviousSession { pid: None, offset })
+            }
             None | Some(Value::Null) => None,
-            Some(pid) => Some(Earlier {
+            Some(pid) => Some(PreviousSession {
                 pid: pid.as_str().and_then(Pid::parse),
                 offset,
             }),
         };
         let manual = auth.get("ack").is_some_and(|ack| ack == MANUAL);
-        let wish = match Wish::read(&auth, handshake) {
-            Wish::Unsaid if is_subscriber || ends => Wish::Asked,
-            wish => wish,
+        let preference = match RecoveryPreference::read(&auth, handshake) {
+            RecoveryPreference::Unsaid if is_subscriber || ends => RecoveryPreference::Asked,
+            preference => preference,
         };
         Self {
             auth: Value::Object(auth),
-            earlier,
-            wish,
+            previous,
+            preference,
             subscriber,
             manual,
             is_dart,
@@ -173,17 +175,17 @@ mod tests {
 
     use super::*;
 
-    fn read(auth: &str, query: &[(&str, &str)]) -> Brought {
+    fn read(auth: &str, query: &[(&str, &str)]) -> ConnectPayload {
         let query = query
             .iter()
             .map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
         let remote = ([127, 0, 0, 1], 1).into();
         let handshake = Handshake::new(query.collect(), &http::HeaderMap::new(), remote);
-        Brought::read(Some(Bytes::copy_from_slice(auth.as_bytes())), &handshake)
+        ConnectPayload::read(Some(Bytes::copy_from_slice(auth.as_bytes())), &handshake)
     }
 
-    fn earlier(auth: &str) -> Option<Earlier> {
-        read(auth, &[]).earlier
+    fn previous(auth: &str) -> Option<PreviousSession> {
+        read(auth, &[]).previous
     }
 
     #[test]
@@ -220,19 +222,19 @@ mod tests {
             (r#"{"offset":"z.10.1"}"#.into(), None),
             ("{}".into(), None),
         ] {
-            let expected = expected.map(|(pid, offset)| Earlier { pid, offset });
-            assert_eq!(earlier(&auth), expected, "{auth}");
+            let expected = expected.map(|(pid, offset)| PreviousSession { pid, offset });
+            assert_eq!(previous(&auth), expected, "{auth}");
         }
     }
 
     #[test]
     fn middlewares_see_the_auth_without_the_bearer_secret() {
-        let brought = read(r#"{"pid":"p","offset":"o","token":"t","n":[1]}"#, &[]);
-        assert_eq!(brought.auth, json!({ "token": "t", "n": [1] }));
-        assert_eq!(Brought::read(None, &handshake()).auth, json!({}));
+        let payload = read(r#"{"pid":"p","offset":"o","token":"t","n":[1]}"#, &[]);
+        assert_eq!(payload.auth, json!({ "token": "t", "n": [1] }));
+        assert_eq!(ConnectPayload::read(None, &handshake()).auth, json!({}));
         let cut = read(r#"{"pid":"p","name":"Ada \ud83c","n":1e999}"#, &[]);
         assert_eq!(cut.auth, json!({ "name": "Ada \u{fffd}", "n": null }));
-        assert!(cut.earlier.is_some());
+        assert!(cut.previous.is_some());
     }
 
     fn handshake() -> Handshake {
@@ -254,9 +256,9 @@ mod tests {
             (r#"{"recovery":true}"#, &[("recovery", "0")], false, false),
             (r#"{"recovery":false}"#, &[("recovery", "1")], false, false),
         ] {
-            let wish = read(auth, query).wish;
+            let preference = read(auth, query).preference;
             for uses_offsets in [false, true] {
-                let granted = |recovery| wish.is_granted(recovery, uses_offsets);
+                let granted = |recovery| preference.is_granted(recovery, uses_offsets);
                 assert_eq!(granted(Recovery::Always), always, "{auth} {query:?}");
                 assert_eq!(granted(Recovery::OptIn), opt_in, "{auth} {query:?}");
                 let offered = opt_in || always && uses_offsets;

@@ -13,32 +13,32 @@ use roomcast_core::limits;
 
 /// Counts the connects on this node that are waiting for the log.
 #[derive(Debug, Default)]
-pub(super) struct Turns {
+pub(super) struct ConnectQueue {
     all: AtomicUsize,
     /// The connects that resume a session.
-    returning: AtomicUsize,
+    resuming: AtomicUsize,
     /// Notified when the number of resumes has dropped to the threshold.
-    calm: Notify,
+    few_resumes: Notify,
 }
 
 /// Counts one connect until it is dropped.
 #[derive(Debug)]
-pub(super) struct Turn<'a>(&'a Turns);
+pub(super) struct ConnectGuard<'a>(&'a ConnectQueue);
 
 /// Counts one resume until it is dropped.
 #[derive(Debug)]
-pub(super) struct Returning<'a>(&'a Turns);
+pub(super) struct ResumeGuard<'a>(&'a ConnectQueue);
 
-impl Turns {
-    pub(super) fn begin(&self) -> Turn<'_> {
+impl ConnectQueue {
+    pub(super) fn begin(&self) -> ConnectGuard<'_> {
         self.all.fetch_add(1, Relaxed);
         metrics::connecting().increment(1.0);
-        Turn(self)
+        ConnectGuard(self)
     }
 
-    pub(super) fn returning(&self) -> Returning<'_> {
-        self.returning.fetch_add(1, Relaxed);
-        Returning(self)
+    pub(super) fn resuming(&self) -> ResumeGuard<'_> {
+        self.resuming.fetch_add(1, Relaxed);
+        ResumeGuard(self)
     }
 
     /// Whether further clients should use another node or retry later.
@@ -47,33 +47,33 @@ impl Turns {
     }
 
     /// Waits, with a timeout, until few resumes are in progress.
-    pub(super) async fn after_the_returning(&self) {
-        let calm = async {
+    pub(super) async fn yield_to_resumes(&self) {
+        let few_resumes = async {
             loop {
-                let mut told = pin!(self.calm.notified());
-                told.as_mut().enable();
-                if self.returning.load(Relaxed) <= limits::RETURNING_CALM {
+                let mut notified = pin!(self.few_resumes.notified());
+                notified.as_mut().enable();
+                if self.resuming.load(Relaxed) <= limits::RETURNING_CALM {
                     return;
                 }
-                told.await;
+                notified.await;
             }
         };
         // After the timeout, the connect proceeds anyway.
-        timeout(limits::NEWCOMER_WAIT_MAX, calm).await.ok();
+        timeout(limits::NEWCOMER_WAIT_MAX, few_resumes).await.ok();
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for ConnectGuard<'_> {
     fn drop(&mut self) {
         self.0.all.fetch_sub(1, Relaxed);
         metrics::connecting().decrement(1.0);
     }
 }
 
-impl Drop for Returning<'_> {
+impl Drop for ResumeGuard<'_> {
     fn drop(&mut self) {
-        if self.0.returning.fetch_sub(1, Relaxed) == limits::RETURNING_CALM + 1 {
-            self.0.calm.notify_waiters();
+        if self.0.resuming.fetch_sub(1, Relaxed) == limits::RETURNING_CALM + 1 {
+            self.0.few_resumes.notify_waiters();
         }
     }
 }
@@ -87,32 +87,34 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn newcomers_wait_for_many_that_return_but_not_for_ever() {
-        let turns = Turns::default();
-        let mut returning: Vec<_> = (0..limits::RETURNING_CALM)
-            .map(|_| turns.returning())
+        let connect_queue = ConnectQueue::default();
+        let mut resuming: Vec<_> = (0..limits::RETURNING_CALM)
+            .map(|_| connect_queue.resuming())
             .collect();
         assert!(
-            turns.after_the_returning().now_or_never().is_some(),
+            connect_queue.yield_to_resumes().now_or_never().is_some(),
             "few return"
         );
-        returning.push(turns.returning());
-        let mut newcomer = pin!(turns.after_the_returning());
+        resuming.push(connect_queue.resuming());
+        let mut newcomer = pin!(connect_queue.yield_to_resumes());
         assert!(newcomer.as_mut().now_or_never().is_none());
-        returning.pop();
+        resuming.pop();
         assert!(newcomer.now_or_never().is_some());
 
-        returning.push(turns.returning());
+        resuming.push(connect_queue.resuming());
         let began = Instant::now();
-        turns.after_the_returning().await;
+        connect_queue.yield_to_resumes().await;
         assert_eq!(began.elapsed(), limits::NEWCOMER_WAIT_MAX);
     }
 
     #[test]
     fn a_node_is_full_while_too_many_connect() {
-        let turns = Turns::default();
-        let under_way: Vec<_> = (0..limits::CONNECTING_MAX).map(|_| turns.begin()).collect();
-        assert!(turns.is_full());
+        let connect_queue = ConnectQueue::default();
+        let under_way: Vec<_> = (0..limits::CONNECTING_MAX)
+            .map(|_| connect_queue.begin())
+            .collect();
+        assert!(connect_queue.is_full());
         drop(under_way);
-        assert!(!turns.is_full());
+        assert!(!connect_queue.is_full());
     }
 }
