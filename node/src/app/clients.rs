@@ -7,14 +7,14 @@ use std::time::Duration;
 use crate::auth::Authenticator;
 use crate::auth::tokens::TokenVerifier;
 use crate::config::{Mode, Permissions, ServeConfig};
-use crate::pubsub::Permits;
+use crate::pubsub::Authorizer;
 use roomcast_base::files::Watched;
 use roomcast_base::shutdown::Tasks;
 
 /// The token verifier and permission policy for Socket.IO clients.
 pub(super) struct ClientAccess {
     /// The permission policy, if a policy file is configured.
-    pub(super) permits: Option<Permits>,
+    pub(super) permits: Option<Authorizer>,
     tokens: Option<Arc<TokenVerifier>>,
     recheck: Option<Duration>,
     is_development: bool,
@@ -33,7 +33,7 @@ impl ClientAccess {
             };
             let file = Watched::open("policy-file", vec![path.clone()], read);
             let file = file.map_err(|wrong| other("policy-file", &wrong))?;
-            Ok::<_, io::Error>(Permits::new(file, is_development))
+            Ok::<_, io::Error>(Authorizer::new(file, is_development))
         };
         let tokens = match config.jwt.is_given() {
             true => Some(TokenVerifier::open(&config.jwt).map_err(|wrong| other("jwt", &wrong))?),
@@ -61,7 +61,7 @@ impl ClientAccess {
     /// Returns the current permission policy, which is empty without a policy file.
     pub(super) fn permissions(&self) -> Arc<Permissions> {
         let permits = self.permits.as_ref();
-        permits.map(Permits::permissions).unwrap_or_default()
+        permits.map(Authorizer::permissions).unwrap_or_default()
     }
 
     /// Returns a predicate for the namespaces that the policy file lists.

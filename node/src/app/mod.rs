@@ -27,7 +27,7 @@ use crate::backend::{BackendDoor, BackendSettings, Backends};
 use crate::client_port::{ClientPort, ClientPortParts, Cors, HttpSettings, Readiness};
 use crate::config::{Mode, Policy, Role, ServeConfig};
 use crate::diagnostics::{self, Diagnostics};
-use crate::pubsub::{Permits, Pubsub};
+use crate::pubsub::{Authorizer, Pubsub};
 use crate::socketio::{Clients, Door, Gate, NamespaceError, Namespaces, SharedHandler};
 use admin::Admin;
 use clients::ClientAccess;
@@ -344,7 +344,7 @@ fn backends(config: &ServeConfig, adapter: &Arc<Adapter>, clients: &ClientAccess
     let permits = clients.permits.clone();
     let builtin: SharedHandler = match config.mode {
         Mode::Production => {
-            let builtin = Pubsub::without_claims().permitting(permits);
+            let builtin = Pubsub::without_claims().with_authorizer(permits);
             Arc::new(builtin.limited((&config.rates).into()))
         }
         Mode::Development => Arc::new(demo(config, permits)),
@@ -365,12 +365,12 @@ fn backends(config: &ServeConfig, adapter: &Arc<Adapter>, clients: &ClientAccess
     Backends::start_beside(Arc::clone(adapter), settings, clients.listed())
 }
 
-fn demo(config: &ServeConfig, permits: Option<Permits>) -> Demo {
+fn demo(config: &ServeConfig, permits: Option<Authorizer>) -> Demo {
     Demo {
         node: config.node_id,
         process: std::process::id(),
         pubsub: Pubsub::default()
-            .permitting(permits)
+            .with_authorizer(permits)
             .limited((&config.rates).into()),
     }
 }

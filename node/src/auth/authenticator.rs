@@ -32,7 +32,7 @@ pub(crate) struct Authenticator {
 
 impl fmt::Debug for Authenticator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Guard")
+        f.debug_struct("Authenticator")
             .field("recheck", &self.recheck)
             .finish_non_exhaustive()
     }
@@ -184,8 +184,7 @@ impl SessionToken {
         }
         let mut checked = self.checked.lock();
         if token.claims.subject() != checked.token.claims.subject() {
-            let message = "the token has a different `sub`: disconnect, and connect again with the new \
-                 token";
+            let message = "the token has a different `sub`: disconnect, and connect with it";
             return Err(VerifyError::Rejected {
                 code: "forbidden",
                 message: message.to_owned(),

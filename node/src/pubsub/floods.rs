@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::answer::{Refusal, refused};
+use super::reply::{Refusal, refused};
 use super::request;
 use crate::config::RatesConfig;
 use crate::socketio::{Code, Event, Socket};
@@ -68,13 +68,13 @@ impl Floods {
                         "publishes rejected: publishes_per_identity exceeded"
                     );
                 });
-                return Some(too_fast("you publish", buckets, wait));
+                return Some(rate_limited("you publish", buckets, wait));
             }
         }
         let buckets = self.by_namespace.as_ref()?;
         let wait = buckets.try_take(socket.namespace(), now).err()?;
         metrics::limits_reached("publishes_per_namespace").increment(1);
-        Some(too_fast("this namespace publishes", buckets, wait))
+        Some(rate_limited("this namespace publishes", buckets, wait))
     }
 
     /// Checks the room limit. The event is parsed only if the namespace is full.
@@ -91,7 +91,7 @@ impl Floods {
 }
 
 /// Formats the `rate_limited` error, with the time to wait before a retry.
-fn too_fast(who: &str, buckets: &Buckets, wait: Duration) -> String {
+fn rate_limited(who: &str, buckets: &Buckets, wait: Duration) -> String {
     let refusal = Refusal::new(
         Code::Other("rate_limited"),
         format!("{who} more than {} events a second", buckets.rate()),

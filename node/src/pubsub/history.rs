@@ -4,7 +4,7 @@ use bytes::Bytes;
 use roomcast_proto::socketio::{Parser, args, binary};
 use serde::Deserialize;
 
-use super::answer::{Code, Refusal, reply};
+use super::reply::{Code, Refusal, reply};
 use super::request::{argument, parse_offset, room_name};
 use crate::socketio::{Ack, Event, HistoryFrom, HistoryPage, Socket};
 use roomcast_core::limits;

@@ -4,7 +4,7 @@ use roomcast_proto::socketio::plain;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::answer::Refusal;
+use super::reply::Refusal;
 use super::request::{argument, room_name};
 use crate::socketio::{Event, OperationError, Socket};
 use roomcast_core::ids::SocketId;
@@ -43,7 +43,7 @@ pub(crate) fn answer(socket: &Socket, event: &Event) -> Result<String, Refusal> 
     if !socket.io().is_available() {
         return Err(OperationError::Unavailable.into());
     }
-    let (members, cut) = fitting(page.members.iter(), limit);
+    let (members, cut) = fit_page(page.members.iter(), limit);
     let next = cut.or(page.next);
     let answer = json!([{
         "ok": true,
@@ -57,7 +57,7 @@ pub(crate) fn answer(socket: &Socket, event: &Event) -> Result<String, Refusal> 
 
 /// Returns the members that fit one response. If some are left over, also returns the ID of the
 /// last one included.
-pub(super) fn fitting<'a>(
+pub(super) fn fit_page<'a>(
     all: impl Iterator<Item = &'a Member>,
     limit: usize,
 ) -> (Vec<Value>, Option<SocketId>) {

@@ -1,16 +1,25 @@
-//! The built-in handler: publish and subscribe without a program of the user's (docs/design.md,
-//! "The built-in handler"). It is written on the handler interface of `socketio`, as any
-//! application is.
+//! The built-in handler, which provides publish and subscribe without application code
+//! (docs/design.md, "The built-in handler").
 //!
-//! In reading order: the events (here), what clients send, what they are answered, what they may do
-//! and how much of it, and the events that read: members, history, presence.
+//! - `request`: parses the arguments of clients' events.
+//! - `name`: room and event names, which may be strings or numbers.
+//! - `reply`: formats acknowledgements.
+//! - `authorizer`: enforces the policy file.
+//! - `floods`: limits publish rates and the number of rooms.
+//! - `members`: the `members` event.
+//! - `history`: the `history` event.
+//! - `presence`: the `presence` event.
+//!
+//! [`Pubsub`] implements the same [`Handler`] trait as any application. "Claims" are the contents
+//! of a verified JWT. A "declared identity" is what a client states about itself in
+//! `auth.identity`.
 
 mod name;
 mod request;
 
-mod answer;
+mod reply;
 
-mod permits;
+mod authorizer;
 
 mod floods;
 
@@ -32,11 +41,11 @@ use crate::socketio::{
     Ack, AckTiming, Admission, ConnectRequest, Decision, Event, Handler, Known, Operation,
     Rejection, Socket, Unadmitted,
 };
-use answer::{Code, Refusal, ok_offset, refused, reply};
+pub(crate) use authorizer::Authorizer;
 pub use floods::Floods;
 pub(crate) use name::names;
-pub(crate) use permits::Permits;
 pub use presence::Presence;
+use reply::{Code, Refusal, ok_offset, refused, reply};
 use request::Publish;
 pub(crate) use request::rooms_named;
 use roomcast_core::limits;
@@ -51,7 +60,7 @@ pub struct Pubsub {
     /// Whether `auth.identity` and `auth.data`, which a client declares about itself, are ignored.
     ignores_declared_identity: bool,
     /// Enforces the policy file. `None` allows everything.
-    permits: Option<Permits>,
+    authorizer: Option<Authorizer>,
     floods: Floods,
 }
 
@@ -68,16 +77,16 @@ impl Pubsub {
 
     /// Restricts clients to what a policy file allows.
     #[must_use]
-    pub(crate) fn permitting(self, permits: Option<Permits>) -> Self {
+    pub(crate) fn with_authorizer(self, authorizer: Option<Authorizer>) -> Self {
         Self {
-            presence: self.presence.permitting(permits.clone()),
-            permits,
+            presence: self.presence.with_authorizer(authorizer.clone()),
+            authorizer,
             ..self
         }
     }
 
     fn grants(&self, socket: &Socket) -> Option<Arc<Grants>> {
-        self.permits.as_ref()?.of(socket)
+        self.authorizer.as_ref()?.grants(socket)
     }
 
     /// Applies rate and room limits.
@@ -124,8 +133,8 @@ impl Handler for Pubsub {
         request: &ConnectRequest<'_>,
         known: Known<'_>,
     ) -> Result<Decision, Unadmitted> {
-        let permitted = match &self.permits {
-            Some(permits) => permits.decide(request.namespace, known.claims)?,
+        let permitted = match &self.authorizer {
+            Some(authorizer) => authorizer.decide(request.namespace, known.claims)?,
             None => None,
         };
         let admission = match known.claims {
@@ -139,14 +148,14 @@ impl Handler for Pubsub {
     }
 
     async fn on_connect(&self, socket: &Socket) {
-        if let Some(permits) = &self.permits {
-            permits.arrived(socket);
+        if let Some(authorizer) = &self.authorizer {
+            authorizer.track(socket);
         }
     }
 
     async fn on_renewed(&self, socket: &Socket) {
-        if let Some(permits) = &self.permits {
-            permits.settle(socket);
+        if let Some(authorizer) = &self.authorizer {
+            authorizer.sync_rooms(socket);
         }
     }
 
@@ -159,14 +168,14 @@ impl Handler for Pubsub {
         // A malformed request is reported first, because it names no room to check.
         let may = |right| match grants {
             Some(_) => request::room_name(&event)
-                .and_then(|room| permits::check_read(grants, socket, &room, right)),
+                .and_then(|room| authorizer::check_read(grants, socket, &room, right)),
             None => Ok(()),
         };
         match event.name.as_str() {
             "join" => {
                 let room = request::room(socket, &event);
                 let room = room.and_then(|room| {
-                    permits::check(grants, &room, Right::Join)?;
+                    authorizer::check(grants, &room, Right::Join)?;
                     Ok(room)
                 });
                 with(room, ack, |room, ack| {
@@ -176,15 +185,15 @@ impl Handler for Pubsub {
             "leave" => {
                 let room = request::room(socket, &event);
                 let room = room.and_then(|room| {
-                    permits::check_leave(grants, &room)?;
+                    authorizer::check_leave(grants, &room)?;
                     Ok(room)
                 });
                 with(room, ack, |room, ack| in_order(socket.leave(room), ack));
             }
             "publish" => {
                 let publish = Publish::read(event).and_then(|publish| {
-                    permits::check_target(grants, socket, &publish.target)?;
-                    permits::check_name(grants, &publish.event)?;
+                    authorizer::check_target(grants, socket, &publish.target)?;
+                    authorizer::check_name(grants, &publish.event)?;
                     Ok(publish)
                 });
                 with(publish, ack, |publish, ack| send(socket, publish, ack));
@@ -211,8 +220,8 @@ impl Handler for Pubsub {
     }
 
     async fn on_disconnect(&self, socket: &Socket, _reason: &str) {
-        if let Some(permits) = &self.permits {
-            permits.left(socket);
+        if let Some(authorizer) = &self.authorizer {
+            authorizer.untrack(socket);
         }
     }
 }

@@ -6,8 +6,8 @@ use roomcast_proto::socketio::{args, plain};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::answer::{Code, Refusal};
 use super::name::Name;
+use super::reply::{Code, Refusal};
 use crate::socketio::{Class, Event, Socket, Target, UnloggedClass};
 
 /// The maximum JSON depth of a published event.

@@ -1,6 +1,6 @@
 //! Tests requests and errors as literal packets, against a real one-node cluster.
 
-mod permits;
+mod authorizer;
 
 use std::sync::Arc;
 

@@ -174,7 +174,7 @@ impl Connecting {
         let resumed = payload.previous.as_ref().and_then(|previous| previous.pid);
         let resumed = resumed.and_then(|pid| self.look(|state| state.socket_of(&pid)));
         let id = resumed.unwrap_or(new_id);
-        let (session_token, mut decision) = match self.admit(&request, id).await {
+        let (token, mut decision) = match self.admit(&request, id).await {
             Ok(admitted) => admitted,
             Err(Unadmitted::Rejected(rejection)) => {
                 metrics::connects("rejected").increment(1);
@@ -192,18 +192,14 @@ impl Connecting {
         }
         let served_by = decision.served_by.take();
         let recoverable = self.is_recoverable(&payload, decision.admission.recovery);
-        let is_guest = self.authenticator.is_some() && session_token.is_none();
-        if let (Some(_), Some(subscriber_error)) =
-            (&subscriber, subscriber_error(recoverable, is_guest))
-        {
+        let is_guest = self.authenticator.is_some() && token.is_none();
+        if let (Some(_), Some(message)) = (&subscriber, subscriber_error(recoverable, is_guest)) {
             metrics::connects("rejected").increment(1);
-            return self.reject(
-                &invalid_subscriber(subscriber_error.to_owned()),
-                decision.admission.identity,
-            );
+            let rejection = invalid_subscriber(message.to_owned());
+            return self.reject(&rejection, decision.admission.identity);
         }
         let params = ConnectParams {
-            token: session_token.as_ref().map(SessionToken::revocation_key),
+            token: token.as_ref().map(SessionToken::revocation_key),
             ..ConnectParams::new(decision, recoverable, subscriber, payload.manual)
         };
         let deadline = Instant::now() + limits::OPERATION_DEADLINE;
@@ -216,8 +212,7 @@ impl Connecting {
         match attached {
             Ok(attached) => {
                 let auth = payload.auth;
-                let mut connection =
-                    ConnectionState::of(auth.to_string().as_bytes(), session_token);
+                let mut connection = ConnectionState::of(auth.to_string().as_bytes(), token);
                 drop(auth);
                 connection.lost_rooms = lost_rooms(&attached, before).into();
                 if let Some(served_by) = served_by {

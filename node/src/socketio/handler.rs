@@ -32,10 +32,10 @@ use roomcast_engine::Handshake;
 pub trait Handler: Send + Sync + 'static {
     /// Decides whether a client may connect, who it is, and which rooms it is in.
     ///
-    /// The server calls this once per CONNECT packet, after it has verified the client's token. That
-    /// includes session recovery, which succeeds only if the decision yields the session's identity
-    /// again. If the decision leaves them unset, the identity is the token's `sub` claim and the
-    /// data is its `data` claim.
+    /// The server calls this once per CONNECT packet, after it has verified the client's token.
+    /// That includes session recovery, which succeeds only if the decision yields the session's
+    /// identity again. If the decision leaves them unset, the identity is the token's `sub` claim
+    /// and the data is its `data` claim.
     ///
     /// Return `Ok(Decision::default())` to admit every client. A handler that does not implement
     /// this method rejects every client.

@@ -157,11 +157,9 @@ impl Clients {
 impl Connecting {
     /// Resumes a socket that has moved here. Reports whether it attached before its handler runs.
     async fn arrive(self, mut socket: MovedSocket, report: oneshot::Sender<bool>) {
-        let session_token = socket.token.take().zip(self.authenticator.clone());
-        let session_token = session_token.and_then(|(session_token, authenticator)| {
-            token_from_wire(session_token, authenticator)
-        });
-        let connection = ConnectionState::of(&std::mem::take(&mut socket.auth), session_token);
+        let token = socket.token.take().zip(self.authenticator.clone());
+        let token = token.and_then(|(token, authenticator)| token_from_wire(token, authenticator));
+        let connection = ConnectionState::of(&std::mem::take(&mut socket.auth), token);
         if !socket.backend.is_empty() {
             connection.extensions.insert(ServedBy {
                 backend: std::mem::take(&mut socket.backend).into(),

@@ -47,12 +47,9 @@ pub(super) async fn enforce_expiry(
         let Some(slot) = slot.upgrade().filter(|slot| !slot.is_over()) else {
             return;
         };
-        let socket = slot.socket();
-        if socket.is_some_and(|of| {
-            of.group
-                .view()
-                .is_revoked(of.identity(), &token.revocation_key())
-        }) {
+        let key = token.revocation_key();
+        let is_revoked = |socket: Socket| socket.group.view().is_revoked(socket.identity(), &key);
+        if slot.socket().is_some_and(is_revoked) {
             return session.close(CloseReason::TokenRevoked);
         }
     }

@@ -62,7 +62,7 @@ pub(crate) enum VerifyError {
         /// What is wrong, and how to fix it. Never quotes the token.
         message: String,
     },
-    /// The token's provider is unreachable. The client should retry.
+    /// A temporary failure, such as an unreachable provider. The client should reconnect.
     Unavailable,
 }
 
@@ -359,7 +359,7 @@ struct CacheEntries {
 
 impl fmt::Debug for TokenCache {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Proven({})", self.0.lock().entries.len())
+        write!(f, "TokenCache({})", self.0.lock().entries.len())
     }
 }
 

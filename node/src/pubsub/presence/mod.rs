@@ -27,11 +27,11 @@ use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::time::{MissedTickBehavior, sleep, timeout};
 
-use super::answer::{Refusal, reply};
-use super::permits::Permits;
+use super::authorizer::Authorizer;
+use super::reply::{Refusal, reply};
 use super::request::{argument, parse_offset, room_name};
 use crate::socketio::{Ack, Event, Io, OperationError, Socket};
-use room::{ConnectionId, Grant, Request, Room, Start, Subscribe};
+use room::{Audience, ConnectionId, Request, Room, Start, Subscribe};
 use roomcast_base::metrics;
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
@@ -42,13 +42,13 @@ type Key = (String, String);
 /// Serves `presence` subscriptions on this node. Clones share their state.
 #[derive(Debug, Clone, Default)]
 pub struct Presence {
-    places: Arc<Mutex<Places>>,
+    subscriptions: Arc<Mutex<Subscriptions>>,
     /// Decides which subscribers may still get diffs. `None` keeps all of them.
-    permits: Option<Permits>,
+    authorizer: Option<Authorizer>,
 }
 
 #[derive(Debug, Default)]
-struct Places {
+struct Subscriptions {
     /// The request channel of each room's task.
     rooms: BTreeMap<Key, mpsc::Sender<Request>>,
     /// The rooms that each connection subscribes to.
@@ -66,13 +66,13 @@ struct Options {
 
 impl Presence {
     /// Ends subscriptions when the policy file no longer allows them.
-    pub(super) fn permitting(self, permits: Option<Permits>) -> Self {
-        Self { permits, ..self }
+    pub(super) fn with_authorizer(self, authorizer: Option<Authorizer>) -> Self {
+        Self { authorizer, ..self }
     }
 
     /// Handles a `presence` event for any room. The caller must authorize the request.
     pub async fn answer(&self, socket: &Socket, event: &Event, ack: Option<Ack>) {
-        self.answer_to(Grant::Any, socket, event, ack).await;
+        self.answer_to(Audience::Any, socket, event, ack).await;
     }
 
     /// Handles a `presence` event for a room that the socket is a member of. Other rooms are
@@ -88,10 +88,16 @@ impl Presence {
             }
         };
         let _late = timeout(limits::PRESENCE_JOIN_DEADLINE, joined).await;
-        self.answer_to(Grant::Members, socket, event, ack).await;
+        self.answer_to(Audience::Members, socket, event, ack).await;
     }
 
-    async fn answer_to(&self, grant: Grant, socket: &Socket, event: &Event, ack: Option<Ack>) {
+    async fn answer_to(
+        &self,
+        audience: Audience,
+        socket: &Socket,
+        event: &Event,
+        ack: Option<Ack>,
+    ) {
         match read(event) {
             Err(refusal) => reply(ack, Err(refusal)),
             Ok((room, Options { end: true, .. })) => self.end(socket, &room, ack),
@@ -107,7 +113,7 @@ impl Presence {
                                 socket,
                                 ack,
                                 start,
-                                grant,
+                                audience,
                             },
                         );
                     }
@@ -120,24 +126,27 @@ impl Presence {
     fn subscribe(&self, room: &str, subscribe: Subscribe) {
         let socket = &subscribe.socket.clone();
         let key = (socket.namespace().to_owned(), room.to_owned());
-        let mut places = self.places.lock();
-        let rooms = places.sockets.get(&socket.connection_id());
+        let mut subscriptions = self.subscriptions.lock();
+        let rooms = subscriptions.sockets.get(&socket.connection_id());
         let is_new = rooms.is_none_or(|rooms| !rooms.contains(room));
         let are_many = is_new
             && rooms.is_some_and(|rooms| rooms.len() >= limits::PRESENCE_ROOMS_PER_SOCKET_MAX);
-        let too_many =
-            !places.rooms.contains_key(&key) && places.rooms.len() >= limits::PRESENCE_ROOMS_MAX;
+        let too_many = !subscriptions.rooms.contains_key(&key)
+            && subscriptions.rooms.len() >= limits::PRESENCE_ROOMS_MAX;
         let request = Request::Subscribe(subscribe);
         if are_many || too_many {
             return Room::refuse(request, OperationError::Overloaded);
         }
-        let sender = places.rooms.entry(key.clone()).or_insert_with(|| {
+        let sender = subscriptions.rooms.entry(key.clone()).or_insert_with(|| {
             metrics::presence_rooms().increment(1.0);
             self.spawn(key.clone(), socket.io())
         });
         match sender.try_send(request) {
             Ok(()) => {
-                let rooms = places.sockets.entry(socket.connection_id()).or_default();
+                let rooms = subscriptions
+                    .sockets
+                    .entry(socket.connection_id())
+                    .or_default();
                 rooms.insert(room.to_owned());
             }
             Err(TrySendError::Full(request)) => {
@@ -145,7 +154,7 @@ impl Presence {
             }
             Err(TrySendError::Closed(request)) => {
                 // The room's task has panicked. The next request starts a new task.
-                places.close(&key);
+                subscriptions.close(&key);
                 Room::refuse(request, OperationError::Unavailable);
             }
         }
@@ -161,7 +170,7 @@ impl Presence {
 
     /// Runs a room's task. Requests are handled between two diffs.
     async fn serve(&self, key: Key, io: Io, mut requests: mpsc::Receiver<Request>) {
-        let mut room = Room::open(io, key.1.clone(), self.permits.clone());
+        let mut room = Room::open(io, key.1.clone(), self.authorizer.clone());
         let mut ticks = tokio::time::interval(limits::PRESENCE_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -173,15 +182,15 @@ impl Presence {
             asked.into_iter().for_each(|request| room.take(request));
             let ended = room.ended();
             if !ended.is_empty() {
-                let mut places = self.places.lock();
+                let mut subscriptions = self.subscriptions.lock();
                 ended
                     .iter()
-                    .for_each(|connection_id| places.leave(connection_id, &key.1));
+                    .for_each(|connection_id| subscriptions.leave(connection_id, &key.1));
             }
             if room.is_idle() {
-                let mut places = self.places.lock();
+                let mut subscriptions = self.subscriptions.lock();
                 if requests.is_empty() {
-                    return places.close(&key);
+                    return subscriptions.close(&key);
                 }
             }
         }
@@ -191,9 +200,9 @@ impl Presence {
     fn end(&self, socket: &Socket, room: &str, ack: Option<Ack>) {
         let key = (socket.namespace().to_owned(), room.to_owned());
         let connection_id = socket.connection_id();
-        let mut places = self.places.lock();
+        let mut subscriptions = self.subscriptions.lock();
         let request = Request::End { connection_id, ack };
-        let unsent = match places.rooms.get(&key) {
+        let unsent = match subscriptions.rooms.get(&key) {
             Some(sender) => sender.try_send(request).err(),
             None => Some(TrySendError::Closed(request)),
         };
@@ -205,11 +214,11 @@ impl Presence {
             Some(TrySendError::Closed(request)) => request.ended(),
             None => {}
         }
-        places.leave(&connection_id, room);
+        subscriptions.leave(&connection_id, room);
     }
 }
 
-impl Places {
+impl Subscriptions {
     /// Records that a connection no longer subscribes to a room.
     fn leave(&mut self, connection_id: &ConnectionId, room: &str) {
         if let Some(rooms) = self.sockets.get_mut(connection_id) {
@@ -259,7 +268,7 @@ async fn start(socket: &Socket, options: Options) -> Result<Start, Refusal> {
 impl Presence {
     /// Whether there are no subscriptions.
     pub(super) fn is_empty(&self) -> bool {
-        let places = self.places.lock();
-        places.rooms.is_empty() && places.sockets.is_empty()
+        let subscriptions = self.subscriptions.lock();
+        subscriptions.rooms.is_empty() && subscriptions.sockets.is_empty()
     }
 }

@@ -7,9 +7,9 @@ use serde_json::{Map, Value, json};
 
 use super::diff::Diff;
 use crate::auth::policy::Right;
-use crate::pubsub::answer::{Code, Refusal, reply};
-use crate::pubsub::members::{fitting, member_bytes, member_json};
-use crate::pubsub::permits::Permits;
+use crate::pubsub::authorizer::Authorizer;
+use crate::pubsub::members::{fit_page, member_bytes, member_json};
+use crate::pubsub::reply::{Code, Refusal, reply};
 use crate::socketio::{Ack, Io, OperationError, Socket};
 use roomcast_base::metrics;
 use roomcast_core::ids::SocketId;
@@ -47,12 +47,12 @@ pub(super) struct Subscribe {
     /// Carries the first response. Diffs start after it.
     pub(super) ack: Ack,
     pub(super) start: Start,
-    pub(super) grant: Grant,
+    pub(super) audience: Audience,
 }
 
 /// Which sockets may subscribe to a room.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Grant {
+pub(super) enum Audience {
     /// Any socket.
     Any,
     /// The room's members, for as long as they are members.
@@ -71,7 +71,7 @@ pub(super) enum Start {
 #[derive(Debug)]
 struct Subscriber {
     socket: Socket,
-    grant: Grant,
+    audience: Audience,
     /// Whether it has missed a diff. It gets no further diffs until it has been notified of the
     /// gap.
     behind: bool,
@@ -92,12 +92,12 @@ pub(super) struct Room {
     /// Connections whose subscription has ended or was rejected.
     ended: Vec<ConnectionId>,
     /// Decides which subscribers may still get diffs.
-    permits: Option<Permits>,
+    authorizer: Option<Authorizer>,
 }
 
 impl Room {
     /// Reads the room's current members.
-    pub(super) fn open(io: Io, name: String, permits: Option<Permits>) -> Self {
+    pub(super) fn open(io: Io, name: String, authorizer: Option<Authorizer>) -> Self {
         let roster = io.roster(&name);
         let (members, end) = (by_id(roster.members()), roster.offset());
         Self {
@@ -106,7 +106,7 @@ impl Room {
             read: end,
             subscribers: BTreeMap::new(),
             ended: Vec::new(),
-            permits,
+            authorizer,
             io,
             name,
         }
@@ -128,29 +128,29 @@ impl Room {
         let (diff, end) = self.changes();
         if !diff.is_empty() {
             self.drop_unpermitted();
-            self.tell(diff, end);
+            self.send_diff(diff, end);
         }
         let (members, ended) = (&self.members, &mut self.ended);
         self.subscribers.retain(|connection_id, subscriber| {
             let has_gone = subscriber.socket.is_gone();
             let has_left =
-                subscriber.grant == Grant::Members && !members.contains_key(&connection_id.0);
+                subscriber.audience == Audience::Members && !members.contains_key(&connection_id.0);
             if has_gone || has_left {
                 ended.push(*connection_id);
             }
             !(has_gone || has_left)
         });
-        self.tell_who_is_behind();
+        self.notify_lagging();
     }
 
     /// Drops subscribers that have lost the `presence` right since they subscribed.
     fn drop_unpermitted(&mut self) {
-        let Some(permits) = &self.permits else {
+        let Some(authorizer) = &self.authorizer else {
             return;
         };
         let (name, ended) = (&self.name, &mut self.ended);
         self.subscribers.retain(|connection_id, subscriber| {
-            let may = permits.may_read(&subscriber.socket, name, Right::Presence);
+            let may = authorizer.may_read(&subscriber.socket, name, Right::Presence);
             if !may {
                 ended.push(*connection_id);
             }
@@ -187,7 +187,7 @@ impl Room {
         (diff, now)
     }
 
-    fn tell(&mut self, diff: Diff, end: Offset) {
+    fn send_diff(&mut self, diff: Diff, end: Offset) {
         let mut object = self.object(end);
         self.end = end;
         let is_too_large = diff.is_too_large();
@@ -200,7 +200,7 @@ impl Room {
     }
 
     /// Notifies subscribers that have missed a diff, without waiting for the next diff.
-    fn tell_who_is_behind(&mut self) {
+    fn notify_lagging(&mut self) {
         let mut subscribers = self.subscribers.values();
         if subscribers.any(|subscriber| subscriber.behind) {
             let mut object = self.object(self.end);
@@ -247,10 +247,10 @@ impl Room {
             socket,
             ack,
             start,
-            grant,
+            audience,
         } = subscribe;
         let connection_id = socket.connection_id();
-        if grant == Grant::Members && !self.members.contains_key(&connection_id.0) {
+        if audience == Audience::Members && !self.members.contains_key(&connection_id.0) {
             self.ended.push(connection_id);
             let refusal = Refusal::new(
                 Code::Forbidden,
@@ -269,7 +269,7 @@ impl Room {
         } else {
             let subscriber = Subscriber {
                 socket,
-                grant,
+                audience,
                 behind: false,
             };
             self.subscribers.insert(connection_id, subscriber);
@@ -278,9 +278,9 @@ impl Room {
 
     /// Returns a page of the members.
     fn page(&self, after: Option<SocketId>) -> Value {
-        let behind = self.members.values();
-        let behind = behind.skip_while(|member| after.is_some_and(|after| member.id <= after));
-        let (members, next) = fitting(behind, limits::MEMBERS_PAGE_MAX);
+        let rest = self.members.values();
+        let rest = rest.skip_while(|member| after.is_some_and(|after| member.id <= after));
+        let (members, next) = fit_page(rest, limits::MEMBERS_PAGE_MAX);
         json!({
             "ok": true,
             "offset": self.end.to_string(),

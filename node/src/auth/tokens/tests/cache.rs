@@ -10,7 +10,7 @@ fn entry(keys: &Arc<Keys>, expires_s: u64) -> CacheEntry {
     let SignatureCheck::Valid(verified) =
         UnverifiedToken::read(&text).unwrap().verify_signature(keys)
     else {
-        panic!("it is genuine");
+        panic!("the signature is valid");
     };
     (Arc::new(verified), Arc::downgrade(keys))
 }

@@ -1,7 +1,7 @@
 //! Enforces the policy file on the sockets of the built-in handler.
 //!
-//! [`Permits`] decides about connects, and updates the rooms of connected sockets when the file or
-//! a token changes. The `check` functions authorize single events.
+//! [`Authorizer`] decides about connects, and updates the rooms of connected sockets when the file
+//! or a token changes. The `check` functions authorize single events.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use serde_json::json;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::answer::Refusal;
+use super::reply::Refusal;
 use crate::auth::jwt::Claims;
 use crate::auth::policy::{Grants, Permissions, Right};
 use crate::socketio::{Admission, Decision, Rejection, RoomSet, Socket, Target, WeakSocket};
@@ -27,37 +27,37 @@ const LEFT: &str = "left";
 /// The event that carries presence diffs.
 const PRESENCE: &str = "presence";
 /// The number of tracked sockets below which dead ones are not pruned.
-const SERVED_MIN: usize = 1024;
+const PRUNE_MIN: usize = 1024;
 /// The interval for polling whether a socket's operations have completed.
-const SETTLE_STEP: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// One connection of a socket. See [`Socket::connection_id`].
 type ConnectionId = (SocketId, u64);
 
 /// The policy file, and the sockets of this node that it applies to. Clones share their state.
 #[derive(Debug, Clone)]
-pub(crate) struct Permits {
+pub(crate) struct Authorizer {
     file: Watched<Permissions>,
     /// Whether namespaces that the file does not list are open to all clients, as in development
     /// mode.
-    opens_others: bool,
-    served: Arc<Mutex<Served>>,
+    allows_unlisted: bool,
+    tracked: Arc<Mutex<TrackedSockets>>,
 }
 
 /// The sockets of this node that the policy applies to.
 #[derive(Debug, Default)]
-struct Served {
+struct TrackedSockets {
     sockets: BTreeMap<ConnectionId, WeakSocket>,
     /// The size at which dead sockets are next pruned. A socket that is taken over by another
     /// connection is not reported.
-    looked_through_at: usize,
+    prune_at: usize,
 }
 
-impl Served {
+impl TrackedSockets {
     fn add(&mut self, socket: &Socket) {
-        if self.sockets.len() >= self.looked_through_at.max(SERVED_MIN) {
+        if self.sockets.len() >= self.prune_at.max(PRUNE_MIN) {
             self.sockets.retain(|_, socket| socket.upgrade().is_some());
-            self.looked_through_at = 2 * self.sockets.len();
+            self.prune_at = 2 * self.sockets.len();
         }
         self.sockets
             .insert(socket.connection_id(), socket.downgrade());
@@ -66,18 +66,18 @@ impl Served {
 
 /// A socket's cached grants. They are valid until the policy file or the token changes.
 #[derive(Clone)]
-struct Granted {
+struct CachedGrants {
     permissions: Arc<Permissions>,
     claims: Option<Arc<Claims>>,
     grants: Arc<Grants>,
 }
 
-impl Permits {
-    pub(crate) fn new(file: Watched<Permissions>, opens_others: bool) -> Self {
+impl Authorizer {
+    pub(crate) fn new(file: Watched<Permissions>, allows_unlisted: bool) -> Self {
         Self {
             file,
-            opens_others,
-            served: Arc::default(),
+            allows_unlisted,
+            tracked: Arc::default(),
         }
     }
 
@@ -85,10 +85,10 @@ impl Permits {
     /// connected clients immediately.
     pub(crate) async fn watch(self, stop: CancellationToken) {
         let changed = |_: &Arc<Permissions>| {
-            let served: Vec<WeakSocket> = self.served.lock().sockets.values().cloned().collect();
-            for socket in served.iter().filter_map(WeakSocket::upgrade) {
+            let tracked: Vec<WeakSocket> = self.tracked.lock().sockets.values().cloned().collect();
+            for socket in tracked.iter().filter_map(WeakSocket::upgrade) {
                 match self.lists(socket.namespace()) {
-                    true => self.settle(&socket),
+                    true => self.sync_rooms(&socket),
                     // The client reconnects and is then rejected with the reason.
                     false => socket.close_for_retry(),
                 }
@@ -113,18 +113,18 @@ impl Permits {
     }
 
     /// Starts to enforce the policy on a socket.
-    pub(super) fn arrived(&self, socket: &Socket) {
-        if self.opens_others && !self.file.get().lists(socket.namespace()) {
+    pub(super) fn track(&self, socket: &Socket) {
+        if self.allows_unlisted && !self.file.get().lists(socket.namespace()) {
             return;
         }
-        self.served.lock().add(socket);
-        tell_left(socket, socket.lost_rooms());
+        self.tracked.lock().add(socket);
+        notify_left(socket, socket.lost_rooms());
         // A recovered session keeps its old rooms, but its new token may grant more.
-        self.settle(socket);
+        self.sync_rooms(socket);
     }
 
-    pub(super) fn left(&self, socket: &Socket) {
-        self.served.lock().sockets.remove(&socket.connection_id());
+    pub(super) fn untrack(&self, socket: &Socket) {
+        self.tracked.lock().sockets.remove(&socket.connection_id());
     }
 
     /// Decides whether a client may connect. Returns `None` if the policy does not apply to the
@@ -135,7 +135,7 @@ impl Permits {
         claims: Option<&Claims>,
     ) -> Result<Option<Decision>, Rejection> {
         let permissions = self.file.get();
-        if self.opens_others && !permissions.lists(namespace) {
+        if self.allows_unlisted && !permissions.lists(namespace) {
             return Ok(None);
         }
         let grants = permissions.grants(namespace, claims).map_err(|too_many| {
@@ -161,21 +161,21 @@ impl Permits {
 
     /// Returns what a socket may do. `None` allows everything, because the application's own code
     /// admitted the socket.
-    pub(super) fn of(&self, socket: &Socket) -> Option<Arc<Grants>> {
+    pub(super) fn grants(&self, socket: &Socket) -> Option<Arc<Grants>> {
         let permissions = self.file.get();
-        let known: Option<Granted> = socket.extensions().get();
-        let is_served = || {
-            self.served
+        let known: Option<CachedGrants> = socket.extensions().get();
+        let is_tracked = || {
+            self.tracked
                 .lock()
                 .sockets
                 .contains_key(&socket.connection_id())
         };
-        let is_known = known.is_some() || is_served();
+        let is_known = known.is_some() || is_tracked();
         if !is_known && !permissions.lists(socket.namespace()) {
             return None;
         }
         let claims = socket.claims();
-        let is_same = |known: &Granted| {
+        let is_same = |known: &CachedGrants| {
             let same_claims = match (&known.claims, &claims) {
                 (Some(known), Some(claims)) => Arc::ptr_eq(known, claims),
                 (known, claims) => known.is_none() && claims.is_none(),
@@ -188,7 +188,7 @@ impl Permits {
         let grants = permissions.grants(socket.namespace(), claims.as_deref());
         // A socket that the file no longer covers has no rights.
         let grants = Arc::new(grants.ok().flatten().unwrap_or_default());
-        let granted = Granted {
+        let granted = CachedGrants {
             permissions,
             claims,
             grants: Arc::clone(&grants),
@@ -201,28 +201,28 @@ impl Permits {
     ///
     /// A pending join was authorized under the old rights, so the check is repeated after pending
     /// operations have completed.
-    pub(super) fn settle(&self, socket: &Socket) {
+    pub(super) fn sync_rooms(&self, socket: &Socket) {
         let operations_completed = socket.operations_completed();
-        self.settle_now(socket);
+        self.sync_rooms_once(socket);
         if !operations_completed {
-            let (permits, socket) = (self.clone(), socket.clone());
+            let (authorizer, socket) = (self.clone(), socket.clone());
             tokio::spawn(async move {
-                let settled = async {
+                let completed = async {
                     while !socket.operations_completed() {
-                        sleep(SETTLE_STEP).await;
+                        sleep(POLL_INTERVAL).await;
                     }
                 };
                 // An operation that is pending for longer has failed.
-                let _late = timeout(limits::OPERATION_DEADLINE, settled).await;
-                permits.settle_now(&socket);
+                let _late = timeout(limits::OPERATION_DEADLINE, completed).await;
+                authorizer.sync_rooms_once(&socket);
             });
         }
     }
 
     /// Updates the socket's rooms once. If leaving fails, the connection is closed and session
     /// recovery removes the rooms.
-    fn settle_now(&self, socket: &Socket) {
-        let Some(grants) = self.of(socket) else {
+    fn sync_rooms_once(&self, socket: &Socket) {
+        let Some(grants) = self.grants(socket) else {
             return;
         };
         let is_gone =
@@ -233,7 +233,7 @@ impl Permits {
             let (left, socket) = (socket.leave(gone.clone()).start(), socket.clone());
             tokio::spawn(async move {
                 match left.await {
-                    Ok(_) => tell_left(&socket, gone),
+                    Ok(_) => notify_left(&socket, gone),
                     Err(_) => socket.close_for_retry(),
                 }
             });
@@ -249,12 +249,12 @@ impl Permits {
     /// Whether a client may read a room's members, presence or history. Private rooms can never be
     /// read.
     pub(super) fn may_read(&self, socket: &Socket, room: &str, right: Right) -> bool {
-        check_read(self.of(socket).as_deref(), socket, room, right).is_ok()
+        check_read(self.grants(socket).as_deref(), socket, room, right).is_ok()
     }
 }
 
 /// Tells a client which rooms it was removed from. Otherwise it would miss events without knowing.
-fn tell_left(socket: &Socket, rooms: Vec<String>) {
+fn notify_left(socket: &Socket, rooms: Vec<String>) {
     if !rooms.is_empty() {
         socket.emit(LEFT, (rooms,)).forget();
     }
@@ -311,10 +311,10 @@ pub(super) fn check_target(
     socket: &Socket,
     target: &Target,
 ) -> Result<(), Refusal> {
-    let Some(of) = grants else { return Ok(()) };
+    let Some(granted) = grants else { return Ok(()) };
     for room in &target.rooms {
         match socket.is_socket_room(room) {
-            true if of.reaches_sockets() => {}
+            true if granted.reaches_sockets() => {}
             true => return Err(Refusal::forbidden("no permission for private messages")),
             false => check(grants, room, Right::Publish)?,
         }

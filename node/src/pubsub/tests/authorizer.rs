@@ -9,7 +9,7 @@ use crate::auth::Authenticator;
 use crate::auth::jwt;
 use crate::auth::tokens::TokenVerifier;
 use crate::config::Permissions;
-use crate::pubsub::Permits;
+use crate::pubsub::Authorizer;
 use crate::socketio::testing::Wire;
 use roomcast_base::files::Watched;
 use roomcast_base::shutdown::Tasks;
@@ -67,15 +67,15 @@ impl Guarded {
             move || Permissions::read(&file)
         };
         let permissions = Watched::open("policy-file", vec![file.clone()], read).unwrap();
-        let permits = Permits::new(permissions, false);
+        let authorizer = Authorizer::new(permissions, false);
         let tasks = Tasks::new();
-        tasks.spawn(permits.clone().watch(tasks.token()));
+        tasks.spawn(authorizer.clone().watch(tasks.token()));
         let tokens = TokenVerifier::from_secrets(&secrets).unwrap();
-        let guests = permits.clone();
+        let guests = authorizer.clone();
         let takes_guests = move |namespace: &str| guests.takes_guests(namespace);
         let authenticator =
             Authenticator::new(tokens, Some(std::time::Duration::ZERO), takes_guests);
-        let pubsub = Pubsub::without_claims().permitting(Some(permits));
+        let pubsub = Pubsub::without_claims().with_authorizer(Some(authorizer));
         let namespaces = Namespaces::closed()
             .open("/", pubsub.clone())
             .open("/unlisted", pubsub)
