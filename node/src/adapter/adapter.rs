@@ -1,5 +1,6 @@
 //! Starts and owns this node's Raft groups, and maps each namespace to its group.
 
+use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +33,7 @@ use super::upkeep::leaders::{self, Leaders};
 use super::upkeep::retention;
 use super::upkeep::settings::{self, Keeper, OwnSettings, SettingInForce, SettingsMemory};
 use roomcast_base::late::Late;
+use roomcast_base::opaque::Opaque;
 use roomcast_core::ids::{Entropy, GroupId, NodeId, SocketId};
 use roomcast_core::limits;
 use roomcast_engine::Engine;
@@ -88,6 +90,13 @@ impl Start {
 /// Connects this node's sockets to its Raft groups.
 #[derive(Debug)]
 pub struct Adapter {
+    parts: Opaque<AdapterParts>,
+}
+
+/// The fields of an [`Adapter`]. They are behind an [`Opaque`] to keep compile times short.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct AdapterParts {
     groups: Vec<Arc<Group>>,
     parser: Parser,
     consensus: Consensus,
@@ -102,6 +111,14 @@ pub struct Adapter {
     settings: Late<Arc<Keeper>>,
     leaders: Leaders,
     pub(super) held: Held,
+}
+
+impl Deref for Adapter {
+    type Target = AdapterParts;
+
+    fn deref(&self) -> &Self::Target {
+        &self.parts
+    }
 }
 
 impl Adapter {
@@ -176,7 +193,7 @@ impl Adapter {
             .map(|((replica, applied), id)| Group::start(&setup, id, replica, applied))
             .collect();
         let relay = Relay::new(consensus.clone());
-        let adapter = Arc::new(Self {
+        let parts = Opaque::new(AdapterParts {
             digests: Digests::new(groups.len()),
             groups,
             parser: start.parser,
@@ -191,6 +208,7 @@ impl Adapter {
             leaders: Leaders::default(),
             held: Held::default(),
         });
+        let adapter = Arc::new(Self { parts });
         peers.serve(&adapter);
         adapter.look_after_itself(start.snapshot_every_entries);
         tokio::spawn(expiries::run(Arc::downgrade(&adapter), expired));

@@ -1,5 +1,6 @@
 //! Wires up one Raft group on this node: replica, proposer, fan-out, leadership and lease.
 
+use std::ops::Deref;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -28,6 +29,7 @@ use super::nodes::requests::Requests;
 use super::upkeep::acknowledge::OwnedSockets;
 use super::upkeep::expiries::Expiries;
 use super::upkeep::settings::Changes;
+use roomcast_base::opaque::Opaque;
 use roomcast_core::ids::{Entropy, GroupId, NodeId, Position, SocketId};
 use roomcast_core::limits;
 use roomcast_raft::Consensus;
@@ -38,6 +40,13 @@ use roomcast_state::{Event, GroupState};
 pub struct Group {
     /// The group id.
     pub id: GroupId,
+    parts: Opaque<GroupParts>,
+}
+
+/// The fields of a [`Group`]. They are behind an [`Opaque`] to keep compile times short.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct GroupParts {
     pub(crate) replica: Arc<Replica>,
     pub(crate) leadership: Arc<Leadership>,
     pub(crate) lease: Arc<Lease>,
@@ -48,6 +57,14 @@ pub struct Group {
     progress: Arc<Progress>,
     submissions: Arc<Submissions>,
     asks: mpsc::Sender<Ask>,
+}
+
+impl Deref for Group {
+    type Target = GroupParts;
+
+    fn deref(&self) -> &Self::Target {
+        &self.parts
+    }
 }
 
 /// The startup parameters that all groups of a node share.
@@ -129,15 +146,17 @@ impl Group {
         tokio::spawn(Arc::clone(&leadership).run());
         Arc::new(Self {
             id,
-            replica,
-            leadership,
-            lease,
-            pending,
-            history,
-            refuses_events: RwLock::default(),
-            progress,
-            submissions,
-            asks,
+            parts: Opaque::new(GroupParts {
+                replica,
+                leadership,
+                lease,
+                pending,
+                history,
+                refuses_events: RwLock::default(),
+                progress,
+                submissions,
+                asks,
+            }),
         })
     }
 
