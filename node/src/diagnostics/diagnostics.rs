@@ -8,15 +8,15 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 
 use super::causes;
-use super::everywhere;
-use super::explain::{self, Explanation, Question};
+use super::explain::{self, ExplainQuery, Explanation};
 use super::gateways::{GatewayWatch, Responder};
-use super::namespaces::{self, NamespaceLine};
+use super::local_sockets::{self, SocketProgress};
+use super::namespaces::{self, NamespaceStats};
 use super::problems::{self, Problems};
 use super::reading::Reading;
+use super::remote;
 use super::round_trips::RoundTrip;
 use super::series::{Series, SeriesReport};
-use super::story::{self, SlowSocket};
 use super::totals::Totals;
 use crate::adapter::{Adapter, AskedByNodes};
 use roomcast_base::clock::unix_ms;
@@ -36,20 +36,20 @@ pub(crate) struct Diagnostics {
     metrics: Metrics,
     adapter: Late<Arc<Adapter>>,
     refresh: Late<Box<dyn Fn() + Send + Sync>>,
-    past: Mutex<Past>,
+    history: Mutex<History>,
     gateways: Arc<GatewayWatch>,
     started: Instant,
 }
 
 /// The fields of another node's `GET /v1/series` response that are used here.
 #[derive(Deserialize)]
-struct OfNode {
+struct NodeTotals {
     node: NodeId,
     totals: Totals,
 }
 
 #[derive(Debug, Default)]
-struct Past {
+struct History {
     /// Oldest first.
     readings: VecDeque<Reading>,
     series: Series,
@@ -64,7 +64,7 @@ impl Diagnostics {
             metrics,
             adapter: Late::new(),
             refresh: Late::new(),
-            past: Mutex::default(),
+            history: Mutex::default(),
             gateways: Arc::default(),
             started: Instant::now(),
         }
@@ -99,7 +99,7 @@ impl Diagnostics {
             every.tick().await;
             let now = self.read();
             let at_ms = unix_ms();
-            let Past { readings, series } = &mut *self.past.lock();
+            let History { readings, series } = &mut *self.history.lock();
             if let Some(before) = readings.back() {
                 series.add(before, &now, at_ms);
             }
@@ -129,7 +129,7 @@ impl Diagnostics {
     pub(crate) fn series(&self, last: usize) -> SeriesReport {
         let now = self.read();
         let totals = Totals::of(&now, self.started.elapsed().as_secs_f64());
-        let series = &self.past.lock().series;
+        let series = &self.history.lock().series;
         series.report(self.node(), last, &now, totals)
     }
 
@@ -138,7 +138,7 @@ impl Diagnostics {
         let own = Totals::of(&self.read(), self.started.elapsed().as_secs_f64());
         let mut all = vec![(self.node(), own)];
         if let Some(adapter) = self.adapter.get() {
-            let (others, _) = everywhere::ask::<OfNode>(adapter, "/v1/series?last=0").await;
+            let (others, _) = remote::query_all::<NodeTotals>(adapter, "/v1/series?last=0").await;
             all.extend(others.into_iter().map(|of| (of.node, of.totals)));
         }
         all
@@ -148,10 +148,12 @@ impl Diagnostics {
     pub(crate) fn own_problems(&self) -> Problems {
         let (node, now) = (self.node(), self.read());
         let round_trips = RoundTrip::all(node, &now);
-        let mut problems = problems::found(node, &self.past.lock().readings, &now);
+        let mut problems = problems::detect(node, &self.history.lock().readings, &now);
         for problem in &mut problems {
             let details = self.details(&problem.name, &round_trips);
-            let details = details.iter().map(|text| problems::naming(node, text));
+            let details = details
+                .iter()
+                .map(|text| problems::with_node_id(node, text));
             problem.details.extend(details);
         }
         Problems {
@@ -185,7 +187,7 @@ impl Diagnostics {
         if let Some(adapter) = self.adapter.get() {
             members = adapter.consensus().members();
             let path = "/v1/problems?own=true";
-            (others, unreached) = everywhere::ask::<Problems>(adapter, path).await;
+            (others, unreached) = remote::query_all::<Problems>(adapter, path).await;
         }
         let mut all = self.own_problems();
         for other in others {
@@ -203,20 +205,20 @@ impl Diagnostics {
     }
 
     /// This node's slow sockets. With `only`, that one socket, whether it is slow or not.
-    pub(crate) async fn slow(&self, only: Option<SocketId>) -> Vec<SlowSocket> {
+    pub(crate) async fn slow(&self, only: Option<SocketId>) -> Vec<SocketProgress> {
         let Some(adapter) = self.adapter.get() else {
             return Vec::new();
         };
         match only {
-            Some(id) => Vec::from_iter(story::socket(adapter, id).await),
+            Some(id) => Vec::from_iter(local_sockets::socket(adapter, id).await),
             // Listing the sockets costs the fan-outs time, so skip it if none is slow.
             None if self.read().sum("roomcast_catching_up_sockets") == Some(0.0) => Vec::new(),
-            None => story::slow(adapter).await,
+            None => local_sockets::slow(adapter).await,
         }
     }
 
     /// All namespaces of the cluster. Scans every session, so it runs on a blocking thread.
-    pub(crate) async fn namespaces(&self) -> Vec<NamespaceLine> {
+    pub(crate) async fn namespaces(&self) -> Vec<NamespaceStats> {
         let Some(adapter) = self.adapter.get().cloned() else {
             return Vec::new();
         };
@@ -225,8 +227,8 @@ impl Diagnostics {
     }
 
     /// Explains a socket or an event; `None` until this node has joined its cluster.
-    pub(crate) async fn explain(&self, question: Question) -> Option<Explanation> {
+    pub(crate) async fn explain(&self, query: ExplainQuery) -> Option<Explanation> {
         let adapter = self.adapter.get()?;
-        Some(explain::explain(adapter, question).await)
+        Some(explain::explain(adapter, query).await)
     }
 }

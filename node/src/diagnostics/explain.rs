@@ -9,8 +9,8 @@ use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::args;
 use serde::{Deserialize, Serialize};
 
-use super::past;
-use super::standing::{Finding, Standing, Whereabouts};
+use super::delivery_status::{DeliveryStatus, Finding, ProgressReports};
+use super::session_history;
 use crate::adapter::{Adapter, Group, offset};
 use roomcast_base::clock::unix_ms;
 use roomcast_core::ids::{Position, SocketId};
@@ -19,7 +19,7 @@ use roomcast_state::{Event, Fate, GroupState, Session};
 
 /// The socket, identity or event to explain.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct About {
+pub(crate) struct Subject {
     pub(crate) socket: Option<SocketId>,
     pub(crate) identity: Option<String>,
     pub(crate) offset: Option<Offset>,
@@ -28,15 +28,15 @@ pub(crate) struct About {
 
 /// A request for an explanation.
 #[derive(Debug, Clone)]
-pub(crate) struct Question {
+pub(crate) struct ExplainQuery {
     pub(crate) namespace: String,
-    pub(crate) about: About,
+    pub(crate) subject: Subject,
 }
 
 /// One past event or current fact in an explanation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Line {
-    pub(crate) level: Weight,
+    pub(crate) level: Severity,
     /// When it happened, in Unix milliseconds; `None` for a current fact.
     pub(crate) at_ms: Option<u64>,
     pub(crate) text: String,
@@ -45,7 +45,7 @@ pub(crate) struct Line {
 /// The severity of a line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Weight {
+pub(crate) enum Severity {
     /// Nothing is wrong.
     Info,
     /// The condition is temporary or unknown.
@@ -64,63 +64,63 @@ pub(crate) struct Explanation {
 }
 
 impl Line {
-    pub(super) fn now(level: Weight, text: String) -> Self {
+    pub(super) fn now(level: Severity, text: String) -> Self {
         let at_ms = None;
         Self { level, at_ms, text }
     }
 }
 
-impl About {
+impl Subject {
     /// Whether a socket or an identity is given.
-    pub(super) fn is_somebody(&self) -> bool {
+    pub(super) fn names_client(&self) -> bool {
         self.socket.is_some() || self.identity.is_some()
     }
 }
 
 /// Builds the explanation for a query from this node's view of the namespace's group.
-pub(super) async fn explain(adapter: &Adapter, question: Question) -> Explanation {
-    let group = adapter.group_of(&question.namespace);
-    let told = Telling {
+pub(super) async fn explain(adapter: &Adapter, query: ExplainQuery) -> Explanation {
+    let group = adapter.group_of(&query.namespace);
+    let explainer = Explainer {
         adapter,
         group,
         view: &group.view(),
-        question: &question,
+        query: &query,
         lines: Vec::new(),
         now_ms: unix_ms(),
     };
-    told.answer().await
+    explainer.finish().await
 }
 
 /// Collects the lines of an explanation.
-struct Telling<'a> {
+struct Explainer<'a> {
     adapter: &'a Adapter,
     group: &'a Arc<Group>,
     view: &'a GroupState,
-    question: &'a Question,
+    query: &'a ExplainQuery,
     lines: Vec<Line>,
     now_ms: u64,
 }
 
-impl Telling<'_> {
-    async fn answer(mut self) -> Explanation {
-        let About { offset, key, .. } = &self.question.about;
+impl Explainer<'_> {
+    async fn finish(mut self) -> Explanation {
+        let Subject { offset, key, .. } = &self.query.subject;
         let mut verdict = match (offset, key) {
-            (None, None) => self.of_sockets().await,
-            (Some(offset), _) => self.of_event(*offset).await,
-            (None, Some(key)) => match self.view.events_of_key(&self.question.namespace, key)[..] {
+            (None, None) => self.explain_sockets().await,
+            (Some(offset), _) => self.explain_event(*offset).await,
+            (None, Some(key)) => match self.view.events_of_key(&self.query.namespace, key)[..] {
                 [] => format!(
                     "no event with this key is known in {}: the event never reached the Raft log, \
                      or the key is older than the key-window setting",
-                    self.question.namespace
+                    self.query.namespace
                 ),
-                [.., last] => self.of_event(offset_of(self.group, last)).await,
+                [.., last] => self.explain_event(offset_of(self.group, last)).await,
             },
         };
-        if self.question.about.is_somebody() {
-            let lines = past::of_sessions(self.view, self.question, self.now_ms);
+        if self.query.subject.names_client() {
+            let lines = session_history::lifecycle(self.view, self.query, self.now_ms);
             self.lines.extend(lines);
-            let refusals = past::refusals(self.adapter, self.question).await;
-            let last = refusals.iter().filter(|line| line.level == Weight::Error);
+            let refusals = session_history::refusals(self.adapter, self.query).await;
+            let last = refusals.iter().filter(|line| line.level == Severity::Error);
             if let Some(last) = last.max_by_key(|line| line.at_ms) {
                 verdict = format!("{verdict}; however, {}", last.text);
             }
@@ -141,10 +141,10 @@ impl Telling<'_> {
 
     /// The sessions that the query names, without duplicates.
     fn sessions(&self) -> Vec<Session> {
-        let About {
+        let Subject {
             socket, identity, ..
-        } = &self.question.about;
-        let namespace = &self.question.namespace;
+        } = &self.query.subject;
+        let namespace = &self.query.namespace;
         let named = identity.iter();
         let named = named.flat_map(|identity| self.view.sessions_of_identity(namespace, identity));
         let by_id = socket.and_then(|id| self.view.session_by_id(&id));
@@ -156,41 +156,46 @@ impl Telling<'_> {
         sessions.cloned().collect()
     }
 
-    fn standing<'s>(&'s self, session: &'s Session, places: &'s Whereabouts) -> Standing<'s> {
-        Standing {
+    fn delivery_status<'s>(
+        &'s self,
+        session: &'s Session,
+        reports: &'s ProgressReports,
+    ) -> DeliveryStatus<'s> {
+        DeliveryStatus {
             view: self.view,
             session,
-            place: places.get(session.id),
+            progress: reports.get(session.id),
             now_ms: self.now_ms,
         }
     }
 
     /// Reports the location and delivery status of the named sockets. Returns the verdict.
-    async fn of_sockets(&mut self) -> String {
+    async fn explain_sockets(&mut self) -> String {
         let sessions = self.sessions();
-        let places = Whereabouts::of(self.adapter, self.view, &sessions).await;
+        let reports = ProgressReports::of(self.adapter, self.view, &sessions).await;
         let mut findings = Vec::new();
         for session in &sessions {
-            let standing = self.standing(session, &places);
-            let (location, lack) = (standing.location(), standing.lack());
+            let delivery_status = self.delivery_status(session, &reports);
+            let (location, undelivered) =
+                (delivery_status.location(), delivery_status.undelivered());
             self.lines.push(location);
-            self.lines.extend(lack.as_ref().map(Finding::line));
-            findings.extend(lack);
+            self.lines.extend(undelivered.as_ref().map(Finding::line));
+            findings.extend(undelivered);
         }
         if sessions.is_empty() {
-            let namespace = &self.question.namespace;
+            let namespace = &self.query.namespace;
             return format!("no matching session currently exists in {namespace}");
         }
         let known = findings.iter().filter(|of| of.unknown.is_none());
-        let worst = known.map(|of| of.level).fold(Weight::Info, Weight::max);
+        let worst = known.map(|of| of.level).fold(Severity::Info, Severity::max);
         let verdict = match worst {
-            Weight::Info => "nothing is missing: every event was sent",
-            Weight::Warning => "some events are pending and have not been sent yet",
-            Weight::Error => "some undelivered events are no longer retained",
+            Severity::Info => "nothing is missing: every event was sent",
+            Severity::Warning => "some events are pending and have not been sent yet",
+            Severity::Error => "some undelivered events are no longer retained",
         };
         match (worst, why_unknown(&findings)) {
             (_, None) => verdict.to_owned(),
-            (Weight::Info, Some(why)) => {
+            (Severity::Info, Some(why)) => {
                 format!("it is unknown whether anything is missing: {why}")
             }
             (_, Some(why)) => format!("{verdict}; the rest is unknown: {why}"),
@@ -199,17 +204,17 @@ impl Telling<'_> {
 
     /// Reports the delivery of an event to the named sockets, or to all its recipients if none is
     /// named. Returns the verdict.
-    async fn of_event(&mut self, asked: Offset) -> String {
-        let namespace = &self.question.namespace;
-        if asked.epoch != self.group.epoch() {
+    async fn explain_event(&mut self, requested: Offset) -> String {
+        let namespace = &self.query.namespace;
+        if requested.epoch != self.group.epoch() {
             let mut groups = self.adapter.groups().iter();
-            return match groups.any(|group| group.epoch() == asked.epoch) {
+            return match groups.any(|group| group.epoch() == requested.epoch) {
                 true => "this offset belongs to another namespace: specify that namespace",
                 false => "this offset belongs to another cluster, or predates a restore",
             }
             .to_owned();
         }
-        let position = Position::new(asked.index, asked.op);
+        let position = Position::new(requested.index, requested.op);
         if position > self.view.position() {
             let node = self.adapter.consensus().node_id();
             return format!("this offset is unknown: node {node} has not reached it yet");
@@ -223,17 +228,17 @@ impl Telling<'_> {
         let Some(event) = read.ok().and_then(|mut events| events.pop()) else {
             return "the event cannot be read from any node at the moment: try again".to_owned();
         };
-        self.lines.push(told(&event, asked));
-        let named = self.question.about.is_somebody();
-        let (meant, is_partial) = match named {
+        self.lines.push(event_line(&event, requested));
+        let named = self.query.subject.names_client();
+        let (targets, is_partial) = match named {
             true => {
                 let sessions = self.sessions();
                 let is_partial = sessions.len() == limits::EXPLAINED_SOCKETS_MAX;
                 (sessions, is_partial)
             }
-            false => self.owed(&event),
+            false => self.recipients(&event),
         };
-        if meant.is_empty() {
+        if targets.is_empty() {
             return match named {
                 true => format!(
                     "no matching session currently exists in {namespace}; a new session can get \
@@ -247,25 +252,28 @@ impl Telling<'_> {
                 false => "no current session was a recipient of the event".to_owned(),
             };
         }
-        let places = Whereabouts::of(self.adapter, self.view, &meant).await;
-        let became = |session| self.standing(session, &places).became(&event);
-        let findings: Vec<Finding> = meant.iter().map(became).collect();
+        let reports = ProgressReports::of(self.adapter, self.view, &targets).await;
+        let event_delivery = |session| {
+            self.delivery_status(session, &reports)
+                .event_delivery(&event)
+        };
+        let findings: Vec<Finding> = targets.iter().map(event_delivery).collect();
         self.lines.extend(findings.iter().map(Finding::line));
         summary(&findings, is_partial)
     }
 
     /// The first recipients of an event, and whether there may be more.
-    fn owed(&self, event: &Event) -> (Vec<Session>, bool) {
+    fn recipients(&self, event: &Event) -> (Vec<Session>, bool) {
         let names = (&event.rooms[..], &event.except[..]);
         let limit = limits::EXPLAINED_SOCKETS_MAX;
-        let there = self.view.targets_page(&event.namespace, names, None, limit);
-        let is_owed = |session: &&&Session| {
+        let members = self.view.targets_page(&event.namespace, names, None, limit);
+        let is_recipient = |session: &&&Session| {
             let (rooms, except) = names;
             let fate = self.view.fate(session, event.position, rooms, except);
             matches!(fate, Fate::Owed { .. })
         };
-        let owed = there.iter().filter(is_owed).map(|of| (*of).clone());
-        (owed.collect(), there.len() >= limit)
+        let recipients = members.iter().filter(is_recipient).map(|of| (*of).clone());
+        (recipients.collect(), members.len() >= limit)
     }
 }
 
@@ -282,13 +290,13 @@ fn summary(findings: &[Finding], is_partial: bool) -> String {
         return only.text.clone();
     }
     let known = || findings.iter().filter(|of| of.unknown.is_none());
-    let count = |weight| known().filter(|of| of.level == weight).count();
+    let count = |severity| known().filter(|of| of.level == severity).count();
     let first = if is_partial { "the first " } else { "" };
     let all = format!("{first}{} sockets", findings.len());
     let why = why_unknown(findings);
-    let verdict = match (count(Weight::Error), count(Weight::Warning)) {
+    let verdict = match (count(Severity::Error), count(Severity::Warning)) {
         (0, 0) if why.is_none() => format!("the event was sent to all of {all}"),
-        (0, 0) => format!("the event was sent to {} of {all}", count(Weight::Info)),
+        (0, 0) => format!("the event was sent to {} of {all}", count(Severity::Info)),
         (0, late) => format!("{late} of {all} will receive the event later"),
         (without, _) => format!("{without} of {all} did not receive the event"),
     };
@@ -299,7 +307,7 @@ fn summary(findings: &[Finding], is_partial: bool) -> String {
     }
 }
 
-fn told(event: &Event, at: Offset) -> Line {
+fn event_line(event: &Event, at: Offset) -> Line {
     let name = args::split(&event.event).ok();
     let name = name.and_then(|args| serde_json::from_slice::<String>(args.first()?).ok());
     let list = |rooms: &[Arc<str>]| rooms.join(", ");
@@ -307,18 +315,18 @@ fn told(event: &Event, at: Offset) -> Line {
         true => "the whole namespace".to_owned(),
         false => list(&event.rooms),
     };
-    let but = match event.except.is_empty() {
+    let except = match event.except.is_empty() {
         true => String::new(),
         false => format!(", except {}", list(&event.except)),
     };
     let text = format!(
-        "event {:?} to {to}{but} was committed at offset {at}: it is on disk on a majority of the \
+        "event {:?} to {to}{except} was committed at offset {at}: it is on disk on a majority of the \
          nodes",
         name.unwrap_or_default()
     );
     Line {
         at_ms: Some(event.wall_ms),
-        ..Line::now(Weight::Info, text)
+        ..Line::now(Severity::Info, text)
     }
 }
 

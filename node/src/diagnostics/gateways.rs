@@ -23,7 +23,7 @@ use roomcast_raft::peers::PeerAddress;
 /// down. API clients cannot send it, because every request that a node forwards has a query.
 const DEPARTED_PATH: &str = "/peer/departed-gateways";
 /// How often a member checks the registered gateways.
-const EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Watches the gateways of the cluster.
 #[derive(Debug, Default)]
@@ -132,21 +132,21 @@ impl GatewayWatch {
         let observe = async {
             loop {
                 self.observe(adapter);
-                tokio::time::sleep(EVERY).await;
+                tokio::time::sleep(CHECK_INTERVAL).await;
             }
         };
-        let ask = async {
+        let poll = async {
             loop {
-                self.ask_new_gateways(adapter).await;
-                self.ask_members(adapter).await;
-                tokio::time::sleep(EVERY).await;
+                self.probe_new_gateways(adapter).await;
+                self.poll_members(adapter).await;
+                tokio::time::sleep(CHECK_INTERVAL).await;
             }
         };
-        tokio::join!(observe, ask);
+        tokio::join!(observe, poll);
     }
 
     /// A gateway of an earlier version never announces its shutdown, and must not count as lost.
-    async fn ask_new_gateways(&self, adapter: &Adapter) {
+    async fn probe_new_gateways(&self, adapter: &Adapter) {
         let new: Vec<NodeId> = {
             let gateways = self.0.lock();
             let watched = gateways.watched.iter();
@@ -163,7 +163,7 @@ impl GatewayWatch {
     }
 
     /// Another member may have received an announcement that this node has missed.
-    async fn ask_members(&self, adapter: &Adapter) {
+    async fn poll_members(&self, adapter: &Adapter) {
         if self.0.lock().lost().next().is_none() {
             return;
         }
@@ -251,7 +251,7 @@ mod tests {
         let now = Instant::now();
         let expired = now + limits::LOST_GATEWAY_REPORTED_FOR;
         for (registered, when, lost) in [
-            (at(8, "b:1"), expired - EVERY, 1),
+            (at(8, "b:1"), expired - CHECK_INTERVAL, 1),
             (at(8, "b:1"), expired, 0),
             (at(7, "a:1"), now, 0),
             (at(8, "a:1"), now, 0),

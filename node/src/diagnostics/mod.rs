@@ -28,32 +28,32 @@ mod totals;
 
 mod rules;
 
-mod written;
+mod prometheus;
 
 mod causes;
 mod problems;
 mod round_trips;
 
-mod everywhere;
 mod gateways;
+mod remote;
 
+mod delivery_status;
 mod explain;
-mod past;
-mod standing;
-mod story;
+mod local_sockets;
+mod session_history;
 
 mod namespaces;
 
 mod diagnostics;
 
 pub(crate) use diagnostics::Diagnostics;
-pub(crate) use explain::{About, Explanation, Question, Weight};
+pub(crate) use explain::{ExplainQuery, Explanation, Severity, Subject};
 pub(crate) use gateways::announce_shutdown;
-pub(crate) use namespaces::NamespaceLine;
+pub(crate) use local_sockets::SocketProgress;
+pub(crate) use namespaces::NamespaceStats;
 pub(crate) use problems::{Problem, Problems};
+pub(crate) use prometheus::alert_rules;
 pub(crate) use round_trips::RoundTrip;
 pub(crate) use rules::Level;
 pub(crate) use series::SeriesReport;
-pub(crate) use story::SlowSocket;
 pub(crate) use totals::Totals;
-pub(crate) use written::alert_rules;

@@ -7,7 +7,7 @@ use roomcast_core::ids::{GroupId, NodeId};
 
 /// The counts of one namespace.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct NamespaceLine {
+pub(crate) struct NamespaceStats {
     pub(crate) name: String,
     group: GroupId,
     /// The group's leader, when one is known.
@@ -23,11 +23,11 @@ pub(crate) struct NamespaceLine {
 }
 
 /// All namespaces, sorted by name.
-pub(super) fn all(adapter: &Adapter) -> Vec<NamespaceLine> {
+pub(super) fn all(adapter: &Adapter) -> Vec<NamespaceStats> {
     let mut lines = Vec::new();
     for group in adapter.groups() {
         let leader = adapter.consensus().leader(group.id);
-        lines.extend(group.view().namespace_counts().map(|of| NamespaceLine {
+        lines.extend(group.view().namespace_counts().map(|of| NamespaceStats {
             name: of.name.to_string(),
             group: group.id,
             leader,

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::reading::{Reading, Sample};
 use super::round_trips::RoundTrip;
-use super::rules::{Level, RULES, Rule, Test};
+use super::rules::{Condition, Level, RULES, Rule};
 use roomcast_core::ids::NodeId;
 
 /// The window over which a counter's increase is measured. The Prometheus rules use the same.
@@ -60,7 +60,7 @@ impl Problem {
             level: rule.level,
             name: rule.name.to_owned(),
             nodes: BTreeSet::from([node]),
-            what: naming(node, &rule.told(labels)),
+            what: with_node_id(node, &rule.summary(labels)),
             help: rule.help.to_owned(),
             see: format!("docs/{}", rule.see),
             details: BTreeSet::new(),
@@ -70,7 +70,7 @@ impl Problem {
 }
 
 /// Replaces "this node" with the node's id, because another node may show the text.
-pub(super) fn naming(node: NodeId, text: &str) -> String {
+pub(super) fn with_node_id(node: NodeId, text: &str) -> String {
     text.replace("this node", &format!("node {node}"))
 }
 
@@ -108,7 +108,7 @@ impl Problems {
 }
 
 /// The problems of `node`. `readings` are its earlier readings, oldest first.
-pub(super) fn found(node: NodeId, readings: &VecDeque<Reading>, now: &Reading) -> Vec<Problem> {
+pub(super) fn detect(node: NodeId, readings: &VecDeque<Reading>, now: &Reading) -> Vec<Problem> {
     let since = readings
         .iter()
         .find(|reading| now.at.duration_since(reading.at) <= WINDOW);
@@ -116,7 +116,7 @@ pub(super) fn found(node: NodeId, readings: &VecDeque<Reading>, now: &Reading) -
     for rule in RULES {
         for sample in now.of_metric(rule.metric) {
             let label = |name: &str| sample.label(name).map(str::to_owned);
-            if rule.means(label) && holds(rule, sample, since, now) {
+            if rule.matches_labels(label) && holds(rule, sample, since, now) {
                 problems.add(vec![Problem::new(node, rule, &sample.labels)]);
             }
         }
@@ -125,19 +125,21 @@ pub(super) fn found(node: NodeId, readings: &VecDeque<Reading>, now: &Reading) -
 }
 
 fn holds(rule: &Rule, sample: &Sample, since: Option<&Reading>, now: &Reading) -> bool {
-    match rule.test {
-        Test::Above(bound) => sample.value > bound,
-        Test::Below(bound) => sample.value < bound,
-        Test::Equal(value) => sample.value == value,
-        Test::Grew(by) => since.is_some_and(|since| sample.value - since.same(sample) > by),
-        Test::AtMost(part, of) => {
-            let all = now.sum(of).filter(|all| *all > 0.0);
-            all.is_some_and(|all| sample.value <= part * all)
+    match rule.condition {
+        Condition::Above(bound) => sample.value > bound,
+        Condition::Below(bound) => sample.value < bound,
+        Condition::Equal(value) => sample.value == value,
+        Condition::Increased(by) => {
+            since.is_some_and(|since| sample.value - since.value_of(sample) > by)
         }
-        Test::Absent => false,
-        Test::Part(part, of) => {
+        Condition::FractionAtMost(fraction, of) => {
             let all = now.sum(of).filter(|all| *all > 0.0);
-            all.is_some_and(|all| sample.value > part * all)
+            all.is_some_and(|all| sample.value <= fraction * all)
+        }
+        Condition::Absent => false,
+        Condition::FractionAbove(fraction, of) => {
+            let all = now.sum(of).filter(|all| *all > 0.0);
+            all.is_some_and(|all| sample.value > fraction * all)
         }
     }
 }
@@ -152,7 +154,7 @@ mod tests {
         let at = Instant::now();
         let before = VecDeque::from([Reading::of(before, at)]);
         let now = Reading::of(now, at + Duration::from_secs(60));
-        let found = found(1, &before, &now).into_iter();
+        let found = detect(1, &before, &now).into_iter();
         found.map(|problem| (problem.name, problem.what)).collect()
     }
 
@@ -222,7 +224,7 @@ mod tests {
     fn what_two_nodes_see_is_one_problem() {
         let at = |node| {
             let now = Reading::of("roomcast_peer_up{node=\"3\"} 0\n", Instant::now());
-            found(node, &VecDeque::new(), &now)
+            detect(node, &VecDeque::new(), &now)
         };
         let mut problems = Problems::default();
         problems.add(at(1));

@@ -49,7 +49,7 @@ impl Reading {
 
     /// This reading's value for the metric and labels of `other`. It is 0 if absent, because a
     /// counter starts at 0.
-    pub(super) fn same(&self, other: &Sample) -> f64 {
+    pub(super) fn value_of(&self, other: &Sample) -> f64 {
         let mut found = self.of_metric(&other.metric);
         let found = found.find(|sample| sample.labels == other.labels);
         found.map_or(0.0, |sample| sample.value)
@@ -110,6 +110,6 @@ mod tests {
         let first = reading.of_metric("odd").next().unwrap();
         assert_eq!(first.label("who"), Some("a \"b\", {c}\\"));
         assert_eq!(first.label("kind"), Some(""));
-        assert_eq!(reading.same(first), 1.5);
+        assert_eq!(reading.value_of(first), 1.5);
     }
 }

@@ -14,7 +14,7 @@ pub(crate) enum Level {
 
 /// The condition under which a rule holds.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Test {
+pub(crate) enum Condition {
     /// A gauge is above this value.
     Above(f64),
     /// A gauge is below this value.
@@ -22,11 +22,11 @@ pub(crate) enum Test {
     /// A gauge equals this value.
     Equal(f64),
     /// A counter has increased by more than this in five minutes.
-    Grew(f64),
+    Increased(f64),
     /// A gauge exceeds this fraction of another gauge.
-    Part(f64, &'static str),
+    FractionAbove(f64, &'static str),
     /// A gauge is at most this fraction of another gauge.
-    AtMost(f64, &'static str),
+    FractionAtMost(f64, &'static str),
     /// No node reports the metric. Only Prometheus can detect this.
     Absent,
 }
@@ -44,7 +44,7 @@ pub(crate) struct Rule {
     /// and `b`.
     pub label: Option<(&'static str, &'static str)>,
     /// The condition.
-    pub test: Test,
+    pub condition: Condition,
     /// How many minutes the condition must hold before Prometheus fires the alert.
     pub minutes: u32,
     /// What is wrong. `{label}` is replaced by the label's value, and in `roomcast status` "this
@@ -60,13 +60,13 @@ pub(crate) struct Rule {
     pub local_effects: &'static [&'static str],
 }
 
-const fn rule(name: &'static str, metric: &'static str, test: Test) -> Rule {
+const fn rule(name: &'static str, metric: &'static str, condition: Condition) -> Rule {
     Rule {
         name,
         level: Level::Error,
         metric,
         label: None,
-        test,
+        condition,
         minutes: 1,
         what: "",
         help: "",
@@ -96,7 +96,7 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule(
             "ReplicasDiffer",
             "roomcast_replicas_differ",
-            Test::Above(0.0),
+            Condition::Above(0.0),
         )
     },
     Rule {
@@ -107,7 +107,7 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule(
             "OtherClusterIsOlder",
             "roomcast_other_cluster",
-            Test::Above(1.0),
+            Condition::Above(1.0),
         )
     },
     Rule {
@@ -115,14 +115,18 @@ pub(crate) const RULES: &[Rule] = &[
         help: TWO_CLUSTERS_HELP,
         see: "observing.md#two-clusters",
         local_effects: &["PeerDown"],
-        ..rule("OtherCluster", "roomcast_other_cluster", Test::Equal(1.0))
+        ..rule(
+            "OtherCluster",
+            "roomcast_other_cluster",
+            Condition::Equal(1.0),
+        )
     },
     Rule {
         what: "Prometheus cannot scrape any node",
         help: "start the nodes, or fix the network path from Prometheus to their API ports",
         see: "operations.md#alerts",
         minutes: 5,
-        ..rule("NobodyAnswers", "roomcast_ready", Test::Absent)
+        ..rule("NobodyAnswers", "roomcast_ready", Condition::Absent)
     },
     Rule {
         what: "the disk is stalled: this node accepts no Raft log entries and leads no group",
@@ -130,7 +134,7 @@ pub(crate) const RULES: &[Rule] = &[
         see: "disks.md",
         effects: STALLS_GROUPS,
         local_effects: STOPS_NODE,
-        ..rule("DiskStalled", "roomcast_log_stalled", Test::Above(0.0))
+        ..rule("DiskStalled", "roomcast_log_stalled", Condition::Above(0.0))
     },
     Rule {
         what: "the disk is nearly full: new writes are rejected",
@@ -140,7 +144,7 @@ pub(crate) const RULES: &[Rule] = &[
         see: "operations.md#full-disks",
         effects: STALLS_GROUPS,
         local_effects: &["NoLeader", "NotReady", "DiskFilling"],
-        ..rule("DiskFull", "roomcast_log_space_low", Test::Above(0.0))
+        ..rule("DiskFull", "roomcast_log_space_low", Condition::Above(0.0))
     },
     Rule {
         what: "node {node} does not respond",
@@ -149,7 +153,7 @@ pub(crate) const RULES: &[Rule] = &[
         see: "operations.md#addresses",
         minutes: 5,
         effects: &["NoQuorum", "MembershipChangePending", "NoLeader"],
-        ..rule("PeerDown", "roomcast_peer_up", Test::Below(1.0))
+        ..rule("PeerDown", "roomcast_peer_up", Condition::Below(1.0))
     },
     Rule {
         what: "the disk may hold outdated data: this node does not vote until it has caught up",
@@ -158,7 +162,11 @@ pub(crate) const RULES: &[Rule] = &[
         minutes: 5,
         effects: STALLS_GROUPS,
         local_effects: STOPS_NODE,
-        ..rule("DiskInDoubt", "roomcast_disk_in_doubt", Test::Above(0.0))
+        ..rule(
+            "DiskInDoubt",
+            "roomcast_disk_in_doubt",
+            Condition::Above(0.0),
+        )
     },
     Rule {
         level: Level::Warning,
@@ -170,7 +178,7 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule(
             "SlowPeer",
             "roomcast_peer_round_trip_seconds",
-            Test::Part(1.0, "roomcast_peer_round_trip_max_seconds"),
+            Condition::FractionAbove(1.0, "roomcast_peer_round_trip_max_seconds"),
         )
     },
     Rule {
@@ -182,7 +190,7 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule(
             "NoQuorum",
             "roomcast_voters_up",
-            Test::AtMost(0.5, "roomcast_voters"),
+            Condition::FractionAtMost(0.5, "roomcast_voters"),
         )
     },
     Rule {
@@ -197,7 +205,7 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule(
             "MembershipChangePending",
             "roomcast_membership_change_pending",
-            Test::Above(0.0),
+            Condition::Above(0.0),
         )
     },
     Rule {
@@ -206,7 +214,7 @@ pub(crate) const RULES: &[Rule] = &[
              that the node's disk is neither stalled nor full",
         see: "operations.md#members",
         local_effects: &["NotReady"],
-        ..rule("NoLeader", "roomcast_lease_held", Test::Below(1.0))
+        ..rule("NoLeader", "roomcast_lease_held", Condition::Below(1.0))
     },
     Rule {
         what: "this node is not ready and accepts no new clients",
@@ -214,7 +222,7 @@ pub(crate) const RULES: &[Rule] = &[
              reason",
         see: "operations.md#balancer",
         minutes: 5,
-        ..rule("NotReady", "roomcast_ready", Test::Below(1.0))
+        ..rule("NotReady", "roomcast_ready", Condition::Below(1.0))
     },
     Rule {
         level: Level::Warning,
@@ -222,14 +230,18 @@ pub(crate) const RULES: &[Rule] = &[
         help: "add a third node",
         see: "operations.md#members",
         minutes: 15,
-        ..rule("TwoVoters", "roomcast_voters", Test::Equal(2.0))
+        ..rule("TwoVoters", "roomcast_voters", Condition::Equal(2.0))
     },
     Rule {
         level: Level::Warning,
         what: "a gateway does not respond: its clients get no events until they reconnect",
         help: "restart the gateway, or fix the network between it and the members",
         see: "observing.md#lost-gateways",
-        ..rule("GatewayDown", "roomcast_gateways_lost", Test::Above(0.0))
+        ..rule(
+            "GatewayDown",
+            "roomcast_gateways_lost",
+            Condition::Above(0.0),
+        )
     },
     Rule {
         what: "memory use is above 90% of the limit",
@@ -239,7 +251,7 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule(
             "MemoryHigh",
             "roomcast_memory_bytes",
-            Test::Part(0.9, "roomcast_memory_max_bytes"),
+            Condition::FractionAbove(0.9, "roomcast_memory_max_bytes"),
         )
     },
     Rule {
@@ -251,7 +263,7 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule(
             "SessionsNearLimit",
             "roomcast_sessions",
-            Test::Part(0.9, "roomcast_sessions_max"),
+            Condition::FractionAbove(0.9, "roomcast_sessions_max"),
         )
     },
     Rule {
@@ -261,7 +273,7 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule(
             "BackendAway",
             "roomcast_backend_waits_total",
-            Test::Grew(0.0),
+            Condition::Increased(0.0),
         )
     },
     Rule {
@@ -273,7 +285,7 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule(
             "NamespaceUnserved",
             "roomcast_connects_total",
-            Test::Grew(0.0),
+            Condition::Increased(0.0),
         )
     },
     Rule {
@@ -281,7 +293,11 @@ pub(crate) const RULES: &[Rule] = &[
         what: "webhook calls to an application are failing",
         help: "check the application's log, and whether it responds within webhook-deadline",
         see: "webhooks.md",
-        ..rule("WebhookFailing", "roomcast_webhooks_total", Test::Grew(0.0))
+        ..rule(
+            "WebhookFailing",
+            "roomcast_webhooks_total",
+            Condition::Increased(0.0),
+        )
     },
     Rule {
         what: "the certificate of the {port} port expires within a week, or has expired",
@@ -290,7 +306,7 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule(
             "CertificateExpires",
             "roomcast_certificate_remaining_seconds",
-            Test::Below(604_800.0),
+            Condition::Below(604_800.0),
         )
     },
     Rule {
@@ -303,7 +319,7 @@ pub(crate) const RULES: &[Rule] = &[
             "PeerTlsFailing",
             "roomcast_tls_handshakes_failed_total",
             // A stopping node can abort a few handshakes. A misconfigured node keeps trying.
-            Test::Grew(10.0),
+            Condition::Increased(10.0),
         )
     },
     Rule {
@@ -311,7 +327,11 @@ pub(crate) const RULES: &[Rule] = &[
         what: "the changed file for {key} is invalid: its previous contents stay in effect",
         help: "look up the error in the node's server log, and correct the file",
         see: "operations.md#settings",
-        ..rule("FileRefused", "roomcast_file_refused", Test::Above(0.0))
+        ..rule(
+            "FileRefused",
+            "roomcast_file_refused",
+            Condition::Above(0.0),
+        )
     },
     Rule {
         label: Some(("outcome", "later")),
@@ -322,7 +342,7 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule(
             "TokenProviderAway",
             "roomcast_token_checks_total",
-            Test::Grew(0.0),
+            Condition::Increased(0.0),
         )
     },
     Rule {
@@ -334,7 +354,7 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule(
             "DiskFilling",
             "roomcast_disk_reserve_bytes",
-            Test::Part(0.5, "roomcast_disk_free_bytes"),
+            Condition::FractionAbove(0.5, "roomcast_disk_free_bytes"),
         )
     },
     Rule {
@@ -348,7 +368,7 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule(
             "TokensRefused",
             "roomcast_token_checks_total",
-            Test::Grew(10.0),
+            Condition::Increased(10.0),
         )
     },
     Rule {
@@ -359,7 +379,7 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule(
             "ApiRefusing",
             "roomcast_api_refusals_total",
-            Test::Grew(20.0),
+            Condition::Increased(20.0),
         )
     },
     Rule {
@@ -370,7 +390,7 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule(
             "HandlerPanics",
             "roomcast_handler_panics_total",
-            Test::Grew(0.0),
+            Condition::Increased(0.0),
         )
     },
     Rule {
@@ -382,7 +402,7 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule(
             "LimitReached",
             "roomcast_limits_reached_total",
-            Test::Grew(0.0),
+            Condition::Increased(0.0),
         )
     },
     Rule {
@@ -394,7 +414,7 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule(
             "ClientsFallBehind",
             "roomcast_sockets_fell_behind_total",
-            Test::Grew(0.0),
+            Condition::Increased(0.0),
         )
     },
     Rule {
@@ -407,7 +427,7 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule(
             "SettingsDiffer",
             "roomcast_settings_differing",
-            Test::Above(0.0),
+            Condition::Above(0.0),
         )
     },
 ];
@@ -419,7 +439,7 @@ impl Rule {
     }
 
     /// Whether the rule applies to a sample with these labels.
-    pub(super) fn means(&self, label: impl Fn(&str) -> Option<String>) -> bool {
+    pub(super) fn matches_labels(&self, label: impl Fn(&str) -> Option<String>) -> bool {
         let Some((name, value)) = self.label else {
             return true;
         };
@@ -431,7 +451,7 @@ impl Rule {
     }
 
     /// The `what` text with the label values filled in.
-    pub(super) fn told(&self, labels: &[(String, String)]) -> String {
+    pub(super) fn summary(&self, labels: &[(String, String)]) -> String {
         let mut text = self.what.to_owned();
         for (name, value) in labels {
             text = text.replace(&format!("{{{name}}}"), value);

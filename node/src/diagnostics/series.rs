@@ -12,7 +12,7 @@ use roomcast_core::limits;
 
 /// How a plot's value is derived from the metrics.
 #[derive(Debug, Clone, Copy)]
-enum Take {
+enum Source {
     /// The sum of a gauge.
     Now(&'static str),
     /// The combined rate of these counters, per second.
@@ -23,42 +23,42 @@ enum Take {
     Percent(&'static str),
 }
 
-const PLOTS: &[(&str, Take)] = &[
-    ("sockets", Take::Now("roomcast_sockets")),
+const PLOTS: &[(&str, Source)] = &[
+    ("sockets", Source::Now("roomcast_sockets")),
     (
         "publishes",
-        Take::PerSecond(&["roomcast_events_published_total"]),
+        Source::PerSecond(&["roomcast_events_published_total"]),
     ),
     (
         "deliveries",
-        Take::PerSecond(&["roomcast_deliveries_total"]),
+        Source::PerSecond(&["roomcast_deliveries_total"]),
     ),
-    ("refusals", Take::PerSecond(&["roomcast_refusals_total"])),
+    ("refusals", Source::PerSecond(&["roomcast_refusals_total"])),
     (
         "fell_behind",
-        Take::PerSecond(&["roomcast_sockets_fell_behind_total"]),
+        Source::PerSecond(&["roomcast_sockets_fell_behind_total"]),
     ),
     (
         "commit_p50_ms",
-        Take::Milliseconds("roomcast_proposal_seconds", 0.5),
+        Source::Milliseconds("roomcast_proposal_seconds", 0.5),
     ),
     (
         "commit_p99_ms",
-        Take::Milliseconds("roomcast_proposal_seconds", 0.99),
+        Source::Milliseconds("roomcast_proposal_seconds", 0.99),
     ),
     (
         "fanout_p99_ms",
-        Take::Milliseconds("roomcast_fanout_seconds", 0.99),
+        Source::Milliseconds("roomcast_fanout_seconds", 0.99),
     ),
     (
         "sync_p99_ms",
-        Take::Milliseconds("roomcast_log_write_seconds", 0.99),
+        Source::Milliseconds("roomcast_log_write_seconds", 0.99),
     ),
     (
         "cpu_percent",
-        Take::Percent("roomcast_cpu_milliseconds_total"),
+        Source::Percent("roomcast_cpu_milliseconds_total"),
     ),
-    ("memory_bytes", Take::Now("roomcast_memory_bytes")),
+    ("memory_bytes", Source::Now("roomcast_memory_bytes")),
 ];
 
 /// The gauges whose current value is reported, as JSON key and metric name.
@@ -99,11 +99,11 @@ impl Series {
     /// Adds one sample to each plot.
     pub(super) fn add(&mut self, before: &Reading, now: &Reading, at_ms: u64) {
         self.values.resize_with(PLOTS.len(), VecDeque::new);
-        for ((_, take), values) in PLOTS.iter().zip(&mut self.values) {
+        for ((_, source), values) in PLOTS.iter().zip(&mut self.values) {
             if values.len() >= limits::SAMPLES_MAX {
                 values.pop_front();
             }
-            values.push_back(take.value(before, now).map(rounded));
+            values.push_back(source.value(before, now).map(rounded));
         }
         self.until_ms = at_ms;
     }
@@ -142,7 +142,7 @@ fn rounded(value: f64) -> f64 {
     (value * 1000.0).round() / 1000.0
 }
 
-impl Take {
+impl Source {
     fn value(self, before: &Reading, now: &Reading) -> Option<f64> {
         let seconds = now.at.duration_since(before.at).as_secs_f64();
         let grown = |metric: &str| {
@@ -173,7 +173,7 @@ fn quantile_between(before: &Reading, now: &Reading, metric: &str, quantile: f64
             "+Inf" => f64::INFINITY,
             bound => bound.parse().ok()?,
         };
-        buckets.push((bound, sample.value - before.same(sample)));
+        buckets.push((bound, sample.value - before.value_of(sample)));
     }
     buckets.sort_by(|(a, _), (b, _)| a.total_cmp(b));
     let all = buckets.last()?.1;
@@ -186,11 +186,11 @@ fn quantile_between(before: &Reading, now: &Reading, metric: &str, quantile: f64
         if count >= rank {
             // For the `+Inf` bucket, only the lower bound is known.
             let is_open = to.is_infinite() || count <= counted;
-            let part = (rank - counted) / (count - counted);
+            let fraction = (rank - counted) / (count - counted);
             return Some(if is_open {
                 from
             } else {
-                from + (to - from) * part
+                from + (to - from) * fraction
             });
         }
         (from, counted) = (to, count);

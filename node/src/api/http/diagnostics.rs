@@ -13,7 +13,8 @@ use super::port::all;
 use super::refused::Refused;
 use crate::api::messages;
 use crate::diagnostics::{
-    About, Diagnostics, Explanation, NamespaceLine, Problems, Question, SeriesReport, SlowSocket,
+    Diagnostics, ExplainQuery, Explanation, NamespaceStats, Problems, SeriesReport, SocketProgress,
+    Subject,
 };
 use crate::socketio::{Code, Refusal};
 use roomcast_base::denials::{self, Denial};
@@ -73,7 +74,7 @@ async fn refused(given: Given) -> Answer<RefusedList> {
 
 #[derive(Serialize)]
 struct SlowList {
-    slow: Vec<SlowSocket>,
+    slow: Vec<SocketProgress>,
 }
 
 async fn slow(State(diagnostics): State<Shared>, given: Given) -> Answer<SlowList> {
@@ -86,7 +87,7 @@ async fn slow(State(diagnostics): State<Shared>, given: Given) -> Answer<SlowLis
 
 #[derive(Serialize)]
 struct NamespaceList {
-    namespaces: Vec<NamespaceLine>,
+    namespaces: Vec<NamespaceStats>,
     next: Option<String>,
 }
 
@@ -111,19 +112,19 @@ async fn namespaces(State(diagnostics): State<Shared>, given: Given) -> Answer<N
 async fn explain(State(diagnostics): State<Shared>, given: Given) -> Answer<Explanation> {
     let mut query = Parameters::of(given)?;
     let namespace = messages::namespace(query.one("namespace")?.unwrap_or_default())?;
-    let about = About {
+    let subject = Subject {
         socket: socket(&mut query)?,
         identity: query.one("identity")?,
         offset: offset(&mut query)?,
         key: query.one("key")?,
     };
     query.end()?;
-    let About {
+    let Subject {
         socket,
         identity,
         offset,
         key,
-    } = &about;
+    } = &subject;
     if socket.is_none() && identity.is_none() && offset.is_none() && key.is_none() {
         let message = "a parameter is missing; expected: socket, identity, offset or key";
         return Err(Refusal::invalid(message).into());
@@ -131,7 +132,9 @@ async fn explain(State(diagnostics): State<Shared>, given: Given) -> Answer<Expl
     if offset.is_some() && key.is_some() {
         return Err(Refusal::invalid("offset and key cannot be used together").into());
     }
-    let explained = diagnostics.explain(Question { namespace, about }).await;
+    let explained = diagnostics
+        .explain(ExplainQuery { namespace, subject })
+        .await;
     let waits = || Refusal::new(Code::Unavailable, "this node is waiting for its cluster");
     Ok(Json(explained.ok_or_else(waits)?))
 }

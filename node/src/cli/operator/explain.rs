@@ -9,7 +9,7 @@ use super::OperatorError;
 use super::asking::{ask, read};
 use super::words::{age, escaped, push};
 use crate::api::http::NodeReport;
-use crate::diagnostics::{Explanation, SlowSocket, Weight};
+use crate::diagnostics::{Explanation, Severity, SocketProgress};
 use roomcast_base::denials::Denial;
 
 /// The flags that select what to explain. Each has the name of its query parameter.
@@ -95,12 +95,12 @@ fn refused(matches: &ArgMatches, value: Value) -> Result<Vec<(u64, String)>, Ope
 
 #[derive(Deserialize)]
 struct Slow {
-    slow: Vec<SlowSocket>,
+    slow: Vec<SocketProgress>,
 }
 
 fn slow(matches: &ArgMatches, value: Value) -> Result<Vec<(u64, String)>, OperatorError> {
     let answer: Slow = read(matches, value)?;
-    let line = |of: SlowSocket| {
+    let line = |of: SocketProgress| {
         let who = of.identity.map_or(String::new(), |who| format!(" ({who})"));
         let line = format!(
             "{} {}{who} has been sent events up to offset {}",
@@ -116,9 +116,9 @@ fn told(answer: &Explanation) -> String {
     for line in &answer.lines {
         let when = line.at_ms.map_or("now".to_owned(), |at| age(at) + " ago");
         let sign = match line.level {
-            Weight::Info => ' ',
-            Weight::Warning => '!',
-            Weight::Error => '✗',
+            Severity::Info => ' ',
+            Severity::Warning => '!',
+            Severity::Error => '✗',
         };
         push(&mut text, format_args!("{when:>12} {sign} {}\n", line.text));
     }

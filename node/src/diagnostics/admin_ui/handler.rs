@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use serde_json::{Value, json};
 
-use super::telling::Telling;
+use super::updates::Updates;
 use crate::config::Scope;
 use crate::diagnostics::Diagnostics;
 use crate::socketio::{
@@ -27,27 +27,27 @@ const FEATURES: [&str; 9] = [
 ];
 
 /// Checks whether a password, which is an API token, currently grants a scope.
-type Opens = dyn Fn(&str, Scope) -> bool + Send + Sync;
+type ScopeCheck = dyn Fn(&str, Scope) -> bool + Send + Sync;
 
 /// The handler of the Admin UI's namespace.
 pub(crate) struct AdminUi {
     diagnostics: Arc<Diagnostics>,
-    opens: Arc<Opens>,
+    is_granted: Arc<ScopeCheck>,
 }
 
 impl AdminUi {
     pub(crate) fn new(
         diagnostics: Arc<Diagnostics>,
-        opens: impl Fn(&str, Scope) -> bool + Send + Sync + 'static,
+        is_granted: impl Fn(&str, Scope) -> bool + Send + Sync + 'static,
     ) -> Self {
         Self {
             diagnostics,
-            opens: Arc::new(opens),
+            is_granted: Arc::new(is_granted),
         }
     }
 
-    fn opens(&self, auth: &Value, scope: Scope) -> bool {
-        (self.opens)(password(auth), scope)
+    fn is_granted(&self, auth: &Value, scope: Scope) -> bool {
+        (self.is_granted)(password(auth), scope)
     }
 }
 
@@ -58,7 +58,7 @@ fn password(auth: &Value) -> &str {
 #[async_trait]
 impl Handler for AdminUi {
     async fn admit(&self, request: &ConnectRequest<'_>) -> Result<Admission, Rejection> {
-        if !self.opens(request.auth, Scope::Operate) {
+        if !self.is_granted(request.auth, Scope::Operate) {
             // The Admin UI matches on this text and shows its login form.
             return Err(Rejection::new("invalid credentials"));
         }
@@ -70,11 +70,11 @@ impl Handler for AdminUi {
 
     async fn on_connect(&self, socket: &Socket) {
         let features = json!({ "supportedFeatures": FEATURES });
-        let (opens, page) = (Arc::clone(&self.opens), socket.clone());
-        let is_open = move || opens(password(page.auth()), Scope::Operate);
-        let telling = Telling::new(socket, Arc::clone(&self.diagnostics));
-        telling.tell("config", vec![features]);
-        tokio::spawn(telling.run(is_open));
+        let (is_granted, page) = (Arc::clone(&self.is_granted), socket.clone());
+        let is_authorized = move || is_granted(password(page.auth()), Scope::Operate);
+        let updates = Updates::new(socket, Arc::clone(&self.diagnostics));
+        updates.send("config", vec![features]);
+        tokio::spawn(updates.run(is_authorized));
     }
 
     async fn on_event(&self, socket: &Socket, event: Event, _: Option<Ack>) {
@@ -83,7 +83,7 @@ impl Handler for AdminUi {
             _ => Scope::Sockets,
         };
         let who = socket.auth()["username"].as_str().unwrap_or_default();
-        if !self.opens(socket.auth(), scope) {
+        if !self.is_granted(socket.auth(), scope) {
             let scope = scope.word();
             return tracing::warn!(
                 who,
@@ -120,7 +120,7 @@ fn operation(io: &Io, event: &Event) -> Result<Operation, &'static str> {
     };
     let namespace = name(0)?;
     // An empty filter selects all sockets, so an invalid filter must not be treated as empty.
-    let those = |filter: usize| -> Result<Broadcast, &'static str> {
+    let targets = |filter: usize| -> Result<Broadcast, &'static str> {
         let all = io.of(&namespace).everyone();
         match arg(filter) {
             Value::Null => Ok(all),
@@ -131,17 +131,17 @@ fn operation(io: &Io, event: &Event) -> Result<Operation, &'static str> {
     };
     Ok(match event.name.as_str() {
         "emit" => {
-            let (name, those) = (name(2)?, those(1)?);
+            let (name, targets) = (name(2)?, targets(1)?);
             let passed = Event {
                 args: event.args.get(3..).unwrap_or_default().to_vec(),
                 name: name.clone(),
                 attachments: event.attachments.clone(),
             };
-            those.emit_event(&name, passed)
+            targets.emit_event(&name, passed)
         }
-        "join" => those(2)?.sockets_join(name(1)?),
-        "leave" => those(2)?.sockets_leave(name(1)?),
-        "_disconnect" => those(2)?.disconnect_sockets(arg(1).as_bool().unwrap_or(false)),
+        "join" => targets(2)?.sockets_join(name(1)?),
+        "leave" => targets(2)?.sockets_leave(name(1)?),
+        "_disconnect" => targets(2)?.disconnect_sockets(arg(1).as_bool().unwrap_or(false)),
         _ => return Err("unknown command"),
     })
 }

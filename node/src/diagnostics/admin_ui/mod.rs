@@ -10,7 +10,7 @@
 
 mod handler;
 
-mod telling;
-mod told;
+mod messages;
+mod updates;
 
 pub(crate) use handler::AdminUi;

@@ -9,7 +9,7 @@ use roomcast_core::limits;
 
 /// The delivery progress of one socket.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SlowSocket {
+pub(crate) struct SocketProgress {
     pub(crate) namespace: String,
     pub(crate) socket: String,
     pub(crate) identity: Option<String>,
@@ -21,7 +21,7 @@ pub(crate) struct SlowSocket {
     pub(crate) live: bool,
 }
 
-impl SlowSocket {
+impl SocketProgress {
     fn of(group: &Group, socket: &LocalSocket) -> Self {
         let at = |position| offset(group.epoch(), position).to_string();
         let is_live = socket.is_live();
@@ -51,17 +51,17 @@ impl SlowSocket {
 }
 
 /// The progress of one socket, if it is on this node.
-pub(super) async fn socket(adapter: &Adapter, id: SocketId) -> Option<SlowSocket> {
+pub(super) async fn socket(adapter: &Adapter, id: SocketId) -> Option<SocketProgress> {
     for group in adapter.groups() {
         if let Some(socket) = group.socket(id).await {
-            return Some(SlowSocket::of(group, &socket));
+            return Some(SocketProgress::of(group, &socket));
         }
     }
     None
 }
 
 /// The sockets of this node that are catching up.
-pub(super) async fn slow(adapter: &Adapter) -> Vec<SlowSocket> {
+pub(super) async fn slow(adapter: &Adapter) -> Vec<SocketProgress> {
     let mut found = Vec::new();
     for group in adapter.groups() {
         let Some(owned) = group.owned_sockets().await else {
@@ -71,7 +71,7 @@ pub(super) async fn slow(adapter: &Adapter) -> Vec<SlowSocket> {
             |socket: &&std::sync::Arc<LocalSocket>| !socket.is_live() && !socket.is_stopped();
         let room = limits::SLOW_LISTED_MAX - found.len();
         let slow = owned.sockets.iter().filter(lags).take(room);
-        found.extend(slow.map(|socket| SlowSocket::of(group, socket)));
+        found.extend(slow.map(|socket| SocketProgress::of(group, socket)));
     }
     found
 }

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use serde::Deserialize;
 
-use super::everywhere;
-use super::explain::{Line, Weight};
-use super::story::{self, SlowSocket};
+use super::explain::{Line, Severity};
+use super::local_sockets::{self, SocketProgress};
+use super::remote;
 use crate::adapter::Adapter;
 use roomcast_core::ids::{Position, SocketId};
 use roomcast_core::limits;
@@ -19,54 +19,55 @@ const MISSING_COUNTED_MAX: usize = 1_000;
 const ROOMS_NAMED_MAX: usize = 20;
 
 /// The delivery progress of sockets as reported by their nodes, or the reason why it is unknown.
-pub(super) struct Whereabouts(BTreeMap<SocketId, Result<SlowSocket, String>>);
+pub(super) struct ProgressReports(BTreeMap<SocketId, Result<SocketProgress, String>>);
 
 /// The response to `GET /v1/slow`.
 #[derive(Deserialize)]
-struct Slow {
-    slow: Vec<SlowSocket>,
+struct SlowResponse {
+    slow: Vec<SocketProgress>,
 }
 
-impl Whereabouts {
+impl ProgressReports {
     /// Queries the nodes of the first connected sessions. The queries run concurrently, so that an
     /// unresponsive node does not hold up the others.
     pub(super) async fn of(adapter: &Adapter, view: &GroupState, sessions: &[Session]) -> Self {
         let connected = sessions.iter().filter(|session| session.is_connected());
-        let asked = connected.take(limits::EXPLAINED_ASKED_MAX);
-        let asked = asked.map(|session| async { (session.id, ask(adapter, view, session).await) });
-        Self(join_all(asked).await.into_iter().collect())
+        let queries = connected.take(limits::EXPLAINED_ASKED_MAX);
+        let queries = queries
+            .map(|session| async { (session.id, query_progress(adapter, view, session).await) });
+        Self(join_all(queries).await.into_iter().collect())
     }
 
-    pub(super) fn get(&self, id: SocketId) -> Result<&SlowSocket, &str> {
+    pub(super) fn get(&self, id: SocketId) -> Result<&SocketProgress, &str> {
         match self.0.get(&id) {
-            Some(place) => place.as_ref().map_err(String::as_str),
+            Some(progress) => progress.as_ref().map_err(String::as_str),
             None => Err("the socket's node was not queried"),
         }
     }
 }
 
 /// Queries the node of a connected session for the socket's delivery progress.
-async fn ask(
+async fn query_progress(
     adapter: &Adapter,
     view: &GroupState,
     session: &Session,
-) -> Result<SlowSocket, String> {
+) -> Result<SocketProgress, String> {
     let node = view
         .node_of(session)
         .ok_or("the socket's node is not registered")?;
     let socket = if node == adapter.consensus().node_id() {
-        story::socket(adapter, session.id).await
+        local_sockets::socket(adapter, session.id).await
     } else {
         let path = format!("/v1/slow?socket={}", session.id);
-        let answer = everywhere::ask_one::<Slow>(adapter, node, &path).await;
-        answer.map_err(|unreached| unreached.message)?.slow.pop()
+        let response = remote::query_one::<SlowResponse>(adapter, node, &path).await;
+        response.map_err(|unreached| unreached.message)?.slow.pop()
     };
     socket.ok_or_else(|| format!("node {node} no longer has the socket"))
 }
 
 /// A statement about the delivery to one session.
 pub(super) struct Finding {
-    pub(super) level: Weight,
+    pub(super) level: Severity,
     pub(super) text: String,
     /// Why the delivery is unknown, if it is.
     pub(super) unknown: Option<String>,
@@ -79,20 +80,20 @@ impl Finding {
 }
 
 /// The delivery status of one session at one moment.
-pub(super) struct Standing<'a> {
+pub(super) struct DeliveryStatus<'a> {
     pub(super) view: &'a GroupState,
     pub(super) session: &'a Session,
     /// The progress that the session's node reports, or the reason why it is unknown.
-    pub(super) place: Result<&'a SlowSocket, &'a str>,
+    pub(super) progress: Result<&'a SocketProgress, &'a str>,
     pub(super) now_ms: u64,
 }
 
-impl Standing<'_> {
+impl DeliveryStatus<'_> {
     /// Describes the session's node and rooms.
     pub(super) fn location(&self) -> Line {
         let (who, rooms) = (name(self.session), self.rooms());
         let node = self.view.node_of(self.session);
-        let place = match (self.session.presence, node) {
+        let state = match (self.session.presence, node) {
             (Presence::Connected, Some(node)) => format!("is connected to node {node}"),
             (Presence::Connected, None) => "is connected".to_owned(),
             (Presence::Away { expires_us }, _) => {
@@ -101,10 +102,10 @@ impl Standing<'_> {
                 format!("is disconnected and can resume for another {left} s")
             }
         };
-        Line::now(Weight::Info, format!("{who} {place}, in {rooms}"))
+        Line::now(Severity::Info, format!("{who} {state}, in {rooms}"))
     }
 
-    fn known(&self, level: Weight, text: &str) -> Finding {
+    fn known(&self, level: Severity, text: &str) -> Finding {
         Finding {
             level,
             text: format!("{} {text}", name(self.session)),
@@ -115,7 +116,7 @@ impl Standing<'_> {
     fn unknown(&self, events: &str, why: &str) -> Finding {
         let who = name(self.session);
         Finding {
-            level: Weight::Warning,
+            level: Severity::Warning,
             text: format!("it is unknown whether {who} was sent {events}: {why}"),
             unknown: Some(why.to_owned()),
         }
@@ -123,7 +124,7 @@ impl Standing<'_> {
 
     /// Describes the session's unconfirmed events; `None` if the Raft log shows that there are
     /// none.
-    pub(super) fn lack(&self) -> Option<Finding> {
+    pub(super) fn undelivered(&self) -> Option<Finding> {
         let cursor = self.view.cursor(&self.session.id).unwrap_or_default();
         let limit = MISSING_COUNTED_MAX;
         let missing = self.view.owed_count(self.session, cursor, limit);
@@ -133,28 +134,28 @@ impl Standing<'_> {
             MISSING_COUNTED_MAX => format!("at least {missing} events"),
             _ => format!("{missing} events"),
         };
-        let (level, text) = match self.place {
+        let (level, text) = match self.progress {
             _ if !self.session.is_connected() => match self.view.is_lost(self.session) {
                 true => (
-                    Weight::Error,
+                    Severity::Error,
                     "cannot resume: events that it missed are no longer retained".into(),
                 ),
                 false => (
-                    Weight::Warning,
+                    Severity::Warning,
                     format!("will receive up to {events} when its client reconnects"),
                 ),
             },
             Err(why) => return Some(self.unknown(&events, why)),
-            Ok(place) if !place.live => (
-                Weight::Warning,
+            Ok(progress) if !progress.live => (
+                Severity::Warning,
                 format!("has fallen behind and is replaying up to {events} from the Raft log"),
             ),
             Ok(_) if self.session.manual => (
-                Weight::Info,
+                Severity::Info,
                 format!("was sent {events} that its application has not acknowledged"),
             ),
             Ok(_) => (
-                Weight::Info,
+                Severity::Info,
                 format!(
                     "was sent the last {events}; the Raft log records the delivery within two \
                      minutes"
@@ -178,15 +179,15 @@ impl Standing<'_> {
     }
 
     /// Describes whether the session received an event, and if not, why.
-    pub(super) fn became(&self, event: &Event) -> Finding {
+    pub(super) fn event_delivery(&self, event: &Event) -> Finding {
         let (rooms, except) = (&event.rooms, &event.except);
         let fate = self.view.fate(self.session, event.position, rooms, except);
-        let not = |why: String| (Weight::Error, format!("did not receive the event: {why}"));
+        let not = |why: String| (Severity::Error, format!("did not receive the event: {why}"));
         let (level, text) = match fate {
-            Fate::Owed { acknowledged: true } => has_it(),
+            Fate::Owed { acknowledged: true } => confirmed(),
             Fate::Owed { .. } if !self.session.is_connected() => self.away(),
-            Fate::Owed { .. } => match self.place {
-                Ok(place) => progress(place, event.position),
+            Fate::Owed { .. } => match self.progress {
+                Ok(progress) => describe_progress(progress, event.position),
                 Err(why) => return self.unknown("the event", why),
             },
             Fate::Early => not("it connected later, as a new session".into()),
@@ -198,16 +199,16 @@ impl Standing<'_> {
         self.known(level, &text)
     }
 
-    fn away(&self) -> (Weight, String) {
+    fn away(&self) -> (Severity, String) {
         match self.view.is_lost(self.session) {
             true => (
-                Weight::Error,
+                Severity::Error,
                 "is disconnected and cannot resume: other events that it missed are no longer \
                  retained"
                     .into(),
             ),
             false => (
-                Weight::Warning,
+                Severity::Warning,
                 "is disconnected: it will receive the event when its client reconnects".into(),
             ),
         }
@@ -215,15 +216,15 @@ impl Standing<'_> {
 }
 
 /// Describes a connected socket's progress with the event at `position`.
-fn progress(place: &SlowSocket, position: Position) -> (Weight, String) {
-    match place.has(position) {
-        (_, true) => has_it(),
+fn describe_progress(progress: &SocketProgress, position: Position) -> (Severity, String) {
+    match progress.has(position) {
+        (_, true) => confirmed(),
         (true, false) => (
-            Weight::Info,
+            Severity::Info,
             "was sent the event; its client confirms that within one ping interval".into(),
         ),
         (false, false) => (
-            Weight::Warning,
+            Severity::Warning,
             "has not been sent the event yet: it has fallen behind and is replaying from the Raft \
              log"
             .into(),
@@ -231,19 +232,19 @@ fn progress(place: &SlowSocket, position: Position) -> (Weight, String) {
     }
 }
 
-fn has_it() -> (Weight, String) {
+fn confirmed() -> (Severity, String) {
     (
-        Weight::Info,
+        Severity::Info,
         "received the event: its client has confirmed it".into(),
     )
 }
 
 fn name(session: &Session) -> String {
-    named(session.id, session.identity.as_deref())
+    describe_socket(session.id, session.identity.as_deref())
 }
 
 /// Formats a socket's id and identity for use in a sentence.
-pub(super) fn named(socket: SocketId, identity: Option<&str>) -> String {
+pub(super) fn describe_socket(socket: SocketId, identity: Option<&str>) -> String {
     match identity {
         Some(identity) => format!("socket {socket} ({identity})"),
         None => format!("socket {socket}"),

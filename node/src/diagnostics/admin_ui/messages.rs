@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::diagnostics::{NamespaceLine, Totals};
+use crate::diagnostics::{NamespaceStats, Totals};
 use roomcast_base::clock::unix_ms;
 use roomcast_state::{GroupState, LifecycleKind, LifecycleRecord, Session};
 
@@ -37,7 +37,7 @@ pub(super) fn socket(session: &Session) -> Value {
 }
 
 /// The event that announces a socket.
-pub(super) const INTRODUCED: &str = "socket_connected";
+pub(super) const SOCKET_CONNECTED: &str = "socket_connected";
 
 /// Whether a record is a join or a leave.
 pub(super) fn is_room(record: &LifecycleRecord) -> bool {
@@ -58,7 +58,7 @@ pub(super) fn change(
     Some(match &record.kind {
         LifecycleKind::Connected | LifecycleKind::Back => {
             let session = view.session_by_id(&record.socket)?;
-            (INTRODUCED, vec![socket(session), now.into()])
+            (SOCKET_CONNECTED, vec![socket(session), now.into()])
         }
         LifecycleKind::Joined { room } => {
             ("room_joined", list(json!([namespace, &**room, id, now])))
@@ -95,7 +95,7 @@ pub(super) fn stats(
     node: u64,
     now: &Totals,
     before: Option<&Totals>,
-    namespaces: &[NamespaceLine],
+    namespaces: &[NamespaceStats],
     counts: bool,
 ) -> Value {
     let at = unix_ms() / 1000 * 1000;

@@ -9,37 +9,39 @@ use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
 
 /// Queries every other node. Returns the responses, and the nodes that did not respond.
-pub(super) async fn ask<T: DeserializeOwned>(
+pub(super) async fn query_all<T: DeserializeOwned>(
     adapter: &Adapter,
     path: &str,
 ) -> (Vec<T>, Vec<Unreached>) {
     let nodes = adapter.other_nodes();
-    let answers = nodes.into_iter().map(|node| ask_one(adapter, node, path));
-    let (mut answered, mut unreached) = (Vec::new(), Vec::new());
-    for answer in join_all(answers).await {
-        match answer {
-            Ok(answer) => answered.push(answer),
+    let responses = nodes.into_iter().map(|node| query_one(adapter, node, path));
+    let (mut decoded, mut unreached) = (Vec::new(), Vec::new());
+    for response in join_all(responses).await {
+        match response {
+            Ok(response) => decoded.push(response),
             Err(missing) => unreached.push(missing),
         }
     }
-    (answered, unreached)
+    (decoded, unreached)
 }
 
 /// Queries one other node.
-pub(super) async fn ask_one<T: DeserializeOwned>(
+pub(super) async fn query_one<T: DeserializeOwned>(
     adapter: &Adapter,
     node: NodeId,
     path: &str,
 ) -> Result<T, Unreached> {
     let unreached = |message: String| Unreached { node, message };
-    let asked = adapter.ask_node(node, path.to_owned(), None, limits::ASK_ALL_TIMEOUT);
-    let answer = asked.await.map_err(|error| unreached(error.to_string()))?;
-    if answer.status != 200 {
+    let request = adapter.ask_node(node, path.to_owned(), None, limits::ASK_ALL_TIMEOUT);
+    let response = request
+        .await
+        .map_err(|error| unreached(error.to_string()))?;
+    if response.status != 200 {
         return Err(unreached(format!(
             "node {node} responded with status {}",
-            answer.status
+            response.status
         )));
     }
-    serde_json::from_slice(&answer.body)
+    serde_json::from_slice(&response.body)
         .map_err(|error| unreached(format!("node {node} sent an invalid response: {error}")))
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::Value;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::told;
+use super::messages;
 use crate::adapter::{Adapter, Stamped};
 use crate::diagnostics::{Diagnostics, Totals};
 use crate::socketio::Socket;
@@ -16,17 +16,17 @@ use roomcast_core::limits;
 use roomcast_state::Event;
 
 /// How often sessions are checked for changes.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const TICK_INTERVAL: Duration = Duration::from_millis(500);
 /// Statistics are sent every this many ticks: two seconds, as in the Node.js implementation.
-const STATS_LOOKS: u32 = 4;
+const STATS_TICKS: u32 = 4;
 
 /// Sends updates to one Admin UI client.
-pub(super) struct Telling {
+pub(super) struct Updates {
     socket: Socket,
     diagnostics: Arc<Diagnostics>,
 }
 
-impl Telling {
+impl Updates {
     pub(super) fn new(socket: &Socket, diagnostics: Arc<Diagnostics>) -> Self {
         Self {
             socket: socket.clone(),
@@ -36,7 +36,7 @@ impl Telling {
 
     /// Writes an event directly to this client, bypassing the Raft log. The event is dropped if the
     /// client's outbox is full.
-    pub(super) fn tell(&self, name: &str, args: Vec<Value>) {
+    pub(super) fn send(&self, name: &str, args: Vec<Value>) {
         let event: Vec<Value> = [Value::from(name)].into_iter().chain(args).collect();
         let event = Event {
             position: Position::ZERO,
@@ -56,22 +56,22 @@ impl Telling {
     }
 
     /// Runs until the client disconnects or its password is no longer valid.
-    pub(super) async fn run(self, is_open: impl Fn() -> bool + Send) {
+    pub(super) async fn run(self, is_authorized: impl Fn() -> bool + Send) {
         let adapter = Arc::clone(&self.socket.adapter);
         let mut through = self.begin(&adapter);
         let mut before = BTreeMap::new();
-        let mut every = interval(LOOK_EVERY);
+        let mut every = interval(TICK_INTERVAL);
         every.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        for look in (0..STATS_LOOKS).cycle() {
+        for tick in (0..STATS_TICKS).cycle() {
             every.tick().await;
             if self.socket.local.is_stopped() {
                 return;
             }
-            if !is_open() {
+            if !is_authorized() {
                 return self.socket.disconnect(true);
             }
             self.sessions(&adapter, &mut through);
-            if look == 0 {
+            if tick == 0 {
                 self.nodes(&mut before).await;
             }
         }
@@ -85,7 +85,7 @@ impl Telling {
         for group in adapter.groups() {
             let view = group.view();
             for session in view.sessions().filter(|session| session.is_connected()) {
-                let socket = told::socket(session);
+                let socket = messages::socket(session);
                 bytes += socket.to_string().len();
                 let is_full = sockets.len() >= limits::ADMIN_UI_SOCKETS_MAX;
                 if is_full || bytes > limits::ADMIN_UI_BYTES_MAX {
@@ -95,7 +95,7 @@ impl Telling {
             }
             through.push(view.position());
         }
-        self.tell("all_sockets", vec![Value::from(sockets)]);
+        self.send("all_sockets", vec![Value::from(sockets)]);
         through
     }
 
@@ -106,16 +106,16 @@ impl Telling {
             let fresh = fresh.take_while(|record| record.position > *through);
             let fresh: Vec<_> = fresh.take(limits::ADMIN_UI_SOCKETS_MAX).collect();
             // A newly announced socket includes its current rooms, so skip its joins and leaves.
-            let mut introduced = BTreeSet::new();
+            let mut announced = BTreeSet::new();
             for record in fresh.iter().rev() {
-                if told::is_room(record) && introduced.contains(&record.socket) {
+                if messages::is_room(record) && announced.contains(&record.socket) {
                     continue;
                 }
-                if let Some((name, args)) = told::change(&view, record) {
-                    if name == told::INTRODUCED {
-                        introduced.insert(record.socket);
+                if let Some((name, args)) = messages::change(&view, record) {
+                    if name == messages::SOCKET_CONNECTED {
+                        announced.insert(record.socket);
                     }
-                    self.tell(name, args);
+                    self.send(name, args);
                 }
             }
             *through = view.position();
@@ -130,8 +130,8 @@ impl Telling {
         for (node, totals) in nodes {
             let known = before.insert(node, totals.clone());
             let counts = Some(node) == first;
-            let stats = told::stats(node, &totals, known.as_ref(), &namespaces, counts);
-            self.tell("server_stats", vec![stats]);
+            let stats = messages::stats(node, &totals, known.as_ref(), &namespaces, counts);
+            self.send("server_stats", vec![stats]);
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The tests also generate the manual's tables of alerts and metrics.
 
-use super::rules::{Level, RULES, Rule, Test};
+use super::rules::{Condition, Level, RULES, Rule};
 use roomcast_base::metrics::METRICS;
 
 /// Returns the contents of the rule file.
@@ -44,25 +44,27 @@ fn expression(rule: &Rule) -> String {
             None => format!("{{{name}=\"{value}\"}}"),
         });
     let series = format!("{}{}", rule.metric, label.unwrap_or_default());
-    match rule.test {
-        Test::Above(bound) => format!("{series} > {bound}"),
-        Test::Below(bound) => format!("{series} < {bound}"),
-        Test::Equal(value) => format!("{series} == {value}"),
-        Test::Grew(by) if !has_labels(rule.metric) => format!("increase({series}[5m]) > {by}"),
+    match rule.condition {
+        Condition::Above(bound) => format!("{series} > {bound}"),
+        Condition::Below(bound) => format!("{series} < {bound}"),
+        Condition::Equal(value) => format!("{series} == {value}"),
+        Condition::Increased(by) if !has_labels(rule.metric) => {
+            format!("increase({series}[5m]) > {by}")
+        }
         // A labelled counter first appears with a nonzero value, which `increase` does not count.
-        Test::Grew(by) => {
+        Condition::Increased(by) => {
             let new = format!("({series} unless {series} offset 5m) > {by}");
             // Do not fire just because Prometheus has only started to scrape the node.
             let since = "and on (instance) roomcast_build_info offset 5m";
             format!("increase({series}[5m]) > {by} or {new} {since}")
         }
-        Test::AtMost(part, of) => format!("{series} / {of} <= {part}"),
-        Test::Absent => format!("absent({series})"),
-        Test::Part(part, of) if has_labels(rule.metric) => {
+        Condition::FractionAtMost(part, of) => format!("{series} / {of} <= {part}"),
+        Condition::Absent => format!("absent({series})"),
+        Condition::FractionAbove(part, of) if has_labels(rule.metric) => {
             let labels = labels(rule.metric).join(", ");
             format!("{series} / ignoring ({labels}) group_left {of} > {part}")
         }
-        Test::Part(part, of) => format!("{series} / {of} > {part}"),
+        Condition::FractionAbove(part, of) => format!("{series} / {of} > {part}"),
     }
 }
 
@@ -155,9 +157,11 @@ mod tests {
         for rule in RULES {
             let find = |name: &str| METRICS.iter().find(|metric| metric.name == name);
             let metric = find(rule.metric).unwrap_or_else(|| panic!("{}", rule.metric));
-            let is_counter = matches!(rule.test, Test::Grew(_));
+            let is_counter = matches!(rule.condition, Condition::Increased(_));
             assert_eq!(metric.kind == Kind::Counter, is_counter, "{}", rule.name);
-            if let Test::Part(_, of) | Test::AtMost(_, of) = rule.test {
+            if let Condition::FractionAbove(_, of) | Condition::FractionAtMost(_, of) =
+                rule.condition
+            {
                 assert!(find(of).is_some(), "{of}");
             }
             let mut labels: Vec<&str> = rule.label.iter().map(|(name, _)| *name).collect();
