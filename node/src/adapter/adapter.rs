@@ -17,21 +17,23 @@ use super::delivery::replica::{Applied, Replica};
 use super::delivery::unlogged::UnloggedClass;
 use super::group::{Group, GroupSetup};
 use super::log::renewal;
-use super::nodes::asking::Asked;
+use super::maintenance::acknowledge;
+use super::maintenance::backfill;
+use super::maintenance::digest::{Digest, Digests};
+use super::maintenance::expiries::{self, Expiries};
+use super::maintenance::leaders::{self, LeaderBalancer};
+use super::maintenance::pinned::PinnedStates;
+use super::maintenance::retention;
+use super::maintenance::settings::{
+    self, OwnSettings, SettingInForce, SettingsMemory, SettingsTracker,
+};
+use super::nodes::api_requests::ApiRequestHandler;
 use super::nodes::backends::BackendPeers;
-use super::nodes::gateways::{self, Registered};
-use super::nodes::peers::Peers;
+use super::nodes::dispatcher::PeerDispatcher;
+use super::nodes::gateways::{self, GatewayDirectory};
 use super::nodes::relay::Relay;
 use super::nodes::requests::{Answer, Requests};
 use super::nodes::server_events::{ServerAnswers, ServerEvent, ServerEvents};
-use super::upkeep::acknowledge;
-use super::upkeep::backfill;
-use super::upkeep::digest::{Digest, Digests};
-use super::upkeep::expiries::{self, Expiries};
-use super::upkeep::held::Held;
-use super::upkeep::leaders::{self, Leaders};
-use super::upkeep::retention;
-use super::upkeep::settings::{self, Keeper, OwnSettings, SettingInForce, SettingsMemory};
 use roomcast_base::late::Late;
 use roomcast_base::opaque::Opaque;
 use roomcast_core::ids::{Entropy, GroupId, NodeId, SocketId};
@@ -105,12 +107,12 @@ pub struct AdapterParts {
     server_events: ServerEvents,
     relay: Relay,
     digests: Digests,
-    peers: Arc<Peers>,
+    peers: Arc<PeerDispatcher>,
     /// One permit per consumer of a namespace's event stream.
-    followers: Arc<Semaphore>,
-    settings: Late<Arc<Keeper>>,
-    leaders: Leaders,
-    pub(super) held: Held,
+    stream_slots: Arc<Semaphore>,
+    settings: Late<Arc<SettingsTracker>>,
+    leaders: LeaderBalancer,
+    pub(super) pinned: PinnedStates,
 }
 
 impl Deref for Adapter {
@@ -136,12 +138,12 @@ impl Adapter {
     /// # Errors
     /// See [`Adapter::start`].
     pub async fn start_seen(start: Start, outside: Outside) -> Result<Arc<Self>, StartError> {
-        Self::starting(start, outside).await
+        Self::start_boxed(start, outside).await
     }
 
     /// Boxes the future, so that consensus is compiled here and not again in each calling crate.
     #[inline(never)]
-    fn starting(
+    fn start_boxed(
         start: Start,
         outside: Outside,
     ) -> BoxFuture<'static, Result<Arc<Self>, StartError>> {
@@ -149,27 +151,29 @@ impl Adapter {
     }
 
     async fn start_parts(start: Start, outside: Outside) -> Result<Arc<Self>, StartError> {
-        let peers = Arc::new(Peers::default());
-        let made = Mutex::new(Vec::new());
+        let peers = Arc::new(PeerDispatcher::default());
+        let created = Mutex::new(Vec::new());
         let machine = |group| {
             let (effects, applied) = mpsc::channel::<Applied>(limits::EFFECTS_MAX);
             let replica = Arc::new(Replica::new(group, effects));
-            made.lock().push((Arc::clone(&replica), applied));
+            created.lock().push((Arc::clone(&replica), applied));
             replica as Arc<dyn StateMachine>
         };
-        let handler: Arc<dyn PeerHandler> = Arc::<Peers>::clone(&peers);
+        let handler: Arc<dyn PeerHandler> = Arc::<PeerDispatcher>::clone(&peers);
         let (config, peer) = (start.consensus, start.peer);
         let (waits, address) = (outside.waits.clone(), outside.advertised.first().cloned());
         let consensus = Consensus::start_seen(config, outside, peer, machine, handler).await?;
-        let made = made.into_inner();
-        let replicas: Vec<_> = made
+        let created = created.into_inner();
+        let replicas: Vec<_> = created
             .iter()
             .map(|(replica, _)| Arc::clone(replica))
             .collect();
         if consensus.is_gateway() {
-            gateways::are_known(&replicas, &waits).await;
+            gateways::wait_for_support(&replicas, &waits).await;
         }
-        consensus.peers().look_up_in(Arc::new(Registered(replicas)));
+        consensus
+            .peers()
+            .look_up_in(Arc::new(GatewayDirectory(replicas)));
         let node = consensus.node_id();
         let requests = Arc::new(Requests::new(node, start.entropy.bits64()));
         let server_events = ServerEvents::new(node, start.entropy.bits64());
@@ -187,7 +191,7 @@ impl Adapter {
             entropy: start.entropy.clone(),
             requests: Arc::clone(&requests),
         };
-        let groups: Vec<_> = made
+        let groups: Vec<_> = created
             .into_iter()
             .zip(0..)
             .map(|((replica, applied), id)| Group::start(&setup, id, replica, applied))
@@ -203,14 +207,14 @@ impl Adapter {
             server_events,
             relay,
             peers: Arc::clone(&peers),
-            followers: Arc::new(Semaphore::new(limits::FOLLOWERS_MAX)),
+            stream_slots: Arc::new(Semaphore::new(limits::FOLLOWERS_MAX)),
             settings: Late::new(),
-            leaders: Leaders::default(),
-            held: Held::default(),
+            leaders: LeaderBalancer::default(),
+            pinned: PinnedStates::default(),
         });
         let adapter = Arc::new(Self { parts });
         peers.serve(&adapter);
-        adapter.look_after_itself(start.snapshot_every_entries);
+        adapter.spawn_background_tasks(start.snapshot_every_entries);
         tokio::spawn(expiries::run(Arc::downgrade(&adapter), expired));
         if start.propose_settings {
             let (adapter, wanted) = (Arc::clone(&adapter), start.settings);
@@ -219,7 +223,7 @@ impl Adapter {
         Ok(adapter)
     }
 
-    fn look_after_itself(self: &Arc<Self>, snapshot_every_entries: u64) {
+    fn spawn_background_tasks(self: &Arc<Self>, snapshot_every_entries: u64) {
         tokio::spawn(renewal::run(Arc::clone(self)));
         if !self.consensus.is_gateway() {
             tokio::spawn(retention::run(Arc::clone(self), snapshot_every_entries));
@@ -231,16 +235,16 @@ impl Adapter {
     /// Starts the task that proposes changes in this node's configuration, and that tracks which
     /// node set each cluster setting.
     pub fn keep_settings(self: &Arc<Self>, own: OwnSettings, memory: SettingsMemory) {
-        let keeper = Arc::new(Keeper::new(own, memory));
-        if self.settings.set(Arc::clone(&keeper)) {
-            tokio::spawn(keeper.run(Arc::clone(self)));
+        let tracker = Arc::new(SettingsTracker::new(own, memory));
+        if self.settings.set(Arc::clone(&tracker)) {
+            tokio::spawn(tracker.run(Arc::clone(self)));
         }
     }
 
     /// Passes on this node's reloaded configuration.
     pub(crate) fn change_settings(&self, own: OwnSettings) {
-        if let Some(keeper) = self.settings.get() {
-            keeper.change(own);
+        if let Some(tracker) = self.settings.get() {
+            tracker.change(own);
         }
     }
 
@@ -248,8 +252,8 @@ impl Adapter {
     /// [`Self::keep_settings`] is called.
     #[must_use]
     pub fn settings_in_force(&self) -> Vec<SettingInForce> {
-        let keeper = self.settings.get();
-        keeper.map_or_else(Vec::new, |keeper| keeper.in_force(self))
+        let tracker = self.settings.get();
+        tracker.map_or_else(Vec::new, |tracker| tracker.in_force(self))
     }
 
     /// The largest event size that any group accepts.
@@ -264,7 +268,7 @@ impl Adapter {
     pub fn group_of(&self, namespace: &str) -> &Arc<Group> {
         let bucket = bucket_of(namespace);
         // Every group's state holds the same table. Before bootstrap, use the default mapping.
-        let group = self.groups[0].look(|state| state.group_of_bucket(bucket));
+        let group = self.groups[0].with_state(|state| state.group_of_bucket(bucket));
         let index = group.unwrap_or(bucket % self.groups.len() as u32) as usize;
         &self.groups[index.min(self.groups.len() - 1)]
     }
@@ -309,8 +313,8 @@ impl Adapter {
     }
 
     /// Starts to serve the API requests that other nodes forward to this node.
-    pub(crate) fn serve_asked(&self, asked: Arc<dyn Asked>) {
-        self.peers.serve_asked(asked);
+    pub(crate) fn serve_api_requests(&self, handler: Arc<dyn ApiRequestHandler>) {
+        self.peers.serve_api_requests(handler);
     }
 
     /// Starts the task that records in the Raft log which events this node's clients have received.
@@ -320,8 +324,8 @@ impl Adapter {
     }
 
     /// Reserves a slot for a stream consumer; `None` at the limit.
-    pub(crate) fn place_for_follower(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.followers).try_acquire_owned().ok()
+    pub(crate) fn reserve_stream_slot(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.stream_slots).try_acquire_owned().ok()
     }
 
     /// The packet encoding that this node's clients use.
@@ -381,7 +385,7 @@ impl Adapter {
     }
 
     /// The state of leader balancing.
-    pub(crate) fn leaders(&self) -> &Leaders {
+    pub(crate) fn leaders(&self) -> &LeaderBalancer {
         &self.leaders
     }
 
@@ -445,7 +449,7 @@ impl Adapter {
 
     /// Sends an event to the application on every other node, and waits up to `timeout` for their
     /// acknowledgements.
-    pub(crate) async fn ask_servers(
+    pub(crate) async fn emit_to_servers_with_ack(
         &self,
         event: &ServerEvent,
         timeout: Duration,
@@ -465,11 +469,11 @@ impl Adapter {
 
     /// Routes a client's acknowledgement to the node that requested it.
     pub(crate) fn answer(&self, number: u64, socket: SocketId, answer: Answer) {
-        let asker = Requests::asker(number);
-        if asker == self.consensus.node_id() {
+        let requester = Requests::requester(number);
+        if requester == self.consensus.node_id() {
             self.requests.answer(number, socket, answer);
         } else {
-            self.relay.answer(asker, number, socket, answer);
+            self.relay.answer(requester, number, socket, answer);
         }
     }
 }

@@ -10,10 +10,10 @@ use roomcast_proto::socketio::Parser;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::delivery::catch_up::CatchUp;
-use super::delivery::fanout::{Ask, Fanout, Pace, Progress, Sockets};
+use super::delivery::fanout::{Fanout, FanoutLatency, FanoutRequest, Progress, SocketHooks};
 use super::delivery::history::History;
 use super::delivery::index::Index;
-use super::delivery::questions::Questions;
+use super::delivery::recent_requests::RecentRequests;
 use super::delivery::replica::{Applied, Replica};
 use super::delivery::socket::{CatchUps, LocalSocket};
 use super::delivery::unlogged::UnloggedClass;
@@ -25,10 +25,10 @@ use super::log::lease::Lease;
 use super::log::pending::Pending;
 use super::log::proposer::Proposer;
 use super::log::submissions::Submissions;
+use super::maintenance::acknowledge::OwnedSockets;
+use super::maintenance::expiries::Expiries;
+use super::maintenance::settings::Changes;
 use super::nodes::requests::Requests;
-use super::upkeep::acknowledge::OwnedSockets;
-use super::upkeep::expiries::Expiries;
-use super::upkeep::settings::Changes;
 use roomcast_base::opaque::Opaque;
 use roomcast_core::ids::{Entropy, GroupId, NodeId, Position, SocketId};
 use roomcast_core::limits;
@@ -56,7 +56,7 @@ pub struct GroupParts {
     refuses_events: RwLock<Option<String>>,
     progress: Arc<Progress>,
     submissions: Arc<Submissions>,
-    asks: mpsc::Sender<Ask>,
+    inbox: mpsc::Sender<FanoutRequest>,
 }
 
 impl Deref for Group {
@@ -107,7 +107,7 @@ impl Group {
         ));
         let (submissions, submitted) = Submissions::new();
         let submissions = Arc::new(submissions);
-        let (asks, asked) = mpsc::channel(limits::FANOUT_ASKS_MAX);
+        let (inbox, inbox_receiver) = mpsc::channel(limits::FANOUT_ASKS_MAX);
         let proposer = Proposer::new(
             setup.node,
             setup.entropy.clone(),
@@ -130,7 +130,7 @@ impl Group {
             pending: Arc::clone(&pending),
             lease: Arc::clone(&lease),
             requests: Arc::clone(&setup.requests),
-            questions: Questions::default(),
+            recent_requests: RecentRequests::default(),
             expiries: setup.expiries.clone(),
             progress: Arc::clone(&progress),
             sockets: starter,
@@ -138,9 +138,9 @@ impl Group {
             arriving: Vec::new(),
             deliveries: roomcast_base::metrics::deliveries(),
             live: roomcast_base::metrics::sockets(),
-            pace: Pace::new(),
+            latency: FanoutLatency::new(),
         };
-        tokio::spawn(fanout.run(applied, asked));
+        tokio::spawn(fanout.run(applied, inbox_receiver));
         replica.listen();
         tokio::spawn(proposer.at(setup.address.clone()).run());
         tokio::spawn(Arc::clone(&leadership).run());
@@ -155,7 +155,7 @@ impl Group {
                 refuses_events: RwLock::default(),
                 progress,
                 submissions,
-                asks,
+                inbox,
             }),
         })
     }
@@ -167,8 +167,8 @@ impl Group {
     }
 
     /// Reads the group's state while blocking apply.
-    pub(crate) fn look<T>(&self, at: impl FnOnce(&GroupState) -> T) -> T {
-        self.replica.look(at)
+    pub(crate) fn with_state<T>(&self, at: impl FnOnce(&GroupState) -> T) -> T {
+        self.replica.with_state(at)
     }
 
     /// Subscribes to the applied index. A view taken after a notification includes that entry.
@@ -179,7 +179,7 @@ impl Group {
     /// The maximum size of an event, including attachments, from the cluster settings.
     #[must_use]
     pub fn event_bytes_max(&self) -> usize {
-        self.look(|state| state.settings().event_bytes_max as usize)
+        self.with_state(|state| state.settings().event_bytes_max as usize)
     }
 
     /// Which node last changed each cluster setting.
@@ -217,11 +217,11 @@ impl Group {
 
     /// Records in the Raft log that a socket has left this node.
     pub(crate) fn disconnect(&self, socket: &LocalSocket, how: &Disconnection) {
-        self.submissions.submit_surely(how.operation(socket));
+        self.submissions.submit_reliably(how.operation(socket));
     }
 
     /// Sends a command that belongs to no producer to the leader, once and with best effort.
-    pub(crate) async fn propose_plain(&self, command: bytes::Bytes) {
+    pub(crate) async fn propose_command(&self, command: bytes::Bytes) {
         let consensus = self.history.consensus.clone();
         let mut leader = LeaderLink::new(self.id, consensus, Arc::clone(&self.leadership));
         leader.send(command).await;
@@ -230,14 +230,20 @@ impl Group {
     /// The sockets that this node owns in the group; `None` while the list would be incomplete.
     pub(crate) async fn owned_sockets(&self) -> Option<OwnedSockets> {
         let (reply, owned) = oneshot::channel();
-        self.asks.send(Ask::OwnedSockets(reply)).await.ok()?;
+        self.inbox
+            .send(FanoutRequest::OwnedSockets(reply))
+            .await
+            .ok()?;
         owned.await.ok()?
     }
 
     /// Looks up a socket of this node.
     pub(crate) async fn socket(&self, id: SocketId) -> Option<Arc<LocalSocket>> {
         let (reply, socket) = oneshot::channel();
-        self.asks.send(Ask::Socket(id, reply)).await.ok()?;
+        self.inbox
+            .send(FanoutRequest::Socket(id, reply))
+            .await
+            .ok()?;
         socket.await.ok()?
     }
 
@@ -261,7 +267,7 @@ impl Group {
     }
 
     /// Records why the group's leader rejects new events; `None` if it accepts them.
-    pub(crate) fn leader_refuses(&self, reason: Option<String>) {
+    pub(crate) fn set_leader_rejection(&self, reason: Option<String>) {
         if *self.refuses_events.read() != reason {
             *self.refuses_events.write() = reason;
         }
@@ -282,14 +288,18 @@ impl Group {
 
     /// Delivers an unlogged event to this node's sockets. Drops it if the fan-out's queue is full.
     pub(crate) fn emit(&self, event: Arc<Event>, class: UnloggedClass) {
-        if self.asks.try_send(Ask::Emit(event, class)).is_err() {
+        if self
+            .inbox
+            .try_send(FanoutRequest::Emit(event, class))
+            .is_err()
+        {
             class.count_dropped(1);
         }
     }
 
     /// Closes all of this node's sockets in the group, after the lease was lost.
     pub(crate) async fn close_sockets(&self) {
-        if self.asks.send(Ask::CloseSockets).await.is_err() {
+        if self.inbox.send(FanoutRequest::CloseSockets).await.is_err() {
             tracing::debug!(group = self.id, "fan-out has stopped");
         }
     }
@@ -322,11 +332,11 @@ impl CatchUps for Starter {
     }
 }
 
-impl Sockets for Starter {
+impl SocketHooks for Starter {
     fn abandoned(&self, socket: &LocalSocket) {
         socket.stop();
         if let Some(submissions) = self.submissions.upgrade() {
-            submissions.submit_surely(Disconnection::Away.operation(socket));
+            submissions.submit_reliably(Disconnection::Away.operation(socket));
         }
     }
 }

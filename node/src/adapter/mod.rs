@@ -17,7 +17,7 @@ mod delivery;
 
 mod nodes;
 
-mod upkeep;
+mod maintenance;
 
 #[cfg(test)]
 pub(crate) mod testing;
@@ -25,19 +25,19 @@ pub(crate) mod testing;
 pub use adapter::{Adapter, Start};
 pub(crate) use delivery::encoded::offset;
 pub use delivery::socket::LocalSocket;
-pub(crate) use delivery::socket::{Asked, Frozen, Holder};
+pub(crate) use delivery::socket::{AckRequest, DisconnectListener, Frozen};
 pub(crate) use delivery::unlogged::{Stamped, UnloggedClass};
 pub use group::Group;
 pub(crate) use log::completion::{Attach, Attached, Completion, Opening};
 pub use log::completion::{Failure, Outcome};
 pub(crate) use log::disconnection::{Disconnection, socket_ref};
-pub(crate) use nodes::asking::{Asked as AskedByNodes, Unasked};
+pub use maintenance::digest::Digest;
+pub(crate) use maintenance::pinned::PinnedEvents;
+pub use maintenance::settings::{OwnSettings, SettingInForce, SettingsMemory};
+pub(crate) use nodes::api_requests::{ApiRequestHandler, NodeRequestError};
 pub(crate) use nodes::backends::BackendPeers;
 pub use nodes::forward::Forwarder;
 pub(crate) use nodes::members::MembersError;
 pub use nodes::requests::{Answer, Answers};
 pub use nodes::server_events::ServerAnswers;
 pub(crate) use nodes::server_events::{Application, ServerEvent};
-pub use upkeep::digest::Digest;
-pub(crate) use upkeep::held::HeldEvents;
-pub use upkeep::settings::{OwnSettings, SettingInForce, SettingsMemory};

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use roomcast_proto::socketio::Parser;
 
-use super::delivery::socket::{CatchUps, Identity, LocalSocket};
+use super::delivery::socket::{CatchUps, LocalSocket, SocketInfo};
 use roomcast_core::ids::{Entropy, Pid, Position, SocketId};
 use roomcast_engine::outbox::{Batch, Written};
 use roomcast_engine::{Counters, Frames, OutboxLimits, SessionHandle, Sid};
@@ -87,8 +87,8 @@ impl CatchUps for Begun {
 }
 
 /// Socket `n` of namespace `/`, owned by incarnation 7, with recovery unless `n` is above 99.
-pub(super) fn identity(n: u8) -> Identity {
-    Identity {
+pub(super) fn identity(n: u8) -> SocketInfo {
+    SocketInfo {
         id: id(n),
         pid: Pid([n; 16]),
         namespace: "/".into(),

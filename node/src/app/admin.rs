@@ -8,7 +8,7 @@ use roomcast_proto::peer::AskResponse;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 
-use crate::adapter::{Adapter, Digest, MembersError, Unasked};
+use crate::adapter::{Adapter, Digest, MembersError, NodeRequestError};
 use crate::api::http::{
     AdminError, AdminSource, BackupStream, GatewayReport, GroupReport, NodeReport, OtherNodes,
     PeerReport, SnapshotReport, StatusSource,
@@ -240,10 +240,12 @@ impl OtherNodes for Admin {
         if node == adapter.consensus().node_id() {
             return Ok(None);
         }
-        let asked = adapter.ask_node(node, path, body, limits::ASK_NODE_TIMEOUT);
+        let asked = adapter.request_node(node, path, body, limits::ASK_NODE_TIMEOUT);
         asked.await.map(Some).map_err(|error| match error {
-            Unasked::Unknown(_) | Unasked::Older(_) => AdminError::Invalid(error.to_string()),
-            Unasked::Silent(..) => AdminError::Unavailable(error.to_string()),
+            NodeRequestError::Unknown(_) | NodeRequestError::Unsupported(_) => {
+                AdminError::Invalid(error.to_string())
+            }
+            NodeRequestError::NoResponse(..) => AdminError::Unavailable(error.to_string()),
         })
     }
 }

@@ -237,7 +237,7 @@ impl Node {
         self.diagnostics
             .unlock(adapter, move || report::standing(&standing));
         let forwarded = ForNodes(access::served(self).for_nodes());
-        adapter.serve_asked(self.diagnostics.responder(forwarded));
+        adapter.serve_api_requests(self.diagnostics.responder(forwarded));
     }
 }
 

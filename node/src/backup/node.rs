@@ -16,7 +16,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::events;
 use super::file::{Encoder, Part, new_header};
-use crate::adapter::{Adapter, HeldEvents};
+use crate::adapter::{Adapter, PinnedEvents};
 use roomcast_core::ids::GroupId;
 use roomcast_core::limits;
 use roomcast_state::GroupState;
@@ -28,7 +28,7 @@ use roomcast_state::GroupState;
 pub(crate) async fn of_node(
     adapter: &Arc<Adapter>,
 ) -> Result<impl Stream<Item = io::Result<Bytes>> + Send + use<>, String> {
-    let held = adapter.hold_events().await?;
+    let held = adapter.pin_events().await?;
     let (parts, taken) = mpsc::channel(limits::BACKUP_PARTS_QUEUED_MAX);
     let sender = Sender {
         adapter: Arc::clone(adapter),
@@ -54,7 +54,7 @@ enum Ended {
 }
 
 impl Sender {
-    async fn run(mut self, held: HeldEvents) {
+    async fn run(mut self, held: PinnedEvents) {
         let node = self.adapter.consensus().node_id();
         tracing::info!(node, "backup started");
         match self.send_all(&held).await {
@@ -70,7 +70,7 @@ impl Sender {
         }
     }
 
-    async fn send_all(&mut self, held: &HeldEvents) -> Result<(), Ended> {
+    async fn send_all(&mut self, held: &PinnedEvents) -> Result<(), Ended> {
         self.send(&Part::Header(self.header(&held.views))).await?;
         for (group, view) in (0..).zip(&held.views) {
             self.send_state(view).await?;

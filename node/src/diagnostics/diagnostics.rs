@@ -18,7 +18,7 @@ use super::remote;
 use super::round_trips::RoundTrip;
 use super::series::{Series, SeriesReport};
 use super::totals::Totals;
-use crate::adapter::{Adapter, AskedByNodes};
+use crate::adapter::{Adapter, ApiRequestHandler};
 use roomcast_base::clock::unix_ms;
 use roomcast_base::late::Late;
 use roomcast_base::metrics::Metrics;
@@ -81,7 +81,7 @@ impl Diagnostics {
     }
 
     /// Wraps the handler of requests from other nodes, to receive the shutdowns of gateways.
-    pub(crate) fn responder(&self, next: impl AskedByNodes) -> Arc<dyn AskedByNodes> {
+    pub(crate) fn responder(&self, next: impl ApiRequestHandler) -> Arc<dyn ApiRequestHandler> {
         let watch = Arc::clone(&self.gateways);
         Arc::new(Responder { watch, next })
     }

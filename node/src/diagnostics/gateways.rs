@@ -14,7 +14,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use roomcast_proto::peer::AskResponse;
 
-use crate::adapter::{Adapter, AskedByNodes, Unasked};
+use crate::adapter::{Adapter, ApiRequestHandler, NodeRequestError};
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
 use roomcast_raft::peers::PeerAddress;
@@ -190,10 +190,10 @@ async fn exchange(
     adapter: &Adapter,
     node: NodeId,
     departed: &[NodeId],
-) -> Result<AskResponse, Unasked> {
+) -> Result<AskResponse, NodeRequestError> {
     let (path, body) = (DEPARTED_PATH.to_owned(), Some(json(departed)));
     adapter
-        .ask_node(node, path, body, limits::ASK_ALL_TIMEOUT)
+        .request_node(node, path, body, limits::ASK_ALL_TIMEOUT)
         .await
 }
 
@@ -213,7 +213,7 @@ pub(super) struct Responder<Next> {
 }
 
 #[async_trait]
-impl<Next: AskedByNodes> AskedByNodes for Responder<Next> {
+impl<Next: ApiRequestHandler> ApiRequestHandler for Responder<Next> {
     async fn answer(&self, path: String, body: Option<Bytes>) -> AskResponse {
         if path != DEPARTED_PATH {
             return self.next.answer(path, body).await;

@@ -32,7 +32,7 @@ pub(super) async fn query_one<T: DeserializeOwned>(
     path: &str,
 ) -> Result<T, Unreached> {
     let unreached = |message: String| Unreached { node, message };
-    let request = adapter.ask_node(node, path.to_owned(), None, limits::ASK_ALL_TIMEOUT);
+    let request = adapter.request_node(node, path.to_owned(), None, limits::ASK_ALL_TIMEOUT);
     let response = request
         .await
         .map_err(|error| unreached(error.to_string()))?;

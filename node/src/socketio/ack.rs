@@ -26,7 +26,7 @@ pub struct Ack {
 
 impl Ack {
     pub(crate) fn new(socket: Arc<LocalSocket>, id: u64) -> Self {
-        socket.answer_opened();
+        socket.ack_opened();
         Self {
             socket,
             id,
@@ -76,20 +76,20 @@ impl Ack {
     pub(crate) fn send_at(mut self, position: Position, args: &[u8]) {
         let frames = self.frames(args, &[]);
         self.answered = true;
-        self.socket.answer_at(position, frames);
+        self.socket.ack_at(position, frames);
     }
 
     /// Acknowledges immediately, without waiting for pending operations.
     pub(crate) fn send_now(mut self, args: &[u8]) {
         let frames = self.frames(args, &[]);
         self.answered = true;
-        self.socket.answer_now(&frames);
+        self.socket.send_now(&frames);
     }
 
     fn answer(&mut self, args: &[u8], attachments: &[Bytes]) {
         let frames = self.frames(args, attachments);
         self.answered = true;
-        self.socket.answer_after_issued(frames);
+        self.socket.ack_after_operations(frames);
     }
 
     fn frames(&self, args: &[u8], attachments: &[Bytes]) -> Arc<Frames> {
@@ -104,6 +104,6 @@ impl Drop for Ack {
             let Answer { data, attachments } = Refusal::internal().to_answer();
             self.answer(&data, &attachments);
         }
-        self.socket.answer_closed();
+        self.socket.ack_closed();
     }
 }

@@ -302,7 +302,7 @@ impl Client {
                 // The acknowledgement may arrive after the client has left the namespace.
                 let slot = self.slots.get(namespace.as_str());
                 if let Some(socket) = slot.and_then(|slot| slot.socket())
-                    && let Some(request) = socket.local.take_asked(id)
+                    && let Some(request) = socket.local.take_ack_request(id)
                 {
                     let answer = Answer { data, attachments };
                     let adapter = &self.clients.adapter;
@@ -425,7 +425,7 @@ fn repeat_connect_response(slot: &Slot) {
         let messages = local
             .parser
             .connect(&local.namespace, &local.id_text, pid.as_deref(), None);
-        local.answer_now(&Frames::of(messages));
+        local.send_now(&Frames::of(messages));
     }
 }
 

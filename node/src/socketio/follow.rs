@@ -150,7 +150,7 @@ impl Io {
         if options.rooms.len() > limits::FOLLOW_ROOMS_MAX {
             return Err(OperationError::Invalid);
         }
-        let Some(permit) = self.adapter.place_for_follower() else {
+        let Some(permit) = self.adapter.reserve_stream_slot() else {
             metrics::followers_refused().increment(1);
             return Err(OperationError::Overloaded);
         };

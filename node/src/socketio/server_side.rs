@@ -73,7 +73,7 @@ impl Io {
         timeout: Duration,
     ) -> Result<ServerAnswers, OperationError> {
         let event = self.server_event(event)?;
-        Ok(self.adapter.ask_servers(&event, timeout).await)
+        Ok(self.adapter.emit_to_servers_with_ack(&event, timeout).await)
     }
 
     fn server_event(&self, event: Bytes) -> Result<ServerEvent, OperationError> {

@@ -19,7 +19,7 @@ use super::catch_panic::catch_panic;
 use super::event_context::{self, EventContext};
 use super::handler::{Event, SharedHandler};
 use super::socket::Socket;
-use crate::adapter::{Disconnection, Holder};
+use crate::adapter::{DisconnectListener, Disconnection};
 use roomcast_base::metrics;
 use roomcast_core::limits;
 use roomcast_engine::{CloseReason, Frames};
@@ -146,8 +146,10 @@ impl Slot {
                 stop(&socket, how);
             }
         }
-        let holder: Arc<dyn Holder> = Arc::<Self>::clone(&self);
-        socket.local.set_holder(Arc::downgrade(&holder));
+        let holder: Arc<dyn DisconnectListener> = Arc::<Self>::clone(&self);
+        socket
+            .local
+            .set_disconnect_listener(Arc::downgrade(&holder));
         if panicked("connect", self.handler.on_connect(&socket)).await {
             // The handler's setup, such as joining rooms, may be incomplete.
             self.disconnect();
@@ -223,7 +225,7 @@ impl Slot {
         let reason = KICKED;
         if let Some(socket) = self.socket() {
             let messages = socket.local.parser.disconnect(socket.namespace());
-            socket.local.answer_now(&Frames::of(messages));
+            socket.local.send_now(&Frames::of(messages));
             self.end(Disconnection::ByServer { reason }, reason);
         }
     }
@@ -260,7 +262,7 @@ impl Slot {
     }
 }
 
-impl Holder for Slot {
+impl DisconnectListener for Slot {
     fn kicked(self: Arc<Self>, close: bool) {
         let reason = KICKED;
         self.end(Disconnection::ByServer { reason }, reason);

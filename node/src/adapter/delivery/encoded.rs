@@ -19,7 +19,7 @@ pub(crate) struct Encoded<'a> {
     stamped: Option<Arc<Frames>>,
     plain: Option<Arc<Frames>>,
     /// The encodings of an ack request, by ack id. Each socket has its own sequence of ack ids.
-    asking: BTreeMap<u32, Arc<Frames>>,
+    ack_request: BTreeMap<u32, Arc<Frames>>,
 }
 
 impl<'a> Encoded<'a> {
@@ -30,7 +30,7 @@ impl<'a> Encoded<'a> {
             parser,
             stamped: None,
             plain: None,
-            asking: BTreeMap::new(),
+            ack_request: BTreeMap::new(),
         }
     }
 
@@ -51,8 +51,8 @@ impl<'a> Encoded<'a> {
 
     /// The frames of an ack request with this ack id. They carry no offset, because an unmodified
     /// Socket.IO client would pass it to the handler as an argument.
-    pub(crate) fn asking(&mut self, ack_id: u32) -> Arc<Frames> {
-        let frames = self.asking.entry(ack_id);
+    pub(crate) fn ack_request(&mut self, ack_id: u32) -> Arc<Frames> {
+        let frames = self.ack_request.entry(ack_id);
         frames
             .or_insert_with(|| event_frames(self.event, None, Some(ack_id), self.parser))
             .clone()
@@ -109,9 +109,9 @@ mod tests {
     fn an_event_that_wants_an_answer_carries_no_offset_and_is_shared_by_ack_id() {
         let event = event(Position::new(36, 1), &[], &[]);
         let mut encoded = Encoded::new(&event, 35, Parser::Json);
-        let (first, other) = (encoded.asking(0), encoded.asking(7));
+        let (first, other) = (encoded.ack_request(0), encoded.ack_request(7));
         assert_eq!((text(&first), text(&other)), (r#"420["e"]"#, r#"427["e"]"#));
-        assert!(Arc::ptr_eq(&first, &encoded.asking(0)));
+        assert!(Arc::ptr_eq(&first, &encoded.ack_request(0)));
     }
 
     #[test]

@@ -16,16 +16,16 @@ use tokio::task::coop::consume_budget;
 
 use super::encoded::{Encoded, offset};
 use super::index::Index;
-use super::questions::Questions;
+use super::recent_requests::RecentRequests;
 use super::replica::{Applied, Replica};
 use super::socket::{CatchUps, LocalSocket};
 use super::unlogged::{Stamped, UnloggedClass};
 use crate::adapter::log::completion::{Completion, Failure, Outcome};
 use crate::adapter::log::lease::Lease;
 use crate::adapter::log::pending::Pending;
+use crate::adapter::maintenance::acknowledge::OwnedSockets;
+use crate::adapter::maintenance::expiries::Expiries;
 use crate::adapter::nodes::requests::Requests;
-use crate::adapter::upkeep::acknowledge::OwnedSockets;
-use crate::adapter::upkeep::expiries::Expiries;
 use roomcast_core::ids::{GroupId, Incarnation, Position, SocketId};
 use roomcast_engine::{CloseReason, Gathering};
 use roomcast_proto::socketio::Parser;
@@ -33,18 +33,18 @@ use roomcast_state::{Effect, Event, OpResult};
 
 mod arrivals;
 mod departures;
-mod pace;
+mod latency;
 
-pub(crate) use pace::Pace;
+pub(crate) use latency::FanoutLatency;
 
 /// A batch takes no more items after this time, because its writes are deferred until it ends.
-const TURN_TIME_MAX: Duration = Duration::from_millis(1);
+const BATCH_TIME_MAX: Duration = Duration::from_millis(1);
 /// The maximum number of items in a batch, not counting the first.
-const TURN_FURTHER_MAX: usize = 15;
+const BATCH_EXTRA_MAX: usize = 15;
 
 /// A request to the fan-out task.
 #[derive(Debug)]
-pub(crate) enum Ask {
+pub(crate) enum FanoutRequest {
     /// Deliver an unlogged event.
     Emit(Arc<Event>, UnloggedClass),
     /// List the sockets that this node owns. The reply is `None` without a lease, because the list
@@ -57,7 +57,7 @@ pub(crate) enum Ask {
 }
 
 /// Callbacks through which the fan-out reports on its sockets.
-pub(crate) trait Sockets: CatchUps {
+pub(crate) trait SocketHooks: CatchUps {
     /// Called if a socket was attached after its connection stopped waiting. The session must be
     /// marked as disconnected.
     fn abandoned(&self, socket: &LocalSocket);
@@ -83,7 +83,7 @@ pub(crate) struct Fanout<S> {
     pub(crate) pending: Arc<Pending>,
     pub(crate) lease: Arc<Lease>,
     pub(crate) requests: Arc<Requests>,
-    pub(crate) questions: Questions,
+    pub(crate) recent_requests: RecentRequests,
     pub(crate) expiries: Expiries,
     pub(crate) progress: Arc<Progress>,
     pub(crate) sockets: Arc<S>,
@@ -93,25 +93,25 @@ pub(crate) struct Fanout<S> {
     pub(crate) deliveries: metrics::Counter,
     pub(crate) live: metrics::Gauge,
     /// Measures the time from apply to delivery.
-    pub(crate) pace: Pace,
+    pub(crate) latency: FanoutLatency,
 }
 
-impl<S: Sockets> Fanout<S> {
+impl<S: SocketHooks> Fanout<S> {
     /// Runs until both channels are closed.
     pub(crate) async fn run(
         mut self,
         mut applied: mpsc::Receiver<Applied>,
-        mut asks: mpsc::Receiver<Ask>,
+        mut inbox: mpsc::Receiver<FanoutRequest>,
     ) {
         loop {
-            let further = tokio::select! {
+            let extra = tokio::select! {
                 biased;
-                Some(first) = asks.recv() => self.turn(first, &mut asks, Self::ask),
-                Some(first) = applied.recv() => self.turn(first, &mut applied, Self::applied),
+                Some(first) = inbox.recv() => self.run_batch(first, &mut inbox, Self::handle_request),
+                Some(first) = applied.recv() => self.run_batch(first, &mut applied, Self::applied),
                 else => return,
             };
             // Charge the task budget for each extra item, so that writer tasks run during a burst.
-            for _ in 0..further {
+            for _ in 0..extra {
                 consume_budget().await;
             }
         }
@@ -119,39 +119,39 @@ impl<S: Sockets> Fanout<S> {
 
     /// Processes `first` and a bounded number of queued items as one batch, so that a socket gets
     /// all their events in one write. Returns the number of extra items.
-    fn turn<T>(
+    fn run_batch<T>(
         &mut self,
         first: T,
         later: &mut mpsc::Receiver<T>,
         work: fn(&mut Self, T),
     ) -> usize {
-        let (began, mut further) = (Instant::now(), 0);
+        let (began, mut extra) = (Instant::now(), 0);
         let _gathering = Gathering::begin();
         work(self, first);
-        while further < TURN_FURTHER_MAX
-            && began.elapsed() < TURN_TIME_MAX
+        while extra < BATCH_EXTRA_MAX
+            && began.elapsed() < BATCH_TIME_MAX
             && let Ok(next) = later.try_recv()
         {
             work(self, next);
-            further += 1;
+            extra += 1;
         }
-        further
+        extra
     }
 
-    fn ask(&mut self, ask: Ask) {
-        match ask {
-            Ask::Emit(event, class) => self.emit(event, class),
-            Ask::OwnedSockets(reply) => {
+    fn handle_request(&mut self, request: FanoutRequest) {
+        match request {
+            FanoutRequest::Emit(event, class) => self.emit(event, class),
+            FanoutRequest::OwnedSockets(reply) => {
                 if reply.send(self.owned_sockets()).is_err() {
                     tracing::trace!("the caller no longer waits for the socket list");
                 }
             }
-            Ask::Socket(id, reply) => {
+            FanoutRequest::Socket(id, reply) => {
                 if reply.send(self.index.get(id).cloned()).is_err() {
                     tracing::trace!("the caller no longer waits for the socket lookup");
                 }
             }
-            Ask::CloseSockets => self.close_all(CloseReason::NoQuorum),
+            FanoutRequest::CloseSockets => self.close_all(CloseReason::NoQuorum),
         }
     }
 
@@ -168,11 +168,11 @@ impl<S: Sockets> Fanout<S> {
     fn applied(&mut self, applied: Applied) {
         match applied {
             Applied::Entry { index, effects, at } => {
-                self.pace.entry(at);
+                self.latency.entry(at);
                 for effect in effects {
                     self.effect(effect);
                 }
-                self.pace.end();
+                self.latency.end();
                 self.arriving.clear();
                 *self.progress.0.lock() = Position::new(index, u32::MAX);
             }
@@ -180,7 +180,7 @@ impl<S: Sockets> Fanout<S> {
                 // The snapshot skipped events and the outcomes of pending operations. End this
                 // incarnation: the next one detaches its sessions, and their clients resume.
                 let incarnation = self.pending.incarnation();
-                self.end_life(incarnation, Failure::UnknownOutcome, CloseReason::NoQuorum);
+                self.end_incarnation(incarnation, Failure::UnknownOutcome, CloseReason::NoQuorum);
                 *self.progress.0.lock() = self.replica.view().position();
             }
         }
@@ -219,7 +219,7 @@ impl<S: Sockets> Fanout<S> {
                 self.close_all(CloseReason::Fenced);
             }
             Effect::Detached { incarnation, .. } | Effect::UnknownProducer { incarnation, .. } => {
-                self.end_life(incarnation, Failure::Unavailable, CloseReason::Fenced);
+                self.end_incarnation(incarnation, Failure::Unavailable, CloseReason::Fenced);
             }
             other => self.depart(other),
         }
@@ -227,7 +227,7 @@ impl<S: Sockets> Fanout<S> {
 
     /// Closes every socket that this node owns as `incarnation`, so that nothing after this
     /// position is delivered. If it is the current incarnation, it ends.
-    fn end_life(&mut self, incarnation: Incarnation, failure: Failure, reason: CloseReason) {
+    fn end_incarnation(&mut self, incarnation: Incarnation, failure: Failure, reason: CloseReason) {
         for id in self.index.owned_by(incarnation) {
             if let Some(socket) = self.remove(id) {
                 socket.stop();
@@ -266,7 +266,7 @@ impl<S: Sockets> Fanout<S> {
         {
             self.requests.expect(request.number, &request.expected);
         }
-        self.questions.note(event);
+        self.recent_requests.note(event);
         let mut encoded = Encoded::new(event, epoch, self.parser);
         let mut delivered = 0_u64;
         self.index
@@ -275,7 +275,7 @@ impl<S: Sockets> Fanout<S> {
                 false => delivered += u64::from(deliver_to(socket, event, &mut encoded)),
             });
         self.deliveries.increment(delivered);
-        self.pace
+        self.latency
             .delivered(offset(epoch, event.position), event, delivered);
     }
 
@@ -337,7 +337,7 @@ impl<S: Sockets> Fanout<S> {
 fn deliver_to(socket: &Arc<LocalSocket>, event: &Event, encoded: &mut Encoded<'_>) -> bool {
     let request = event.request.as_ref().map(|request| request.number);
     socket.deliver(event.position, request, |ack_id| match ack_id {
-        Some(ack_id) => encoded.asking(ack_id),
+        Some(ack_id) => encoded.ack_request(ack_id),
         None => encoded.frames(socket.recoverable),
     })
 }

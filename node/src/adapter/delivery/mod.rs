@@ -16,7 +16,7 @@ pub(super) mod fanout;
 
 pub(super) mod encoded;
 pub(super) mod index;
-pub(super) mod questions;
+pub(super) mod recent_requests;
 
 pub(super) mod socket;
 

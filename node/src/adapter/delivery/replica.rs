@@ -11,7 +11,7 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 use tokio::sync::{mpsc, watch};
 
-use crate::adapter::upkeep::settings::Changes;
+use crate::adapter::maintenance::settings::Changes;
 use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_core::limits;
 use roomcast_raft::{Committed, FrozenState, RestoreError, StateMachine};
@@ -128,7 +128,7 @@ impl Replica {
 
     /// Reads the state while blocking apply. This is cheaper than a view, which forces apply to
     /// copy the data that it changes.
-    pub(crate) fn look<T>(&self, at: impl FnOnce(&GroupState) -> T) -> T {
+    pub(crate) fn with_state<T>(&self, at: impl FnOnce(&GroupState) -> T) -> T {
         at(&self.state.read())
     }
 

@@ -23,7 +23,7 @@ pub(crate) trait Leader: Send + 'static {
     /// Sends a command without waiting for its outcome.
     fn send(&mut self, command: Bytes) -> impl Future<Output = ()> + Send;
     /// Resolves when a command may have been lost.
-    fn troubled(&self) -> impl Future<Output = ()> + Send;
+    fn send_failed(&self) -> impl Future<Output = ()> + Send;
     /// The longest measured round trip to another member, or zero if none is known.
     fn round_trip(&self) -> Duration;
 }
@@ -36,7 +36,7 @@ pub(crate) struct LeaderLink {
     leadership: Arc<Leadership>,
     /// The stream to the most recent remote leader.
     stream: Option<Stream>,
-    trouble: Arc<Notify>,
+    failed: Arc<Notify>,
 }
 
 #[derive(Debug)]
@@ -52,7 +52,7 @@ impl LeaderLink {
             consensus,
             leadership,
             stream: None,
-            trouble: Arc::new(Notify::new()),
+            failed: Arc::new(Notify::new()),
         }
     }
 
@@ -72,7 +72,7 @@ impl LeaderLink {
             sequence: 0,
         };
         let Some(stream) = &self.stream else {
-            self.trouble.notify_one();
+            self.failed.notify_one();
             return;
         };
         match stream.requests.try_send(request) {
@@ -87,7 +87,7 @@ impl LeaderLink {
             }
             Err(mpsc::error::TrySendError::Closed(_)) => {
                 self.stream = None;
-                self.trouble.notify_one();
+                self.failed.notify_one();
             }
         }
     }
@@ -95,22 +95,22 @@ impl LeaderLink {
     fn open(&self, leader: NodeId) -> Option<Stream> {
         let mut client = self.consensus.peers().client(leader, Class::Traffic)?;
         let (requests, receiver) = mpsc::channel(limits::PROPOSE_STREAM_MAX);
-        let trouble = Arc::clone(&self.trouble);
+        let failed = Arc::clone(&self.failed);
         let group = self.group;
         tokio::spawn(async move {
             match client.propose(ReceiverStream::new(receiver)).await {
                 Ok(response) => {
-                    let mut answers = response.into_inner();
-                    while let Ok(Some(answer)) = answers.message().await {
-                        if !answer.accepted {
-                            trouble.notify_one();
+                    let mut responses = response.into_inner();
+                    while let Ok(Some(response)) = responses.message().await {
+                        if !response.accepted {
+                            failed.notify_one();
                         }
                     }
                 }
                 Err(status) => tracing::debug!(group, leader, %status,
                     "cannot open the proposal stream"),
             }
-            trouble.notify_one();
+            failed.notify_one();
         });
         Some(Stream { leader, requests })
     }
@@ -122,7 +122,7 @@ impl Leader for LeaderLink {
         if status.leading {
             self.stream = None;
             if self.leadership.propose(&command).await.is_err() {
-                self.trouble.notify_one();
+                self.failed.notify_one();
             }
             return;
         }
@@ -131,12 +131,12 @@ impl Leader for LeaderLink {
             .filter(|leader| *leader != self.consensus.node_id())
         {
             Some(leader) => self.send_to(leader, command),
-            None => self.trouble.notify_one(),
+            None => self.failed.notify_one(),
         }
     }
 
-    async fn troubled(&self) {
-        self.trouble.notified().await;
+    async fn send_failed(&self) {
+        self.failed.notified().await;
     }
 
     fn round_trip(&self) -> Duration {

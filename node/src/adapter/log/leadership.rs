@@ -12,8 +12,8 @@ use prost::Message;
 use roomcast_proto::command::{Command, Detach, Founding, RaiseLevel, Settings, command::Body};
 use tokio::time::Instant;
 
+use super::lease_table::LeaseTable;
 use super::proposer::encode;
-use super::renewals::Renewals;
 use crate::adapter::delivery::replica::Replica;
 use roomcast_base::clock::unix_ms;
 use roomcast_core::ids::{Entropy, GroupId, Incarnation, NodeId};
@@ -21,7 +21,7 @@ use roomcast_raft::{Consensus, ProposeError};
 use roomcast_state::FEATURE_LEVEL;
 
 /// How often the leader checks for due work.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The clock advances by at most this much per sample. A paused process or suspended machine
 /// therefore does not expire leases and sessions that it could not serve.
 const STEP_MAX: Duration = Duration::from_millis(500);
@@ -40,7 +40,7 @@ pub(crate) struct Leadership {
     clock: Mutex<LogClock>,
     /// Ensures that commands are proposed in the order in which they were stamped.
     order: tokio::sync::Mutex<()>,
-    renewals: Mutex<Renewals>,
+    lease_table: Mutex<LeaseTable>,
 }
 
 /// The leader's monotonic clock, which stops while the process is paused.
@@ -90,7 +90,7 @@ impl LogClock {
     }
 
     /// Records that this node does not lead, so the time that passes is not log time.
-    fn rest(&mut self) {
+    fn step_down(&mut self) {
         self.term = 0;
     }
 }
@@ -113,7 +113,7 @@ impl Leadership {
             entropy,
             clock: Mutex::new(LogClock::new()),
             order: tokio::sync::Mutex::new(()),
-            renewals: Mutex::default(),
+            lease_table: Mutex::default(),
         }
     }
 
@@ -150,27 +150,27 @@ impl Leadership {
         let status = self.consensus.status(self.group);
         let sequence = self
             .replica
-            .look(|state| state.producer_sequence(incarnation));
+            .with_state(|state| state.producer_sequence(incarnation));
         if !status.leading || sequence.is_none() {
             return false;
         }
         let now = self.clock.lock().sample();
-        self.renewals.lock().renew(incarnation, now, level);
+        self.lease_table.lock().renew(incarnation, now, level);
         true
     }
 
     /// Runs until the task is dropped.
     pub(crate) async fn run(self: Arc<Self>) {
-        let mut look = tokio::time::interval(LOOK_EVERY);
-        look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut interval = tokio::time::interval(CHECK_INTERVAL);
+        interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut acted = None;
         let mut statuses = self.consensus.watch(self.group);
         loop {
-            look.tick().await;
+            interval.tick().await;
             let now = self.clock.lock().sample();
             let status = self.consensus.status(self.group);
             if !status.leading {
-                self.clock.lock().rest();
+                self.clock.lock().step_down();
                 acted = None;
                 // A follower sleeps until it becomes the leader.
                 if statuses.wait_for(|status| status.leading).await.is_err() {
@@ -202,7 +202,10 @@ impl Leadership {
         }
         let lease = Duration::from_millis(view.settings().lease_ms);
         let producers = view.producer_incarnations();
-        let expired = self.renewals.lock().expired(term, now, lease, &producers);
+        let expired = self
+            .lease_table
+            .lock()
+            .expired(term, now, lease, &producers);
         if !expired.is_empty() {
             tracing::info!(
                 group = self.group,
@@ -228,7 +231,7 @@ impl Leadership {
             return None;
         }
         let members = self.consensus.members().into_iter().map(|member| member.id);
-        let common = self.renewals.lock().common_level(members, producers);
+        let common = self.lease_table.lock().common_level(members, producers);
         let feature_level = common.min(FEATURE_LEVEL);
         if feature_level <= present {
             return None;

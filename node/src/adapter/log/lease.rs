@@ -16,12 +16,12 @@ const OPEN_MAX: usize = 64;
 /// This node's lease in one group.
 #[derive(Debug)]
 pub(crate) struct Lease {
-    held: Mutex<Held>,
+    state: Mutex<LeaseState>,
     lost: Notify,
 }
 
 #[derive(Debug)]
-struct Held {
+struct LeaseState {
     /// The last time at which this node is known to have been current with the leader; `None`
     /// without a lease.
     renewed: Option<Instant>,
@@ -40,7 +40,7 @@ pub(crate) struct Renewal {
     pub(crate) applied: u64,
 }
 
-impl Held {
+impl LeaseState {
     /// Whether four fifths of the lease duration have passed without a renewal.
     fn is_overdue(&self) -> bool {
         let (Some(last), Some(length)) = (self.renewed, self.length) else {
@@ -52,31 +52,31 @@ impl Held {
 
 impl Lease {
     pub(crate) fn new() -> Self {
-        let held = Held {
+        let state = LeaseState {
             renewed: None,
             open: VecDeque::new(),
             length: None,
         };
         Self {
-            held: Mutex::new(held),
+            state: Mutex::new(state),
             lost: Notify::new(),
         }
     }
 
     /// Starts a full lease, after this node's incarnation was registered.
     pub(crate) fn granted(&self) {
-        let mut held = self.held.lock();
-        held.renewed = Some(Instant::now());
-        held.open.clear();
+        let mut state = self.state.lock();
+        state.renewed = Some(Instant::now());
+        state.open.clear();
     }
 
     /// Records a successful renewal. It takes effect only once this node has applied as much as the
     /// leader had. Otherwise a node that receives no entries would serve stale data forever.
     pub(crate) fn renewed(&self, renewal: Renewal, applied: u64) {
         {
-            let mut held = self.held.lock();
-            if held.renewed.is_some() && held.open.len() < OPEN_MAX {
-                held.open.push_back(renewal);
+            let mut state = self.state.lock();
+            if state.renewed.is_some() && state.open.len() < OPEN_MAX {
+                state.open.push_back(renewal);
             }
         }
         self.caught_up(applied);
@@ -84,35 +84,35 @@ impl Lease {
 
     /// Activates the waiting renewals that the `applied` index satisfies.
     pub(crate) fn caught_up(&self, applied: u64) {
-        let mut held = self.held.lock();
-        while let Some(open) = held.open.front().copied()
+        let mut state = self.state.lock();
+        while let Some(open) = state.open.front().copied()
             && open.applied <= applied
         {
-            held.open.pop_front();
-            held.renewed = held.renewed.map(|last| last.max(open.sent));
+            state.open.pop_front();
+            state.renewed = state.renewed.map(|last| last.max(open.sent));
         }
     }
 
     /// Whether this node may accept work for the group. It checks the clock itself, because after a
     /// process pause it can run before the renewal task does.
     pub(crate) fn holds(&self) -> bool {
-        let held = self.held.lock();
-        held.renewed.is_some() && !held.is_overdue()
+        let state = self.state.lock();
+        state.renewed.is_some() && !state.is_overdue()
     }
 
     /// Whether this node was current with the leader less than `within` ago.
     pub(crate) fn is_fresh(&self, within: Duration) -> bool {
-        let renewed = self.held.lock().renewed;
+        let renewed = self.state.lock().renewed;
         renewed.is_some_and(|last| last.elapsed() < within)
     }
 
     /// Gives up the lease if it is overdue. Returns whether it did.
     pub(crate) fn expire(&self, length: Duration) -> bool {
-        let mut held = self.held.lock();
-        held.length = Some(length);
-        let overdue = held.is_overdue();
+        let mut state = self.state.lock();
+        state.length = Some(length);
+        let overdue = state.is_overdue();
         if overdue {
-            held.renewed = None;
+            state.renewed = None;
             self.lost.notify_one();
         }
         overdue
@@ -120,14 +120,14 @@ impl Lease {
 
     /// Gives up the lease immediately.
     pub(crate) fn revoke(&self) {
-        self.held.lock().renewed = None;
+        self.state.lock().renewed = None;
         self.lost.notify_one();
     }
 
     /// Resolves when there is no lease. Supports only one waiter at a time.
     pub(crate) async fn lost(&self) {
         // The notification may belong to an earlier lease.
-        while self.held.lock().renewed.is_some() {
+        while self.state.lock().renewed.is_some() {
             self.lost.notified().await;
         }
     }

@@ -22,7 +22,7 @@ pub(super) mod pending;
 pub(super) mod leader_link;
 
 pub(super) mod leadership;
-mod renewals;
+mod lease_table;
 
 pub(super) mod lease;
 pub(super) mod renewal;

@@ -9,7 +9,7 @@ use super::completion::{Completion, Failure};
 use roomcast_core::ids::Incarnation;
 
 /// Marks the time between two incarnations. It is never used for a real one.
-const NO_LIFE: Incarnation = 0;
+const NO_INCARNATION: Incarnation = 0;
 
 /// The in-flight batches. The proposer adds them, and the fan-out completes them in log order.
 #[derive(Debug, Default)]
@@ -134,7 +134,7 @@ impl Pending {
                 return false;
             }
             // A duplicate registration must not revive it before the proposer has noticed the end.
-            inner.incarnation = NO_LIFE;
+            inner.incarnation = NO_INCARNATION;
             inner.registered = false;
             std::mem::take(&mut inner.batches)
         };

@@ -55,7 +55,7 @@ pub(crate) struct Proposer<L> {
     /// [`RESEND_AFTER`] plus the round trips. Recomputed each time it expires.
     resend_after: Duration,
     /// After a batch with many connects or disconnects, more of them are collected until this time.
-    crowd_until: Option<Instant>,
+    coalesce_until: Option<Instant>,
     metrics: Metrics,
 }
 
@@ -85,7 +85,7 @@ impl Metrics {
 /// Why an incarnation of the producer ended.
 enum Ended {
     /// The Raft log detached the incarnation, or its lease was lost. A new one begins.
-    Life,
+    Incarnation,
     /// The node is shutting down.
     Process,
 }
@@ -111,7 +111,7 @@ impl<L: Leader> Proposer<L> {
             in_flight: VecDeque::new(),
             next_sequence: 1,
             resend_after: RESEND_AFTER,
-            crowd_until: None,
+            coalesce_until: None,
             metrics: Metrics::new(),
         }
     }
@@ -157,7 +157,7 @@ impl<L: Leader> Proposer<L> {
         let mut resend = tokio::time::interval(RESEND_AFTER / 2);
         while !self.pending.is_registered() {
             if self.pending.incarnation() != incarnation {
-                return Err(Ended::Life);
+                return Err(Ended::Incarnation);
             }
             tokio::select! {
                 biased;
@@ -179,20 +179,20 @@ impl<L: Leader> Proposer<L> {
             tokio::select! {
                 biased;
                 () = self.pending.changed.notified() => {}
-                () = self.lease.lost() => return Ended::Life,
-                () = tokio::time::sleep_until(wake) => self.on_time().await,
-                submission = self.submissions.recv(), if self.has_room() => match submission {
+                () = self.lease.lost() => return Ended::Incarnation,
+                () = tokio::time::sleep_until(wake) => self.on_timer().await,
+                submission = self.submissions.recv(), if self.has_capacity() => match submission {
                     Some(submission) => self.enqueue(submission),
                     None => return Ended::Process,
                 },
                 // Polled last: without a leader it is always ready, and would starve the deadlines.
-                () = self.leader.troubled() => {
+                () = self.leader.send_failed() => {
                     tokio::time::sleep(RETRY_PAUSE).await;
                     self.resend().await;
                 }
             }
             if !self.pending.is_registered() {
-                return Ended::Life;
+                return Ended::Incarnation;
             }
             let pending = &self.pending;
             while self
@@ -220,23 +220,26 @@ impl<L: Leader> Proposer<L> {
         match self.in_flight.len() {
             limits::BATCHES_IN_FLIGHT_MAX.. => false,
             _ if waiting >= limits::BATCH_OPS_WORTHWHILE => true,
-            0 if self.crowd_until.is_none() => waiting > 0,
-            0 if self.queue.iter().any(|waits| !is_of_crowds(&waits.op)) => true,
+            0 if self.coalesce_until.is_none() => waiting > 0,
+            0 if self.queue.iter().any(|queued| !is_churn(&queued.op)) => true,
             _ => {
-                let rooms = self.queue.iter().filter_map(|waits| waits.room.as_ref());
-                let bytes: usize = rooms.map(OwnedSemaphorePermit::num_permits).sum();
+                let permits = self
+                    .queue
+                    .iter()
+                    .filter_map(|queued| queued.permit.as_ref());
+                let bytes: usize = permits.map(OwnedSemaphorePermit::num_permits).sum();
                 bytes >= limits::BATCH_BYTES_WORTHWHILE
             }
         }
     }
 
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         self.queue.len() < limits::PROPOSER_QUEUE_MAX
     }
 
     fn enqueue(&mut self, first: Submission) {
         self.queue.push_back(first);
-        while self.has_room() {
+        while self.has_capacity() {
             match self.submissions.try_recv() {
                 Ok(submission) => self.queue.push_back(submission),
                 Err(_) => return,
@@ -263,13 +266,13 @@ impl<L: Leader> Proposer<L> {
                 (Some(a), Some(b)) => Some(a.min(b)),
                 (a, b) => a.or(b),
             };
-            drop(submission.room);
+            drop(submission.permit);
             ops.push(submission.op);
             completions.push(submission.completion);
         }
-        let crowd = ops.iter().filter(|op| is_of_crowds(op)).count();
-        self.crowd_until =
-            (crowd >= limits::BATCH_CROWD_MIN).then(|| Instant::now() + limits::BATCH_CROWD_PAUSE);
+        let churn = ops.iter().filter(|op| is_churn(op)).count();
+        self.coalesce_until =
+            (churn >= limits::BATCH_CROWD_MIN).then(|| Instant::now() + limits::BATCH_CROWD_PAUSE);
         let sequence = self.next_sequence;
         self.next_sequence += 1;
         let batch = Batch {
@@ -316,16 +319,16 @@ impl<L: Leader> Proposer<L> {
         // All submissions have the same timeout, so the first deadline is the earliest.
         let expire = self.queue.iter().find_map(|submission| submission.deadline);
         let far = Instant::now() + Duration::from_secs(60);
-        [resend, give_up, expire, self.crowd_until]
+        [resend, give_up, expire, self.coalesce_until]
             .into_iter()
             .flatten()
             .min()
             .unwrap_or(far)
     }
 
-    async fn on_time(&mut self) {
+    async fn on_timer(&mut self) {
         let now = Instant::now();
-        self.crowd_until.take_if(|until| *until <= now);
+        self.coalesce_until.take_if(|until| *until <= now);
         for batch in &mut self.in_flight {
             if batch.deadline.is_some_and(|deadline| deadline <= now) {
                 batch.deadline = None;
@@ -358,7 +361,7 @@ impl<L: Leader> Proposer<L> {
 }
 
 /// Whether the operation occurs in bursts when many clients connect or disconnect at once.
-fn is_of_crowds(op: &Op) -> bool {
+fn is_churn(op: &Op) -> bool {
     use Kind::{Away, Connect, Disconnect, Join, Resume};
     matches!(
         op.kind,

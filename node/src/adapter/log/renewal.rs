@@ -16,21 +16,21 @@ use roomcast_raft::peers::Class;
 use roomcast_state::FEATURE_LEVEL;
 
 /// How often leases are renewed and checked.
-const RENEW_EVERY: Duration = Duration::from_millis(500);
+const RENEW_INTERVAL: Duration = Duration::from_millis(500);
 /// After this long without a renewal, a gateway suspects that its upstream replica is partitioned.
 /// It still has time to switch to another replica before the lease expires.
-const DOUBT_AFTER: Duration = Duration::from_millis(1500);
+const SUSPECT_AFTER: Duration = Duration::from_millis(1500);
 /// How long one renewal may take.
 const RENEW_DEADLINE: Duration = Duration::from_millis(1500);
 
 /// Runs until the node stops.
 pub(crate) async fn run(adapter: Arc<Adapter>) {
-    let mut every = tokio::time::interval(RENEW_EVERY);
+    let mut every = tokio::time::interval(RENEW_INTERVAL);
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         every.tick().await;
         for group in adapter.groups() {
-            if group.lease.expire(group.look(lease_length)) {
+            if group.lease.expire(group.with_state(lease_length)) {
                 tracing::warn!(
                     group = group.id,
                     "no leader renewed this node's lease, so its clients in this group must \
@@ -39,7 +39,7 @@ pub(crate) async fn run(adapter: Arc<Adapter>) {
                 group.close_sockets().await;
             }
             group.lease.caught_up(applied_here(&adapter, group));
-            if !group.lease.is_fresh(DOUBT_AFTER) {
+            if !group.lease.is_fresh(SUSPECT_AFTER) {
                 adapter.consensus().suspect(group.id);
             }
         }
@@ -65,7 +65,7 @@ fn renew_all(adapter: &Arc<Adapter>) {
             if is_renewable(adapter, group) && group.leadership.renew(incarnation, FEATURE_LEVEL) {
                 group.lease.renewed(Renewal { sent, applied }, applied);
             }
-            group.leader_refuses(adapter.consensus().disk_trouble());
+            group.set_leader_rejection(adapter.consensus().disk_trouble());
         } else if let Some(leader) = status.leader {
             by_leader.entry(leader).or_default().push(Arc::clone(group));
         }
@@ -96,11 +96,11 @@ async fn renew_at(adapter: Arc<Adapter>, leader: NodeId, groups: Vec<Arc<Group>>
         leases: renewable.map(lease).collect(),
         feature_level: FEATURE_LEVEL,
         declines_leadership: adapter.leaders().declines(&adapter),
-        leaders_rest_ms: adapter.leaders().rest_ms(),
+        leaders_rest_ms: adapter.leaders().pause_ms(),
     };
     let sent = Instant::now();
-    let answer = tokio::time::timeout(RENEW_DEADLINE, client.renew(request)).await;
-    let Ok(Ok(response)) = answer else {
+    let response = tokio::time::timeout(RENEW_DEADLINE, client.renew(request)).await;
+    let Ok(Ok(response)) = response else {
         tracing::debug!(leader, "the leader did not respond to a lease renewal");
         return;
     };
@@ -112,7 +112,7 @@ async fn renew_at(adapter: Arc<Adapter>, leader: NodeId, groups: Vec<Arc<Group>>
     let refuses_events = refuses_events.replace("this node's", &format!("node {leader}'s"));
     let refuses = Some(refuses_events).filter(|reason| !reason.is_empty());
     for group in &groups {
-        group.leader_refuses(refuses.clone());
+        group.set_leader_rejection(refuses.clone());
         let consensus = adapter.consensus();
         consensus.leader_rejects_events(group.id, refuses.is_some());
     }

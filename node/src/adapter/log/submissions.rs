@@ -26,17 +26,17 @@ pub(crate) struct Submission {
     pub(crate) deadline: Option<Instant>,
     /// The operation's share of the queue's byte limit, released when it enters a batch. `None` for
     /// small operations whose number is bounded by the number of sockets.
-    pub(crate) room: Option<OwnedSemaphorePermit>,
+    pub(crate) permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Submission {
     /// A submission whose outcome no caller waits for.
-    fn unattended(kind: Kind) -> Self {
+    fn without_completion(kind: Kind) -> Self {
         Self {
             op: Op { kind: Some(kind) },
             completion: Completion::Nothing,
             deadline: None,
-            room: None,
+            permit: None,
         }
     }
 }
@@ -46,15 +46,15 @@ impl Submission {
 pub(crate) struct Submissions {
     queue: mpsc::Sender<Submission>,
     /// The remaining byte capacity of the queue.
-    room: Arc<Semaphore>,
+    permit: Arc<Semaphore>,
 }
 
 impl Submissions {
     /// Creates the queue and the proposer's receiver.
     pub(crate) fn new() -> (Self, mpsc::Receiver<Submission>) {
         let (queue, submitted) = mpsc::channel(limits::SUBMISSIONS_MAX);
-        let room = Arc::new(Semaphore::new(limits::SUBMISSION_BYTES_MAX));
-        (Self { queue, room }, submitted)
+        let permit = Arc::new(Semaphore::new(limits::SUBMISSION_BYTES_MAX));
+        (Self { queue, permit }, submitted)
     }
 
     /// Queues an operation with a completion. It fails immediately if it is too large or the queue
@@ -67,7 +67,7 @@ impl Submissions {
             return;
         }
         let bytes = u32::try_from(bytes).expect("an operation within the size limit fits in a u32");
-        let Ok(room) = Arc::clone(&self.room).try_acquire_many_owned(bytes) else {
+        let Ok(permit) = Arc::clone(&self.permit).try_acquire_many_owned(bytes) else {
             completion.fail(Failure::Overloaded);
             return;
         };
@@ -75,7 +75,7 @@ impl Submissions {
             op,
             completion,
             deadline: Some(Instant::now() + limits::OPERATION_DEADLINE),
-            room: Some(room),
+            permit: Some(permit),
         };
         if let Err(error) = self.queue.try_send(submission) {
             error.into_inner().completion.fail(Failure::Overloaded);
@@ -84,13 +84,15 @@ impl Submissions {
 
     /// Queues an operation without a completion. Returns false if the queue is full.
     pub(crate) fn try_submit(&self, kind: Kind) -> bool {
-        self.queue.try_send(Submission::unattended(kind)).is_ok()
+        self.queue
+            .try_send(Submission::without_completion(kind))
+            .is_ok()
     }
 
     /// Queues an operation that must be applied eventually. If the queue is full, a background task
     /// waits for space.
-    pub(crate) fn submit_surely(&self, kind: Kind) {
-        let submission = Submission::unattended(kind);
+    pub(crate) fn submit_reliably(&self, kind: Kind) {
+        let submission = Submission::without_completion(kind);
         if let Err(mpsc::error::TrySendError::Full(submission)) = self.queue.try_send(submission) {
             let queue = self.queue.clone();
             tokio::spawn(async move {

@@ -81,8 +81,8 @@ impl Adapter {
             step: None,
         };
         let steps = stream::once(async { first }).chain(steps);
-        let answers = client.serve_backend(steps).await?;
-        Ok(answers.into_inner())
+        let responses = client.serve_backend(steps).await?;
+        Ok(responses.into_inner())
     }
 
     fn backend_client(&self, node: NodeId) -> Result<PeerClient<Channel>, Status> {

@@ -27,7 +27,7 @@ pub struct Forwarder {
     /// Unset until this node has joined its cluster. Until then, no owner can be reached.
     consensus: Late<Consensus>,
     /// Limits the requests and upgrades in flight.
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     /// The timeout of a forwarded request. It exceeds the longest wait of a polling GET.
     deadline: Duration,
 }
@@ -39,7 +39,7 @@ impl Forwarder {
     pub fn new(heartbeat: Duration) -> Arc<Self> {
         Arc::new(Self {
             consensus: Late::new(),
-            places: Arc::new(Semaphore::new(limits::FORWARDS_IN_FLIGHT_MAX)),
+            permits: Arc::new(Semaphore::new(limits::FORWARDS_IN_FLIGHT_MAX)),
             deadline: heartbeat + limits::FORWARD_SLACK,
         })
     }
@@ -49,8 +49,8 @@ impl Forwarder {
         self.consensus.set(consensus);
     }
 
-    async fn ask(&self, sid: Sid, request: Forwarded) -> Result<Bytes, RequestError> {
-        let Ok(_place) = self.places.try_acquire() else {
+    async fn send(&self, sid: Sid, request: Forwarded) -> Result<Bytes, RequestError> {
+        let Ok(_permit) = self.permits.try_acquire() else {
             return Err(RequestError::Overloaded);
         };
         let owner = sid.node();
@@ -86,7 +86,7 @@ impl Forwarder {
 #[async_trait]
 impl Owners for Forwarder {
     async fn forward(&self, sid: Sid, request: Forwarded) -> Result<Bytes, RequestError> {
-        let answered = self.ask(sid, request).await;
+        let answered = self.send(sid, request).await;
         let result = match &answered {
             Ok(_) => "done",
             Err(RequestError::Unknown) => "unknown",
@@ -100,11 +100,11 @@ impl Owners for Forwarder {
     }
 
     async fn upgrade(&self, sid: Sid) -> Result<Box<dyn RemoteSession>, RequestError> {
-        let place = Arc::clone(&self.places).try_acquire_owned();
-        let begun = match (place, self.consensus.get()) {
+        let permit = Arc::clone(&self.permits).try_acquire_owned();
+        let begun = match (permit, self.consensus.get()) {
             (Err(_), _) => Err(RequestError::Overloaded),
             (_, None) => Err(RequestError::Overloaded),
-            (Ok(place), Some(consensus)) => upgrade::begin(consensus, sid, place).await,
+            (Ok(permit), Some(consensus)) => upgrade::begin(consensus, sid, permit).await,
         };
         if begun.is_err() {
             roomcast_base::metrics::forwarded_upgrades("refused").increment(1);

@@ -14,13 +14,13 @@ use roomcast_raft::peers::{Directory, PeerAddress, Waits};
 use roomcast_state::LEVEL_OF_GATEWAYS;
 
 /// How often a starting gateway checks whether the cluster supports gateways.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A directory of the gateways that are registered in any of these replicas.
 #[derive(Debug)]
-pub(in crate::adapter) struct Registered(pub(in crate::adapter) Vec<Arc<Replica>>);
+pub(in crate::adapter) struct GatewayDirectory(pub(in crate::adapter) Vec<Arc<Replica>>);
 
-impl Directory for Registered {
+impl Directory for GatewayDirectory {
     fn gateways(&self) -> Vec<PeerAddress> {
         let gateway = |(id, (address, _)): (NodeId, (Arc<str>, usize))| PeerAddress {
             id,
@@ -30,7 +30,7 @@ impl Directory for Registered {
     }
 }
 
-impl Registered {
+impl GatewayDirectory {
     /// Each gateway's address, and its client count summed over all groups.
     fn seen(&self) -> BTreeMap<NodeId, (Arc<str>, usize)> {
         let mut gateways = BTreeMap::new();
@@ -45,7 +45,7 @@ impl Adapter {
     /// The gateways of the cluster, and how many clients each has.
     pub(crate) fn gateways(&self) -> Vec<(PeerAddress, usize)> {
         let replicas = self.groups().iter().map(|group| Arc::clone(&group.replica));
-        let seen = Registered(replicas.collect()).seen().into_iter();
+        let seen = GatewayDirectory(replicas.collect()).seen().into_iter();
         let gateway = |(id, (address, connected)): (NodeId, (Arc<str>, usize))| {
             let address = address.to_string();
             (PeerAddress { id, address }, connected)
@@ -56,11 +56,11 @@ impl Adapter {
 
 /// Waits until every node runs a version that supports gateways. Before that, the other nodes could
 /// not find this gateway.
-pub(in crate::adapter) async fn are_known(replicas: &[Arc<Replica>], waits: &Waits) {
+pub(in crate::adapter) async fn wait_for_support(replicas: &[Arc<Replica>], waits: &Waits) {
     for replica in replicas {
         while replica.view().feature_level() < LEVEL_OF_GATEWAYS {
             waits.set("every node of the cluster to run a version that supports gateways");
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Traffic between nodes that bypasses the Raft log.
 //!
-//! - `peer_service`: handles incoming peer requests other than Raft's own.
+//! - `dispatcher`: handles incoming peer requests other than Raft's own.
 //! - `gateways`: looks up the addresses of gateways.
 //! - `relay`: sends unlogged events and acknowledgements to other nodes.
 //! - `requests`: collects the acknowledgements of a broadcast.
@@ -11,8 +11,8 @@
 //! - `members`: membership changes.
 //! - `api_requests`: forwards API requests to another node.
 
+pub(super) mod dispatcher;
 pub(super) mod gateways;
-pub(super) mod peers;
 
 pub(super) mod relay;
 
@@ -26,4 +26,4 @@ pub(super) mod backends;
 
 pub(super) mod members;
 
-pub(super) mod asking;
+pub(super) mod api_requests;

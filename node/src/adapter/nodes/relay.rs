@@ -99,7 +99,7 @@ impl Relay {
 
     fn send(&self, to: NodeId, kind: Kind) {
         let header = Some(self.consensus.peers().header(to));
-        let word = match &kind {
+        let label = match &kind {
             Kind::Emit(_) => "emit",
             Kind::Answer(_) => "answer",
             Kind::ServerEvent(_) => "server_event",
@@ -111,19 +111,19 @@ impl Relay {
             // The target can derive from client input, so only known nodes get a link.
             Entry::Vacant(new) => match self.open(to) {
                 Some(link) => new.insert(link),
-                None => return roomcast_base::metrics::relay_dropped(word).increment(1),
+                None => return roomcast_base::metrics::relay_dropped(label).increment(1),
             },
         };
         match link.try_send(RelayRequest {
             header,
             kind: Some(kind),
         }) {
-            Ok(()) => roomcast_base::metrics::relay_sent(word).increment(1),
+            Ok(()) => roomcast_base::metrics::relay_sent(label).increment(1),
             Err(mpsc::error::TrySendError::Full(_)) => {
-                roomcast_base::metrics::relay_dropped(word).increment(1);
+                roomcast_base::metrics::relay_dropped(label).increment(1);
             }
             Err(mpsc::error::TrySendError::Closed(_)) => {
-                roomcast_base::metrics::relay_dropped(word).increment(1);
+                roomcast_base::metrics::relay_dropped(label).increment(1);
                 links.remove(&to);
             }
         }

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use roomcast_core::ids::{NodeId, SocketId};
 
 /// A request number is the requesting node's id, followed by a counter with this many bits. Clients
-/// see a per-socket ack id instead: see [`crate::adapter::delivery::socket::Asked`].
+/// see a per-socket ack id instead: see [`crate::adapter::delivery::socket::AckRequest`].
 const COUNTER_BITS: u32 = 40;
 
 /// An acknowledgement: a JSON array and its attachments.
@@ -42,22 +42,22 @@ impl Answers {
 
 /// This node's open requests. By default, the recipients are sockets.
 #[derive(Debug)]
-pub(crate) struct Requests<Who = SocketId, Said = Answer> {
+pub(crate) struct Requests<Recipient = SocketId, Ack = Answer> {
     node: NodeId,
     counter: AtomicU64,
-    open: Mutex<HashMap<u64, Open<Who, Said>>>,
+    open: Mutex<HashMap<u64, Open<Recipient, Ack>>>,
 }
 
 #[derive(Debug)]
-struct Open<Who, Said> {
+struct Open<Recipient, Ack> {
     /// The recipients that have not acknowledged; `None` until the recipients are known.
-    missing: Option<BTreeSet<Who>>,
+    missing: Option<BTreeSet<Recipient>>,
     /// The acknowledgements so far. Until the recipients are known, any sender is accepted.
-    answers: BTreeMap<Who, Said>,
+    answers: BTreeMap<Recipient, Ack>,
     done: Option<oneshot::Sender<()>>,
 }
 
-impl<Who: Copy + Ord, Said> Requests<Who, Said> {
+impl<Recipient: Copy + Ord, Ack> Requests<Recipient, Ack> {
     /// Numbers this node's requests from `first` on. `first` should be random, because
     /// acknowledgements for the previous process's requests may still arrive.
     pub(crate) fn new(node: NodeId, first: u64) -> Self {
@@ -69,7 +69,7 @@ impl<Who: Copy + Ord, Said> Requests<Who, Said> {
     }
 
     /// Opens a request and assigns its number.
-    pub(crate) fn open(&self) -> Request<'_, Who, Said> {
+    pub(crate) fn open(&self) -> Request<'_, Recipient, Ack> {
         let count = self.counter.fetch_add(1, Ordering::Relaxed) & ((1 << COUNTER_BITS) - 1);
         let number = (self.node << COUNTER_BITS) | count;
         let (done, receiver) = oneshot::channel();
@@ -82,29 +82,30 @@ impl<Who: Copy + Ord, Said> Requests<Who, Said> {
         Request {
             number,
             done: receiver,
-            book: self,
+            registry: self,
         }
     }
 
     /// Sets the recipients of a request. Acknowledgements from other senders are discarded.
-    pub(crate) fn expect(&self, number: u64, expected: &[Who]) {
+    pub(crate) fn expect(&self, number: u64, expected: &[Recipient]) {
         if let Some(open) = self.open.lock().get_mut(&number) {
-            let mut missing: BTreeSet<Who> = expected.iter().copied().collect();
-            open.answers.retain(|who, _| missing.remove(who));
+            let mut missing: BTreeSet<Recipient> = expected.iter().copied().collect();
+            open.answers
+                .retain(|recipient, _| missing.remove(recipient));
             open.missing = Some(missing);
             open.finish_when_complete();
         }
     }
 
     /// Records an acknowledgement. Only the first one from each recipient counts.
-    pub(crate) fn answer(&self, number: u64, who: Who, said: Said) {
+    pub(crate) fn answer(&self, number: u64, recipient: Recipient, ack: Ack) {
         if let Some(open) = self.open.lock().get_mut(&number) {
             let counts = match &mut open.missing {
-                Some(missing) => missing.remove(&who),
-                None => !open.answers.contains_key(&who),
+                Some(missing) => missing.remove(&recipient),
+                None => !open.answers.contains_key(&recipient),
             };
             if counts {
-                open.answers.insert(who, said);
+                open.answers.insert(recipient, ack);
                 open.finish_when_complete();
             }
         }
@@ -113,13 +114,13 @@ impl<Who: Copy + Ord, Said> Requests<Who, Said> {
 
 /// A handle to an open request. Dropping it removes the request, so a caller can give up early.
 #[derive(Debug)]
-pub(crate) struct Request<'a, Who = SocketId, Said = Answer> {
+pub(crate) struct Request<'a, Recipient = SocketId, Ack = Answer> {
     pub(crate) number: u64,
     done: oneshot::Receiver<()>,
-    book: &'a Requests<Who, Said>,
+    registry: &'a Requests<Recipient, Ack>,
 }
 
-impl<Who: Ord, Said> Request<'_, Who, Said> {
+impl<Recipient: Ord, Ack> Request<'_, Recipient, Ack> {
     /// Waits until every recipient has acknowledged.
     pub(crate) async fn answered(&mut self) {
         let done = (&mut self.done).await;
@@ -128,26 +129,26 @@ impl<Who: Ord, Said> Request<'_, Who, Said> {
 
     /// Returns the acknowledgements and the missing recipients; `None` if the recipients were never
     /// set.
-    pub(crate) fn close(self) -> Option<(BTreeMap<Who, Said>, Vec<Who>)> {
-        let open = self.book.open.lock().remove(&self.number)?;
+    pub(crate) fn close(self) -> Option<(BTreeMap<Recipient, Ack>, Vec<Recipient>)> {
+        let open = self.registry.open.lock().remove(&self.number)?;
         Some((open.answers, open.missing?.into_iter().collect()))
     }
 }
 
-impl<Who, Said> Drop for Request<'_, Who, Said> {
+impl<Recipient, Ack> Drop for Request<'_, Recipient, Ack> {
     fn drop(&mut self) {
-        self.book.open.lock().remove(&self.number);
+        self.registry.open.lock().remove(&self.number);
     }
 }
 
 impl Requests {
     /// The node that opened the request with this number.
-    pub(crate) fn asker(number: u64) -> NodeId {
+    pub(crate) fn requester(number: u64) -> NodeId {
         number >> COUNTER_BITS
     }
 }
 
-impl<Who, Said> Open<Who, Said> {
+impl<Recipient, Ack> Open<Recipient, Ack> {
     fn finish_when_complete(&mut self) {
         if self.missing.as_ref().is_some_and(BTreeSet::is_empty)
             && let Some(done) = self.done.take()
@@ -176,7 +177,7 @@ mod tests {
         }
     }
 
-    fn is_done<Who: Ord, Said>(request: &mut Request<'_, Who, Said>) -> bool {
+    fn is_done<Recipient: Ord, Ack>(request: &mut Request<'_, Recipient, Ack>) -> bool {
         request.answered().now_or_never().is_some()
     }
 
@@ -274,7 +275,7 @@ mod tests {
         assert_ne!(first.number, second.number);
         for request in [first, second] {
             assert_eq!(
-                Requests::asker(request.number),
+                Requests::requester(request.number),
                 roomcast_core::limits::NODE_ID_MAX
             );
         }

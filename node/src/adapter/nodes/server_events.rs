@@ -57,11 +57,11 @@ pub(crate) struct ServerEvents {
 }
 
 impl ServerEvents {
-    pub(crate) fn new(node: NodeId, first_question: u64) -> Self {
+    pub(crate) fn new(node: NodeId, first_request: u64) -> Self {
         Self {
             application: Late::new(),
             running: Arc::new(Semaphore::new(limits::SERVER_EVENTS_RUNNING_MAX)),
-            asked: Requests::new(node, first_question),
+            asked: Requests::new(node, first_request),
         }
     }
 

@@ -16,7 +16,7 @@ use tower::ServiceExt;
 use super::refused::Refused;
 use super::rights::right;
 use super::source::AdminError;
-use crate::adapter::AskedByNodes;
+use crate::adapter::ApiRequestHandler;
 use crate::config::Scope;
 use crate::socketio::Refusal;
 use roomcast_core::ids::NodeId;
@@ -129,7 +129,7 @@ fn response(answer: AskResponse) -> Response {
 pub(crate) struct ForNodes(pub(crate) Router);
 
 #[async_trait]
-impl AskedByNodes for ForNodes {
+impl ApiRequestHandler for ForNodes {
     async fn answer(&self, path: String, body: Option<Bytes>) -> AskResponse {
         let method = match body {
             Some(_) => Method::POST,

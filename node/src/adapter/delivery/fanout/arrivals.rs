@@ -3,18 +3,18 @@
 use std::cell::OnceCell;
 use std::sync::Arc;
 
-use super::{Fanout, Sockets, deliver_to};
+use super::{Fanout, SocketHooks, deliver_to};
 use crate::adapter::delivery::encoded::{Encoded, offset};
-use crate::adapter::delivery::socket::{Identity, LocalSocket};
+use crate::adapter::delivery::socket::{LocalSocket, SocketInfo};
 use crate::adapter::log::completion::{Attach, Attached, Opening};
 use roomcast_core::ids::{Incarnation, Position, SocketId};
 use roomcast_engine::Frames;
 use roomcast_state::{OpResult, ResumeRefusal, Verdict};
 
-impl<S: Sockets> Fanout<S> {
-    fn owes_answers(&self) -> bool {
+impl<S: SocketHooks> Fanout<S> {
+    fn has_outstanding_acks(&self) -> bool {
         let state = OnceCell::new();
-        self.questions.may_be_owed(|id| {
+        self.recent_requests.may_be_acknowledged(|id| {
             let state = state.get_or_init(|| self.replica.view());
             state
                 .session_by_id(id)
@@ -32,11 +32,11 @@ impl<S: Sockets> Fanout<S> {
         match result {
             OpResult::Done => {
                 let id = attach.id.expect("a connect carries its socket's id");
-                let identity = self.identity(&attach, owner, id, 1);
-                let socket = LocalSocket::live(identity, attach.session.clone(), position);
+                let info = self.socket_info(&attach, owner, id, 1);
+                let socket = LocalSocket::live(info, attach.session.clone(), position);
                 // A client that does not resume reconnects as a new socket, and may still send old
                 // acks.
-                if self.owes_answers() {
+                if self.has_outstanding_acks() {
                     socket.skip_ack_ids(position);
                 }
                 let arrived = self
@@ -55,10 +55,10 @@ impl<S: Sockets> Fanout<S> {
                 start,
                 rooms,
             }) => {
-                let mut identity = self.identity(&attach, owner, id, generation);
-                identity.pid = pid.unwrap_or(identity.pid);
+                let mut info = self.socket_info(&attach, owner, id, generation);
+                info.pid = pid.unwrap_or(info.pid);
                 let socket =
-                    LocalSocket::catching_up(identity, attach.session.clone(), start, position);
+                    LocalSocket::catching_up(info, attach.session.clone(), start, position);
                 socket.skip_ack_ids(position);
                 self.begin(attach, Arc::new(socket), rooms, Some(start));
             }
@@ -84,12 +84,12 @@ impl<S: Sockets> Fanout<S> {
         match &attach.opening {
             Opening::Connect { resume_refused } => {
                 let resume = (start, *resume_refused);
-                socket.answer_now(&connect_frames(&socket, resume, self.replica.epoch()));
+                socket.send_now(&connect_frames(&socket, resume, self.replica.epoch()));
             }
             Opening::Moved { asked } => {
                 socket.forget_receipt();
-                socket.adopt_questions(asked);
-                for event in self.questions.after(socket.delivered(), socket.id) {
+                socket.adopt_ack_requests(asked);
+                for event in self.recent_requests.after(socket.delivered(), socket.id) {
                     let mut encoded = Encoded::new(event, self.replica.epoch(), self.parser);
                     deliver_to(&socket, event, &mut encoded);
                 }
@@ -112,14 +112,14 @@ impl<S: Sockets> Fanout<S> {
         }
     }
 
-    fn identity(
+    fn socket_info(
         &self,
         attach: &Attach,
         owner: Incarnation,
         id: SocketId,
         generation: u64,
-    ) -> Identity {
-        Identity {
+    ) -> SocketInfo {
+        SocketInfo {
             id,
             pid: attach.pid,
             namespace: Arc::clone(&attach.namespace),

@@ -1,11 +1,11 @@
 //! Removes a socket from this node when an applied entry ends it or moves it elsewhere.
 
-use super::{Fanout, Sockets};
+use super::{Fanout, SocketHooks};
 use roomcast_core::ids::SocketId;
 use roomcast_engine::CloseReason;
 use roomcast_state::Effect;
 
-impl<S: Sockets> Fanout<S> {
+impl<S: SocketHooks> Fanout<S> {
     /// Handles an effect that removes a socket, if this node has that socket.
     pub(super) fn depart(&mut self, effect: Effect) {
         match effect {

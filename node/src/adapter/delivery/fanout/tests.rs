@@ -10,7 +10,7 @@ use std::time::Instant;
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::adapter::delivery::socket::{Advanced, Asked};
+use crate::adapter::delivery::socket::{AckRequest, Advanced};
 use crate::adapter::log::completion::{Attach, Attached, Failure, Opening};
 use crate::adapter::nodes::requests::Answer;
 use crate::adapter::testing::{Reader, event, id, outbox, session, texts};
@@ -37,7 +37,7 @@ impl CatchUps for Noted {
     }
 }
 
-impl Sockets for Noted {
+impl SocketHooks for Noted {
     fn abandoned(&self, socket: &LocalSocket) {
         self.0.lock().push(format!("{} abandoned", socket.id.0[0]));
     }
@@ -54,7 +54,7 @@ fn fanout() -> Fanout<Noted> {
         pending: Arc::new(pending),
         lease: Arc::new(Lease::new()),
         requests: Arc::new(Requests::new(1, 0)),
-        questions: Questions::default(),
+        recent_requests: RecentRequests::default(),
         expiries: Expiries::new().0,
         progress: Arc::default(),
         sockets: Arc::default(),
@@ -62,7 +62,7 @@ fn fanout() -> Fanout<Noted> {
         arriving: Vec::new(),
         deliveries: roomcast_base::metrics::deliveries(),
         live: roomcast_base::metrics::sockets(),
-        pace: Pace::new(),
+        latency: FanoutLatency::new(),
     }
 }
 
@@ -315,7 +315,7 @@ fn no_socket_of_an_older_life_outlives_its_detachment() {
     let mut fanout = fanout();
     // The lease was lost and the sockets were closed. Then the log attached another socket of that
     // incarnation, before the proposer began the next one.
-    fanout.ask(Ask::CloseSockets);
+    fanout.handle_request(FanoutRequest::CloseSockets);
     let (session, socket) = attached(&mut fanout, 1);
     fanout.pending.begin(THEIRS);
     let detached = Effect::Detached {

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::answers::Operations;
-use super::questions::{Asked, OpenQuestions};
+use super::ack_requests::{AckRequest, OpenAckRequests};
+use super::acks::Operations;
 use super::quota::Quota;
 use super::receipt::Receipt;
 use super::reorder_buffer::ReorderBuffer;
@@ -41,9 +41,9 @@ pub(super) struct Delivery {
     /// How much of that has reached the client.
     pub(super) receipt: Receipt,
     /// The ack requests that the client has not acknowledged.
-    pub(super) questions: OpenQuestions,
+    pub(super) ack_requests: OpenAckRequests,
     /// The number of client events that handlers have not acknowledged.
-    pub(super) answers_due: usize,
+    pub(super) acks_due: usize,
     /// The operations issued for this socket, and the acknowledgements that wait for them.
     pub(super) operations: Operations,
     /// Limits the ack requests and acknowledgements in `operations` and in the [`Backlog`].
@@ -68,7 +68,7 @@ pub(super) struct Backlog {
     /// unbuffered event that the fan-out saw for this socket. Never decreases.
     pub(super) replay_until: Position,
     /// Acknowledgements without a log position. They are sent first, as soon as there is space.
-    pub(super) answers: VecDeque<Arc<Frames>>,
+    pub(super) acks: VecDeque<Arc<Frames>>,
     /// Frames that are sent when the replay reaches their position.
     pub(super) early: ReorderBuffer,
     /// Events that are sent when the socket becomes live.
@@ -91,8 +91,8 @@ impl Delivery {
             mode,
             delivered,
             receipt: Receipt::new(delivered, attached),
-            questions: OpenQuestions::new(),
-            answers_due: 0,
+            ack_requests: OpenAckRequests::new(),
+            acks_due: 0,
             operations: Operations::default(),
             quota: HELD,
         }
@@ -111,19 +111,16 @@ impl Delivery {
         // An ack request is sent before the replay has passed its position. Until the replay has,
         // another node would send the request again.
         let is_passed = match self.mode {
-            Mode::CatchingUp(_) => self.questions.last <= self.delivered,
+            Mode::CatchingUp(_) => self.ack_requests.last <= self.delivered,
             Mode::Live | Mode::Closed => true,
         };
-        self.operations.are_completed()
-            && self.answers_due == 0
-            && self.quota.is_unused()
-            && is_passed
+        self.operations.are_completed() && self.acks_due == 0 && self.quota.is_unused() && is_passed
     }
 
     /// Stops delivery and drops all buffered frames.
     pub(super) fn close(&mut self) {
         self.mode = Mode::Closed;
-        self.operations.drop_answers();
+        self.operations.drop_acks();
         self.quota = HELD;
     }
 }
@@ -133,7 +130,7 @@ impl Mode {
     pub(super) fn catching_up(replay_until: Position) -> Self {
         Self::CatchingUp(Box::new(Backlog {
             replay_until,
-            answers: VecDeque::new(),
+            acks: VecDeque::new(),
             early: ReorderBuffer::default(),
             transients: HeldTransients::default(),
         }))
@@ -146,5 +143,5 @@ pub(crate) struct Frozen {
     /// The socket's events up to here were delivered.
     pub(crate) delivered: Position,
     /// The ack requests that the client has not acknowledged, oldest first.
-    pub(crate) asked: Vec<Asked>,
+    pub(crate) asked: Vec<AckRequest>,
 }

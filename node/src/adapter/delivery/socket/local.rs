@@ -8,7 +8,7 @@ use roomcast_proto::socketio::Parser;
 use tokio::sync::Notify;
 
 use super::delivery::{Delivery, Frozen, Mode};
-use super::ending::Ending;
+use super::disconnect::DisconnectState;
 use crate::adapter::delivery::unlogged::{Stamped, UnloggedClass};
 use roomcast_base::metrics;
 use roomcast_core::ids::{Incarnation, Pid, Position, SocketId};
@@ -45,7 +45,7 @@ pub struct LocalSocket {
     /// The delivery state.
     pub(super) delivery: Mutex<Delivery>,
     /// Whether the server has disconnected it.
-    pub(super) ending: Mutex<Ending>,
+    pub(super) disconnect: Mutex<DisconnectState>,
 }
 
 /// Starts catch-up tasks. It is called under a socket's lock, so it must not block or access the
@@ -58,7 +58,7 @@ pub(crate) trait CatchUps: fmt::Debug + Send + Sync + 'static {
 }
 
 /// The immutable attributes of a new socket.
-pub(crate) struct Identity {
+pub(crate) struct SocketInfo {
     pub(crate) id: SocketId,
     pub(crate) pid: Pid,
     pub(crate) namespace: Arc<str>,
@@ -72,37 +72,37 @@ pub(crate) struct Identity {
 
 impl LocalSocket {
     /// A socket that is live from `position` on.
-    pub(crate) fn live(identity: Identity, session: SessionHandle, position: Position) -> Self {
-        Self::new(identity, session, Delivery::live(position))
+    pub(crate) fn live(info: SocketInfo, session: SessionHandle, position: Position) -> Self {
+        Self::new(info, session, Delivery::live(position))
     }
 
     /// A socket that resumed at `resumed` and has every event up to `start`. It catches up at least
     /// to `resumed`, because the fan-out delivers only later events.
     pub(crate) fn catching_up(
-        identity: Identity,
+        info: SocketInfo,
         session: SessionHandle,
         start: Position,
         resumed: Position,
     ) -> Self {
-        Self::new(identity, session, Delivery::catching_up(start, resumed))
+        Self::new(info, session, Delivery::catching_up(start, resumed))
     }
 
-    fn new(identity: Identity, session: SessionHandle, delivery: Delivery) -> Self {
+    fn new(info: SocketInfo, session: SessionHandle, delivery: Delivery) -> Self {
         Self {
-            id_text: identity.id.to_string().into(),
-            id: identity.id,
-            pid: identity.pid,
-            namespace: identity.namespace,
-            identity: identity.identity,
-            recoverable: identity.recoverable,
-            parser: identity.parser,
-            generation: identity.generation,
-            owner: identity.owner,
+            id_text: info.id.to_string().into(),
+            id: info.id,
+            pid: info.pid,
+            namespace: info.namespace,
+            identity: info.identity,
+            recoverable: info.recoverable,
+            parser: info.parser,
+            generation: info.generation,
+            owner: info.owner,
             session,
-            catch_ups: identity.catch_ups,
+            catch_ups: info.catch_ups,
             stopped: Notify::new(),
             delivery: Mutex::new(delivery),
-            ending: Mutex::default(),
+            disconnect: Mutex::default(),
         }
     }
 
@@ -126,7 +126,7 @@ impl LocalSocket {
         if !is_due {
             return false;
         }
-        let ack_id = request.map(|request| delivery.questions.ask(position, request));
+        let ack_id = request.map(|request| delivery.ack_requests.ask(position, request));
         if !delivery.is_live() {
             return self.hold_or_replay(delivery, position, request, || frames(ack_id));
         }
@@ -248,7 +248,7 @@ impl LocalSocket {
         let delivered = match &mut delivery.mode {
             // A live socket has every event that was fanned out and addressed to it.
             Mode::Live => {
-                let given = delivery.delivered.max(delivery.questions.last);
+                let given = delivery.delivered.max(delivery.ack_requests.last);
                 given.max(progress)
             }
             Mode::CatchingUp(backlog) => {
@@ -257,7 +257,7 @@ impl LocalSocket {
             }
             Mode::Closed => return None,
         };
-        let asked = delivery.questions.take();
+        let asked = delivery.ack_requests.take();
         delivery.close();
         self.stopped.notify_waiters();
         Some(Frozen { delivered, asked })

@@ -28,18 +28,18 @@ mod replay;
 mod quota;
 mod reorder_buffer;
 
-mod answers;
-mod questions;
+mod ack_requests;
+mod acks;
 
-mod ending;
+mod disconnect;
 pub(in crate::adapter) mod receipt;
 
 #[cfg(test)]
 mod tests;
 
+pub(crate) use ack_requests::AckRequest;
 pub(crate) use delivery::Frozen;
-pub(crate) use ending::Holder;
+pub(crate) use disconnect::DisconnectListener;
 pub use local::LocalSocket;
-pub(crate) use local::{CatchUps, Identity};
-pub(crate) use questions::Asked;
+pub(crate) use local::{CatchUps, SocketInfo};
 pub(crate) use replay::{Advanced, Interrupted};

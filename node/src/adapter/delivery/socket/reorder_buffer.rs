@@ -11,7 +11,7 @@ use roomcast_engine::Frames;
 
 /// Buffered frames and their log position.
 #[derive(Debug)]
-pub(super) struct Early {
+pub(super) struct BufferedFrames {
     pub(super) position: Position,
     pub(super) frames: Arc<Frames>,
     /// True for events; false for ack requests and acknowledgements, which replays omit.
@@ -21,7 +21,7 @@ pub(super) struct Early {
 /// Frames that are ahead of the replay, in log order.
 #[derive(Debug, Default)]
 pub(super) struct ReorderBuffer {
-    queue: VecDeque<Early>,
+    queue: VecDeque<BufferedFrames>,
     /// The quota for events; `None` while events are left to the replay.
     events: Option<Quota>,
 }
@@ -58,7 +58,7 @@ impl ReorderBuffer {
             self.leave_events();
             return false;
         }
-        self.queue.push_back(Early {
+        self.queue.push_back(BufferedFrames {
             position,
             frames,
             is_replayable: true,
@@ -68,14 +68,14 @@ impl ReorderBuffer {
 
     /// Buffers an ack request or an acknowledgement. The caller enforces their limit.
     pub(super) fn push(&mut self, position: Position, frames: Arc<Frames>) {
-        self.queue.push_back(Early {
+        self.queue.push_back(BufferedFrames {
             position,
             frames,
             is_replayable: false,
         });
     }
 
-    pub(super) fn front(&self) -> Option<&Early> {
+    pub(super) fn front(&self) -> Option<&BufferedFrames> {
         self.queue.front()
     }
 

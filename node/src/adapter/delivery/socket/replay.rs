@@ -124,10 +124,10 @@ impl LocalSocket {
         let Mode::CatchingUp(backlog) = &mut delivery.mode else {
             return Err(Interrupted::Stopped);
         };
-        while let Some(frames) = backlog.answers.front() {
+        while let Some(frames) = backlog.acks.front() {
             self.push(frames)?;
             delivery.quota.release(frames);
-            backlog.answers.pop_front();
+            backlog.acks.pop_front();
         }
         while let Some(early) = backlog.early.front()
             && early.position <= through

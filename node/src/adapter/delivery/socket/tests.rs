@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use roomcast_proto::socketio::Parser;
 
+use super::ack_requests::AckRequest;
 use super::delivery::Frozen;
-use super::ending::Holder;
+use super::disconnect::DisconnectListener;
 use super::local::LocalSocket;
-use super::questions::Asked;
 use super::replay::{Advanced, Interrupted};
 use crate::adapter::delivery::unlogged::Stamped;
 use crate::adapter::testing::{event, identity, session, text, texts};
@@ -128,7 +128,7 @@ fn transient_events_are_queued_in_order_and_dropped_by_a_full_outbox() {
 fn transient_events_wait_for_the_replay_and_carry_its_end() {
     let (socket, session) = catching_up(3, 7);
     assert!(!socket.deliver_transient(&mut unlogged("t")));
-    socket.answer_at(at(7), text("answer"));
+    socket.ack_at(at(7), text("answer"));
     assert!(!socket.deliver_transient(&mut unlogged("u")));
     assert_eq!(socket.advance(at(6)), behind(6));
     assert_eq!(texts(&session), [""; 0], "the replay comes first");
@@ -140,9 +140,9 @@ fn transient_events_wait_for_the_replay_and_carry_its_end() {
 #[test]
 fn held_answers_stand_before_the_first_event_after_them() {
     let (socket, session) = catching_up(3, 7);
-    socket.answer_at(at(8), text("8"));
+    socket.ack_at(at(8), text("8"));
     socket.deliver(at(9), None, never);
-    socket.answer_at(at(10), text("10"));
+    socket.ack_at(at(10), text("10"));
     assert_eq!(socket.deliver_replayed(at(7), &text("7")), Ok(()));
     assert_eq!(socket.delivered(), at(7));
     assert_eq!(socket.advance(at(8)), behind(8));
@@ -158,15 +158,15 @@ fn held_answers_stand_before_the_first_event_after_them() {
 #[test]
 fn a_closed_socket_takes_nothing_and_forgets_what_waits() {
     let (socket, session) = catching_up(3, 7);
-    socket.answer_at(at(8), text("held"));
+    socket.ack_at(at(8), text("held"));
     socket.deliver_transient(&mut unlogged("held"));
     socket.operation_issued();
-    socket.answer_after_issued(text("waiting"));
+    socket.ack_after_operations(text("waiting"));
     socket.stop();
     socket.operation_completed();
-    socket.answer_at(at(9), text("late"));
-    socket.answer_now(&text("now"));
-    socket.answer_after_issued(text("after"));
+    socket.ack_at(at(9), text("late"));
+    socket.send_now(&text("now"));
+    socket.ack_after_operations(text("after"));
     assert!(!socket.deliver(at(9), None, never));
     assert!(!socket.deliver_volatile(&mut unlogged("v")));
     assert!(!socket.deliver_transient(&mut unlogged("t")));
@@ -181,12 +181,12 @@ fn a_closed_socket_takes_nothing_and_forgets_what_waits() {
 #[test]
 fn an_answer_leaves_after_the_operations_issued_before_it() {
     let (socket, session) = live_from(at(0), 10);
-    socket.answer_after_issued(text("at once"));
+    socket.ack_after_operations(text("at once"));
     socket.operation_issued();
     socket.operation_issued();
-    socket.answer_after_issued(text("after two"));
+    socket.ack_after_operations(text("after two"));
     socket.operation_issued();
-    socket.answer_after_issued(text("after three"));
+    socket.ack_after_operations(text("after three"));
     socket.operation_completed();
     assert_eq!(texts(&session), ["at once"]);
     socket.operation_completed();
@@ -200,10 +200,10 @@ fn too_many_answers_that_wait_close_the_transport() {
     let (socket, session) = live_from(at(0), 10);
     socket.operation_issued();
     for _ in 0..limits::SOCKET_ANSWERS_HELD_MAX {
-        socket.answer_after_issued(text("a"));
+        socket.ack_after_operations(text("a"));
     }
     assert!(!session.is_closed());
-    socket.answer_after_issued(text("a"));
+    socket.ack_after_operations(text("a"));
     assert!(session.is_closed());
 }
 
@@ -211,30 +211,30 @@ fn too_many_answers_that_wait_close_the_transport() {
 fn too_many_held_answers_close_the_transport() {
     let (socket, session) = catching_up(3, 7);
     for _ in 0..limits::SOCKET_ANSWERS_HELD_MAX {
-        socket.answer_at(at(8), text("a"));
+        socket.ack_at(at(8), text("a"));
     }
     assert!(!session.is_closed());
-    socket.answer_at(at(8), text("a"));
+    socket.ack_at(at(8), text("a"));
     assert!(session.is_closed());
 }
 
 #[test]
 fn a_question_is_answered_once_by_who_was_asked() {
     let (socket, _session) = live_from(at(0), 1000);
-    assert_eq!(socket.take_asked(0), None, "not asked");
+    assert_eq!(socket.take_ack_request(0), None, "not asked");
     for number in 1..=limits::SOCKET_REQUESTS_MAX as u64 + 1 {
         socket.deliver(at(number), Some(number), |_| text("question"));
     }
-    assert_eq!(socket.take_asked(0), None, "the oldest of too many");
+    assert_eq!(socket.take_ack_request(0), None, "the oldest of too many");
     assert_eq!(
-        (socket.take_asked(1), socket.take_asked(1)),
+        (socket.take_ack_request(1), socket.take_ack_request(1)),
         (Some(2), None)
     );
 }
 
 #[test]
 fn a_quiet_socket_freezes_with_what_it_has() {
-    let frozen = |delivered, asked: &[Asked]| {
+    let frozen = |delivered, asked: &[AckRequest]| {
         Some(Frozen {
             delivered: at(delivered),
             asked: asked.to_vec(),
@@ -245,10 +245,10 @@ fn a_quiet_socket_freezes_with_what_it_has() {
     live.operation_issued();
     assert_eq!(live.freeze(at(7)), None, "an operation is under way");
     live.operation_completed();
-    live.answer_opened();
+    live.ack_opened();
     assert_eq!(live.freeze(at(7)), None, "an answer is due");
-    live.answer_closed();
-    let asked = Asked { id: 0, request: 9 };
+    live.ack_closed();
+    let asked = AckRequest { id: 0, request: 9 };
     assert_eq!(
         live.freeze(at(7)),
         frozen(7, &[asked]),
@@ -260,7 +260,7 @@ fn a_quiet_socket_freezes_with_what_it_has() {
 
     let (late, _session) = catching_up(3, 7);
     late.deliver_replayed(at(4), &text("4")).unwrap();
-    late.answer_at(at(6), text("held"));
+    late.ack_at(at(6), text("held"));
     assert_eq!(late.freeze(at(9)), None, "an answer is held");
     assert_eq!(late.advance(at(6)), behind(6));
     assert_eq!(
@@ -272,8 +272,11 @@ fn a_quiet_socket_freezes_with_what_it_has() {
     assert_eq!(replayed, Err(Interrupted::Stopped));
 
     let (moved, _session) = live_from(at(5), 10);
-    moved.adopt_questions(&[asked]);
-    assert_eq!((moved.take_asked(0), moved.take_asked(0)), (Some(9), None));
+    moved.adopt_ack_requests(&[asked]);
+    assert_eq!(
+        (moved.take_ack_request(0), moved.take_ack_request(0)),
+        (Some(9), None)
+    );
 }
 
 #[test]
@@ -300,7 +303,7 @@ fn a_replay_passes_the_questions_that_left_before_it_until_the_socket_freezes() 
 #[derive(Debug, Default)]
 struct NotingHolder(parking_lot::Mutex<Vec<bool>>);
 
-impl Holder for NotingHolder {
+impl DisconnectListener for NotingHolder {
     fn kicked(self: Arc<Self>, close: bool) {
         self.0.lock().push(close);
     }
@@ -310,14 +313,14 @@ impl Holder for NotingHolder {
 fn a_socket_that_the_log_ends_tells_its_client_and_its_holder_once() {
     for early in [true, false] {
         let noted = Arc::new(NotingHolder::default());
-        let holder: Arc<dyn Holder> = Arc::<NotingHolder>::clone(&noted);
+        let listener: Arc<dyn DisconnectListener> = Arc::<NotingHolder>::clone(&noted);
         let (socket, session) = live_from(at(5), 10);
         // A socket can be disconnected before it has a listener.
         if early {
             socket.kick(true);
             assert_eq!(*noted.0.lock(), [false; 0]);
         }
-        socket.set_holder(Arc::downgrade(&holder));
+        socket.set_disconnect_listener(Arc::downgrade(&listener));
         if !early {
             socket.kick(true);
         }

@@ -48,7 +48,7 @@ impl Leader for NotingLeader {
         self.0.left.lock().push(left);
     }
 
-    async fn troubled(&self) {
+    async fn send_failed(&self) {
         self.0.trouble.notified().await;
     }
 
@@ -156,11 +156,11 @@ impl Rig {
     }
 
     fn submit_sized(&self, name: &str, deadline: Option<Instant>, bytes: usize) {
-        let room = Arc::new(Semaphore::new(bytes));
+        let permit = Arc::new(Semaphore::new(bytes));
         let (outcomes, named) = (Arc::clone(&self.outcomes), name.to_owned());
         let call = move |outcome| outcomes.lock().push((named, outcome));
         let submission = Submission {
-            room: room.try_acquire_many_owned(bytes as u32).ok(),
+            permit: permit.try_acquire_many_owned(bytes as u32).ok(),
             op: op(name),
             completion: Completion::Call(Box::new(call)),
             deadline,

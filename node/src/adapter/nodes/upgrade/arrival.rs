@@ -8,7 +8,7 @@ use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use super::{carry_both, from_wire, read_outcome, send_bytes, write_bytes};
+use super::{from_wire, read_outcome, run_tunnel, send_bytes, write_bytes};
 use roomcast_base::metrics;
 use roomcast_core::limits;
 use roomcast_engine::moving::{Carried, OwnerLost, RemoteSession, Taken};
@@ -19,16 +19,16 @@ use roomcast_raft::peers::Class;
 /// An upgrade in progress with the session's owner.
 struct Upgrade {
     steps: mpsc::Sender<UpgradeRequest>,
-    answers: Streaming<UpgradeResponse>,
+    responses: Streaming<UpgradeResponse>,
     /// Counts towards the limit of forwarded requests in flight.
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// Starts an upgrade with the owner of `sid`.
 pub(in crate::adapter) async fn begin(
     consensus: &Consensus,
     sid: Sid,
-    place: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
 ) -> Result<Box<dyn RemoteSession>, RequestError> {
     let owner = sid.node();
     let client = consensus.peers().client(owner, Class::Forward);
@@ -43,12 +43,12 @@ pub(in crate::adapter) async fn begin(
         .try_send(first)
         .expect("a new queue has space for one message");
     let beginning = async {
-        let answers = client.upgrade(ReceiverStream::new(taken)).await?;
-        let mut answers = answers.into_inner();
-        let begun = answers.message().await?;
-        Ok::<_, tonic::Status>((answers, begun))
+        let responses = client.upgrade(ReceiverStream::new(taken)).await?;
+        let mut responses = responses.into_inner();
+        let begun = responses.message().await?;
+        Ok::<_, tonic::Status>((responses, begun))
     };
-    let (answers, begun) = match timeout(limits::UPGRADE_BEGIN_DEADLINE, beginning).await {
+    let (responses, begun) = match timeout(limits::UPGRADE_BEGIN_DEADLINE, beginning).await {
         Ok(Ok(begun)) => begun,
         Ok(Err(status)) => {
             tracing::debug!(owner, %status, "the session's owner did not respond to an upgrade");
@@ -64,19 +64,19 @@ pub(in crate::adapter) async fn begin(
     }
     Ok(Box::new(Upgrade {
         steps,
-        answers,
-        _place: place,
+        responses,
+        _permit: permit,
     }))
 }
 
 impl Upgrade {
-    async fn say(&self, step: upgrade_request::Step) -> Result<(), OwnerLost> {
-        let said = self.steps.send(request(step)).await;
-        said.map_err(|_| OwnerLost)
+    async fn send(&self, step: upgrade_request::Step) -> Result<(), OwnerLost> {
+        let sent = self.steps.send(request(step)).await;
+        sent.map_err(|_| OwnerLost)
     }
 
     async fn next(&mut self) -> Result<upgrade_response::Step, OwnerLost> {
-        let message = self.answers.message().await.map_err(|_| OwnerLost)?;
+        let message = self.responses.message().await.map_err(|_| OwnerLost)?;
         message.and_then(|m| m.step).ok_or(OwnerLost)
     }
 }
@@ -84,11 +84,11 @@ impl Upgrade {
 #[async_trait]
 impl RemoteSession for Upgrade {
     async fn probed(&mut self) -> Result<(), OwnerLost> {
-        self.say(upgrade_request::Step::Probed(true)).await
+        self.send(upgrade_request::Step::Probed(true)).await
     }
 
     async fn confirmed(&mut self) -> Result<Taken, OwnerLost> {
-        self.say(upgrade_request::Step::Confirmed(true)).await?;
+        self.send(upgrade_request::Step::Confirmed(true)).await?;
         let (taken, result) = match self.next().await {
             Ok(upgrade_response::Step::Moved(session)) => {
                 (Ok(Taken::Session(from_wire(session))), "moved")
@@ -101,19 +101,21 @@ impl RemoteSession for Upgrade {
     }
 
     async fn in_place(self: Box<Self>) {
-        let Ok(()) = self.say(upgrade_request::Step::Taken(true)).await else {
+        let Ok(()) = self.send(upgrade_request::Step::Taken(true)).await else {
             return tracing::debug!("the previous owner of a moved session is unreachable");
         };
         // Keep the stream open until the owner has read the step. Ending it earlier would cancel
         // it.
-        let Self { mut answers, .. } = *self;
-        if let Ok(Some(_)) = answers.message().await {
+        let Self { mut responses, .. } = *self;
+        if let Ok(Some(_)) = responses.message().await {
             tracing::debug!("unexpected message from the previous owner of a moved session");
         }
     }
 
     async fn carry(self: Box<Self>, client: Carried) {
-        let Self { steps, answers, .. } = *self;
+        let Self {
+            steps, responses, ..
+        } = *self;
         let data = |bytes| request(upgrade_request::Step::Data(bytes));
         let to_owner = async {
             if client.received.is_empty() || steps.send(data(client.received)).await.is_ok() {
@@ -121,12 +123,12 @@ impl RemoteSession for Upgrade {
             }
             drop(steps);
         };
-        let pieces = answers.map_while(|answer| match answer.ok()?.step? {
+        let pieces = responses.map_while(|response| match response.ok()?.step? {
             upgrade_response::Step::Data(bytes) => Some(bytes),
             _ => None,
         });
         let to_client = write_bytes(client.write, pieces);
-        carry_both(to_owner, to_client).await;
+        run_tunnel(to_owner, to_client).await;
     }
 }
 

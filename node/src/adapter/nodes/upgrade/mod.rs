@@ -87,7 +87,7 @@ fn from_wire(session: MovedSession) -> MovingSession {
 }
 
 /// Runs both directions of a tunnelled WebSocket. After one ends, the other gets a short deadline.
-async fn carry_both(one: impl Future<Output = ()>, other: impl Future<Output = ()>) {
+async fn run_tunnel(one: impl Future<Output = ()>, other: impl Future<Output = ()>) {
     let (mut one, mut other) = (pin!(one), pin!(other));
     let late = tokio::select! {
         () = &mut one => timeout(limits::CARRY_END_DEADLINE, other).await,

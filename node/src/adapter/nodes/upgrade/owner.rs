@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use super::{carry_both, outcome_of, send_bytes, to_wire, write_bytes};
+use super::{outcome_of, run_tunnel, send_bytes, to_wire, write_bytes};
 use roomcast_core::limits;
 use roomcast_engine::moving::{Confirmed, Left, MovingSession, RemoteProbe};
 use roomcast_engine::{Engine, Sid};
@@ -21,7 +21,7 @@ use roomcast_raft::peers::UpgradeStream;
 /// The messages from the node that accepted the WebSocket.
 type Steps = BoxStream<'static, Result<UpgradeRequest, Status>>;
 /// The responses to that node.
-type Answers = mpsc::Sender<Result<UpgradeResponse, Status>>;
+type Responses = mpsc::Sender<Result<UpgradeResponse, Status>>;
 
 /// Serves an upgrade as the owner of `sid`.
 pub(in crate::adapter) fn serve(
@@ -30,27 +30,27 @@ pub(in crate::adapter) fn serve(
     steps: Steps,
 ) -> Result<UpgradeStream, Status> {
     let sid = Sid::parse(sid).ok_or_else(|| Status::invalid_argument("invalid session id"))?;
-    let (answers, answered) = mpsc::channel(limits::UPGRADE_QUEUE_MAX);
+    let (responses, receiver) = mpsc::channel(limits::UPGRADE_QUEUE_MAX);
     let begun = |outcome: ForwardOutcome| upgrade_response::Step::Begun(outcome.into());
     match engine.probe_from_elsewhere(&sid) {
         Ok(probe) => {
             tokio::spawn(async move {
-                if answer(&answers, begun(ForwardOutcome::Done)).await {
-                    run(probe, steps, answers).await;
+                if respond(&responses, begun(ForwardOutcome::Done)).await {
+                    run(probe, steps, responses).await;
                 }
             });
         }
         Err(error) => {
             let refused = Ok(response(begun(outcome_of(error))));
-            answers
+            responses
                 .try_send(refused)
                 .expect("a new queue has space for one message");
         }
     }
-    Ok(ReceiverStream::new(answered).boxed())
+    Ok(ReceiverStream::new(receiver).boxed())
 }
 
-async fn run(probe: RemoteProbe, mut steps: Steps, answers: Answers) {
+async fn run(probe: RemoteProbe, mut steps: Steps, responses: Responses) {
     let confirmed = tokio::select! {
         biased;
         () = probe.session_over() => false,
@@ -62,8 +62,8 @@ async fn run(probe: RemoteProbe, mut steps: Steps, answers: Answers) {
         return;
     }
     match probe.confirmed().await {
-        Confirmed::Leaves(session, left) => hand_over(session, left, &mut steps, &answers).await,
-        Confirmed::Stays => carry(probe, steps, answers).await,
+        Confirmed::Leaves(session, left) => hand_over(session, left, &mut steps, &responses).await,
+        Confirmed::Stays => carry(probe, steps, responses).await,
     }
 }
 
@@ -86,9 +86,9 @@ async fn hand_over(
     session: MovingSession,
     left: Box<dyn Left>,
     steps: &mut Steps,
-    answers: &Answers,
+    responses: &Responses,
 ) {
-    if !answer(answers, upgrade_response::Step::Moved(to_wire(&session))).await {
+    if !respond(responses, upgrade_response::Step::Moved(to_wire(&session))).await {
         return;
     }
     let taken = timeout(limits::MOVE_DEADLINE, next(steps)).await;
@@ -98,8 +98,8 @@ async fn hand_over(
 }
 
 /// Keeps the session on this node, and tunnels its WebSocket through the stream.
-async fn carry(probe: RemoteProbe, steps: Steps, answers: Answers) {
-    if !answer(&answers, upgrade_response::Step::Carried(true)).await {
+async fn carry(probe: RemoteProbe, steps: Steps, responses: Responses) {
+    if !respond(&responses, upgrade_response::Step::Carried(true)).await {
         return;
     }
     let (ours, theirs) = tokio::io::duplex(limits::CARRY_CHUNK_BYTES);
@@ -113,10 +113,10 @@ async fn carry(probe: RemoteProbe, steps: Steps, answers: Answers) {
     });
     let from_client = write_bytes(write, pieces);
     let to_client = async {
-        send_bytes(read, &answers, data).await;
-        drop(answers);
+        send_bytes(read, &responses, data).await;
+        drop(responses);
     };
-    carry_both(from_client, to_client).await;
+    run_tunnel(from_client, to_client).await;
 }
 
 async fn next(steps: &mut Steps) -> Option<upgrade_request::Step> {
@@ -124,8 +124,8 @@ async fn next(steps: &mut Steps) -> Option<upgrade_request::Step> {
 }
 
 /// Sends a response. Returns false if the stream is closed.
-async fn answer(answers: &Answers, step: upgrade_response::Step) -> bool {
-    answers.send(Ok(response(step))).await.is_ok()
+async fn respond(responses: &Responses, step: upgrade_response::Step) -> bool {
+    responses.send(Ok(response(step))).await.is_ok()
 }
 
 fn response(step: upgrade_response::Step) -> UpgradeResponse {

@@ -21,7 +21,7 @@ fn a_socket_that_moved_here_is_asked_what_it_was_asked_on_its_way() {
     let (session, mut attached) = connecting_as(&fanout, 1, |attach| {
         let (id, request) = (7, 90);
         attach.opening = Opening::Moved {
-            asked: vec![Asked { id, request }],
+            asked: vec![AckRequest { id, request }],
         };
     });
     let verdict = Verdict::Recovered {
@@ -38,8 +38,12 @@ fn a_socket_that_moved_here_is_asked_what_it_was_asked_on_its_way() {
     assert_eq!(socket.advance(Position::new(6, 0)), Ok(Advanced::Live));
     let id = 6_u64 << 8;
     assert_eq!(texts(&session), [format!(r#"42{id}["e"]"#)], "4 alone");
-    assert_eq!(socket.take_asked(id), Some(104));
-    assert_eq!(socket.take_asked(7), Some(90), "asked at its old node");
+    assert_eq!(socket.take_ack_request(id), Some(104));
+    assert_eq!(
+        socket.take_ack_request(7),
+        Some(90),
+        "asked at its old node"
+    );
 }
 
 #[test]
@@ -61,8 +65,8 @@ fn ack_ids_begin_at_zero_for_each_socket_and_fit_32_bits() {
     assert_eq!(texts(&one), [r#"420["e"]"#, r#"421["e"]"#]);
     assert_eq!(texts(&two), [r#"420["e"]"#, r#"421["e"]"#]);
     let request = (roomcast_core::limits::NODE_ID_MAX << 40) | 7;
-    assert_eq!(socket.take_asked(1), Some(request));
-    assert_eq!(socket.take_asked(1), None, "once");
+    assert_eq!(socket.take_ack_request(1), Some(request));
+    assert_eq!(socket.take_ack_request(1), None, "once");
 }
 
 /// The Python and Java clients reconnect as new sockets, and use the new connection to acknowledge
@@ -84,8 +88,12 @@ fn a_late_answer_finds_no_question_of_another_connection() {
     assert_eq!(texts(&before), [r#"420["e"]"#]);
     let (_session, socket) = attached(&mut fanout, 6);
     entry(&mut fanout, 7, vec![question(7)]);
-    assert_eq!(socket.take_asked(0), None, "that was another question");
-    assert_eq!(socket.take_asked(6 << 8), Some(7));
+    assert_eq!(
+        socket.take_ack_request(0),
+        None,
+        "that was another question"
+    );
+    assert_eq!(socket.take_ack_request(6 << 8), Some(7));
 }
 
 #[test]

@@ -28,7 +28,7 @@ impl CatchUps for Nobody {
     fn catch_up(&self, _socket: Arc<LocalSocket>, _start: Position) {}
 }
 
-impl Sockets for Nobody {
+impl SocketHooks for Nobody {
     fn abandoned(&self, socket: &LocalSocket) {
         socket.stop();
     }
@@ -55,7 +55,7 @@ impl World {
             pending: Arc::default(),
             lease: Arc::new(Lease::new()),
             requests: Arc::new(Requests::new(NODE, 0)),
-            questions: Questions::default(),
+            recent_requests: RecentRequests::default(),
             expiries: Expiries::new().0,
             progress: Arc::default(),
             sockets: Arc::new(Nobody),
@@ -63,7 +63,7 @@ impl World {
             arriving: Vec::new(),
             deliveries: roomcast_base::metrics::deliveries(),
             live: roomcast_base::metrics::sockets(),
-            pace: Pace::new(),
+            latency: FanoutLatency::new(),
         };
         let mut world = Self {
             entropy: Entropy::from_seed(7),
@@ -262,7 +262,11 @@ async fn an_event_that_expects_answers_waits_for_its_place_in_a_replay() {
     );
     resumed.advance(at).unwrap();
     assert_eq!(texts(&resumed.session).len(), 1);
-    assert_eq!(resumed.take_asked(1), None, "nobody asked for this answer");
-    assert_eq!(resumed.take_asked(id), Some(1));
-    assert_eq!(resumed.take_asked(id), None, "once");
+    assert_eq!(
+        resumed.take_ack_request(1),
+        None,
+        "nobody asked for this answer"
+    );
+    assert_eq!(resumed.take_ack_request(id), Some(1));
+    assert_eq!(resumed.take_ack_request(id), None, "once");
 }

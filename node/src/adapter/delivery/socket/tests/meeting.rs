@@ -146,8 +146,8 @@ impl Model {
                 Means::Event => drop(self.socket.deliver(position, None, |_| frames)),
                 Means::Omitted => self.socket.miss(position),
                 Means::Question => drop(self.socket.deliver(position, Some(1), |_| frames)),
-                Means::Answer => self.socket.answer_at(position, frames),
-                Means::Aside => self.socket.answer_now(&frames),
+                Means::Answer => self.socket.ack_at(position, frames),
+                Means::Aside => self.socket.send_now(&frames),
             }
             self.next += 1;
         }

@@ -80,8 +80,8 @@ fn a_catch_up_begins_behind_what_was_fanned_out() {
     identity.catch_ups = Arc::<Begun>::clone(&begun);
     let behind = LocalSocket::live(identity, socket.session.clone(), at(5));
     let behind = Arc::new(behind);
-    behind.answer_now(&text("a"));
-    behind.answer_now(&text("b"));
+    behind.send_now(&text("a"));
+    behind.send_now(&text("b"));
     assert_eq!(*begun.starts.lock(), [at(70)]);
     assert_eq!(behind.delivered(), at(70), "it was owed nothing since 5");
 }
@@ -90,16 +90,16 @@ fn a_catch_up_begins_behind_what_was_fanned_out() {
 fn answers_that_find_the_outbox_full_wait_in_their_order() {
     let (socket, mut reader, begun) = live(1);
     assert!(event(&socket, 6));
-    socket.answer_now(&text("a"));
+    socket.send_now(&text("a"));
     socket.operation_issued();
-    socket.answer_after_issued(text("b"));
-    socket.answer_at(at(7), text("at 7"));
+    socket.ack_after_operations(text("b"));
+    socket.ack_at(at(7), text("at 7"));
     socket.operation_completed();
     assert!(!event(&socket, 8));
     assert_eq!(*begun.starts.lock(), [at(6)]);
     assert_eq!(socket.freeze(at(8)), None, "answers are kept");
     let mut got = reader.read(1);
-    socket.answer_now(&text("late"));
+    socket.send_now(&text("late"));
     for _ in 0..2 {
         let full = socket.advance(at(6));
         assert!(matches!(full, Err(Interrupted::Full(_))), "{full:?}");
@@ -128,7 +128,7 @@ fn questions_keep_their_place_behind_a_full_outbox() {
     assert_eq!(socket.advance(at(9)), LIVE);
     assert_eq!(reader.read(9), ["8?", "9"]);
     assert_eq!(
-        (socket.take_asked(1), socket.take_asked(1)),
+        (socket.take_ack_request(1), socket.take_ack_request(1)),
         (Some(8), None)
     );
 }
@@ -137,11 +137,11 @@ fn questions_keep_their_place_behind_a_full_outbox() {
 fn too_many_kept_answers_close_the_transport() {
     let (socket, reader, _begun) = fallen_behind();
     for _ in 0..limits::SOCKET_ANSWERS_HELD_MAX / 2 {
-        socket.answer_now(&text("a"));
-        socket.answer_at(at(9), text("a"));
+        socket.send_now(&text("a"));
+        socket.ack_at(at(9), text("a"));
     }
     assert!(!reader.session.is_closed());
-    socket.answer_now(&text("a"));
+    socket.send_now(&text("a"));
     assert!(reader.session.is_closed());
 }
 
@@ -149,10 +149,10 @@ fn too_many_kept_answers_close_the_transport() {
 fn too_many_bytes_of_kept_answers_close_the_transport() {
     let (socket, reader, _begun) = fallen_behind();
     let half = text("x".repeat(limits::SOCKET_ANSWERS_HELD_BYTES_MAX / 2));
-    socket.answer_now(&half);
+    socket.send_now(&half);
     assert!(!reader.session.is_closed());
     socket.operation_issued();
-    socket.answer_after_issued(half);
+    socket.ack_after_operations(half);
     assert!(reader.session.is_closed(), "two halves and their headers");
 }
 
@@ -161,7 +161,7 @@ fn near_its_end_a_replay_stands_still_and_live_events_are_held() {
     let (socket, mut reader, _begun) = fallen_behind();
     socket.hold_live();
     assert!(event(&socket, 9), "held");
-    socket.answer_at(at(9), text("at 9"));
+    socket.ack_at(at(9), text("at 9"));
     assert!(event(&socket, 10));
     assert_eq!(reader.read(9), ["6", "7"]);
     assert_eq!(socket.advance(at(7)), behind(7, at(8)));
@@ -182,7 +182,7 @@ fn near_its_end_a_replay_stands_still_and_live_events_are_held() {
 fn too_many_held_events_are_left_to_the_log() {
     let (socket, mut reader, _begun) = fallen_behind();
     socket.hold_live();
-    socket.answer_at(at(8), text("at 8"));
+    socket.ack_at(at(8), text("at 8"));
     let last = 8 + limits::SOCKET_EVENTS_HELD_MAX as u64;
     for index in 9..=last {
         assert!(event(&socket, index), "{index}");

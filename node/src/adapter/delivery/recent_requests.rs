@@ -14,16 +14,16 @@ use roomcast_core::limits;
 use roomcast_state::Event;
 
 /// The maximum number of sockets to look up for each connecting client.
-const LOOKED_AT_MAX: usize = 256;
+const LOOKUPS_MAX: usize = 256;
 
 /// A bounded buffer of ack requests, oldest first.
 #[derive(Debug, Default)]
-pub(in crate::adapter) struct Questions {
+pub(in crate::adapter) struct RecentRequests {
     recent: VecDeque<Arc<Event>>,
     bytes: usize,
 }
 
-impl Questions {
+impl RecentRequests {
     /// Retains the event if it is an ack request. Evicts the oldest requests when over the limit.
     pub(in crate::adapter) fn note(&mut self, event: &Arc<Event>) {
         if event.request.is_none() {
@@ -41,13 +41,16 @@ impl Questions {
 
     /// Whether a client may still acknowledge one of the requests on a new connection. This is the
     /// case if a recipient is no longer connected, and is assumed if there are too many to check.
-    pub(in crate::adapter) fn may_be_owed(&self, is_here: impl Fn(&SocketId) -> bool) -> bool {
+    pub(in crate::adapter) fn may_be_acknowledged(
+        &self,
+        is_here: impl Fn(&SocketId) -> bool,
+    ) -> bool {
         let requests = self
             .recent
             .iter()
             .filter_map(|event| event.request.as_ref());
-        let mut asked = requests.flat_map(|request| request.expected.iter());
-        asked.by_ref().take(LOOKED_AT_MAX).any(|id| !is_here(id)) || asked.next().is_some()
+        let mut recipients = requests.flat_map(|request| request.expected.iter());
+        recipients.by_ref().take(LOOKUPS_MAX).any(|id| !is_here(id)) || recipients.next().is_some()
     }
 
     /// The requests to `socket` after `start`, oldest first.
@@ -88,22 +91,26 @@ mod tests {
         Arc::new(event)
     }
 
-    fn kept(questions: &Questions, start: u64, socket: u8) -> Vec<u64> {
-        let kept = questions.after(Position::new(start, 0), id(socket));
+    fn kept(recent_requests: &RecentRequests, start: u64, socket: u8) -> Vec<u64> {
+        let kept = recent_requests.after(Position::new(start, 0), id(socket));
         kept.map(|event| event.position.index).collect()
     }
 
     #[test]
     fn a_socket_finds_what_it_alone_was_asked_and_the_oldest_is_forgotten() {
-        let mut questions = Questions::default();
-        questions.note(&Arc::new(event(Position::new(1, 0), &[], &[])));
-        (2..5).for_each(|index| questions.note(&question(index, 0)));
-        assert_eq!(kept(&questions, 2, 1), [3, 4]);
-        assert_eq!(kept(&questions, 0, 2), [0; 0], "another socket");
-        questions.note(&question(5, limits::QUESTIONS_KEPT_BYTES_MAX));
-        assert_eq!(kept(&questions, 0, 1), [5], "a large one is kept alone");
+        let mut recent_requests = RecentRequests::default();
+        recent_requests.note(&Arc::new(event(Position::new(1, 0), &[], &[])));
+        (2..5).for_each(|index| recent_requests.note(&question(index, 0)));
+        assert_eq!(kept(&recent_requests, 2, 1), [3, 4]);
+        assert_eq!(kept(&recent_requests, 0, 2), [0; 0], "another socket");
+        recent_requests.note(&question(5, limits::QUESTIONS_KEPT_BYTES_MAX));
+        assert_eq!(
+            kept(&recent_requests, 0, 1),
+            [5],
+            "a large one is kept alone"
+        );
         let many = limits::QUESTIONS_KEPT_MAX as u64;
-        (6..=6 + many).for_each(|index| questions.note(&question(index, 0)));
-        assert_eq!(kept(&questions, 0, 1).len() as u64, many);
+        (6..=6 + many).for_each(|index| recent_requests.note(&question(index, 0)));
+        assert_eq!(kept(&recent_requests, 0, 1).len() as u64, many);
     }
 }

@@ -8,23 +8,23 @@ use roomcast_core::ids::{Incarnation, NodeId};
 
 /// The last renewal of each producer in a group.
 #[derive(Debug, Default)]
-pub(super) struct Renewals {
+pub(super) struct LeaseTable {
     /// The term in which the renewals were received.
     term: u64,
-    known: HashMap<Incarnation, Known>,
+    known: HashMap<Incarnation, Producer>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Known {
+struct Producer {
     renewed: Duration,
     /// 0 until the producer has reported its level.
     level: u32,
 }
 
-impl Renewals {
+impl LeaseTable {
     /// Records a renewal and the feature level that the producer supports.
     pub(super) fn renew(&mut self, incarnation: Incarnation, renewed: Duration, level: u32) {
-        self.known.insert(incarnation, Known { renewed, level });
+        self.known.insert(incarnation, Producer { renewed, level });
     }
 
     /// The producers whose leases have expired.
@@ -46,7 +46,7 @@ impl Renewals {
         self.known.retain(|incarnation, _| is_producer(incarnation));
         let mut expired = Vec::new();
         for &(_, incarnation) in producers {
-            let new = Known {
+            let new = Producer {
                 renewed: now,
                 level: 0,
             };
@@ -81,29 +81,38 @@ mod tests {
 
     #[test]
     fn the_level_is_that_of_the_oldest_member_and_of_nobody_who_is_away() {
-        let mut renewals = Renewals::default();
+        let mut lease_table = LeaseTable::default();
         let producers = [(1, 10), (2, 20), (3, 30)];
         let now = Duration::from_secs(1);
-        assert!(renewals.expired(1, now, now, &producers).is_empty());
-        let level = |renewals: &Renewals, producers| renewals.common_level(1..=3, producers);
-        assert_eq!(level(&renewals, &producers), 0, "nobody has said anything");
-        renewals.renew(10, now, 3);
-        renewals.renew(20, now, 2);
-        assert_eq!(level(&renewals, &producers), 0);
-        renewals.renew(30, now, 1);
-        assert_eq!(level(&renewals, &producers), 1);
-        renewals.renew(30, now, 4);
-        assert_eq!(level(&renewals, &producers), 2);
-        assert_eq!(level(&renewals, &producers[..2]), 0, "node 3 is away");
-        let with_gateway = [(1, 10), (2, 20), (3, 30), (9, 90)];
-        assert_eq!(level(&renewals, &with_gateway), 0);
-        renewals.renew(90, now, 1);
+        assert!(lease_table.expired(1, now, now, &producers).is_empty());
+        let level =
+            |lease_table: &LeaseTable, producers| lease_table.common_level(1..=3, producers);
         assert_eq!(
-            level(&renewals, &with_gateway),
+            level(&lease_table, &producers),
+            0,
+            "nobody has said anything"
+        );
+        lease_table.renew(10, now, 3);
+        lease_table.renew(20, now, 2);
+        assert_eq!(level(&lease_table, &producers), 0);
+        lease_table.renew(30, now, 1);
+        assert_eq!(level(&lease_table, &producers), 1);
+        lease_table.renew(30, now, 4);
+        assert_eq!(level(&lease_table, &producers), 2);
+        assert_eq!(level(&lease_table, &producers[..2]), 0, "node 3 is away");
+        let with_gateway = [(1, 10), (2, 20), (3, 30), (9, 90)];
+        assert_eq!(level(&lease_table, &with_gateway), 0);
+        lease_table.renew(90, now, 1);
+        assert_eq!(
+            level(&lease_table, &with_gateway),
             1,
             "a gateway that is there"
         );
-        assert!(renewals.expired(2, now, now, &producers).is_empty());
-        assert_eq!(level(&renewals, &producers), 0, "another leader asks anew");
+        assert!(lease_table.expired(2, now, now, &producers).is_empty());
+        assert_eq!(
+            level(&lease_table, &producers),
+            0,
+            "another leader asks anew"
+        );
     }
 }

@@ -13,23 +13,23 @@ use roomcast_raft::peers::Class;
 
 /// Handles API requests that other nodes forward. Implemented by a higher layer.
 #[async_trait]
-pub(crate) trait Asked: Send + Sync + 'static {
+pub(crate) trait ApiRequestHandler: Send + Sync + 'static {
     /// Handles one request. The forwarding node has already authorized it.
     async fn answer(&self, path: String, body: Option<Bytes>) -> AskResponse;
 }
 
 /// Why a request to another node failed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Unasked {
+pub(crate) enum NodeRequestError {
     /// No node has this id.
     #[error("there is no node {0}")]
     Unknown(NodeId),
     /// The node's version does not support forwarded API requests.
     #[error("node {0} runs an earlier version that does not support forwarded API requests")]
-    Older(NodeId),
+    Unsupported(NodeId),
     /// The node did not respond. A retry may succeed.
     #[error("node {0} does not respond: {1}")]
-    Silent(NodeId, String),
+    NoResponse(NodeId, String),
 }
 
 impl Adapter {
@@ -37,29 +37,32 @@ impl Adapter {
     ///
     /// # Errors
     /// If the node is unknown, is too old, or does not respond within `timeout`.
-    pub(crate) async fn ask_node(
+    pub(crate) async fn request_node(
         &self,
         node: NodeId,
         path: String,
         body: Option<Bytes>,
         timeout: Duration,
-    ) -> Result<AskResponse, Unasked> {
+    ) -> Result<AskResponse, NodeRequestError> {
         let peers = self.consensus().peers();
         let client = peers.client(node, Class::Forward);
-        let mut client = client.ok_or(Unasked::Unknown(node))?;
+        let mut client = client.ok_or(NodeRequestError::Unknown(node))?;
         let header = Some(peers.header(node));
         let request = AskRequest { header, path, body };
         match tokio::time::timeout(timeout, client.ask(request)).await {
             Ok(Ok(answer)) => Ok(answer.into_inner()),
-            Ok(Err(status)) => Err(unasked(node, &status)),
-            Err(_) => Err(Unasked::Silent(node, "the request timed out".to_owned())),
+            Ok(Err(status)) => Err(request_error(node, &status)),
+            Err(_) => Err(NodeRequestError::NoResponse(
+                node,
+                "the request timed out".to_owned(),
+            )),
         }
     }
 }
 
-fn unasked(node: NodeId, status: &Status) -> Unasked {
+fn request_error(node: NodeId, status: &Status) -> NodeRequestError {
     match status.code() {
-        Code::Unimplemented => Unasked::Older(node),
-        _ => Unasked::Silent(node, roomcast_raft::peers::innermost(status)),
+        Code::Unimplemented => NodeRequestError::Unsupported(node),
+        _ => NodeRequestError::NoResponse(node, roomcast_raft::peers::innermost(status)),
     }
 }

@@ -20,7 +20,7 @@ pub(super) struct Operations {
     /// How many operations have an outcome. Invariant: `completed <= issued`.
     completed: u64,
     /// Waiting acknowledgements in order, each with the value that `completed` must reach first.
-    answers: VecDeque<(u64, Arc<Frames>)>,
+    acks: VecDeque<(u64, Arc<Frames>)>,
 }
 
 impl Operations {
@@ -30,24 +30,24 @@ impl Operations {
     }
 
     /// Drops the waiting acknowledgements.
-    pub(super) fn drop_answers(&mut self) {
-        self.answers = VecDeque::new();
+    pub(super) fn drop_acks(&mut self) {
+        self.acks = VecDeque::new();
     }
 
     /// Takes the next acknowledgement whose operations have completed.
-    fn pop_answer(&mut self) -> Option<Arc<Frames>> {
-        let (issued, _) = self.answers.front()?;
+    fn pop_ack(&mut self) -> Option<Arc<Frames>> {
+        let (issued, _) = self.acks.front()?;
         if *issued > self.completed {
             return None;
         }
-        self.answers.pop_front().map(|(_, frames)| frames)
+        self.acks.pop_front().map(|(_, frames)| frames)
     }
 }
 
 impl LocalSocket {
     /// Sends an acknowledgement in log order: after the events before `position`, and before later
     /// events.
-    pub(crate) fn answer_at(self: &Arc<Self>, position: Position, frames: Arc<Frames>) {
+    pub(crate) fn ack_at(self: &Arc<Self>, position: Position, frames: Arc<Frames>) {
         let delivery = &mut *self.delivery.lock();
         if delivery.is_live() {
             if self.session.try_push(&frames) != Err(PushError::Full) {
@@ -59,7 +59,7 @@ impl LocalSocket {
     }
 
     /// Sends an acknowledgement as soon as the operations issued so far have completed.
-    pub(crate) fn answer_after_issued(self: &Arc<Self>, frames: Arc<Frames>) {
+    pub(crate) fn ack_after_operations(self: &Arc<Self>, frames: Arc<Frames>) {
         let delivery = &mut *self.delivery.lock();
         if delivery.is_closed() {
             return;
@@ -68,12 +68,12 @@ impl LocalSocket {
             self.send(delivery, frames);
         } else if self.reserve(&mut delivery.quota, &frames) {
             let issued = delivery.operations.issued;
-            delivery.operations.answers.push_back((issued, frames));
+            delivery.operations.acks.push_back((issued, frames));
         }
     }
 
     /// Sends frames that have no log position, without waiting for a catch-up to finish.
-    pub(crate) fn answer_now(self: &Arc<Self>, frames: &Arc<Frames>) {
+    pub(crate) fn send_now(self: &Arc<Self>, frames: &Arc<Frames>) {
         let delivery = &mut *self.delivery.lock();
         if !delivery.is_closed() {
             self.send(delivery, Arc::clone(frames));
@@ -89,7 +89,7 @@ impl LocalSocket {
     pub(crate) fn operation_completed(self: &Arc<Self>) {
         let delivery = &mut *self.delivery.lock();
         delivery.operations.completed += 1;
-        while let Some(frames) = delivery.operations.pop_answer() {
+        while let Some(frames) = delivery.operations.pop_ack() {
             delivery.quota.release(&frames);
             self.send(delivery, frames);
         }
@@ -101,20 +101,20 @@ impl LocalSocket {
     }
 
     /// Records that a handler has yet to acknowledge an event from this socket.
-    pub(crate) fn answer_opened(&self) {
-        self.delivery.lock().answers_due += 1;
+    pub(crate) fn ack_opened(&self) {
+        self.delivery.lock().acks_due += 1;
     }
 
     /// Records that the event was acknowledged, or never will be.
-    pub(crate) fn answer_closed(&self) {
-        self.delivery.lock().answers_due -= 1;
+    pub(crate) fn ack_closed(&self) {
+        self.delivery.lock().acks_due -= 1;
     }
 
     /// Pushes an acknowledgement that has no log position, or buffers it until the catch-up finds
     /// space. These acknowledgements keep their order.
     fn send(self: &Arc<Self>, delivery: &mut Delivery, frames: Arc<Frames>) {
         let is_next = match &delivery.mode {
-            Mode::CatchingUp(backlog) => backlog.answers.is_empty(),
+            Mode::CatchingUp(backlog) => backlog.acks.is_empty(),
             Mode::Live | Mode::Closed => true,
         };
         if is_next && self.session.try_push(&frames) != Err(PushError::Full) {
@@ -126,7 +126,7 @@ impl LocalSocket {
         if let Mode::CatchingUp(backlog) = &mut delivery.mode
             && self.reserve(&mut delivery.quota, &frames)
         {
-            backlog.answers.push_back(frames);
+            backlog.acks.push_back(frames);
         }
     }
 
@@ -142,10 +142,10 @@ impl LocalSocket {
     /// Reserves quota for frames that cannot be replayed. They must not be dropped, so the
     /// transport is closed if the quota is exhausted.
     fn reserve(&self, quota: &mut Quota, frames: &Frames) -> bool {
-        let has_room = quota.try_acquire(frames);
-        if !has_room {
+        let has_capacity = quota.try_acquire(frames);
+        if !has_capacity {
             self.session.close(CloseReason::SlowConsumer);
         }
-        has_room
+        has_capacity
     }
 }

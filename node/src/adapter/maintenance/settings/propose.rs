@@ -13,7 +13,7 @@ use crate::adapter::log::proposer::encode;
 use crate::config::Setting;
 
 /// How often to check a group that has no leader yet.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The initial wait before a proposal is repeated. Proposals get no response.
 const PAUSE_MIN: Duration = Duration::from_millis(700);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -27,14 +27,14 @@ pub(super) async fn propose(adapter: &Adapter, own: &Settings, keys: &[&'static 
         .groups()
         .split_first()
         .expect("a node has at least one group");
-    leader_of(first).await;
+    wait_for_lease(first).await;
     let before = in_force(first);
     let is_open = |key: &&'static Setting| {
         let present = key.text(&in_force(first));
         present == key.text(&before) && present != key.text(own)
     };
     let node = adapter.consensus().node_id();
-    bring(first, node, || {
+    propose_until_applied(first, node, || {
         let open = keys.iter().copied().filter(is_open);
         partial(open, own)
     })
@@ -44,8 +44,8 @@ pub(super) async fn propose(adapter: &Adapter, own: &Settings, keys: &[&'static 
             tokio::time::sleep(SETTLE).await;
         }
         for group in others {
-            leader_of(group).await;
-            bring(group, node, || {
+            wait_for_lease(group).await;
+            propose_until_applied(group, node, || {
                 let (wanted, present) = (in_force(first), in_force(group));
                 let is_other = |key: &&'static Setting| key.text(&wanted) != key.text(&present);
                 partial(keys.iter().copied().filter(is_other), &wanted)
@@ -62,7 +62,7 @@ pub(super) async fn is_in_force(
     keys: &[&'static Setting],
 ) -> bool {
     for group in adapter.groups() {
-        leader_of(group).await;
+        wait_for_lease(group).await;
         let present = in_force(group);
         if keys.iter().any(|key| key.text(&present) != key.text(own)) {
             return false;
@@ -72,14 +72,18 @@ pub(super) async fn is_in_force(
 }
 
 /// Proposes the settings that `missing` returns, until it returns `None`.
-async fn bring(group: &Group, node_id: u64, missing: impl Fn() -> Option<Settings>) {
+async fn propose_until_applied(
+    group: &Group,
+    node_id: u64,
+    missing: impl Fn() -> Option<Settings>,
+) {
     let mut pause = PAUSE_MIN;
     while let Some(settings) = missing() {
         let body = Body::Configure(Configure {
             settings: Some(settings),
             node_id,
         });
-        group.propose_plain(encode(body)).await;
+        group.propose_command(encode(body)).await;
         tokio::time::sleep(pause).await;
         pause = (pause * 2).min(PAUSE_MAX);
     }
@@ -99,8 +103,8 @@ pub(super) fn in_force(group: &Group) -> Settings {
 }
 
 /// Waits until the group is bootstrapped and this node holds its lease there.
-pub(super) async fn leader_of(group: &Group) {
+pub(super) async fn wait_for_lease(group: &Group) {
     while group.epoch() == 0 || !group.holds_lease() {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }

@@ -17,7 +17,7 @@ use roomcast_proto::peer::{
 };
 use tonic::Status;
 
-use super::asking::Asked;
+use super::api_requests::ApiRequestHandler;
 use super::backends::BackendPeers;
 use super::forward;
 use super::requests::Answer;
@@ -35,14 +35,14 @@ use roomcast_state::{COMMAND_VERSION, Event};
 
 /// Dispatches peer requests. A request for a component that has not started fails as unavailable.
 #[derive(Debug, Default)]
-pub(crate) struct Peers {
+pub(crate) struct PeerDispatcher {
     adapter: Late<Weak<Adapter>>,
     engine: Late<Weak<Engine>>,
     backends: Late<Arc<dyn BackendPeers>>,
-    asked: Late<Arc<dyn Asked>>,
+    api_handler: Late<Arc<dyn ApiRequestHandler>>,
 }
 
-impl Peers {
+impl PeerDispatcher {
     /// Starts to serve requests for the adapter.
     pub(crate) fn serve(&self, adapter: &Arc<Adapter>) {
         self.adapter.set(Arc::downgrade(adapter));
@@ -59,8 +59,8 @@ impl Peers {
     }
 
     /// Starts to serve forwarded API requests.
-    pub(crate) fn serve_asked(&self, asked: Arc<dyn Asked>) {
-        self.asked.set(asked);
+    pub(crate) fn serve_api_requests(&self, api_handler: Arc<dyn ApiRequestHandler>) {
+        self.api_handler.set(api_handler);
     }
 
     fn adapter(&self) -> Result<Arc<Adapter>, Status> {
@@ -81,7 +81,7 @@ fn started<T>(part: Option<T>) -> Result<T, Status> {
 }
 
 #[async_trait]
-impl PeerHandler for Peers {
+impl PeerHandler for PeerDispatcher {
     async fn on_propose(
         &self,
         _from: NodeId,
@@ -101,7 +101,7 @@ impl PeerHandler for Peers {
 
     async fn on_renew(&self, from: NodeId, request: RenewRequest) -> Result<RenewResponse, Status> {
         let adapter = self.adapter()?;
-        adapter.leaders().heard(from, &request);
+        adapter.leaders().record_renewal(from, &request);
         let level = request.feature_level;
         let renewed = |lease: Lease| {
             let group = adapter.group(lease.group)?;
@@ -208,8 +208,8 @@ impl PeerHandler for Peers {
     }
 
     async fn on_ask(&self, _from: NodeId, request: AskRequest) -> Result<AskResponse, Status> {
-        let asked = started(self.asked.get())?;
-        Ok(asked.answer(request.path, request.body).await)
+        let api_handler = started(self.api_handler.get())?;
+        Ok(api_handler.answer(request.path, request.body).await)
     }
 }
 
@@ -217,7 +217,7 @@ async fn propose(adapter: &Adapter, request: ProposeRequest) -> Result<ProposeRe
     let group = adapter
         .group(request.group)
         .ok_or_else(|| Status::invalid_argument("no such group"))?;
-    if !is_understood(&request.command) {
+    if !is_supported(&request.command) {
         // Once in the Raft log, the command would stop every node.
         return Err(Status::invalid_argument("invalid or unsupported command"));
     }
@@ -233,7 +233,7 @@ async fn propose(adapter: &Adapter, request: ProposeRequest) -> Result<ProposeRe
     })
 }
 
-fn is_understood(command: &Bytes) -> bool {
+fn is_supported(command: &Bytes) -> bool {
     let Ok(command) = Command::decode(command.clone()) else {
         return false;
     };
@@ -242,7 +242,7 @@ fn is_understood(command: &Bytes) -> bool {
         None | Some(Body::Kept(_)) => false,
         Some(Body::Batch(batch)) => {
             let batch = Batch::decode(batch);
-            known && batch.is_ok_and(|batch| batch.ops.iter().all(is_whole))
+            known && batch.is_ok_and(|batch| batch.ops.iter().all(is_complete))
         }
         Some(_) => known,
     }
@@ -250,7 +250,7 @@ fn is_understood(command: &Bytes) -> bool {
 
 /// Whether the operation has a known kind and, for a publish, includes the payload. The Raft log
 /// must hold the payload.
-fn is_whole(op: &Op) -> bool {
+fn is_complete(op: &Op) -> bool {
     match &op.kind {
         Some(Operation::Publish(publish)) => publish.omitted.is_none(),
         kind => kind.is_some(),

@@ -8,7 +8,7 @@ use roomcast_base::traces;
 use roomcast_state::Event;
 
 /// Records the fan-out latency in a histogram and in traces.
-pub(crate) struct Pace {
+pub(crate) struct FanoutLatency {
     taken: metrics::Histogram,
     /// When the current entry was applied.
     applied: Instant,
@@ -16,7 +16,7 @@ pub(crate) struct Pace {
     has_events: bool,
 }
 
-impl Pace {
+impl FanoutLatency {
     pub(crate) fn new() -> Self {
         Self {
             taken: roomcast_base::metrics::fanout_seconds(),

@@ -19,7 +19,7 @@ use roomcast_core::limits;
 use roomcast_state::ACKNOWLEDGE_EXCEPT_MAX;
 
 /// The number of sockets to examine before yielding to other tasks.
-const LOOK_SOCKETS: usize = 1024;
+const SOCKETS_PER_YIELD: usize = 1024;
 
 /// The sockets that this node owns in a group, as the group's fan-out knows them.
 #[derive(Debug)]
@@ -71,7 +71,7 @@ impl Reporter {
         let moves = through > self.reported;
         let mut exceptions = Vec::new();
         let mut included = Vec::new();
-        for sockets in owned.sockets.chunks(LOOK_SOCKETS) {
+        for sockets in owned.sockets.chunks(SOCKETS_PER_YIELD) {
             for socket in sockets {
                 let receipt = socket.receipt();
                 match mention(&receipt, through, moves) {

@@ -19,17 +19,17 @@ use roomcast_raft::{Needs, Part, SnapshotError};
 use roomcast_state::GroupState;
 
 /// The interval between two checks. Each check covers one group.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval while the disk is low and publishes wait for free space.
-const LOOK_EVERY_LOW: Duration = Duration::from_secs(1);
-/// A node is idle if it applies at most [`REST_BYTES`] in this time. An idle node purges the
+const CHECK_INTERVAL_LOW: Duration = Duration::from_secs(1);
+/// A node is idle if it applies at most [`IDLE_BYTES`] in this time. An idle node purges the
 /// entries that it kept for lagging nodes, if there are enough to justify a snapshot.
-const REST_AFTER: Duration = Duration::from_secs(60);
-const REST_BYTES: u64 = 1024 * 1024;
+const IDLE_AFTER: Duration = Duration::from_secs(60);
+const IDLE_BYTES: u64 = 1024 * 1024;
 
 /// The last two snapshots of one group.
 #[derive(Debug, Default, Clone, Copy)]
-struct Kept {
+struct Snapshots {
     /// The newest snapshot taken on this node.
     snapshot: Mark,
     /// The previous snapshot. Later entries stay in the log for lagging nodes.
@@ -48,14 +48,14 @@ struct Mark {
 
 /// Tracks how much the node applies, to detect that it is idle.
 #[derive(Debug)]
-struct Pace {
+struct Activity {
     /// The applied bytes of all groups.
     bytes: u64,
     /// The value of `bytes` and the time when the node was last busy.
     busy: (u64, Instant),
 }
 
-impl Pace {
+impl Activity {
     fn new() -> Self {
         Self {
             bytes: 0,
@@ -63,42 +63,48 @@ impl Pace {
         }
     }
 
-    fn look(&mut self, groups: &[Arc<Group>], now: Instant) {
+    fn check(&mut self, groups: &[Arc<Group>], now: Instant) {
         let applied = groups.iter().map(|group| group.replica.bytes_applied());
         self.seen(applied.sum(), now);
     }
 
     fn seen(&mut self, bytes: u64, now: Instant) {
         self.bytes = bytes;
-        if self.bytes > self.busy.0 + REST_BYTES {
+        if self.bytes > self.busy.0 + IDLE_BYTES {
             self.busy = (self.bytes, now);
         }
     }
 
-    fn is_at_rest(&self, now: Instant) -> bool {
-        now.duration_since(self.busy.1) >= REST_AFTER
+    fn is_idle(&self, now: Instant) -> bool {
+        now.duration_since(self.busy.1) >= IDLE_AFTER
     }
 }
 
 /// Runs until the node stops. A snapshot is due after `every_entries` entries.
 pub(crate) async fn run(adapter: Arc<Adapter>, every_entries: u64) {
-    let mut every = tokio::time::interval(LOOK_EVERY);
-    let mut kept = vec![Kept::default(); adapter.groups().len()];
-    let mut pace = Pace::new();
+    let mut every = tokio::time::interval(CHECK_INTERVAL);
+    let mut snapshots = vec![Snapshots::default(); adapter.groups().len()];
+    let mut activity = Activity::new();
     loop {
-        for (group, kept) in adapter.groups().iter().zip(&mut kept) {
+        for (group, snapshots) in adapter.groups().iter().zip(&mut snapshots) {
             every.tick().await;
             if !adapter.consensus().has_space() {
-                every.reset_after(LOOK_EVERY_LOW);
+                every.reset_after(CHECK_INTERVAL_LOW);
             }
-            pace.look(adapter.groups(), Instant::now());
-            look(&adapter, group, kept, &pace, every_entries).await;
+            activity.check(adapter.groups(), Instant::now());
+            check(&adapter, group, snapshots, &activity, every_entries).await;
         }
         reclaim(&adapter).await;
     }
 }
 
-async fn look(adapter: &Adapter, group: &Group, kept: &mut Kept, pace: &Pace, every_entries: u64) {
+async fn check(
+    adapter: &Adapter,
+    group: &Group,
+    snapshots: &mut Snapshots,
+    activity: &Activity,
+    every_entries: u64,
+) {
     let consensus = adapter.consensus();
     let status = consensus.status(group.id);
     // On a nearly full disk, free as much as possible, even if a lagging node then needs a
@@ -108,20 +114,20 @@ async fn look(adapter: &Adapter, group: &Group, kept: &mut Kept, pace: &Pace, ev
         true => limits::SNAPSHOT_LOW_SPACE_BYTES,
         false => every_bytes(adapter.groups()),
     };
-    let rests = pace.is_at_rest(Instant::now())
-        && pace.bytes - kept.purge.bytes >= u64::from(limits::LOG_SEGMENT_BYTES);
+    let is_idle_purge_due = activity.is_idle(Instant::now())
+        && activity.bytes - snapshots.purge.bytes >= u64::from(limits::LOG_SEGMENT_BYTES);
     // After a restart, it is unknown how much of the log the snapshot on disk covers.
-    let due = rests
-        || (low && kept.snapshot.index == 0)
-        || pace.bytes - kept.snapshot.bytes >= every_bytes
-        || status.applied.saturating_sub(kept.snapshot.index) >= every_entries;
+    let due = is_idle_purge_due
+        || (low && snapshots.snapshot.index == 0)
+        || activity.bytes - snapshots.snapshot.bytes >= every_bytes
+        || status.applied.saturating_sub(snapshots.snapshot.index) >= every_entries;
     if due {
-        match snapshot(adapter, group, status.applied, kept.snapshot.index).await {
+        match snapshot(adapter, group, status.applied, snapshots.snapshot.index).await {
             Ok(index) => {
-                let bytes = pace.bytes;
-                *kept = Kept {
+                let bytes = activity.bytes;
+                *snapshots = Snapshots {
                     snapshot: Mark { index, bytes },
-                    purge: kept.snapshot,
+                    purge: snapshots.snapshot,
                 };
             }
             // The snapshot code has already logged this.
@@ -130,7 +136,11 @@ async fn look(adapter: &Adapter, group: &Group, kept: &mut Kept, pace: &Pace, ev
         }
     }
     // This moves only Raft's purge index. Events that a replay may need stay readable.
-    let purge = if low { kept.snapshot } else { kept.purge };
+    let purge = if low {
+        snapshots.snapshot
+    } else {
+        snapshots.purge
+    };
     if purge.index > status.first
         && let Err(error) = consensus.purge(group.id, purge.index).await
     {
@@ -165,20 +175,20 @@ fn every_bytes(groups: &[Arc<Group>]) -> u64 {
 struct Needed {
     now: Vec<GroupState>,
     /// The states that a backup has pinned: either none, or one per group.
-    held: Vec<GroupState>,
+    pinned: Vec<GroupState>,
 }
 
 impl Needs for Needed {
     fn first(&self, group: GroupId) -> u64 {
-        let held = self.held.get(group as usize);
-        let held = held.and_then(GroupState::first_needed_index);
+        let pinned = self.pinned.get(group as usize);
+        let pinned = pinned.and_then(GroupState::first_needed_index);
         let view = self.now.get(group as usize);
         let first = view.map_or(0, |view| {
             let unjudged = view.position().index + 1;
             let first = view.first_needed_index();
             first.map_or(unjudged, |first| first.min(unjudged))
         });
-        held.map_or(first, |held| held.min(first))
+        pinned.map_or(first, |pinned| pinned.min(first))
     }
 
     fn wanted(&self, group: GroupId, indexes: RangeInclusive<u64>) -> Option<Vec<Part>> {
@@ -186,11 +196,11 @@ impl Needs for Needed {
         if *indexes.end() > view.position().index {
             return None;
         }
-        let held = self.held.get(group as usize);
-        let held = held.map(|held| held.payloads(indexes.clone()));
+        let pinned = self.pinned.get(group as usize);
+        let pinned = pinned.map(|pinned| pinned.payloads(indexes.clone()));
         let mut payloads = view.payloads(indexes);
-        if let Some(held) = held.filter(|held| !held.is_empty()) {
-            payloads.extend(held);
+        if let Some(pinned) = pinned.filter(|pinned| !pinned.is_empty()) {
+            payloads.extend(pinned);
             payloads.sort_unstable_by_key(|payload| payload.position);
             payloads.dedup_by_key(|payload| payload.position);
         }
@@ -211,8 +221,8 @@ async fn reclaim(adapter: &Adapter) {
     let now = adapter.groups().iter().map(|group| group.view());
     let now = now.collect();
     // Read the pins last. A pin taken after this needs no more of the log than `now` does.
-    let held = adapter.held.lock().clone().unwrap_or_default();
-    let needed = Needed { now, held };
+    let pinned = adapter.pinned.lock().clone().unwrap_or_default();
+    let needed = Needed { now, pinned };
     let consensus = adapter.consensus();
     match consensus.reclaim(needed).await {
         Ok(reclaimed) => {
@@ -238,19 +248,19 @@ mod tests {
     fn a_node_is_at_rest_when_it_has_written_little_for_a_while() {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
-        let mut pace = Pace {
+        let mut activity = Activity {
             bytes: 0,
             busy: (0, start),
         };
-        let mut look = |bytes, seconds| {
-            pace.seen(bytes, at(seconds));
-            pace.is_at_rest(at(seconds))
+        let mut check = |bytes, seconds| {
+            activity.seen(bytes, at(seconds));
+            activity.is_idle(at(seconds))
         };
-        assert!(!look(10 * REST_BYTES, 30));
-        assert!(!look(20 * REST_BYTES, 80));
-        assert!(!look(20 * REST_BYTES + 5, 139));
-        assert!(look(20 * REST_BYTES + 9, 140));
-        assert!(!look(22 * REST_BYTES, 145), "it writes again");
+        assert!(!check(10 * IDLE_BYTES, 30));
+        assert!(!check(20 * IDLE_BYTES, 80));
+        assert!(!check(20 * IDLE_BYTES + 5, 139));
+        assert!(check(20 * IDLE_BYTES + 9, 140));
+        assert!(!check(22 * IDLE_BYTES, 145), "it writes again");
     }
 
     /// A group with one event, and the same group after it retains none.
@@ -302,11 +312,11 @@ mod tests {
         assert_eq!((before.counts().events, after.counts().events), (1, 0));
         let mut needed = Needed {
             now: vec![after],
-            held: Vec::new(),
+            pinned: Vec::new(),
         };
         assert_eq!(needed.first(0), 5);
         assert_eq!(needed.wanted(0, 1..=4), Some(Vec::new()));
-        needed.held = vec![before.clone()];
+        needed.pinned = vec![before.clone()];
         assert_eq!(needed.first(0), 3);
         let parts = needed.wanted(0, 1..=4).unwrap();
         assert_eq!((parts.len(), parts[0].index), (1, 3));

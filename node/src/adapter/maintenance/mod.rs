@@ -10,7 +10,7 @@
 //! - `leaders`: balances group leadership.
 
 pub(super) mod acknowledge;
-pub(super) mod held;
+pub(super) mod pinned;
 pub(super) mod retention;
 
 pub(super) mod backfill;

@@ -9,30 +9,30 @@ use roomcast_core::ids::{GroupId, NodeId};
 
 /// A node's view of the leaders.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Picture {
+pub(super) struct LeaderView {
     /// The leader of each group, indexed by group id; `None` if unknown.
     pub(super) leaders: Vec<Option<NodeId>>,
     /// The voters that are eligible to lead.
-    pub(super) fit: BTreeSet<NodeId>,
+    pub(super) eligible: BTreeSet<NodeId>,
 }
 
 /// A leadership transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Move {
+pub(super) struct Transfer {
     pub(super) group: GroupId,
     pub(super) from: NodeId,
     pub(super) to: NodeId,
 }
 
-impl Picture {
+impl LeaderView {
     fn count(&self, node: NodeId) -> usize {
         let leaders = self.leaders.iter().flatten();
         leaders.filter(|leader| **leader == node).count()
     }
 
-    /// The eligible node, other than `but`, with the fewest groups. The lowest id breaks a tie.
-    pub(super) fn least(&self, but: NodeId) -> Option<NodeId> {
-        let others = self.fit.iter().copied().filter(|node| *node != but);
+    /// The eligible node, other than `except`, with the fewest groups. The lowest id breaks a tie.
+    pub(super) fn least_loaded(&self, except: NodeId) -> Option<NodeId> {
+        let others = self.eligible.iter().copied().filter(|node| *node != except);
         others.min_by_key(|node| (self.count(*node), *node))
     }
 
@@ -44,20 +44,20 @@ impl Picture {
 
     /// The next transfer, from the eligible node with the most groups to the one with the fewest.
     /// `None` if that would not improve the balance, or while a group has no leader.
-    pub(super) fn spread(&self) -> Option<Move> {
+    pub(super) fn spread(&self) -> Option<Transfer> {
         if self.leaders.contains(&None) {
             return None;
         }
-        let most = self.fit.iter().copied();
+        let most = self.eligible.iter().copied();
         let from = most.max_by_key(|node| (self.count(*node), Reverse(*node)))?;
-        let to = self.least(from)?;
+        let to = self.least_loaded(from)?;
         let group = self.first_group_of(from)?;
-        (self.count(from) > self.count(to) + 1).then_some(Move { group, from, to })
+        (self.count(from) > self.count(to) + 1).then_some(Transfer { group, from, to })
     }
 
     /// The view after a transfer.
-    pub(super) fn after(mut self, made: Move) -> Self {
-        self.leaders[made.group as usize] = Some(made.to);
+    pub(super) fn after(mut self, transfer: Transfer) -> Self {
+        self.leaders[transfer.group as usize] = Some(transfer.to);
         self
     }
 }
@@ -74,38 +74,38 @@ mod tests {
 
     const SIZES: [u64; 4] = [1, 3, 4, 5];
 
-    fn picture(leaders: impl IntoIterator<Item = NodeId>, nodes: u64) -> Picture {
-        Picture {
+    fn view(leaders: impl IntoIterator<Item = NodeId>, nodes: u64) -> LeaderView {
+        LeaderView {
             leaders: leaders.into_iter().map(Some).collect(),
-            fit: (1..=nodes).collect(),
+            eligible: (1..=nodes).collect(),
         }
     }
 
     /// Balances until no transfer is left. Returns the number of transfers.
-    fn settle(mut picture: Picture) -> (Picture, usize) {
-        for moves in 0..=picture.leaders.len() {
-            match picture.spread() {
-                None => return (picture, moves),
-                Some(next) => picture = picture.after(next),
+    fn settle(mut view: LeaderView) -> (LeaderView, usize) {
+        for moves in 0..=view.leaders.len() {
+            match view.spread() {
+                None => return (view, moves),
+                Some(next) => view = view.after(next),
             }
         }
-        panic!("it does not come to rest: {picture:?}");
+        panic!("it does not come to rest: {view:?}");
     }
 
-    fn relieve(mut picture: Picture, node: NodeId) -> Picture {
-        picture.fit.remove(&node);
-        while let (Some(group), Some(to)) = (picture.first_group_of(node), picture.least(node)) {
+    fn transfer_all(mut view: LeaderView, node: NodeId) -> LeaderView {
+        view.eligible.remove(&node);
+        while let (Some(group), Some(to)) = (view.first_group_of(node), view.least_loaded(node)) {
             let from = node;
-            picture = picture.after(Move { group, from, to });
+            view = view.after(Transfer { group, from, to });
         }
-        picture
+        view
     }
 
-    fn assert_spread(picture: &Picture) {
-        let counts = picture.fit.iter().map(|node| picture.count(*node));
-        let (least, most) = (counts.clone().min().unwrap(), counts.clone().max().unwrap());
-        assert!(most - least <= 1, "{picture:?}");
-        assert_eq!(counts.sum::<usize>(), picture.leaders.len(), "{picture:?}");
+    fn assert_spread(view: &LeaderView) {
+        let counts = view.eligible.iter().map(|node| view.count(*node));
+        let (least_loaded, most) = (counts.clone().min().unwrap(), counts.clone().max().unwrap());
+        assert!(most - least_loaded <= 1, "{view:?}");
+        assert_eq!(counts.sum::<usize>(), view.leaders.len(), "{view:?}");
     }
 
     #[test]
@@ -113,13 +113,13 @@ mod tests {
         for nodes in SIZES {
             for groups in 1..=16_u64 {
                 for first in 1..=nodes {
-                    let heap = picture((0..groups).map(|_| first), nodes);
+                    let heap = view((0..groups).map(|_| first), nodes);
                     let (spread, moves) = settle(heap);
                     assert_spread(&spread);
                     let stay = groups.div_ceil(nodes);
                     assert_eq!(moves as u64, groups - stay, "no move is in vain");
                 }
-                let (spread, moves) = settle(picture((0..groups).map(|of| of % nodes + 1), nodes));
+                let (spread, moves) = settle(view((0..groups).map(|of| of % nodes + 1), nodes));
                 assert_spread(&spread);
                 assert_eq!(moves, 0, "what is spread stays");
             }
@@ -130,11 +130,11 @@ mod tests {
     fn a_rolling_restart_leaves_leaders_spread() {
         for nodes in SIZES.into_iter().filter(|nodes| *nodes > 1) {
             for groups in 1..=16_u64 {
-                let mut now = picture((0..groups).map(|_| 1), nodes);
+                let mut now = view((0..groups).map(|_| 1), nodes);
                 for node in 1..=nodes {
-                    now = relieve(now, node);
+                    now = transfer_all(now, node);
                     assert_eq!(now.count(node), 0);
-                    now.fit.insert(node);
+                    now.eligible.insert(node);
                     // An operator may restart the next node before balancing has finished.
                     if node % 2 == 0 {
                         now = settle(now).0;
@@ -147,28 +147,32 @@ mod tests {
 
     #[test]
     fn whoever_is_unfit_gets_nothing_and_gives_only_to_the_fit() {
-        let mut sick = picture([1, 1, 2, 3], 3);
-        sick.fit.remove(&3);
+        let mut sick = view([1, 1, 2, 3], 3);
+        sick.eligible.remove(&3);
         assert_eq!(sick.spread(), None, "two and one");
-        let relieved = relieve(sick.clone(), 3);
+        let relieved = transfer_all(sick.clone(), 3);
         assert_eq!(relieved.leaders, [1, 1, 2, 2].map(Some));
-        sick.fit.clear();
-        assert_eq!(relieve(sick.clone(), 3), sick, "nobody could do better");
+        sick.eligible.clear();
+        assert_eq!(
+            transfer_all(sick.clone(), 3),
+            sick,
+            "nobody could do better"
+        );
         assert_eq!(sick.spread(), None);
     }
 
     #[test]
     fn nothing_moves_while_a_group_has_no_leader() {
-        let mut picture = picture([1, 1, 1, 1], 3);
-        picture.leaders[3] = None;
-        assert_eq!(picture.spread(), None);
-        picture.leaders[3] = Some(1);
-        let expected = Move {
+        let mut view = view([1, 1, 1, 1], 3);
+        view.leaders[3] = None;
+        assert_eq!(view.spread(), None);
+        view.leaders[3] = Some(1);
+        let expected = Transfer {
             group: 0,
             from: 1,
             to: 2,
         };
-        assert_eq!(picture.spread(), Some(expected));
+        assert_eq!(view.spread(), Some(expected));
     }
     #[test]
     fn a_leader_that_nobody_can_call_stays_only_where_it_is_needed() {

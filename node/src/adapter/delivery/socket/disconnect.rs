@@ -9,7 +9,7 @@ use super::local::LocalSocket;
 use roomcast_engine::Frames;
 
 /// Receives a socket's server-side disconnect. Implemented by the Socket.IO layer.
-pub(crate) trait Holder: fmt::Debug + Send + Sync + 'static {
+pub(crate) trait DisconnectListener: fmt::Debug + Send + Sync + 'static {
     /// Called when the server has disconnected the socket. With `close`, the connection must be
     /// closed too. The fan-out calls this, so it must not block.
     fn kicked(self: Arc<Self>, close: bool);
@@ -17,40 +17,43 @@ pub(crate) trait Holder: fmt::Debug + Send + Sync + 'static {
 
 /// Whether the server has disconnected a socket, and which listener to notify.
 #[derive(Debug, Default)]
-pub(super) enum Ending {
+pub(super) enum DisconnectState {
     /// The socket is open and has no listener.
     #[default]
     Unwatched,
     /// The socket is open, and this listener is notified of a disconnect.
-    Watched(Weak<dyn Holder>),
+    Watched(Weak<dyn DisconnectListener>),
     /// The socket was disconnected. A listener that registers now is notified immediately.
     Kicked { close: bool },
 }
 
 impl LocalSocket {
     /// Registers the listener, and notifies it immediately if the socket is already disconnected.
-    pub(crate) fn set_holder(&self, holder: Weak<dyn Holder>) {
+    pub(crate) fn set_disconnect_listener(&self, listener: Weak<dyn DisconnectListener>) {
         let before = {
-            let mut ending = self.ending.lock();
-            std::mem::replace(&mut *ending, Ending::Watched(Weak::clone(&holder)))
+            let mut disconnect = self.disconnect.lock();
+            std::mem::replace(
+                &mut *disconnect,
+                DisconnectState::Watched(Weak::clone(&listener)),
+            )
         };
-        if let (Ending::Kicked { close }, Some(holder)) = (before, holder.upgrade()) {
-            holder.kicked(close);
+        if let (DisconnectState::Kicked { close }, Some(listener)) = (before, listener.upgrade()) {
+            listener.kicked(close);
         }
     }
 
     /// Disconnects the socket. DISCONNECT is the last packet that its client receives.
     pub(crate) fn kick(self: &Arc<Self>, close: bool) {
-        self.answer_now(&Frames::of(self.parser.disconnect(&self.namespace)));
+        self.send_now(&Frames::of(self.parser.disconnect(&self.namespace)));
         self.stop();
         let before = {
-            let mut ending = self.ending.lock();
-            std::mem::replace(&mut *ending, Ending::Kicked { close })
+            let mut disconnect = self.disconnect.lock();
+            std::mem::replace(&mut *disconnect, DisconnectState::Kicked { close })
         };
-        if let Ending::Watched(holder) = before
-            && let Some(holder) = holder.upgrade()
+        if let DisconnectState::Watched(listener) = before
+            && let Some(listener) = listener.upgrade()
         {
-            holder.kicked(close);
+            listener.kicked(close);
         }
     }
 }

@@ -22,19 +22,19 @@ use roomcast_state::GroupState;
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// The pinned states, shared with the task that reclaims log files.
-pub(in crate::adapter) type Held = Arc<Mutex<Option<Vec<GroupState>>>>;
+pub(in crate::adapter) type PinnedStates = Arc<Mutex<Option<Vec<GroupState>>>>;
 
 /// The states of all groups at one moment. Their events stay readable until this is dropped.
 #[derive(Debug)]
-pub(crate) struct HeldEvents {
+pub(crate) struct PinnedEvents {
     /// Indexed by group id.
     pub(crate) views: Vec<GroupState>,
-    held: Held,
+    pinned: PinnedStates,
 }
 
-impl Drop for HeldEvents {
+impl Drop for PinnedEvents {
     fn drop(&mut self) {
-        *self.held.lock() = None;
+        *self.pinned.lock() = None;
     }
 }
 
@@ -43,18 +43,18 @@ impl Adapter {
     ///
     /// # Errors
     /// A human-readable reason why this is not possible now.
-    pub(crate) async fn hold_events(&self) -> Result<HeldEvents, String> {
+    pub(crate) async fn pin_events(&self) -> Result<PinnedEvents, String> {
         self.catch_up().await?;
-        let mut held = self.held.lock();
-        if held.is_some() {
+        let mut pinned = self.pinned.lock();
+        if pinned.is_some() {
             return Err("a backup of this node is already in progress".to_owned());
         }
         // Take the views under the lock, so that any later reclaim sees them.
         let views: Vec<GroupState> = self.groups().iter().map(|group| group.view()).collect();
-        *held = Some(views.clone());
-        Ok(HeldEvents {
+        *pinned = Some(views.clone());
+        Ok(PinnedEvents {
             views,
-            held: Arc::clone(&self.held),
+            pinned: Arc::clone(&self.pinned),
         })
     }
 

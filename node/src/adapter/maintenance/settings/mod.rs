@@ -54,7 +54,7 @@ pub struct SettingInForce {
 
 /// Proposes this node's settings, and maintains its record of them.
 #[derive(Debug)]
-pub(in crate::adapter) struct Keeper {
+pub(in crate::adapter) struct SettingsTracker {
     own: watch::Sender<OwnSettings>,
     memory: Mutex<SettingsMemory>,
     /// Held while the record is written, so that the latest version wins.
@@ -90,7 +90,7 @@ impl OwnSettings {
     }
 }
 
-impl Keeper {
+impl SettingsTracker {
     pub(in crate::adapter) fn new(own: OwnSettings, memory: SettingsMemory) -> Self {
         Self {
             own: watch::Sender::new(own),
@@ -109,14 +109,14 @@ impl Keeper {
     pub(in crate::adapter) async fn run(self: Arc<Self>, adapter: Arc<Adapter>) {
         let first = &adapter.groups()[0];
         let mut changes = first.setting_changes().subscribe();
-        propose::leader_of(first).await;
+        propose::wait_for_lease(first).await;
         if !adapter.consensus().is_founder() {
             self.join().await;
         }
-        self.look(&adapter).await;
+        self.refresh(&adapter).await;
         let follow = async {
             while changes.changed().await.is_ok() {
-                self.look(&adapter).await;
+                self.refresh(&adapter).await;
             }
         };
         let mut own = self.own.subscribe();
@@ -155,7 +155,7 @@ impl Keeper {
     }
 
     /// Records the settings in effect, and logs those that changed.
-    async fn look(&self, adapter: &Adapter) {
+    async fn refresh(&self, adapter: &Adapter) {
         let present = propose::in_force(&adapter.groups()[0]);
         let changes = adapter.groups()[0].setting_changes();
         self.update(|content| {
@@ -182,8 +182,11 @@ impl Keeper {
         let all = self.in_force(adapter);
         let other = all.iter().filter(|setting| setting.here.is_some());
         let mut differing = self.differing.lock();
-        let said = differing.take().unwrap_or_default();
-        for setting in other.clone().filter(|setting| !said.contains(&setting.key)) {
+        let logged = differing.take().unwrap_or_default();
+        for setting in other
+            .clone()
+            .filter(|setting| !logged.contains(&setting.key))
+        {
             tracing::warn!(
                 key = setting.key,
                 here = setting.here,
@@ -227,7 +230,7 @@ impl Keeper {
             memory.content != before
         };
         if is_other {
-            let _in_turn = self.storing.lock().await;
+            let _guard = self.storing.lock().await;
             let memory = self.memory.lock().clone();
             let stored = tokio::task::spawn_blocking(move || memory.store());
             if stored.await.is_err() {

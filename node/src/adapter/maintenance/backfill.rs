@@ -14,7 +14,7 @@ use roomcast_core::limits;
 use roomcast_raft::Consensus;
 
 /// How often to check whether a snapshot was installed.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause before retrying entries that no other node provided.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
@@ -23,7 +23,7 @@ pub(crate) async fn run(adapter: Arc<Adapter>) {
     // For each group, the restore count at which its log was last complete.
     let mut filled = vec![0; adapter.groups().len()];
     loop {
-        let mut pause = LOOK_EVERY;
+        let mut pause = CHECK_INTERVAL;
         for (group, filled) in adapter.groups().iter().zip(&mut filled) {
             let restores = group.replica.restores();
             if *filled == restores {

@@ -7,8 +7,8 @@
 //! cannot connect to it, or if it shuts down. Each node decides for the groups that it leads. It
 //! learns about the other nodes from their lease renewals.
 
+mod backoff;
 mod rule;
-mod shyness;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,15 +20,15 @@ use parking_lot::Mutex;
 use roomcast_proto::peer::RenewRequest;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
-use self::rule::{Move, Picture};
-use self::shyness::Shyness;
+use self::backoff::LeadershipBackoff;
+use self::rule::{LeaderView, Transfer};
 use crate::adapter::adapter::Adapter;
 use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_core::limits;
 use roomcast_raft::ProposeError;
 
 /// How often a node checks the distribution of leaders.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A node renews twice a second. After this long without a renewal, it counts as absent.
 const SILENT_MAX: Duration = Duration::from_secs(2);
 
@@ -38,65 +38,73 @@ const UNCALLED_MAX: Duration = Duration::from_secs(3);
 const UNREACHABLE: &str = "unreachable";
 
 /// Losing leadership more than this long after a transfer is not attributed to the transfer.
-const GIVEN_MAX: Duration = Duration::from_secs(5);
+const TRANSFER_GRACE: Duration = Duration::from_secs(5);
 
 /// The state that leader balancing needs in addition to Raft's.
 #[derive(Debug, Default)]
-pub(crate) struct Leaders {
-    others: Mutex<BTreeMap<NodeId, Said>>,
+pub(crate) struct LeaderBalancer {
+    others: Mutex<BTreeMap<NodeId, PeerReport>>,
     /// Balancing is paused until this time, because an operator moved a leader on this node.
-    rest: Mutex<Option<Instant>>,
+    paused_until: Mutex<Option<Instant>>,
     /// Set after this node lost leadership involuntarily.
-    shy: Mutex<Option<Shyness>>,
+    backoff: Mutex<Option<LeadershipBackoff>>,
     /// When this node last transferred each group.
-    given: Mutex<BTreeMap<GroupId, Instant>>,
+    transferred: Mutex<BTreeMap<GroupId, Instant>>,
     /// Whether this node is shutting down.
-    leaves: AtomicBool,
+    is_leaving: AtomicBool,
 }
 
 /// What another node reported in its last lease renewal.
 #[derive(Debug, Clone, Copy)]
-struct Said {
+struct PeerReport {
     at: Instant,
     declines: bool,
-    rest: Instant,
+    paused_until: Instant,
 }
 
-impl Leaders {
+impl LeaderBalancer {
     /// Records another node's lease renewal.
-    pub(crate) fn heard(&self, from: NodeId, request: &RenewRequest) {
+    pub(crate) fn record_renewal(&self, from: NodeId, request: &RenewRequest) {
         let at = Instant::now();
-        let rest = Duration::from_millis(request.leaders_rest_ms.into());
-        let said = Said {
+        let pause = Duration::from_millis(request.leaders_rest_ms.into());
+        let report = PeerReport {
             at,
             declines: request.declines_leadership,
-            rest: at + rest.min(limits::LEADERS_REST),
+            paused_until: at + pause.min(limits::LEADERS_REST),
         };
-        self.others.lock().insert(from, said);
+        self.others.lock().insert(from, report);
     }
 
     /// Whether this node currently declines to lead any group.
     pub(crate) fn declines(&self, adapter: &Adapter) -> bool {
-        let is_shy = self.shy.lock().is_some_and(|shy| shy.lasts());
-        is_shy || self.leaves.load(Relaxed) || adapter.ready().is_err()
+        let is_backing_off = self
+            .backoff
+            .lock()
+            .is_some_and(|backoff| backoff.is_active());
+        is_backing_off || self.is_leaving.load(Relaxed) || adapter.ready().is_err()
     }
 
     /// How many milliseconds balancing stays paused because of an operator's transfer on this node.
-    pub(crate) fn rest_ms(&self) -> u32 {
-        let until = *self.rest.lock();
+    pub(crate) fn pause_ms(&self) -> u32 {
+        let until = *self.paused_until.lock();
         let left = until.map(|until| until.saturating_duration_since(Instant::now()));
         left.map_or(0, |left| {
             u32::try_from(left.as_millis()).unwrap_or(u32::MAX)
         })
     }
 
-    fn rests(&self) -> bool {
+    fn is_paused(&self) -> bool {
         let now = Instant::now();
-        self.rest_ms() > 0 || self.others.lock().values().any(|said| now < said.rest)
+        self.pause_ms() > 0
+            || self
+                .others
+                .lock()
+                .values()
+                .any(|report| now < report.paused_until)
     }
 
     /// This node's view of the leaders and eligible nodes, and whether any voter is absent.
-    fn picture(&self, adapter: &Adapter) -> (Picture, bool) {
+    fn view(&self, adapter: &Adapter) -> (LeaderView, bool) {
         let consensus = adapter.consensus();
         let groups = adapter.groups().iter().map(|group| group.id);
         let voters = groups.clone().map(|group| consensus.voters(group));
@@ -104,30 +112,31 @@ impl Leaders {
         let voters = voters.reduce(|all, of| &all & &of).unwrap_or_default();
         let others = self.others.lock().clone();
         let is_here = |node: &NodeId| {
-            let said = others.get(node);
-            *node == consensus.node_id() || said.is_some_and(|said| said.at.elapsed() < SILENT_MAX)
+            let report = others.get(node);
+            *node == consensus.node_id()
+                || report.is_some_and(|report| report.at.elapsed() < SILENT_MAX)
         };
-        let is_fit = |node: &NodeId| match others.get(node) {
-            Some(said) => is_here(node) && !said.declines,
+        let is_eligible = |node: &NodeId| match others.get(node) {
+            Some(report) => is_here(node) && !report.declines,
             None => *node == consensus.node_id() && !self.declines(adapter),
         };
-        let picture = Picture {
+        let view = LeaderView {
             leaders: groups.map(|group| consensus.leader(group)).collect(),
-            fit: voters.iter().copied().filter(is_fit).collect(),
+            eligible: voters.iter().copied().filter(is_eligible).collect(),
         };
-        (picture, !voters.iter().all(is_here))
+        (view, !voters.iter().all(is_here))
     }
 
     /// Transfers leadership of a group, and waits up to a deadline until another node leads it.
-    async fn hand(
+    async fn transfer_group(
         &self,
         adapter: &Adapter,
-        made: Move,
+        transfer: Transfer,
         reason: &'static str,
     ) -> Result<(), ProposeError> {
-        let Move { group, to, .. } = made;
+        let Transfer { group, to, .. } = transfer;
         let consensus = adapter.consensus();
-        self.given.lock().insert(group, Instant::now());
+        self.transferred.lock().insert(group, Instant::now());
         let (mut status, own) = (consensus.watch(group), consensus.node_id());
         consensus.transfer_leader(group, to).await?;
         roomcast_base::metrics::leaders_moved(reason).increment(1);
@@ -139,38 +148,38 @@ impl Leaders {
 
     /// Transfers every group that this node leads. Prefers nodes that accept leadership. If this
     /// node is shutting down or unreachable, falls back to any node that responds.
-    async fn relieve(&self, adapter: &Adapter, reason: &'static str) {
+    async fn transfer_all(&self, adapter: &Adapter, reason: &'static str) {
         let own = adapter.consensus().node_id();
-        let (mut picture, _) = self.picture(adapter);
-        picture.fit.remove(&own);
-        let mut handing = Vec::new();
+        let (mut view, _) = self.view(adapter);
+        view.eligible.remove(&own);
+        let mut transfers = Vec::new();
         for group in adapter.groups().iter().map(|group| group.id) {
             if !adapter.consensus().status(group).leading {
                 continue;
             }
-            let can = BTreeSet::from_iter(adapter.consensus().successors(group));
+            let successors = BTreeSet::from_iter(adapter.consensus().successors(group));
             let behind = BTreeSet::from_iter(adapter.consensus().behind(group));
-            let mut choice = picture.clone();
-            choice.fit = &(&picture.fit & &can) - &behind;
+            let mut choice = view.clone();
+            choice.eligible = &(&view.eligible & &successors) - &behind;
             // A node that cannot connect to this one cannot report whether it accepts leadership.
-            let takes_any = self.leaves.load(Relaxed) || reason == UNREACHABLE;
-            if choice.fit.is_empty() && takes_any {
-                choice.fit = can;
+            let takes_any = self.is_leaving.load(Relaxed) || reason == UNREACHABLE;
+            if choice.eligible.is_empty() && takes_any {
+                choice.eligible = successors;
             }
-            let Some(to) = choice.least(own) else {
+            let Some(to) = choice.least_loaded(own) else {
                 continue;
             };
-            let made = Move {
+            let transfer = Transfer {
                 group,
                 from: own,
                 to,
             };
-            picture = picture.after(made);
-            handing.push(self.hand(adapter, made, reason));
+            view = view.after(transfer);
+            transfers.push(self.transfer_group(adapter, transfer, reason));
         }
         // Transfer concurrently, because a stalled disk can hide the completion of a transfer.
-        for handed in join_all(handing).await {
-            if let Err(error) = handed {
+        for result in join_all(transfers).await {
+            if let Err(error) = result {
                 tracing::warn!(%error, "leadership transfer failed");
             }
         }
@@ -178,8 +187,8 @@ impl Leaders {
 
     /// Transfers all groups at shutdown, and declines leadership from then on.
     pub(crate) async fn leave(&self, adapter: &Adapter) {
-        self.leaves.store(true, Relaxed);
-        self.relieve(adapter, "end").await;
+        self.is_leaving.store(true, Relaxed);
+        self.transfer_all(adapter, "end").await;
     }
 
     /// Whether this node should give up a group because its followers respond to it but cannot
@@ -189,8 +198,8 @@ impl Leaders {
         let answering = adapter.consensus().successors(group);
         let others = self.others.lock();
         let calls = |node: &&NodeId| {
-            let said = others.get(node);
-            said.is_some_and(|said| said.at.elapsed() < UNCALLED_MAX)
+            let report = others.get(node);
+            report.is_some_and(|report| report.at.elapsed() < UNCALLED_MAX)
         };
         let calling = answering.iter().filter(calls).count();
         led >= UNCALLED_MAX && rule::is_cut_off(voters, answering.len(), calling)
@@ -203,10 +212,10 @@ impl Leaders {
             if status.leading {
                 led.insert(group);
             } else if status.leader.is_some() && led.remove(&group) {
-                let given = self.given.lock().remove(&group);
-                if given.is_none_or(|at| at.elapsed() > GIVEN_MAX) {
-                    let mut shy = self.shy.lock();
-                    *shy = Some(Shyness::after(*shy));
+                let transferred = self.transferred.lock().remove(&group);
+                if transferred.is_none_or(|at| at.elapsed() > TRANSFER_GRACE) {
+                    let mut backoff = self.backoff.lock();
+                    *backoff = Some(LeadershipBackoff::after(*backoff));
                     tracing::info!(group, "this node lost leadership in an election");
                 }
             }
@@ -226,10 +235,10 @@ impl Adapter {
         if !self.consensus().status(group).leading {
             return self.consensus().transfer_leader(group, to).await;
         }
-        *leaders.rest.lock() = Some(Instant::now() + limits::LEADERS_REST);
+        *leaders.paused_until.lock() = Some(Instant::now() + limits::LEADERS_REST);
         let from = self.consensus().node_id();
         leaders
-            .hand(self, Move { group, from, to }, "operator")
+            .transfer_group(self, Transfer { group, from, to }, "operator")
             .await
     }
 }
@@ -239,45 +248,45 @@ pub(crate) async fn run(adapter: Arc<Adapter>) {
     let leaders = adapter.leaders();
     let consensus = adapter.consensus();
     let own = consensus.node_id();
-    let mut every = interval(LOOK_EVERY);
+    let mut every = interval(CHECK_INTERVAL);
     every.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut seen = (Picture::default(), Instant::now());
+    let mut seen = (LeaderView::default(), Instant::now());
     let mut led = BTreeSet::new();
     let mut since = Instant::now();
     loop {
         every.tick().await;
         leaders.note_lost(&adapter, &mut led);
-        if led.is_empty() || leaders.leaves.load(Relaxed) {
+        if led.is_empty() || leaders.is_leaving.load(Relaxed) {
             since = Instant::now();
             continue;
         }
         if consensus.disk_trouble().is_some() || consensus.doubt().is_some() {
-            leaders.relieve(&adapter, "disk").await;
+            leaders.transfer_all(&adapter, "disk").await;
             continue;
         }
         let is_unreachable = |group| leaders.is_unreachable(&adapter, group, since.elapsed());
         if led.iter().copied().any(is_unreachable) {
-            leaders.relieve(&adapter, UNREACHABLE).await;
+            leaders.transfer_all(&adapter, UNREACHABLE).await;
             continue;
         }
-        let (picture, is_somebody_away) = leaders.picture(&adapter);
-        if picture != seen.0 {
-            seen = (picture, Instant::now());
+        let (view, is_voter_absent) = leaders.view(&adapter);
+        if view != seen.0 {
+            seen = (view, Instant::now());
             continue;
         }
-        let calm = match is_somebody_away {
+        let calm = match is_voter_absent {
             true => limits::LEADERS_CALM_WHILE_AWAY,
             false => limits::LEADERS_CALM,
         };
         let next = seen.0.spread().filter(|next| next.from == own);
-        let Some(next) = next.filter(|_| seen.1.elapsed() >= calm && !leaders.rests()) else {
+        let Some(next) = next.filter(|_| seen.1.elapsed() >= calm && !leaders.is_paused()) else {
             continue;
         };
-        let is_anybody_behind = led.iter().any(|group| !consensus.behind(*group).is_empty());
-        if is_anybody_behind || consensus.transfer_obstacle(next.group, next.to).is_some() {
+        let is_voter_behind = led.iter().any(|group| !consensus.behind(*group).is_empty());
+        if is_voter_behind || consensus.transfer_obstacle(next.group, next.to).is_some() {
             continue;
         }
-        if let Err(error) = leaders.hand(&adapter, next, "spread").await {
+        if let Err(error) = leaders.transfer_group(&adapter, next, "spread").await {
             tracing::debug!(%error, "cannot transfer leadership: the node is stopping");
         }
     }

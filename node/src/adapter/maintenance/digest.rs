@@ -24,7 +24,7 @@ pub struct Digest {
 pub(in crate::adapter) struct Digests {
     known: Arc<Vec<Mutex<Option<Digest>>>>,
     /// Held while a digest is being computed.
-    turn: Arc<tokio::sync::Mutex<()>>,
+    computing: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Digests {
@@ -32,7 +32,7 @@ impl Digests {
         let none = (0..groups).map(|_| Mutex::new(None));
         Self {
             known: Arc::new(none.collect()),
-            turn: Arc::default(),
+            computing: Arc::default(),
         }
     }
 
@@ -45,7 +45,7 @@ impl Digests {
     /// share a digest that was computed meanwhile. Returns `None` if the runtime is shutting down.
     pub(in crate::adapter) async fn now(&self, group: &Arc<Group>) -> Option<Digest> {
         let wanted = group.view().position().index;
-        let turn = Arc::clone(&self.turn).lock_owned().await;
+        let computing = Arc::clone(&self.computing).lock_owned().await;
         if let Some(last) = self.last(group.id)
             && last.index >= wanted
         {
@@ -59,7 +59,7 @@ impl Digests {
             };
             *known[id].lock() = Some(digest);
             // Hold the lock until the work is done, even if the caller has gone.
-            drop(turn);
+            drop(computing);
             digest
         });
         made.await.ok()

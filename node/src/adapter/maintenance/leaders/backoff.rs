@@ -11,12 +11,12 @@ use roomcast_core::limits;
 
 /// A period in which this node declines leadership.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Shyness {
+pub(super) struct LeadershipBackoff {
     until: Instant,
     length: Duration,
 }
 
-impl Shyness {
+impl LeadershipBackoff {
     /// Starts a backoff. It is twice as long as the `earlier` one, if that was recent.
     pub(super) fn after(earlier: Option<Self>) -> Self {
         let now = Instant::now();
@@ -30,7 +30,7 @@ impl Shyness {
         }
     }
 
-    pub(super) fn lasts(&self) -> bool {
+    pub(super) fn is_active(&self) -> bool {
         Instant::now() < self.until
     }
 }
@@ -44,15 +44,15 @@ mod tests {
         let mut shy = None;
         let mut lasted = Vec::new();
         for _ in 0..8 {
-            let next = Shyness::after(shy);
-            assert!(next.lasts());
+            let next = LeadershipBackoff::after(shy);
+            assert!(next.is_active());
             tokio::time::advance(next.length).await;
-            assert!(!next.lasts());
+            assert!(!next.is_active());
             lasted.push(next.length.as_secs());
             shy = Some(next);
         }
         assert_eq!(lasted, [10, 20, 40, 80, 160, 320, 600, 600]);
         tokio::time::advance(limits::LEADERS_REST).await;
-        assert_eq!(Shyness::after(shy).length, limits::LEADER_SHY);
+        assert_eq!(LeadershipBackoff::after(shy).length, limits::LEADER_SHY);
     }
 }

@@ -14,7 +14,7 @@ const ENTRY_IDS_BITS: u32 = 8;
 
 /// An ack request that a client has not acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Asked {
+pub(crate) struct AckRequest {
     /// The ack id that was sent to the client.
     pub(crate) id: u64,
     /// The request number, which identifies the requesting node.
@@ -23,15 +23,15 @@ pub(crate) struct Asked {
 
 /// The unacknowledged ack requests of one socket.
 #[derive(Debug)]
-pub(super) struct OpenQuestions {
+pub(super) struct OpenAckRequests {
     /// Oldest first. At the limit, the oldest request is dropped and counts as unacknowledged.
-    open: VecDeque<Asked>,
+    open: VecDeque<AckRequest>,
     next_ack_id: u32,
     /// The log position of the last ack request given to this socket.
     pub(super) last: Position,
 }
 
-impl OpenQuestions {
+impl OpenAckRequests {
     pub(super) fn new() -> Self {
         Self {
             open: VecDeque::new(),
@@ -45,14 +45,14 @@ impl OpenQuestions {
         let id = self.next_ack_id;
         self.next_ack_id = (id + 1) & ACK_ID_MAX;
         self.last = position;
-        self.push(Asked {
+        self.push(AckRequest {
             id: id.into(),
             request,
         });
         id
     }
 
-    fn push(&mut self, asked: Asked) {
+    fn push(&mut self, asked: AckRequest) {
         if self.open.len() == limits::SOCKET_REQUESTS_MAX {
             self.open.pop_front();
         }
@@ -60,15 +60,15 @@ impl OpenQuestions {
     }
 
     /// Takes all open requests, oldest first.
-    pub(super) fn take(&mut self) -> Vec<Asked> {
+    pub(super) fn take(&mut self) -> Vec<AckRequest> {
         self.open.drain(..).collect()
     }
 }
 
 impl LocalSocket {
     /// Removes the open request with this ack id, and returns its request number.
-    pub(crate) fn take_asked(&self, ack_id: u64) -> Option<u64> {
-        let open = &mut self.delivery.lock().questions.open;
+    pub(crate) fn take_ack_request(&self, ack_id: u64) -> Option<u64> {
+        let open = &mut self.delivery.lock().ack_requests.open;
         let found = open.iter().position(|asked| asked.id == ack_id)?;
         open.remove(found).map(|asked| asked.request)
     }
@@ -77,12 +77,12 @@ impl LocalSocket {
     /// connection to acknowledge a request from an earlier connection.
     pub(crate) fn skip_ack_ids(&self, position: Position) {
         let next = (position.index << ENTRY_IDS_BITS) as u32 & ACK_ID_MAX;
-        self.delivery.lock().questions.next_ack_id = next;
+        self.delivery.lock().ack_requests.next_ack_id = next;
     }
 
     /// Takes over the open requests of a socket that moved here from another node.
-    pub(crate) fn adopt_questions(&self, asked: &[Asked]) {
-        let questions = &mut self.delivery.lock().questions;
-        asked.iter().for_each(|asked| questions.push(*asked));
+    pub(crate) fn adopt_ack_requests(&self, asked: &[AckRequest]) {
+        let ack_requests = &mut self.delivery.lock().ack_requests;
+        asked.iter().for_each(|asked| ack_requests.push(*asked));
     }
 }
