@@ -22,7 +22,7 @@ use super::maintenance::backfill;
 use super::maintenance::digest::{Digest, Digests};
 use super::maintenance::expiries::{self, Expiries};
 use super::maintenance::leaders::{self, LeaderBalancer};
-use super::maintenance::pinned::PinnedStates;
+use super::maintenance::pinned::{self, PinnedEvents, PinnedStates};
 use super::maintenance::retention;
 use super::maintenance::settings::{
     self, OwnSettings, SettingInForce, SettingsMemory, SettingsTracker,
@@ -40,7 +40,7 @@ use roomcast_core::ids::{Entropy, GroupId, NodeId, SocketId};
 use roomcast_core::limits;
 use roomcast_engine::Engine;
 use roomcast_raft::peers::{Outside, PeerAddress, PeerHandler};
-use roomcast_raft::{Config, Consensus, StartError, StateMachine};
+use roomcast_raft::{Config, Consensus, ProposeError, StartError, StateMachine};
 use roomcast_state::{Event, bucket_of};
 
 /// The parameters of [`Adapter::start`].
@@ -302,6 +302,22 @@ impl Adapter {
         &self.consensus
     }
 
+    /// The other nodes of the cluster.
+    pub(crate) fn other_nodes(&self) -> Vec<NodeId> {
+        self.consensus().others()
+    }
+
+    /// The gateways of the cluster, and how many clients each has.
+    pub(crate) fn gateways(&self) -> Vec<(PeerAddress, usize)> {
+        let replicas = self.groups().iter().map(|group| Arc::clone(&group.replica));
+        let gateways = GatewayDirectory(replicas.collect()).by_id().into_iter();
+        let gateway = |(id, (address, connected)): (NodeId, (Arc<str>, usize))| {
+            let address = address.to_string();
+            (PeerAddress { id, address }, connected)
+        };
+        gateways.map(gateway).collect()
+    }
+
     /// Starts to serve the requests that other nodes forward for the connections of `engine`.
     pub fn serve_sessions(&self, engine: &Arc<Engine>) {
         self.peers.serve_sessions(engine);
@@ -393,6 +409,23 @@ impl Adapter {
     /// election. The node declines leadership from then on. Returns when other members lead.
     pub async fn hand_over(&self) {
         self.leaders.leave(self).await;
+    }
+
+    /// Transfers leadership of a group to `to` at an operator's request, and pauses balancing.
+    pub(crate) async fn transfer_leader(
+        &self,
+        group: GroupId,
+        to: NodeId,
+    ) -> Result<(), ProposeError> {
+        self.leaders.transfer_manually(self, group, to).await
+    }
+
+    /// Pins a state that includes everything acknowledged before the call, and its events.
+    ///
+    /// # Errors
+    /// A human-readable reason why this is not possible now.
+    pub(crate) async fn pin_events(&self) -> Result<PinnedEvents, String> {
+        pinned::pin(self).await
     }
 
     /// Waits briefly until the outcomes of this node's pending operations are known.

@@ -286,7 +286,7 @@ impl AdminSource for Admin {
             return Err(AdminError::Invalid(reason));
         }
         let failed = |error: roomcast_raft::ProposeError| AdminError::Failed(error.to_string());
-        adapter.place_leader(group, to).await.map_err(failed)
+        adapter.transfer_leader(group, to).await.map_err(failed)
     }
 
     async fn add_node(&self, id: Option<NodeId>, address: String) -> Result<NodeId, AdminError> {

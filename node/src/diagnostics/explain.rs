@@ -320,8 +320,8 @@ fn event_line(event: &Event, at: Offset) -> Line {
         false => format!(", except {}", list(&event.except)),
     };
     let text = format!(
-        "event {:?} to {to}{except} was committed at offset {at}: it is on disk on a majority of the \
-         nodes",
+        "event {:?} to {to}{except} was committed at offset {at}: it is on disk on a \
+         majority of the nodes",
         name.unwrap_or_default()
     );
     Line {

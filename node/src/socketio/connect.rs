@@ -132,7 +132,7 @@ fn lost_rooms(
     (local, group, recovered): &AttachedSocket,
     mut rooms: Vec<Arc<str>>,
 ) -> Vec<Arc<str>> {
-    group.look(|state| {
+    group.with_state(|state| {
         let session = state.session_by_id(&local.id).filter(|_| *recovered);
         rooms.retain(|room| session.is_some_and(|of| !of.is_in(room)));
     });
@@ -172,7 +172,7 @@ impl Connecting {
         };
         let new_id = self.adapter.entropy().socket_id();
         let resumed = payload.previous.as_ref().and_then(|previous| previous.pid);
-        let resumed = resumed.and_then(|pid| self.look(|state| state.socket_of(&pid)));
+        let resumed = resumed.and_then(|pid| self.with_state(|state| state.socket_of(&pid)));
         let id = resumed.unwrap_or(new_id);
         let (token, mut decision) = match self.admit(&request, id).await {
             Ok(admitted) => admitted,
@@ -234,12 +234,12 @@ impl Connecting {
         let pid = previous.and_then(|previous| previous.pid);
         let pid = pid.filter(|_| params.allowed.is_some());
         pid.map_or_else(Vec::new, |pid| {
-            self.look(|state| state.rooms_by_right(&pid))
+            self.with_state(|state| state.rooms_by_right(&pid))
         })
     }
 
-    fn look<T>(&self, at: impl FnOnce(&GroupState) -> T) -> T {
-        self.adapter.group_of(&self.namespace).look(at)
+    fn with_state<T>(&self, at: impl FnOnce(&GroupState) -> T) -> T {
+        self.adapter.group_of(&self.namespace).with_state(at)
     }
 
     /// Whether the client gets a `pid` and offsets. The application's setting and the client's
@@ -359,7 +359,8 @@ impl Connecting {
             return Ok(Err(ResumeRefusal::Unknown));
         }
         let group = self.adapter.group_of(&self.namespace);
-        if params.allowed.is_some() && group.look(GroupState::feature_level) < LEVEL_OF_RIGHTS {
+        if params.allowed.is_some() && group.with_state(GroupState::feature_level) < LEVEL_OF_RIGHTS
+        {
             // An older node would keep the session in rooms that it may no longer be in.
             return Ok(Err(ResumeRefusal::Unknown));
         }

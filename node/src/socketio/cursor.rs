@@ -30,7 +30,7 @@ impl Socket {
 
     fn log_has(&self, offset: Offset) -> bool {
         self.group
-            .look(|state| state.has_offset(offset.epoch, offset.index))
+            .with_state(|state| state.has_offset(offset.epoch, offset.index))
     }
 
     /// Advances the cursor, and acknowledges at the operation's position.

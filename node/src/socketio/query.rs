@@ -154,7 +154,7 @@ impl Io {
     /// Returns the maximum length of a room name, in bytes.
     pub(crate) fn room_name_bytes_max(&self) -> usize {
         self.group()
-            .look(|state| state.settings().room_name_bytes_max as usize)
+            .with_state(|state| state.settings().room_name_bytes_max as usize)
     }
 
     /// Returns all sockets of the namespace. See [`Broadcast::fetch_sockets`].

@@ -204,7 +204,7 @@ impl Socket {
     /// Whether a room is, or was, the private room of a session.
     pub(crate) fn is_private_room(&self, room: &str) -> bool {
         self.group
-            .look(|state| state.is_private(self.namespace(), room))
+            .with_state(|state| state.is_private(self.namespace(), room))
     }
 
     /// Returns a reference that does not keep the socket alive.
@@ -389,18 +389,19 @@ impl Socket {
     /// Returns the number of rooms in the namespace on this node's replica, without the private
     /// rooms of sockets.
     pub(crate) fn room_count(&self) -> usize {
-        self.group.look(|state| state.room_count(self.namespace()))
+        self.group
+            .with_state(|state| state.room_count(self.namespace()))
     }
 
     /// Whether a room of the namespace has members or retained events.
     pub(crate) fn is_room(&self, room: &str) -> bool {
         self.group
-            .look(|state| state.is_room(self.namespace(), room))
+            .with_state(|state| state.is_room(self.namespace(), room))
     }
 
     /// Whether a later connection has taken over the session, according to this node's replica.
     pub(crate) fn is_superseded(&self) -> bool {
-        self.group.look(|state| {
+        self.group.with_state(|state| {
             let session = state.session_by_id(&self.local.id);
             session.is_some_and(|session| session.generation > self.local.generation)
         })
@@ -440,7 +441,10 @@ impl Socket {
     #[must_use]
     pub fn is_socket_room(&self, room: &str) -> bool {
         let id = SocketId::parse(room);
-        id.is_some_and(|id| self.group.look(|state| state.session_by_id(&id).is_some()))
+        id.is_some_and(|id| {
+            self.group
+                .with_state(|state| state.session_by_id(&id).is_some())
+        })
     }
 
     /// Returns a page of a room's members in this socket's namespace. See [`Io::members`].

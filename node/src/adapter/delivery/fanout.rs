@@ -106,7 +106,7 @@ impl<S: SocketHooks> Fanout<S> {
         loop {
             let extra = tokio::select! {
                 biased;
-                Some(first) = inbox.recv() => self.run_batch(first, &mut inbox, Self::handle_request),
+                Some(first) = inbox.recv() => self.run_batch(first, &mut inbox, Self::handle),
                 Some(first) = applied.recv() => self.run_batch(first, &mut applied, Self::applied),
                 else => return,
             };
@@ -138,7 +138,7 @@ impl<S: SocketHooks> Fanout<S> {
         extra
     }
 
-    fn handle_request(&mut self, request: FanoutRequest) {
+    fn handle(&mut self, request: FanoutRequest) {
         match request {
             FanoutRequest::Emit(event, class) => self.emit(event, class),
             FanoutRequest::OwnedSockets(reply) => {

@@ -46,15 +46,15 @@ impl Submission {
 pub(crate) struct Submissions {
     queue: mpsc::Sender<Submission>,
     /// The remaining byte capacity of the queue.
-    permit: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
 }
 
 impl Submissions {
     /// Creates the queue and the proposer's receiver.
     pub(crate) fn new() -> (Self, mpsc::Receiver<Submission>) {
         let (queue, submitted) = mpsc::channel(limits::SUBMISSIONS_MAX);
-        let permit = Arc::new(Semaphore::new(limits::SUBMISSION_BYTES_MAX));
-        (Self { queue, permit }, submitted)
+        let capacity = Arc::new(Semaphore::new(limits::SUBMISSION_BYTES_MAX));
+        (Self { queue, capacity }, submitted)
     }
 
     /// Queues an operation with a completion. It fails immediately if it is too large or the queue
@@ -67,7 +67,7 @@ impl Submissions {
             return;
         }
         let bytes = u32::try_from(bytes).expect("an operation within the size limit fits in a u32");
-        let Ok(permit) = Arc::clone(&self.permit).try_acquire_many_owned(bytes) else {
+        let Ok(permit) = Arc::clone(&self.capacity).try_acquire_many_owned(bytes) else {
             completion.fail(Failure::Overloaded);
             return;
         };

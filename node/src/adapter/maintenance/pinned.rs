@@ -38,38 +38,33 @@ impl Drop for PinnedEvents {
     }
 }
 
-impl Adapter {
-    /// Pins a state that includes everything acknowledged before the call, and its events.
-    ///
-    /// # Errors
-    /// A human-readable reason why this is not possible now.
-    pub(crate) async fn pin_events(&self) -> Result<PinnedEvents, String> {
-        self.catch_up().await?;
-        let mut pinned = self.pinned.lock();
-        if pinned.is_some() {
-            return Err("a backup of this node is already in progress".to_owned());
-        }
-        // Take the views under the lock, so that any later reclaim sees them.
-        let views: Vec<GroupState> = self.groups().iter().map(|group| group.view()).collect();
-        *pinned = Some(views.clone());
-        Ok(PinnedEvents {
-            views,
-            pinned: Arc::clone(&self.pinned),
-        })
+/// Catches up with the leaders, then pins the current state of every group.
+pub(in crate::adapter) async fn pin(adapter: &Adapter) -> Result<PinnedEvents, String> {
+    catch_up(adapter).await?;
+    let mut pinned = adapter.pinned.lock();
+    if pinned.is_some() {
+        return Err("a backup of this node is already in progress".to_owned());
     }
+    // Take the views under the lock, so that any later reclaim sees them.
+    let views: Vec<GroupState> = adapter.groups().iter().map(|group| group.view()).collect();
+    *pinned = Some(views.clone());
+    Ok(PinnedEvents {
+        views,
+        pinned: Arc::clone(&adapter.pinned),
+    })
+}
 
-    /// Waits until this node has applied everything that is committed now, in every group.
-    async fn catch_up(&self) -> Result<(), String> {
-        let barriers = join_all(self.groups().iter().map(|group| pass_barrier(group)));
-        if timeout(limits::BACKUP_CATCH_UP_DEADLINE, barriers)
-            .await
-            .is_ok()
-        {
-            return Ok(());
-        }
-        let reason = self.serves().err();
-        Err(reason.unwrap_or_else(|| "this node lags behind its leaders".into()))
+/// Waits until this node has applied everything that is committed now, in every group.
+async fn catch_up(adapter: &Adapter) -> Result<(), String> {
+    let barriers = join_all(adapter.groups().iter().map(|group| pass_barrier(group)));
+    if timeout(limits::BACKUP_CATCH_UP_DEADLINE, barriers)
+        .await
+        .is_ok()
+    {
+        return Ok(());
     }
+    let reason = adapter.serves().err();
+    Err(reason.unwrap_or_else(|| "this node lags behind its leaders".into()))
 }
 
 /// Sends a no-op through the Raft log, and waits until this node has applied it. Querying the

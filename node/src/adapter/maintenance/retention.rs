@@ -63,7 +63,7 @@ impl Activity {
         }
     }
 
-    fn check(&mut self, groups: &[Arc<Group>], now: Instant) {
+    fn sample(&mut self, groups: &[Arc<Group>], now: Instant) {
         let applied = groups.iter().map(|group| group.replica.bytes_applied());
         self.seen(applied.sum(), now);
     }
@@ -91,7 +91,7 @@ pub(crate) async fn run(adapter: Arc<Adapter>, every_entries: u64) {
             if !adapter.consensus().has_space() {
                 every.reset_after(CHECK_INTERVAL_LOW);
             }
-            activity.check(adapter.groups(), Instant::now());
+            activity.sample(adapter.groups(), Instant::now());
             check(&adapter, group, snapshots, &activity, every_entries).await;
         }
         reclaim(&adapter).await;

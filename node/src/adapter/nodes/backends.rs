@@ -37,11 +37,6 @@ pub(crate) trait BackendPeers: Send + Sync + 'static {
 }
 
 impl Adapter {
-    /// The other nodes of the cluster.
-    pub(crate) fn other_nodes(&self) -> Vec<NodeId> {
-        self.consensus().others()
-    }
-
     /// Subscribes to another node's list of backends. Send each processed version to `seen`.
     ///
     /// # Errors

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::adapter::adapter::Adapter;
 use crate::adapter::delivery::replica::Replica;
 use roomcast_core::ids::NodeId;
 use roomcast_raft::peers::{Directory, PeerAddress, Waits};
@@ -26,31 +25,18 @@ impl Directory for GatewayDirectory {
             id,
             address: address.to_string(),
         };
-        self.seen().into_iter().map(gateway).collect()
+        self.by_id().into_iter().map(gateway).collect()
     }
 }
 
 impl GatewayDirectory {
     /// Each gateway's address, and its client count summed over all groups.
-    fn seen(&self) -> BTreeMap<NodeId, (Arc<str>, usize)> {
+    pub(in crate::adapter) fn by_id(&self) -> BTreeMap<NodeId, (Arc<str>, usize)> {
         let mut gateways = BTreeMap::new();
         for (id, address, connected) in self.0.iter().flat_map(|replica| replica.gateways()) {
             gateways.entry(id).or_insert((address, 0)).1 += connected;
         }
         gateways
-    }
-}
-
-impl Adapter {
-    /// The gateways of the cluster, and how many clients each has.
-    pub(crate) fn gateways(&self) -> Vec<(PeerAddress, usize)> {
-        let replicas = self.groups().iter().map(|group| Arc::clone(&group.replica));
-        let seen = GatewayDirectory(replicas.collect()).seen().into_iter();
-        let gateway = |(id, (address, connected)): (NodeId, (Arc<str>, usize))| {
-            let address = address.to_string();
-            (PeerAddress { id, address }, connected)
-        };
-        seen.map(gateway).collect()
     }
 }
 

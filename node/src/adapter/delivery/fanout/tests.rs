@@ -315,7 +315,7 @@ fn no_socket_of_an_older_life_outlives_its_detachment() {
     let mut fanout = fanout();
     // The lease was lost and the sockets were closed. Then the log attached another socket of that
     // incarnation, before the proposer began the next one.
-    fanout.handle_request(FanoutRequest::CloseSockets);
+    fanout.handle(FanoutRequest::CloseSockets);
     let (session, socket) = attached(&mut fanout, 1);
     fanout.pending.begin(THEIRS);
     let detached = Effect::Detached {

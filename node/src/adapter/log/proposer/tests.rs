@@ -156,11 +156,11 @@ impl Rig {
     }
 
     fn submit_sized(&self, name: &str, deadline: Option<Instant>, bytes: usize) {
-        let permit = Arc::new(Semaphore::new(bytes));
+        let capacity = Arc::new(Semaphore::new(bytes));
         let (outcomes, named) = (Arc::clone(&self.outcomes), name.to_owned());
         let call = move |outcome| outcomes.lock().push((named, outcome));
         let submission = Submission {
-            permit: permit.try_acquire_many_owned(bytes as u32).ok(),
+            permit: capacity.try_acquire_many_owned(bytes as u32).ok(),
             op: op(name),
             completion: Completion::Call(Box::new(call)),
             deadline,

@@ -185,6 +185,24 @@ impl LeaderBalancer {
         }
     }
 
+    /// Transfers a group at an operator's request. Also pauses balancing, which would otherwise
+    /// undo the transfer immediately.
+    pub(crate) async fn transfer_manually(
+        &self,
+        adapter: &Adapter,
+        group: GroupId,
+        to: NodeId,
+    ) -> Result<(), ProposeError> {
+        let consensus = adapter.consensus();
+        if !consensus.status(group).leading {
+            return consensus.transfer_leader(group, to).await;
+        }
+        *self.paused_until.lock() = Some(Instant::now() + limits::LEADERS_REST);
+        let from = consensus.node_id();
+        self.transfer_group(adapter, Transfer { group, from, to }, "operator")
+            .await
+    }
+
     /// Transfers all groups at shutdown, and declines leadership from then on.
     pub(crate) async fn leave(&self, adapter: &Adapter) {
         self.is_leaving.store(true, Relaxed);
@@ -220,26 +238,6 @@ impl LeaderBalancer {
                 }
             }
         }
-    }
-}
-
-impl Adapter {
-    /// Transfers leadership of a group to `to` at an operator's request. Also pauses balancing,
-    /// which would otherwise undo the transfer immediately.
-    pub(crate) async fn place_leader(
-        &self,
-        group: GroupId,
-        to: NodeId,
-    ) -> Result<(), ProposeError> {
-        let leaders = self.leaders();
-        if !self.consensus().status(group).leading {
-            return self.consensus().transfer_leader(group, to).await;
-        }
-        *leaders.paused_until.lock() = Some(Instant::now() + limits::LEADERS_REST);
-        let from = self.consensus().node_id();
-        leaders
-            .transfer_group(self, Transfer { group, from, to }, "operator")
-            .await
     }
 }
 
