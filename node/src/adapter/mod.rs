@@ -25,7 +25,7 @@ pub(crate) mod testing;
 pub use adapter::{Adapter, Start};
 pub(crate) use delivery::encoded::offset;
 pub use delivery::socket::LocalSocket;
-pub(crate) use delivery::socket::{AckRequest, DisconnectListener, Frozen};
+pub(crate) use delivery::socket::{DisconnectListener, Frozen, PendingAck};
 pub(crate) use delivery::unlogged::{Stamped, UnloggedClass};
 pub use group::Group;
 pub(crate) use log::completion::{Attach, Attached, Completion, Opening};

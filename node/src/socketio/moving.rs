@@ -26,7 +26,7 @@ use super::extensions::ConnectionState;
 use super::handler::ServedBy;
 use super::slot::Slot;
 use super::socket::Socket;
-use crate::adapter::{AckRequest, Attached, Disconnection, Frozen, Opening};
+use crate::adapter::{Attached, Disconnection, Frozen, Opening, PendingAck};
 use crate::auth::jwt::{Claims, VerifiedToken};
 use crate::auth::{Authenticator, SessionToken};
 use roomcast_core::ids::Pid;
@@ -212,7 +212,7 @@ impl Connecting {
         };
         let ids = moved.asked_ids.into_iter().map(Some).chain(repeat(None));
         let asked = moved.asked.into_iter().zip(ids);
-        let asked = asked.map(|(request, id)| AckRequest {
+        let asked = asked.map(|(request, id)| PendingAck {
             // A node of the previous version used the request number as the acknowledgement ID.
             id: id.unwrap_or(request),
             request,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use roomcast_proto::offset::Offset;
 use tokio::sync::oneshot;
 
-use crate::adapter::delivery::socket::{AckRequest, LocalSocket};
+use crate::adapter::delivery::socket::{LocalSocket, PendingAck};
 use roomcast_core::ids::{Pid, SocketId};
 use roomcast_engine::SessionHandle;
 use roomcast_state::{Refusal, ResumeRefusal};
@@ -99,7 +99,7 @@ pub(crate) enum Opening {
     /// The connection moved here. The client already received CONNECT from the previous node.
     Moved {
         /// The ack requests that the client has not acknowledged, oldest first.
-        asked: Vec<AckRequest>,
+        asked: Vec<PendingAck>,
     },
 }
 

@@ -10,7 +10,7 @@ use std::time::Instant;
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::adapter::delivery::socket::{AckRequest, Advanced};
+use crate::adapter::delivery::socket::{Advanced, PendingAck};
 use crate::adapter::log::completion::{Attach, Attached, Failure, Opening};
 use crate::adapter::nodes::requests::Answer;
 use crate::adapter::testing::{Reader, event, id, outbox, session, texts};

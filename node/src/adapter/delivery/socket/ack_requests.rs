@@ -14,7 +14,7 @@ const ENTRY_IDS_BITS: u32 = 8;
 
 /// An ack request that a client has not acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct AckRequest {
+pub(crate) struct PendingAck {
     /// The ack id that was sent to the client.
     pub(crate) id: u64,
     /// The request number, which identifies the requesting node.
@@ -25,7 +25,7 @@ pub(crate) struct AckRequest {
 #[derive(Debug)]
 pub(super) struct OpenAckRequests {
     /// Oldest first. At the limit, the oldest request is dropped and counts as unacknowledged.
-    open: VecDeque<AckRequest>,
+    open: VecDeque<PendingAck>,
     next_ack_id: u32,
     /// The log position of the last ack request given to this socket.
     pub(super) last: Position,
@@ -45,14 +45,14 @@ impl OpenAckRequests {
         let id = self.next_ack_id;
         self.next_ack_id = (id + 1) & ACK_ID_MAX;
         self.last = position;
-        self.push(AckRequest {
+        self.push(PendingAck {
             id: id.into(),
             request,
         });
         id
     }
 
-    fn push(&mut self, asked: AckRequest) {
+    fn push(&mut self, asked: PendingAck) {
         if self.open.len() == limits::SOCKET_REQUESTS_MAX {
             self.open.pop_front();
         }
@@ -60,7 +60,7 @@ impl OpenAckRequests {
     }
 
     /// Takes all open requests, oldest first.
-    pub(super) fn take(&mut self) -> Vec<AckRequest> {
+    pub(super) fn take(&mut self) -> Vec<PendingAck> {
         self.open.drain(..).collect()
     }
 }
@@ -81,7 +81,7 @@ impl LocalSocket {
     }
 
     /// Takes over the open requests of a socket that moved here from another node.
-    pub(crate) fn adopt_ack_requests(&self, asked: &[AckRequest]) {
+    pub(crate) fn adopt_ack_requests(&self, asked: &[PendingAck]) {
         let ack_requests = &mut self.delivery.lock().ack_requests;
         asked.iter().for_each(|asked| ack_requests.push(*asked));
     }

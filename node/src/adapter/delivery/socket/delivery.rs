@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::ack_requests::{AckRequest, OpenAckRequests};
+use super::ack_requests::{OpenAckRequests, PendingAck};
 use super::acks::Operations;
 use super::quota::Quota;
 use super::receipt::Receipt;
@@ -143,5 +143,5 @@ pub(crate) struct Frozen {
     /// The socket's events up to here were delivered.
     pub(crate) delivered: Position,
     /// The ack requests that the client has not acknowledged, oldest first.
-    pub(crate) asked: Vec<AckRequest>,
+    pub(crate) asked: Vec<PendingAck>,
 }

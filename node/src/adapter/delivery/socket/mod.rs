@@ -37,7 +37,7 @@ pub(in crate::adapter) mod receipt;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use ack_requests::AckRequest;
+pub(crate) use ack_requests::PendingAck;
 pub(crate) use delivery::Frozen;
 pub(crate) use disconnect::DisconnectListener;
 pub use local::LocalSocket;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use roomcast_proto::socketio::Parser;
 
-use super::ack_requests::AckRequest;
+use super::ack_requests::PendingAck;
 use super::delivery::Frozen;
 use super::disconnect::DisconnectListener;
 use super::local::LocalSocket;
@@ -234,7 +234,7 @@ fn a_question_is_answered_once_by_who_was_asked() {
 
 #[test]
 fn a_quiet_socket_freezes_with_what_it_has() {
-    let frozen = |delivered, asked: &[AckRequest]| {
+    let frozen = |delivered, asked: &[PendingAck]| {
         Some(Frozen {
             delivered: at(delivered),
             asked: asked.to_vec(),
@@ -248,7 +248,7 @@ fn a_quiet_socket_freezes_with_what_it_has() {
     live.ack_opened();
     assert_eq!(live.freeze(at(7)), None, "an answer is due");
     live.ack_closed();
-    let asked = AckRequest { id: 0, request: 9 };
+    let asked = PendingAck { id: 0, request: 9 };
     assert_eq!(
         live.freeze(at(7)),
         frozen(7, &[asked]),
