@@ -163,10 +163,10 @@ impl SessionToken {
     /// Returns when the connection must close, unless the client sends a fresh token.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let Checked { token, at } = self.checked.lock().clone();
-        let least = at + self.authenticator.recheck?;
+        let earliest = at + self.authenticator.recheck?;
         let expires = Duration::from_secs(token.expires_s) + Duration::from_secs(LEEWAY_S);
         let left = expires.saturating_sub(unix_time());
-        Some(least.max(Instant::now() + left))
+        Some(earliest.max(Instant::now() + left))
     }
 
     /// Replaces the token with a fresh one for the same subject.

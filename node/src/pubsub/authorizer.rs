@@ -32,7 +32,7 @@ const PRUNE_MIN: usize = 1024;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// One connection of a socket. See [`Socket::connection_id`].
-type ConnectionId = (SocketId, u64);
+pub(super) type ConnectionId = (SocketId, u64);
 
 /// The policy file, and the sockets of this node that it applies to. Clones share their state.
 #[derive(Debug, Clone)]
@@ -163,27 +163,27 @@ impl Authorizer {
     /// admitted the socket.
     pub(super) fn grants(&self, socket: &Socket) -> Option<Arc<Grants>> {
         let permissions = self.file.get();
-        let known: Option<CachedGrants> = socket.extensions().get();
+        let cached: Option<CachedGrants> = socket.extensions().get();
         let is_tracked = || {
             self.tracked
                 .lock()
                 .sockets
                 .contains_key(&socket.connection_id())
         };
-        let is_known = known.is_some() || is_tracked();
-        if !is_known && !permissions.lists(socket.namespace()) {
+        let is_covered = cached.is_some() || is_tracked();
+        if !is_covered && !permissions.lists(socket.namespace()) {
             return None;
         }
         let claims = socket.claims();
-        let is_same = |known: &CachedGrants| {
-            let same_claims = match (&known.claims, &claims) {
-                (Some(known), Some(claims)) => Arc::ptr_eq(known, claims),
-                (known, claims) => known.is_none() && claims.is_none(),
+        let is_same = |cached: &CachedGrants| {
+            let same_claims = match (&cached.claims, &claims) {
+                (Some(cached), Some(claims)) => Arc::ptr_eq(cached, claims),
+                (cached, claims) => cached.is_none() && claims.is_none(),
             };
-            same_claims && Arc::ptr_eq(&known.permissions, &permissions)
+            same_claims && Arc::ptr_eq(&cached.permissions, &permissions)
         };
-        if let Some(known) = known.filter(is_same) {
-            return Some(known.grants);
+        if let Some(cached) = cached.filter(is_same) {
+            return Some(cached.grants);
         }
         let grants = permissions.grants(socket.namespace(), claims.as_deref());
         // A socket that the file no longer covers has no rights.
@@ -239,7 +239,7 @@ impl Authorizer {
             });
         }
         let rooms = socket.rooms();
-        let is_new = |room: &&str| !rooms.iter().any(|known| known == room);
+        let is_new = |room: &&str| !rooms.iter().any(|joined| joined == room);
         let new: Vec<String> = grants.joined().filter(is_new).map(str::to_owned).collect();
         if !new.is_empty() {
             socket.join_by_right(new).forget();

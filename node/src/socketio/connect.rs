@@ -109,7 +109,7 @@ pub(super) type AttachedSocket = (Arc<LocalSocket>, Arc<Group>, bool);
 enum AttachError {
     /// A temporary failure. The transport is closed.
     Failed(Failure),
-    /// The cluster already has this many namespaces.
+    /// The limit of this many namespaces has been reached.
     NamespacesFull(u32),
     /// The limit of this many durable subscribers has been reached.
     SubscribersFull(u32),

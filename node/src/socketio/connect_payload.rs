@@ -65,10 +65,10 @@ pub(super) enum RecoveryPreference {
 
 impl RecoveryPreference {
     fn read(auth: &Map<String, Value>, handshake: &Handshake) -> Self {
-        let (said, query) = (auth.get("recovery"), handshake.query("recovery"));
-        if said == Some(&Value::Bool(false)) || query == Some("0") {
+        let (field, query) = (auth.get("recovery"), handshake.query("recovery"));
+        if field == Some(&Value::Bool(false)) || query == Some("0") {
             Self::Declined
-        } else if said == Some(&Value::Bool(true)) || query == Some("1") {
+        } else if field == Some(&Value::Bool(true)) || query == Some("1") {
             Self::Asked
         } else {
             Self::Unsaid

@@ -41,7 +41,7 @@ impl Client {
             tokio::time::sleep(limits::MOVE_SETTLE_STEP).await;
         }
         let partial = self.partial()?;
-        let mut left = LeftSockets::default();
+        let mut left = FrozenSockets::default();
         let mut moved = Vec::new();
         let slots = self.slots.all();
         for slot in slots.iter().filter(|slot| !slot.is_over()) {
@@ -99,17 +99,17 @@ impl Client {
 /// Sockets that are frozen here. Dropping this disconnects them, unless the new node has confirmed
 /// the move.
 #[derive(Debug, Default)]
-struct LeftSockets {
+struct FrozenSockets {
     sockets: Vec<Socket>,
 }
 
-impl Left for LeftSockets {
+impl Left for FrozenSockets {
     fn taken(mut self: Box<Self>) {
         self.sockets.clear();
     }
 }
 
-impl Drop for LeftSockets {
+impl Drop for FrozenSockets {
     fn drop(&mut self) {
         for socket in &self.sockets {
             // The state machine rejects this if the socket did attach on the new node.

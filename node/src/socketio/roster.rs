@@ -119,9 +119,9 @@ impl Roster<'_> {
 
     /// Returns one member.
     pub(crate) fn member(&self, id: &SocketId) -> Option<Member> {
-        let is_meant =
+        let is_member =
             |session: &&Session| *session.namespace == *self.namespace && session.is_in(self.room);
-        let session = self.view.session_by_id(id).filter(is_meant)?;
+        let session = self.view.session_by_id(id).filter(is_member)?;
         Some(session.as_member())
     }
 }

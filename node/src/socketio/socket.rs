@@ -356,9 +356,9 @@ impl Socket {
     /// Waits, with a timeout, until this node has fanned out the log up to `offset`.
     pub(crate) async fn wait_for_fanout(&self, offset: Offset) {
         let position = Position::new(offset.index, offset.op);
-        let is_of_log = offset.epoch == self.group.epoch();
+        let is_same_log = offset.epoch == self.group.epoch();
         let passed = async {
-            while is_of_log && self.group.fanned_out() < position {
+            while is_same_log && self.group.fanned_out() < position {
                 sleep(limits::ORDER_STEP).await;
             }
         };
@@ -491,8 +491,8 @@ impl Question<'_> {
         name: &str,
         args: impl Serialize,
     ) -> Result<T, OperationError> {
-        let asked = self.ask().emit_with_ack(name, args).await?;
-        let answer = self.take(asked)?;
+        let answers = self.broadcast().emit_with_ack(name, args).await?;
+        let answer = self.take_answer(answers)?;
         answer.read().map_err(|error| {
             tracing::debug!(%error, "a client's acknowledgement does not match the expected type");
             OperationError::Invalid
@@ -509,16 +509,19 @@ impl Question<'_> {
         event: impl Into<Bytes>,
         attachments: Vec<Bytes>,
     ) -> Result<Answer, OperationError> {
-        let asked = self.ask().emit_with_ack_raw(event, attachments).await?;
-        self.take(asked)
+        let answers = self
+            .broadcast()
+            .emit_with_ack_raw(event, attachments)
+            .await?;
+        self.take_answer(answers)
     }
 
-    fn ask(&self) -> Broadcast {
+    fn broadcast(&self) -> Broadcast {
         self.socket.own().timeout(self.timeout)
     }
 
-    fn take(&self, mut asked: Answers) -> Result<Answer, OperationError> {
-        let answer = asked.answers.remove(&self.socket.local.id);
+    fn take_answer(&self, mut answers: Answers) -> Result<Answer, OperationError> {
+        let answer = answers.answers.remove(&self.socket.local.id);
         answer.ok_or(OperationError::Unanswered)
     }
 }

@@ -19,10 +19,10 @@ const SECRETS_MAX: usize = 16;
 /// The minimum length of an RSA modulus: 2048 bits (RFC 7518, 3.3).
 const RSA_BYTES_MIN: usize = 256;
 /// The maximum number of public keys. Providers publish two to ten.
-const PUBLIC_MAX: usize = 64;
+const PUBLIC_KEYS_MAX: usize = 64;
 
-const PRIVATE: &str = "has a private key, which only the token issuer should have; extract the public key with: \
-     openssl pkey -in private.pem -pubout";
+const HAS_PRIVATE_KEY: &str = "has a private key, which only the token issuer should have; extract the \
+    public key with: openssl pkey -in private.pem -pubout";
 
 /// A key and the algorithms that it may be used with.
 pub(super) struct Key {
@@ -127,7 +127,7 @@ impl Keys {
                 SectionKind::PublicKey => {}
                 SectionKind::PrivateKey
                 | SectionKind::RsaPrivateKey
-                | SectionKind::EcPrivateKey => return Err(PRIVATE.to_owned()),
+                | SectionKind::EcPrivateKey => return Err(HAS_PRIVATE_KEY.to_owned()),
                 SectionKind::Certificate => {
                     let command = "openssl x509 -pubkey -noout -in certificate.pem";
                     return Err(format!(
@@ -156,8 +156,8 @@ impl Keys {
     fn checked(keys: Vec<Key>) -> Result<Self, String> {
         match keys.len() {
             0 => Err("has no public key that verifies tokens".to_owned()),
-            1..=PUBLIC_MAX => Ok(Self(keys)),
-            count => Err(format!("has {count} keys, more than {PUBLIC_MAX}")),
+            1..=PUBLIC_KEYS_MAX => Ok(Self(keys)),
+            count => Err(format!("has {count} keys, more than {PUBLIC_KEYS_MAX}")),
         }
     }
 

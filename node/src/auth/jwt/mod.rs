@@ -35,10 +35,10 @@ pub(crate) use keys::{Keys, secret_lines};
 /// have about 10,000 bytes.
 const TOKEN_BYTES_MAX: usize = 16 * 1024;
 
-const NOT_A_JWT: &str = "the token is not a JWT; request it with an audience, because providers otherwise issue \
-     opaque tokens that only they can read";
-const ALGORITHM: &str = "its `alg` is not supported; expected: HS, RS or PS with 256, 384 or 512, ES256, ES384 or \
-     EdDSA";
+const NOT_A_JWT: &str = "the token is not a JWT; request it with an audience, because providers \
+    otherwise issue opaque tokens that only they can read";
+const UNSUPPORTED_ALGORITHM: &str = "its `alg` is not supported; expected: HS, RS or PS with 256, 384 or \
+    512, ES256, ES384 or EdDSA";
 
 /// A parsed token whose signature has not been verified.
 ///
@@ -81,12 +81,14 @@ impl<'a> UnverifiedToken<'a> {
             let max = TOKEN_BYTES_MAX / 1024;
             return Err(InvalidToken::invalid(format!("it has more than {max} KiB")));
         }
-        let is_letter = |b: u8| b.is_ascii_alphanumeric() || b"-_.".contains(&b);
-        if text.split('.').count() != 3 || !text.bytes().all(is_letter) {
+        let is_token_byte = |b: u8| b.is_ascii_alphanumeric() || b"-_.".contains(&b);
+        if text.split('.').count() != 3 || !text.bytes().all(is_token_byte) {
             return Err(InvalidToken::with_message(NOT_A_JWT));
         }
         let header = decode_header(text).map_err(|error| match error.kind() {
-            ErrorKind::Json(error) if error.is_data() => InvalidToken::invalid(ALGORITHM),
+            ErrorKind::Json(error) if error.is_data() => {
+                InvalidToken::invalid(UNSUPPORTED_ALGORITHM)
+            }
             _ => InvalidToken::with_message(NOT_A_JWT),
         })?;
         let claims = dangerous::insecure_decode_claims::<Map<String, Value>>(text);
@@ -218,11 +220,11 @@ fn find_claim<'a>(object: &'a Map<String, Value>, name: &str) -> Option<&'a Valu
         return Some(value);
     }
     let dots = name.match_indices('.');
-    let mut ways = dots.filter_map(|(at, _)| {
+    let mut nested = dots.filter_map(|(at, _)| {
         let inner = object.get(name.get(..at)?)?.as_object()?;
         find_claim(inner, name.get(at + 1..)?)
     });
-    ways.next()
+    nested.next()
 }
 
 fn text(value: &Value) -> Option<String> {
@@ -361,12 +363,12 @@ pub struct Expected {
 impl Expected {
     /// Checks that the claims match at least one of `all`. An empty list accepts every token.
     fn check(all: &[Self], claims: &Claims) -> Result<(), InvalidToken> {
-        let says = |expected: &Self| match claims.get(&expected.claim) {
+        let has_value = |expected: &Self| match claims.get(&expected.claim) {
             Some(Value::String(text)) => *text == expected.value,
             Some(Value::Array(items)) => items.iter().any(|item| *item == *expected.value),
             _ => false,
         };
-        if all.is_empty() || all.iter().any(says) {
+        if all.is_empty() || all.iter().any(has_value) {
             return Ok(());
         }
         let mut names: Vec<_> = all.iter().map(|one| format!("`{}`", one.claim)).collect();

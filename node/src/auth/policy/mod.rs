@@ -192,7 +192,7 @@ impl Rule {
 }
 
 /// The claim that grants one token more than the rules do: `{"order:7": "join history"}`.
-const ROOMS: &str = "rooms";
+const ROOMS_CLAIM: &str = "rooms";
 
 /// The error for a token whose claims expand to more than [`limits::GRANTED_ROOMS_MAX`] rooms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -235,7 +235,7 @@ impl Grants {
         }
         let own = claims
             .all()
-            .get(ROOMS)
+            .get(ROOMS_CLAIM)
             .and_then(serde_json::Value::as_object);
         for (name, words) in own.into_iter().flatten() {
             if grants.len() >= limits::GRANTED_ROOMS_MAX {
@@ -316,7 +316,7 @@ fn add(map: &mut BTreeMap<String, Rights>, name: String, rights: Rights) {
 }
 
 /// The pattern for the private rooms of sockets. Publishing to one sends a private message.
-const SOCKET: &str = "{socket}";
+const SOCKET_PATTERN: &str = "{socket}";
 
 /// The rooms that a rule applies to.
 ///
@@ -342,7 +342,7 @@ enum Part {
 
 impl Pattern {
     fn parse(text: &str) -> Result<Self, String> {
-        if text == SOCKET {
+        if text == SOCKET_PATTERN {
             return Ok(Self::Sockets);
         }
         let (mut rest, is_prefix) = match text.strip_suffix('*') {
@@ -498,8 +498,8 @@ impl Rights {
     /// A message that names the unknown right.
     pub fn parse(words: &str) -> Result<Self, String> {
         let mut rights = Self::default();
-        let is_break = |c: char| c == ',' || c.is_whitespace();
-        for word in words.split(is_break).filter(|word| !word.is_empty()) {
+        let is_separator = |c: char| c == ',' || c.is_whitespace();
+        for word in words.split(is_separator).filter(|word| !word.is_empty()) {
             let Some((_, right)) = RIGHT_NAMES.iter().find(|(known, _)| *known == word) else {
                 let known = RIGHT_NAMES.map(|(word, _)| word).join(" ");
                 return Err(format!("has the unknown right `{word}`; expected: {known}"));

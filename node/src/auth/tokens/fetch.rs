@@ -20,7 +20,7 @@ use crate::config::is_safe_source;
 use roomcast_base::https;
 use roomcast_base::logging::with_causes;
 
-const CONFIGURATION: &str = "/.well-known/openid-configuration";
+const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
 /// The maximum size of a response. Providers send 1 to 10 KB.
 const RESPONSE_BYTES_MAX: usize = 512 * 1024;
 /// The maximum number of characters from a provider that an error quotes.
@@ -36,7 +36,7 @@ pub(super) struct Client {
 
 /// The relevant fields of a provider's discovery document.
 #[derive(Deserialize)]
-struct Configuration {
+struct DiscoveryDocument {
     issuer: String,
     jwks_uri: String,
 }
@@ -55,17 +55,17 @@ impl Client {
     /// Fetches the keys of an issuer.
     pub(super) async fn keys(&self, issuer: &str) -> Result<Keys, String> {
         let base = issuer.strip_suffix('/').unwrap_or(issuer);
-        let text = self.get(&format!("{base}{CONFIGURATION}"), issuer).await?;
+        let text = self.get(&format!("{base}{DISCOVERY_PATH}"), issuer).await?;
         let address = find_jwks_uri(&text, issuer)?;
         let text = self.get(&address, issuer).await?;
-        Keys::set(&text).map_err(|wrong| format!("{} {wrong}", quoted(&address)))
+        Keys::set(&text).map_err(|problem| format!("{} {problem}", quoted(&address)))
     }
 
     async fn get(&self, address: &str, issuer: &str) -> Result<String, String> {
-        let wrong = |why: &str| format!("{} {why}", quoted(address));
-        let url: Uri = address.parse().map_err(|_| wrong("is not a valid URL"))?;
+        let problem = |why: &str| format!("{} {why}", quoted(address));
+        let url: Uri = address.parse().map_err(|_| problem("is not a valid URL"))?;
         if !may_fetch(&url, issuer) {
-            return Err(wrong("does not use TLS, so keys are not fetched from it"));
+            return Err(problem("does not use TLS, so keys are not fetched from it"));
         }
         let request = Request::get(url)
             .header(ACCEPT, "application/json")
@@ -73,18 +73,18 @@ impl Client {
             .body(Empty::new())
             .map_err(|error| error.to_string())?;
         let response = self.http.request(request).await;
-        let response = response.map_err(|error| wrong(&with_causes(&error)))?;
+        let response = response.map_err(|error| problem(&with_causes(&error)))?;
         match response.status() {
             StatusCode::OK => {}
             status if status.is_redirection() => {
-                return Err(wrong("responded with a redirect, which is not followed"));
+                return Err(problem("responded with a redirect, which is not followed"));
             }
-            status => return Err(wrong(&format!("responded with status {status}"))),
+            status => return Err(problem(&format!("responded with status {status}"))),
         }
         let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX);
         let body = body.collect().await;
-        let body = body.map_err(|error| wrong(&format!("cannot be read: {error}")))?;
-        String::from_utf8(body.to_bytes().into()).map_err(|_| wrong("is not valid UTF-8"))
+        let body = body.map_err(|error| problem(&format!("cannot be read: {error}")))?;
+        String::from_utf8(body.to_bytes().into()).map_err(|_| problem("is not valid UTF-8"))
     }
 }
 
@@ -97,8 +97,8 @@ fn may_fetch(url: &Uri, issuer: &str) -> bool {
 
 /// Returns the `jwks_uri` of a discovery document, after checking the document's issuer.
 pub(super) fn find_jwks_uri(configuration: &str, issuer: &str) -> Result<String, String> {
-    let document: Configuration = serde_json::from_str(configuration)
-        .map_err(|_| format!("its {CONFIGURATION} is not a valid OpenID configuration"))?;
+    let document: DiscoveryDocument = serde_json::from_str(configuration)
+        .map_err(|_| format!("its {DISCOVERY_PATH} is not a valid OpenID configuration"))?;
     if document.issuer != issuer {
         let name = quoted(&document.issuer);
         return Err(format!(

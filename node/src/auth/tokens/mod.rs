@@ -36,9 +36,10 @@ use roomcast_engine::Handshake;
 
 const NO_SECRET: &str =
     "it is signed with a secret (HS256), but this server has no jwt-secret-file";
-const NO_ISSUER: &str = "its issuer (`iss`) is not in this server's jwt-issuers; the values must match exactly, \
-     including any trailing slash";
-const ROOTS: &str = "install ca-certificates, or set SSL_CERT_FILE to a file of root certificates";
+const NO_ISSUER: &str = "its issuer (`iss`) is not in this server's jwt-issuers; the values must \
+    match exactly, including any trailing slash";
+const ROOT_CERTIFICATES_HINT: &str =
+    "install ca-certificates, or set SSL_CERT_FILE to a file of root certificates";
 const BAD_SIGNATURE: &str = "its signature matches no key of this server";
 
 /// Verifies clients' tokens against the configured secrets, public keys and providers.
@@ -83,7 +84,9 @@ impl TokenVerifier {
             false => {
                 let client = Client::new(&config.issuers);
                 let client =
-                    Arc::new(client.map_err(|error| format!("jwt-issuers: {error}; {ROOTS}"))?);
+                    Arc::new(client.map_err(|error| {
+                        format!("jwt-issuers: {error}; {ROOT_CERTIFICATES_HINT}")
+                    })?);
                 let provider = |issuer: &String| Provider::new(issuer, Arc::clone(&client));
                 config.issuers.iter().map(provider).collect()
             }
@@ -174,8 +177,8 @@ impl TokenVerifier {
             let secrets = self.secrets.as_ref();
             secrets.ok_or_else(|| InvalidToken::invalid(NO_SECRET))?
         } else {
-            let its = |provider: &&Arc<Provider>| Some(provider.issuer()) == token.issuer();
-            if let Some(provider) = self.providers.iter().find(its) {
+            let is_issuer = |provider: &&Arc<Provider>| Some(provider.issuer()) == token.issuer();
+            if let Some(provider) = self.providers.iter().find(is_issuer) {
                 return provider.verify_signature(token).await;
             }
             let public = self.public.as_ref();
@@ -211,7 +214,7 @@ fn watch_keys(
 /// The error code for a cookie that was sent by a page of another origin.
 const ORIGIN_FORBIDDEN: &str = "origin_forbidden";
 /// Query parameters in which clients commonly put a token.
-const PARAMETERS: [&str; 3] = ["token", "access_token", "jwt"];
+const TOKEN_QUERY_PARAMETERS: [&str; 3] = ["token", "access_token", "jwt"];
 
 /// Returns the token of a connect request, if it has one.
 ///
@@ -242,7 +245,7 @@ fn find_in_request(
         };
     }
     let is_in_url = |name: &&&str| handshake.query(name).is_some_and(|value| !value.is_empty());
-    match PARAMETERS.iter().find(is_in_url) {
+    match TOKEN_QUERY_PARAMETERS.iter().find(is_in_url) {
         None => Ok(None),
         Some(name) => {
             let why = format!(

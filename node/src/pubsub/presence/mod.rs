@@ -27,11 +27,11 @@ use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::time::{MissedTickBehavior, sleep, timeout};
 
-use super::authorizer::Authorizer;
+use super::authorizer::{Authorizer, ConnectionId};
 use super::reply::{Refusal, reply};
 use super::request::{argument, parse_offset, room_name};
 use crate::socketio::{Ack, Event, Io, OperationError, Socket};
-use room::{Audience, ConnectionId, Request, Room, Start, Subscribe};
+use room::{Audience, Request, Room, Start, Subscribe};
 use roomcast_base::metrics;
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
@@ -177,9 +177,9 @@ impl Presence {
             ticks.tick().await;
             // Take the requests before reading the state, so that a response includes everything
             // that its client has already seen.
-            let asked: Vec<Request> = std::iter::from_fn(|| requests.try_recv().ok()).collect();
+            let pending: Vec<Request> = std::iter::from_fn(|| requests.try_recv().ok()).collect();
             room.catch_up();
-            asked.into_iter().for_each(|request| room.take(request));
+            pending.into_iter().for_each(|request| room.take(request));
             let ended = room.ended();
             if !ended.is_empty() {
                 let mut subscriptions = self.subscriptions.lock();

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::diff::Diff;
 use crate::auth::policy::Right;
-use crate::pubsub::authorizer::Authorizer;
+use crate::pubsub::authorizer::{Authorizer, ConnectionId};
 use crate::pubsub::members::{fit_page, member_bytes, member_json};
 use crate::pubsub::reply::{Code, Refusal, reply};
 use crate::socketio::{Ack, Io, OperationError, Socket};
@@ -15,9 +15,6 @@ use roomcast_base::metrics;
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 use roomcast_state::Member;
-
-/// One connection of a session.
-pub(super) type ConnectionId = (SocketId, u64);
 
 /// A client's request to a room's task.
 #[derive(Debug)]
