@@ -21,8 +21,8 @@ const RSA_BYTES_MIN: usize = 256;
 /// The maximum number of public keys. Providers publish two to ten.
 const PUBLIC_KEYS_MAX: usize = 64;
 
-const HAS_PRIVATE_KEY: &str = "has a private key, which only the token issuer should have; extract the \
-    public key with: openssl pkey -in private.pem -pubout";
+const HAS_PRIVATE_KEY: &str = "has a private key, which only the token issuer should have; \
+    extract the public key with: openssl pkey -in private.pem -pubout";
 
 /// A key and the algorithms that it may be used with.
 pub(super) struct Key {

@@ -37,8 +37,8 @@ const TOKEN_BYTES_MAX: usize = 16 * 1024;
 
 const NOT_A_JWT: &str = "the token is not a JWT; request it with an audience, because providers \
     otherwise issue opaque tokens that only they can read";
-const UNSUPPORTED_ALGORITHM: &str = "its `alg` is not supported; expected: HS, RS or PS with 256, 384 or \
-    512, ES256, ES384 or EdDSA";
+const UNSUPPORTED_ALGORITHM: &str = "its `alg` is not supported; expected: HS, RS or PS with \
+    256, 384 or 512, ES256, ES384 or EdDSA";
 
 /// A parsed token whose signature has not been verified.
 ///
