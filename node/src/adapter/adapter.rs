@@ -488,9 +488,9 @@ impl Adapter {
         timeout: Duration,
     ) -> ServerAnswers {
         let nodes = self.other_nodes();
-        let asked = &self.server_events.asked;
-        let mut request = asked.open();
-        asked.expect(request.number, &nodes);
+        let requests = &self.server_events.requests;
+        let mut request = requests.open();
+        requests.expect(request.number, &nodes);
         self.relay.server_event(&nodes, event, Some(request.number));
         let all = tokio::time::timeout(timeout, request.answered());
         if all.await.is_err() {

@@ -90,9 +90,9 @@ impl Problems {
         }
     }
 
-    /// Records a node that did not respond to `asker`. That is a problem even before a metric
+    /// Records a node that did not respond to `reporter`. That is a problem even before a metric
     /// shows it, because the node's own problems are unknown.
-    pub(super) fn add_unreached(&mut self, asker: NodeId, missing: Unreached, is_gateway: bool) {
+    pub(super) fn add_unreached(&mut self, reporter: NodeId, missing: Unreached, is_gateway: bool) {
         let name = if is_gateway {
             "GatewayDown"
         } else {
@@ -100,7 +100,7 @@ impl Problems {
         };
         let rule = Rule::named(name).expect("the rule is in RULES");
         let labels = [("node".to_owned(), missing.node.to_string())];
-        let mut problem = Problem::new(asker, rule, &labels);
+        let mut problem = Problem::new(reporter, rule, &labels);
         problem.details.insert(missing.message.clone());
         self.add(vec![problem]);
         self.unreached.push(missing);

@@ -76,12 +76,12 @@ pub(super) async fn refusals(adapter: &Adapter, query: &ExplainQuery) -> Vec<Lin
     let own = denials::lately(limits::DENIALS_MAX, is_match);
     let others = others.into_iter().flat_map(|other| other.refused);
     let all = own.into_iter().chain(others.filter(is_match));
-    let silent = unreached.into_iter().map(|of| {
+    let unknown = unreached.into_iter().map(|of| {
         let (node, why) = (of.node, of.message);
         let text = format!("the rejections on node {node} are unknown: {why}");
         Line::now(Severity::Warning, text)
     });
-    all.map(|denial| refused(&denial)).chain(silent).collect()
+    all.map(|denial| refused(&denial)).chain(unknown).collect()
 }
 
 fn refused(denial: &Denial) -> Line {

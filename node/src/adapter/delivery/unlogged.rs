@@ -41,7 +41,7 @@ pub(crate) struct Stamped {
     event: Arc<Event>,
     epoch: u64,
     parser: Parser,
-    made: Option<(Option<Position>, Arc<Frames>)>,
+    cached: Option<(Option<Position>, Arc<Frames>)>,
 }
 
 impl Stamped {
@@ -50,7 +50,7 @@ impl Stamped {
             event,
             epoch,
             parser,
-            made: None,
+            cached: None,
         }
     }
 
@@ -58,12 +58,12 @@ impl Stamped {
     /// gets the stamp.
     pub(crate) fn frames(&mut self, recoverable: bool, position: Position) -> Arc<Frames> {
         let stamp = recoverable.then_some(position);
-        match &self.made {
-            Some((made, frames)) if *made == stamp => Arc::clone(frames),
+        match &self.cached {
+            Some((cached, frames)) if *cached == stamp => Arc::clone(frames),
             _ => {
                 let stamped = stamp.map(|at| offset(self.epoch, at));
                 let frames = event_frames(&self.event, stamped, None, self.parser);
-                self.made = Some((stamp, Arc::clone(&frames)));
+                self.cached = Some((stamp, Arc::clone(&frames)));
                 frames
             }
         }

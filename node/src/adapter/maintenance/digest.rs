@@ -52,7 +52,7 @@ impl Digests {
             return Some(last);
         }
         let (known, id, view) = (Arc::clone(&self.known), group.id as usize, group.view());
-        let made = tokio::task::spawn_blocking(move || {
+        let task = tokio::task::spawn_blocking(move || {
             let digest = Digest {
                 index: view.position().index,
                 hash: view.hash(),
@@ -62,6 +62,6 @@ impl Digests {
             drop(computing);
             digest
         });
-        made.await.ok()
+        task.await.ok()
     }
 }

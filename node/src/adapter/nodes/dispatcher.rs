@@ -164,8 +164,8 @@ impl PeerHandler for PeerDispatcher {
                 }
                 Some(Kind::ServerAnswer(answer)) => {
                     roomcast_base::metrics::relay_received("server_answer").increment(1);
-                    let asked = &adapter.server_events().asked;
-                    asked.answer(answer.request, from, answer.data);
+                    let open = &adapter.server_events().requests;
+                    open.answer(answer.request, from, answer.data);
                 }
                 None => {}
             }

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use roomcast_core::ids::{NodeId, SocketId};
 
 /// A request number is the requesting node's id, followed by a counter with this many bits. Clients
-/// see a per-socket ack id instead: see [`crate::adapter::delivery::socket::PendingAck`].
+/// see a per-socket ack id instead ([`crate::adapter::delivery::socket::PendingAck`]).
 const COUNTER_BITS: u32 = 40;
 
 /// An acknowledgement: a JSON array and its attachments.

@@ -53,7 +53,7 @@ pub(crate) struct ServerEvents {
     /// One permit per running handler.
     running: Arc<Semaphore>,
     /// The open requests to the applications on other nodes.
-    pub(crate) asked: Requests<NodeId, Bytes>,
+    pub(crate) requests: Requests<NodeId, Bytes>,
 }
 
 impl ServerEvents {
@@ -61,7 +61,7 @@ impl ServerEvents {
         Self {
             application: Late::new(),
             running: Arc::new(Semaphore::new(limits::SERVER_EVENTS_RUNNING_MAX)),
-            asked: Requests::new(node, first_request),
+            requests: Requests::new(node, first_request),
         }
     }
 

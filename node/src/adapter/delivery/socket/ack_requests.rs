@@ -41,7 +41,7 @@ impl OpenAckRequests {
     }
 
     /// Records an ack request and returns its ack id.
-    pub(super) fn ask(&mut self, position: Position, request: u64) -> u32 {
+    pub(super) fn register(&mut self, position: Position, request: u64) -> u32 {
         let id = self.next_ack_id;
         self.next_ack_id = (id + 1) & ACK_ID_MAX;
         self.last = position;
@@ -52,11 +52,11 @@ impl OpenAckRequests {
         id
     }
 
-    fn push(&mut self, asked: PendingAck) {
+    fn push(&mut self, pending: PendingAck) {
         if self.open.len() == limits::SOCKET_REQUESTS_MAX {
             self.open.pop_front();
         }
-        self.open.push_back(asked);
+        self.open.push_back(pending);
     }
 
     /// Takes all open requests, oldest first.
@@ -69,8 +69,8 @@ impl LocalSocket {
     /// Removes the open request with this ack id, and returns its request number.
     pub(crate) fn take_ack_request(&self, ack_id: u64) -> Option<u64> {
         let open = &mut self.delivery.lock().ack_requests.open;
-        let found = open.iter().position(|asked| asked.id == ack_id)?;
-        open.remove(found).map(|asked| asked.request)
+        let found = open.iter().position(|pending| pending.id == ack_id)?;
+        open.remove(found).map(|pending| pending.request)
     }
 
     /// Advances the ack ids past those of any request before `position`. The client may use this
@@ -81,8 +81,10 @@ impl LocalSocket {
     }
 
     /// Takes over the open requests of a socket that moved here from another node.
-    pub(crate) fn adopt_ack_requests(&self, asked: &[PendingAck]) {
+    pub(crate) fn adopt_ack_requests(&self, pending: &[PendingAck]) {
         let ack_requests = &mut self.delivery.lock().ack_requests;
-        asked.iter().for_each(|asked| ack_requests.push(*asked));
+        pending
+            .iter()
+            .for_each(|pending| ack_requests.push(*pending));
     }
 }

@@ -126,7 +126,7 @@ impl LocalSocket {
         if !is_due {
             return false;
         }
-        let ack_id = request.map(|request| delivery.ack_requests.ask(position, request));
+        let ack_id = request.map(|request| delivery.ack_requests.register(position, request));
         if !delivery.is_live() {
             return self.hold_or_replay(delivery, position, request, || frames(ack_id));
         }

@@ -30,10 +30,10 @@ use roomcast_raft::ProposeError;
 /// How often a node checks the distribution of leaders.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A node renews twice a second. After this long without a renewal, it counts as absent.
-const SILENT_MAX: Duration = Duration::from_secs(2);
+const ABSENT_AFTER: Duration = Duration::from_secs(2);
 
 /// A follower that responds to the leader but sends no renewal for this long cannot connect to it.
-const UNCALLED_MAX: Duration = Duration::from_secs(3);
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 /// The transfer reason of a leader that its peers cannot connect to.
 const UNREACHABLE: &str = "unreachable";
 
@@ -114,7 +114,7 @@ impl LeaderBalancer {
         let is_here = |node: &NodeId| {
             let report = others.get(node);
             *node == consensus.node_id()
-                || report.is_some_and(|report| report.at.elapsed() < SILENT_MAX)
+                || report.is_some_and(|report| report.at.elapsed() < ABSENT_AFTER)
         };
         let is_eligible = |node: &NodeId| match others.get(node) {
             Some(report) => is_here(node) && !report.declines,
@@ -217,10 +217,10 @@ impl LeaderBalancer {
         let others = self.others.lock();
         let calls = |node: &&NodeId| {
             let report = others.get(node);
-            report.is_some_and(|report| report.at.elapsed() < UNCALLED_MAX)
+            report.is_some_and(|report| report.at.elapsed() < UNREACHABLE_AFTER)
         };
         let calling = answering.iter().filter(calls).count();
-        led >= UNCALLED_MAX && rule::is_cut_off(voters, answering.len(), calling)
+        led >= UNREACHABLE_AFTER && rule::is_cut_off(voters, answering.len(), calling)
     }
 
     /// Starts a backoff if this node lost a group that it had not transferred.
@@ -272,12 +272,13 @@ pub(crate) async fn run(adapter: Arc<Adapter>) {
             seen = (view, Instant::now());
             continue;
         }
-        let calm = match is_voter_absent {
+        let stable_for = match is_voter_absent {
             true => limits::LEADERS_CALM_WHILE_AWAY,
             false => limits::LEADERS_CALM,
         };
         let next = seen.0.spread().filter(|next| next.from == own);
-        let Some(next) = next.filter(|_| seen.1.elapsed() >= calm && !leaders.is_paused()) else {
+        let Some(next) = next.filter(|_| seen.1.elapsed() >= stable_for && !leaders.is_paused())
+        else {
             continue;
         };
         let is_voter_behind = led.iter().any(|group| !consensus.behind(*group).is_empty());
