@@ -46,6 +46,7 @@ pub mod pubsub;
 pub mod api;
 pub mod backend;
 pub mod client_port;
+mod dispatch;
 
 pub mod app;
 pub mod cli;

@@ -4,9 +4,7 @@ use async_trait::async_trait;
 use serde_json::json;
 
 use crate::pubsub::Pubsub;
-use crate::socketio::{
-    Ack, Admission, ConnectRequest, Decision, Event, Handler, Known, Rejection, Socket, Unadmitted,
-};
+use crate::socketio::{Ack, ConnectRequest, Decision, Event, Handler, Known, Socket, Unadmitted};
 use roomcast_core::ids::NodeId;
 
 /// The built-in handler plus the event `whereami`. That event tells a client which node it is
@@ -23,10 +21,6 @@ pub struct Demo {
 
 #[async_trait]
 impl Handler for Demo {
-    async fn admit(&self, request: &ConnectRequest<'_>) -> Result<Admission, Rejection> {
-        self.pubsub.admit(request).await
-    }
-
     async fn decide_with(
         &self,
         request: &ConnectRequest<'_>,

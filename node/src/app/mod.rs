@@ -362,7 +362,7 @@ fn backends(config: &ServeConfig, adapter: &Arc<Adapter>, clients: &ClientAccess
         },
         builtin,
     };
-    Backends::start_beside(Arc::clone(adapter), settings, clients.listed())
+    Backends::start_with_policy(Arc::clone(adapter), settings, clients.listed())
 }
 
 fn demo(config: &ServeConfig, permits: Option<Authorizer>) -> Demo {

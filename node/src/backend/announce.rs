@@ -25,7 +25,7 @@ use roomcast_raft::peers::BackendsStream;
 pub(super) struct Announcement {
     list: watch::Sender<BackendsList>,
     /// The subscribed nodes and their acknowledged versions.
-    followers: Mutex<HashMap<NodeId, Follower>>,
+    subscribers: Mutex<HashMap<NodeId, Subscriber>>,
     /// Counts subscriptions, to give each one an ID.
     streams: AtomicU64,
     /// Notified when a subscriber acknowledges a version or disconnects.
@@ -33,7 +33,7 @@ pub(super) struct Announcement {
 }
 
 #[derive(Debug)]
-struct Follower {
+struct Subscriber {
     /// The subscription's ID. A node's new subscription replaces its old one.
     stream: u64,
     version: u64,
@@ -48,7 +48,7 @@ impl Announcement {
         };
         Self {
             list: watch::Sender::new(list),
-            followers: Mutex::default(),
+            subscribers: Mutex::default(),
             streams: AtomicU64::new(0),
             seen: watch::Sender::new(()),
         }
@@ -71,10 +71,15 @@ impl Announcement {
     }
 
     /// Waits, with a timeout, until every subscriber has acknowledged at least `version`.
-    pub(super) async fn is_known(&self, version: u64) {
+    pub(super) async fn wait_until_acked(&self, version: u64) {
         let mut seen = self.seen.subscribe();
         let known = async {
-            while self.followers.lock().values().any(|f| f.version < version) {
+            while self
+                .subscribers
+                .lock()
+                .values()
+                .any(|f| f.version < version)
+            {
                 if seen.changed().await.is_err() {
                     return;
                 }
@@ -98,11 +103,11 @@ impl Announcement {
         seen: BoxStream<'static, Result<BackendsSeen, Status>>,
     ) -> BackendsStream {
         let (out, lists) = mpsc::channel(1);
-        tokio::spawn(Arc::clone(self).tell(from, seen, out));
+        tokio::spawn(Arc::clone(self).serve_subscriber(from, seen, out));
         ReceiverStream::new(lists).map(Ok).boxed()
     }
 
-    async fn tell(
+    async fn serve_subscriber(
         self: Arc<Self>,
         from: NodeId,
         mut seen: BoxStream<'static, Result<BackendsSeen, Status>>,
@@ -112,9 +117,9 @@ impl Announcement {
         lists.mark_changed();
         let stream = self.streams.fetch_add(1, Ordering::Relaxed);
         let version = 0;
-        self.followers
+        self.subscribers
             .lock()
-            .insert(from, Follower { stream, version });
+            .insert(from, Subscriber { stream, version });
         loop {
             tokio::select! {
                 changed = lists.changed() => {
@@ -123,25 +128,25 @@ impl Announcement {
                         break;
                     }
                 }
-                said = seen.next() => {
-                    let Some(Ok(said)) = said else { break };
-                    if let Some(follower) = self.followers.lock().get_mut(&from)
-                        && follower.stream == stream
+                ack = seen.next() => {
+                    let Some(Ok(ack)) = ack else { break };
+                    if let Some(subscriber) = self.subscribers.lock().get_mut(&from)
+                        && subscriber.stream == stream
                     {
-                        follower.version = said.version;
+                        subscriber.version = ack.version;
                     }
                     self.seen.send_replace(());
                 }
             }
         }
-        let mut followers = self.followers.lock();
-        if followers
+        let mut subscribers = self.subscribers.lock();
+        if subscribers
             .get(&from)
-            .is_some_and(|follower| follower.stream == stream)
+            .is_some_and(|subscriber| subscriber.stream == stream)
         {
-            followers.remove(&from);
+            subscribers.remove(&from);
         }
-        drop(followers);
+        drop(subscribers);
         self.seen.send_replace(());
     }
 }
@@ -150,7 +155,7 @@ impl Announcement {
 mod tests {
     use super::*;
 
-    fn said(version: u64) -> Result<BackendsSeen, Status> {
+    fn ack(version: u64) -> Result<BackendsSeen, Status> {
         let header = None;
         Ok(BackendsSeen { header, version })
     }
@@ -160,30 +165,30 @@ mod tests {
         let announcement = Arc::new(Announcement::new());
         let version = announcement.replace(Vec::new);
         // There are no subscribers.
-        announcement.is_known(version).await;
+        announcement.wait_until_acked(version).await;
         let (says, seen) = mpsc::channel(4);
         let mut lists = announcement.follow(2, ReceiverStream::new(seen).boxed());
-        says.send(said(0)).await.unwrap();
+        says.send(ack(0)).await.unwrap();
         assert_eq!(lists.next().await.unwrap().unwrap().version, version);
-        says.send(said(version)).await.unwrap();
+        says.send(ack(version)).await.unwrap();
         let later = announcement.replace(Vec::new);
         assert_eq!(lists.next().await.unwrap().unwrap().version, later);
         let started = tokio::time::Instant::now();
-        announcement.is_known(later).await;
+        announcement.wait_until_acked(later).await;
         let waited = started.elapsed();
         assert_eq!(
             waited,
             limits::BACKEND_ANNOUNCE_DEADLINE,
             "it has not said so"
         );
-        says.send(said(later)).await.unwrap();
+        says.send(ack(later)).await.unwrap();
         let started = tokio::time::Instant::now();
-        announcement.is_known(later).await;
+        announcement.wait_until_acked(later).await;
         assert!(started.elapsed() < limits::BACKEND_ANNOUNCE_DEADLINE);
         // A disconnected subscriber is not awaited.
         let last = announcement.replace(Vec::new);
         drop((says, lists));
-        announcement.is_known(last).await;
+        announcement.wait_until_acked(last).await;
         assert!(started.elapsed() < limits::BACKEND_ANNOUNCE_DEADLINE);
     }
 }

@@ -3,70 +3,50 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use futures_util::StreamExt;
 use parking_lot::Mutex;
+use roomcast_proto::api::{Connected, done, from_backend, to_backend};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::answering::LateAnswers;
-use super::registry::Tie;
-use crate::socketio::Socket;
+use super::acks::DeferredAcks;
+use super::call::{CallError, call_backend};
+use super::convert;
+use super::executor::Executor;
+use super::hub::Hub;
+use super::registry::Binding;
+use crate::config::Policy;
+use crate::socketio::{ServedBy, Socket, Unadmitted};
+use roomcast_base::logging::Seldom;
+use roomcast_base::metrics;
+use roomcast_core::limits;
 
-/// A socket and its binding.
-#[derive(Debug)]
-pub(super) struct Bound {
-    pub(super) socket: Socket,
-    /// Locked during each call, so that a socket's calls run one at a time.
-    pub(super) turn: tokio::sync::Mutex<Turn>,
-    /// The deferred acknowledgements of the socket's events.
-    pub(super) late: LateAnswers,
-}
-
-/// The backend that serves a socket.
-#[derive(Debug, Default)]
-pub(super) struct Turn {
-    /// The backend that received `Connected` for the socket. It may have disconnected since.
-    pub(super) tie: Option<Tie>,
-    /// A backend or the built-in handler has been notified of the socket.
-    pub(super) told: bool,
-    /// The socket's disconnect has been reported, or need not be.
-    pub(super) over: bool,
-}
-
-impl Turn {
-    /// Whether the socket is bound to a connected backend.
-    pub(super) fn is_tied(&self) -> bool {
-        self.tie.as_ref().is_some_and(|tie| !tie.backend.is_gone())
-    }
-
-    /// Whether the socket's last backend wants failed events left unacknowledged.
-    pub(super) fn is_silent(&self) -> bool {
-        self.tie.as_ref().is_some_and(|tie| tie.registered().silent)
-    }
-}
+static AWAITED: Seldom = Seldom::new();
 
 /// The sockets that backends may serve. A recovered socket has its own entry while its old
 /// connection is still closing.
 #[derive(Debug, Default)]
-pub(super) struct Bindings(Mutex<HashMap<usize, Arc<Bound>>>);
+pub(super) struct SocketTable(Mutex<HashMap<usize, Arc<TrackedSocket>>>);
 
-impl Bindings {
+impl SocketTable {
     /// Returns the socket's entry, creating it if necessary.
-    pub(super) fn of(&self, socket: &Socket) -> Arc<Bound> {
-        let mut bindings = self.0.lock();
-        let bound = bindings.entry(key(socket)).or_insert_with(|| {
-            Arc::new(Bound {
+    pub(super) fn entry(&self, socket: &Socket) -> Arc<TrackedSocket> {
+        let mut sockets = self.0.lock();
+        let tracked = sockets.entry(key(socket)).or_insert_with(|| {
+            Arc::new(TrackedSocket {
                 socket: socket.clone(),
-                turn: tokio::sync::Mutex::default(),
-                late: LateAnswers::default(),
+                state: tokio::sync::Mutex::default(),
+                deferred: DeferredAcks::default(),
             })
         });
-        Arc::clone(bound)
+        Arc::clone(tracked)
     }
 
     /// Removes a disconnected socket's entry and returns it for the final call.
-    pub(super) fn take(&self, socket: &Socket) -> Option<Arc<Bound>> {
+    pub(super) fn take(&self, socket: &Socket) -> Option<Arc<TrackedSocket>> {
         self.0.lock().remove(&key(socket))
     }
 
-    pub(super) fn all(&self) -> Vec<Arc<Bound>> {
+    fn all(&self) -> Vec<Arc<TrackedSocket>> {
         self.0.lock().values().map(Arc::clone).collect()
     }
 }
@@ -74,4 +54,248 @@ impl Bindings {
 /// The address of the socket's local state. The entry keeps that state alive, so the key is unique.
 fn key(socket: &Socket) -> usize {
     Arc::as_ptr(&socket.local) as usize
+}
+
+/// A socket that a backend serves, or may take over later.
+#[derive(Debug)]
+pub(crate) struct TrackedSocket {
+    socket: Socket,
+    /// Locked during each call, so that a socket's calls run one at a time.
+    state: tokio::sync::Mutex<BindingState>,
+    /// The deferred acknowledgements of the socket's events.
+    pub(super) deferred: DeferredAcks,
+}
+
+impl TrackedSocket {
+    pub(super) async fn lock<'a>(&'a self, hub: &'a Arc<Hub>) -> LockedSocket<'a> {
+        LockedSocket {
+            hub,
+            tracked: self,
+            state: self.state.lock().await,
+        }
+    }
+}
+
+/// The backend that serves a socket.
+#[derive(Debug, Default)]
+pub(super) struct BindingState {
+    /// The backend that received `Connected` for the socket. It may have disconnected since.
+    pub(super) binding: Option<Binding>,
+    /// A backend or the built-in handler has been notified of the socket.
+    pub(super) notified: bool,
+    /// The socket's disconnect has been reported, or need not be.
+    pub(super) ended: bool,
+}
+
+impl BindingState {
+    /// Whether the socket is bound to a connected backend.
+    fn is_bound(&self) -> bool {
+        self.binding
+            .as_ref()
+            .is_some_and(|binding| !binding.backend.is_gone())
+    }
+
+    /// Whether the socket's last backend wants failed events left unacknowledged.
+    pub(super) fn is_silent(&self) -> bool {
+        self.binding
+            .as_ref()
+            .is_some_and(|binding| binding.registered().silent)
+    }
+}
+
+/// The reason why a socket has no backend.
+pub(super) enum BindError {
+    /// No backend serves the namespace.
+    NotServed,
+    /// The chosen backend has too many open calls.
+    Overloaded,
+    /// The backend asked for the client to reconnect, or the socket has ended.
+    Ended,
+}
+
+/// Exclusive access to a socket's binding. No backend can take the socket over while it is held.
+pub(crate) struct LockedSocket<'a> {
+    pub(super) hub: &'a Arc<Hub>,
+    pub(super) tracked: &'a TrackedSocket,
+    pub(super) state: tokio::sync::MutexGuard<'a, BindingState>,
+}
+
+impl LockedSocket<'_> {
+    /// Returns the socket's backend. If that backend has disconnected, this binds the socket to
+    /// another one, which receives `Connected` before any other call.
+    pub(super) async fn bind(&mut self) -> Result<Binding, BindError> {
+        let (hub, tracked, known) = (self.hub, self.tracked, self.state.notified);
+        let socket = &tracked.socket;
+        if self.state.ended {
+            return Err(BindError::Ended);
+        }
+        if let (true, Some(binding)) = (self.state.is_bound(), &self.state.binding) {
+            return Ok(binding.clone());
+        }
+        loop {
+            let by: Option<ServedBy> = socket.extensions().get();
+            let binding = hub
+                .registry
+                .for_socket(socket.namespace(), socket.local.id, by.as_ref());
+            let binding = binding.ok_or(BindError::NotServed)?;
+            let connected = to_backend::Message::Connected(connected(socket, &binding, by, known));
+            let executor = Executor::for_socket(hub, socket.clone(), &binding.backend);
+            // Boxed, so that it does not enlarge the future of every event.
+            match Box::pin(call_backend(hub, &binding.backend, connected, &executor)).await {
+                Ok(from_backend::Message::Done(done)) => match done.outcome {
+                    Some(done::Outcome::Error(error)) => {
+                        let (socket_id, code) = (socket.id(), error.code);
+                        tracing::debug!(socket_id, code, "a backend rejected a connected socket");
+                        // The backend receives `Disconnected` as for any other socket.
+                        socket.disconnect(false);
+                    }
+                    Some(done::Outcome::Reconnect(_)) => {
+                        socket.close_for_retry();
+                        self.state.ended = true;
+                        return Err(BindError::Ended);
+                    }
+                    Some(done::Outcome::Unread(_)) if wait_until_gone(hub, &binding).await => {
+                        continue;
+                    }
+                    _ => {}
+                },
+                // The backend received `Connected`, whatever its reply was.
+                Ok(_) | Err(CallError::TimedOut) => {}
+                Err(CallError::NotWritten | CallError::Lost) => {
+                    sleep(limits::BACKEND_RETRY_PAUSE).await;
+                    continue;
+                }
+                Err(CallError::Overloaded) => return Err(BindError::Overloaded),
+            }
+            if known {
+                metrics::backend_rebinds().increment(1);
+            }
+            socket.extensions().insert(ServedBy {
+                backend: binding.backend.id.as_str().into(),
+                admitted: None,
+            });
+            self.state.binding = Some(binding.clone());
+            self.state.notified = true;
+            return Ok(binding);
+        }
+    }
+
+    /// Keeps the backend of a connection that moved from another node. That backend knows the
+    /// socket.
+    pub(super) fn keep_binding(&mut self) {
+        let (hub, tracked) = (self.hub, self.tracked);
+        let socket = &tracked.socket;
+        let by: Option<ServedBy> = socket.extensions().get();
+        let Some(by) = by.filter(|by| by.admitted.is_none()) else {
+            return;
+        };
+        self.state.notified = true;
+        let (namespace, id) = (socket.namespace(), socket.local.id);
+        let binding = hub.registry.for_socket(namespace, id, Some(&by));
+        self.state.binding = binding.filter(|binding| *binding.backend.id == *by.backend);
+    }
+
+    /// Like [`Self::bind`], but waits for a backend if the namespace's fallback policy says so.
+    pub(super) async fn bind_or_wait(&mut self) -> Result<Binding, BindError> {
+        let (hub, tracked) = (self.hub, self.tracked);
+        let namespace = tracked.socket.namespace();
+        loop {
+            let bound = self.bind().await;
+            if !matches!(bound, Err(BindError::NotServed)) || hub.policy(namespace) != Policy::Wait
+            {
+                return bound;
+            }
+            let is_served = || hub.registry.serves(namespace);
+            let deadline = hub.wait_deadline(namespace);
+            let waited = Box::pin(wait_for_backend(hub, namespace, deadline, is_served));
+            if waited.await.is_err() {
+                return bound;
+            }
+        }
+    }
+
+    /// Binds the socket if it has no connected backend and one is available.
+    pub(crate) async fn rebind(&mut self) {
+        if !self.state.ended && !self.state.is_bound() && self.bind().await.is_err() {
+            tracing::trace!(socket = self.tracked.socket.id(), "a socket has no backend");
+        }
+    }
+}
+
+/// Binds unbound sockets whenever the set of backends changes. A locked socket is skipped, because
+/// the lock's holder rebinds it after the event.
+pub(super) async fn rebind_on_changes(hub: Arc<Hub>) {
+    let mut changes = hub.registry.changes();
+    while changes.changed().await.is_ok() {
+        futures_util::stream::iter(hub.sockets.all())
+            .for_each_concurrent(limits::BACKEND_REBINDS_MAX, |tracked| {
+                rebind_if_idle(&hub, tracked)
+            })
+            .await;
+    }
+}
+
+async fn rebind_if_idle(hub: &Arc<Hub>, tracked: Arc<TrackedSocket>) {
+    let tracked = &*tracked;
+    if let Ok(state) = tracked.state.try_lock() {
+        let mut locked = LockedSocket {
+            hub,
+            tracked,
+            state,
+        };
+        locked.rebind().await;
+    }
+}
+
+/// Waits until `is_available` holds, checking it after each change of the registry.
+pub(super) async fn wait_for_backend(
+    hub: &Hub,
+    namespace: &str,
+    deadline: Instant,
+    is_available: impl Fn() -> bool + Send,
+) -> Result<(), Unadmitted> {
+    if !is_available() {
+        metrics::backend_waits().increment(1);
+        AWAITED.count(namespace, |namespace, count| {
+            tracing::warn!(
+                namespace,
+                count,
+                "clients are waiting for a backend to connect"
+            );
+        });
+    }
+    let mut changes = hub.registry.changes();
+    let connected = async {
+        while !is_available() {
+            if changes.changed().await.is_err() {
+                return;
+            }
+        }
+    };
+    timeout_at(deadline, connected)
+        .await
+        .map_err(|_| Unadmitted::Later)
+}
+
+/// Waits for a backend to disconnect after it has returned a call unread. Returns `false` if it is
+/// still connected after the call timeout.
+pub(super) async fn wait_until_gone(hub: &Hub, binding: &Binding) -> bool {
+    let gone = binding.backend.gone().cancelled();
+    timeout(hub.config.call_timeout, gone).await.is_ok()
+}
+
+/// Builds the `Connected` message for a socket.
+fn connected(socket: &Socket, binding: &Binding, by: Option<ServedBy>, known: bool) -> Connected {
+    let by = by.filter(|by| *by.backend == *binding.backend.id);
+    let admitted = by.and_then(|by| by.admitted);
+    Connected {
+        socket: Some(convert::remote_socket(socket)),
+        namespace: socket.namespace().to_owned(),
+        handshake: Some(convert::handshake(socket.handshake())),
+        recovered: socket.recovered(),
+        known,
+        auth: convert::auth(socket.auth()),
+        admitted: admitted.map_or_else(String::new, |id| id.to_string()),
+        connection: socket.local.generation,
+    }
 }

@@ -57,14 +57,14 @@ pub(super) fn claims(claims: &Claims) -> String {
 /// Converts a backend's decision about a connect. Returns `None` if the decision is missing, or if
 /// its data is too long or not valid JSON.
 pub(super) fn decision(admission: api::Admission) -> Option<Result<Admission, Rejection>> {
-    use api::admission::{Decision, Recovery as Wish};
+    use api::admission::{Decision, Recovery as Requested};
     match admission.decision? {
         Decision::Accept(accept) => {
             let recovery = match accept.recovery() {
-                Wish::Offered => Recovery::Offered,
-                Wish::OptIn => Recovery::OptIn,
-                Wish::Off => Recovery::Off,
-                Wish::Always => Recovery::Always,
+                Requested::Offered => Recovery::Offered,
+                Requested::OptIn => Recovery::OptIn,
+                Requested::Off => Recovery::Off,
+                Requested::Always => Recovery::Always,
             };
             if accept.data.len() > limits::MEMBER_DATA_BYTES_MAX {
                 return None;

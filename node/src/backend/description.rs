@@ -43,7 +43,7 @@ impl Registered {
     fn read(registration: Registration) -> Result<Self, String> {
         let name = registration.namespace;
         let pattern = NamespacePattern::parse(&name)
-            .map_err(|wrong| format!("namespace {name:?} {wrong}"))?;
+            .map_err(|error| format!("namespace {name:?} {error}"))?;
         let (events, reserved) = (registration.events, registration.reserved_rooms);
         let is_long = |name: &String| name.len() > limits::BACKEND_NAME_BYTES_MAX;
         for (names, what) in [(&events, "events"), (&reserved, "reserved rooms")] {
@@ -158,11 +158,11 @@ impl Description {
     }
 
     /// Returns the specificity and index of the registration that matches `namespace` best.
-    pub(super) fn fitting(&self, namespace: &str) -> Option<(Fit, usize)> {
-        let fitting = self.registrations.iter().zip(0..);
-        let fitting = fitting
-            .filter_map(|(registered, place)| Some((registered.pattern.fit(namespace)?, place)));
-        fitting.max_by_key(|(fit, _)| *fit)
+    pub(super) fn best_match(&self, namespace: &str) -> Option<(Fit, usize)> {
+        let best_match = self.registrations.iter().zip(0..);
+        let best_match = best_match
+            .filter_map(|(registered, index)| Some((registered.pattern.fit(namespace)?, index)));
+        best_match.max_by_key(|(fit, _)| *fit)
     }
 }
 
@@ -190,8 +190,8 @@ mod tests {
             (&[][..], "0 namespaces"),
             (&["chat"][..], "does not start with a slash"),
         ] {
-            let wrong = Description::read(hello(names)).unwrap_err();
-            assert!(wrong.contains(words), "{wrong}");
+            let error = Description::read(hello(names)).unwrap_err();
+            assert!(error.contains(words), "{error}");
         }
     }
 }

@@ -11,10 +11,10 @@ use roomcast_proto::api::{self, PublishResponse, Result as Outcome, Target, from
 use serde_json::value::RawValue;
 use tokio::sync::Semaphore;
 
+use super::backend_events;
 use super::convert;
 use super::hub::Hub;
-use super::registry::{Backend, Way};
-use super::telling;
+use super::registry::{Backend, Transport};
 use crate::api::messages::{self, Payload};
 use crate::socketio::{self, Broadcast, Code, Io, Refusal, Socket};
 
@@ -29,30 +29,30 @@ enum Origin {
 
 /// Runs the operations of one backend for one origin.
 #[derive(Debug)]
-pub(super) struct Operator {
+pub(super) struct Executor {
     hub: Arc<Hub>,
     origin: Origin,
     backend: Arc<Backend>,
 }
 
 /// An operation that has been started.
-enum Begun {
+enum Started {
     /// An operation that goes through the Raft log.
     Logged(Box<socketio::Operation>),
     /// An emit that waits for clients or for other backends.
-    Asked(BoxFuture<'static, result::Outcome>),
+    AwaitingAcks(BoxFuture<'static, result::Outcome>),
     /// An operation that is already complete.
     Done,
 }
 
-impl Operator {
+impl Executor {
     /// Runs operations on behalf of a socket.
-    pub(super) fn of_socket(hub: &Arc<Hub>, socket: Socket, backend: &Arc<Backend>) -> Self {
+    pub(super) fn for_socket(hub: &Arc<Hub>, socket: Socket, backend: &Arc<Backend>) -> Self {
         Self::new(hub, Origin::Socket(socket), backend)
     }
 
     /// Runs operations that belong to no socket.
-    pub(super) fn of_server(hub: &Arc<Hub>, io: Io, backend: &Arc<Backend>) -> Self {
+    pub(super) fn for_server(hub: &Arc<Hub>, io: Io, backend: &Arc<Backend>) -> Self {
         Self::new(hub, Origin::Server(io), backend)
     }
 
@@ -68,12 +68,12 @@ impl Operator {
     /// acknowledgement is rejected instead.
     pub(super) async fn run(&self, operation: api::Operation) {
         let number = operation.number;
-        let asks = matches!(operation.what, Some(What::Ask(_) | What::Tell(_)));
-        let places = match asks {
-            true => &self.backend.questions,
+        let awaits_acks = matches!(operation.what, Some(What::Ask(_) | What::Tell(_)));
+        let permits = match awaits_acks {
+            true => &self.backend.ack_emits,
             false => &self.backend.operations,
         };
-        if asks && places.available_permits() == 0 {
+        if awaits_acks && permits.available_permits() == 0 {
             let refusal = Refusal::new(
                 Code::Overloaded,
                 "too many emits are waiting for acknowledgements",
@@ -81,19 +81,19 @@ impl Operator {
             let refused = result::Outcome::Error(messages::error_of(&refusal));
             return report(&self.backend, number, refused).await;
         }
-        let begun = match operation.what {
+        let started = match operation.what {
             Some(what) => self.begin(what),
             None => Err(Refusal::invalid(
                 "the operation is empty: the field `what` is missing",
             )),
         };
-        let outcome: BoxFuture<'static, result::Outcome> = match begun {
-            Ok(Begun::Logged(logged)) => {
+        let outcome: BoxFuture<'static, result::Outcome> = match started {
+            Ok(Started::Logged(logged)) => {
                 let result = logged.start_or_refuse();
                 async move { convert::published(result.await) }.boxed()
             }
-            Ok(Begun::Asked(asked)) => asked,
-            Ok(Begun::Done) => {
+            Ok(Started::AwaitingAcks(asked)) => asked,
+            Ok(Started::Done) => {
                 let done = result::Outcome::Done(PublishResponse::default());
                 std::future::ready(done).boxed()
             }
@@ -102,49 +102,50 @@ impl Operator {
                 std::future::ready(refused).boxed()
             }
         };
-        self.follow(number, outcome, Arc::clone(places)).await;
+        self.report_when_done(number, outcome, Arc::clone(permits))
+            .await;
     }
 
     /// Reports an outcome: immediately if it is ready, and otherwise from a task.
-    async fn follow(
+    async fn report_when_done(
         &self,
         number: u64,
         mut outcome: BoxFuture<'static, result::Outcome>,
-        places: Arc<Semaphore>,
+        permits: Arc<Semaphore>,
     ) {
         // The first poll sends an emit with acknowledgement, which keeps it in stream order.
         if let Poll::Ready(outcome) = futures_util::poll!(&mut outcome) {
             return report(&self.backend, number, outcome).await;
         }
-        let place = places.acquire_owned().await;
-        let place = place.expect("the semaphore is never closed");
+        let permit = permits.acquire_owned().await;
+        let permit = permit.expect("the semaphore is never closed");
         let backend = Arc::clone(&self.backend);
         tokio::spawn(async move {
             report(&backend, number, outcome.await).await;
-            drop(place);
+            drop(permit);
         });
     }
 
-    fn begin(&self, what: What) -> Result<Begun, Refusal> {
-        let of_socket = || match &self.origin {
+    fn begin(&self, what: What) -> Result<Started, Refusal> {
+        let for_socket = || match &self.origin {
             Origin::Socket(socket) => Ok(socket),
             Origin::Server(_) => Err(Refusal::invalid(
                 "this operation is allowed only within a socket's call",
             )),
         };
         let logged = match what {
-            What::Join(join) => of_socket()?.join(messages::names(join.rooms)?),
-            What::Leave(leave) => of_socket()?.leave(messages::names(leave.rooms)?),
+            What::Join(join) => for_socket()?.join(messages::names(join.rooms)?),
+            What::Leave(leave) => for_socket()?.leave(messages::names(leave.rooms)?),
             What::Disconnect(disconnect) => {
-                of_socket()?.disconnect(disconnect.close);
-                return Ok(Begun::Done);
+                for_socket()?.disconnect(disconnect.close);
+                return Ok(Started::Done);
             }
             What::Emit(emit) => return self.emit(emit),
             What::Ask(ask) => return self.ask(ask),
             What::Tell(tell) => {
                 let io = self.io(String::new())?;
-                let told = telling::tell(&self.hub, &io, &self.backend, tell)?;
-                return Ok(Begun::Asked(told));
+                let told = backend_events::send(&self.hub, &io, &self.backend, tell)?;
+                return Ok(Started::AwaitingAcks(told));
             }
             What::SocketsJoin(join) => {
                 let sockets = self.at(join.namespace, join.target)?;
@@ -161,10 +162,10 @@ impl Operator {
             What::SetData(set) => self.set_data(set)?,
             What::Acknowledge(acknowledge) => {
                 let handled = messages::offset("offset", &acknowledge.offset)?;
-                of_socket()?.acknowledge(handled)
+                for_socket()?.acknowledge(handled)
             }
         };
-        Ok(Begun::Logged(Box::new(logged)))
+        Ok(Started::Logged(Box::new(logged)))
     }
 
     fn set_data(&self, set: api::SetDataRequest) -> Result<socketio::Operation, Refusal> {
@@ -184,20 +185,20 @@ impl Operator {
         }
     }
 
-    fn emit(&self, emit: Emit) -> Result<Begun, Refusal> {
+    fn emit(&self, emit: Emit) -> Result<Started, Refusal> {
         let class = messages::class(emit.class)?;
         let Payload { json, attachments } = messages::payload(emit.event)?;
         let broadcast = self.to(emit.target)?.key(emit.key);
         let logged = broadcast.emit_as(class, json, attachments)?;
-        Ok(logged.map_or(Begun::Done, |logged| Begun::Logged(Box::new(logged))))
+        Ok(logged.map_or(Started::Done, |logged| Started::Logged(Box::new(logged))))
     }
 
-    fn ask(&self, ask: Ask) -> Result<Begun, Refusal> {
+    fn ask(&self, ask: Ask) -> Result<Started, Refusal> {
         let Payload { json, attachments } = messages::payload(ask.event)?;
         let timeout = messages::timeout(ask.timeout_ms)?;
         let asked = self.to(ask.target)?.timeout(timeout);
         let asked = asked.emit_with_ack_raw(json, attachments);
-        Ok(Begun::Asked(asked.map(convert::answered).boxed()))
+        Ok(Started::AwaitingAcks(asked.map(convert::answered).boxed()))
     }
 
     /// Selects the recipients of an emit. The default is the call's socket, or the whole namespace
@@ -250,8 +251,8 @@ async fn report(backend: &Backend, number: u64, outcome: result::Outcome) {
         number,
         outcome: Some(outcome),
     };
-    match &backend.way {
-        Way::Here(stream) => stream.outcome(outcome).await,
-        Way::Elsewhere(tunnel) => tunnel.outcome(outcome).await,
+    match &backend.transport {
+        Transport::Local(stream) => stream.outcome(outcome).await,
+        Transport::Remote(tunnel) => tunnel.outcome(outcome).await,
     }
 }

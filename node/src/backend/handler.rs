@@ -1,28 +1,28 @@
-//! The Socket.IO handler for namespaces that backends serve. Each handler method becomes a call to
-//! a backend. While no backend is connected, the namespace's fallback policy applies.
+//! Turns each Socket.IO handler call into a call to a backend.
+//!
+//! While no backend is connected, the namespace's fallback policy applies. If that policy or a
+//! backend's registration selects the built-in handler, the call is returned to `crate::dispatch`.
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use roomcast_proto::api::{Admit, Disconnected, Expired, SocketEvent};
 use roomcast_proto::api::{admission, done, from_backend, to_backend};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::answering::{answer, in_doubt, refuse};
-use super::ask::{Rest, Unanswered, ask, ask_openly};
-use super::binding::Turn;
+use super::acks::{answer, call_refusal, refuse};
+use super::binding::{BindError, LockedSocket, TrackedSocket, wait_for_backend, wait_until_gone};
+use super::call::{CallError, DeferredAck, call_backend, call_deferrable};
 use super::convert;
-use super::executor::Operator;
+use super::executor::Executor;
 use super::hub::Hub;
-use super::registry::{NotServed, Tie};
-use super::tying::{Untied, goes};
+use super::registry::{Binding, NotServed};
 use crate::api::messages;
 use crate::config::Policy;
 use crate::pubsub::rooms_named;
 use crate::socketio::{
-    Ack, Admission, Code, ConnectRequest, Decision, Event, ExpiredSession, Handler, Io, Known,
-    Refusal, Rejection, ServedBy, Socket, Unadmitted,
+    Ack, Code, ConnectRequest, Decision, Event, ExpiredSession, Io, Known, Refusal, Rejection,
+    ServedBy, Socket, Unadmitted,
 };
 use roomcast_base::logging::Seldom;
 use roomcast_core::ids::SocketId;
@@ -30,33 +30,61 @@ use roomcast_core::limits;
 use roomcast_engine::CloseReason;
 
 /// The maximum number of backends that are tried, one after another, for an expired session.
-const EXPIRED_TOLD_MAX: usize = 2;
-
-#[derive(Debug)]
-pub(super) struct BackendHandler(pub(super) Arc<Hub>);
+const EXPIRED_ATTEMPTS_MAX: usize = 2;
 
 static REFUSED: Seldom = Seldom::new();
 
-#[async_trait]
-impl Handler for BackendHandler {
-    async fn admit(&self, request: &ConnectRequest<'_>) -> Result<Admission, Rejection> {
-        let decided = self.decide(request).await;
-        decided.map_err(|unadmitted| match unadmitted {
-            Unadmitted::Rejected(rejection) => rejection,
-            Unadmitted::Later => unavailable(),
-        })
+/// The result of offering a handler call to the backends.
+#[must_use]
+pub(crate) enum Routed<T = ()> {
+    /// The call is finished.
+    Handled,
+    /// The built-in handler must handle the call.
+    ToBuiltin(T),
+}
+
+/// The backends' side of a namespace's handler.
+#[derive(Debug, Clone)]
+pub(crate) struct BackendHandler(pub(super) Arc<Hub>);
+
+impl BackendHandler {
+    /// Whether `namespace` has a configured fallback or a backend, even one that is reconnecting.
+    pub(crate) fn claims(&self, namespace: &str) -> bool {
+        self.0.claims(namespace)
     }
 
-    async fn decide(&self, request: &ConnectRequest<'_>) -> Result<Admission, Unadmitted> {
-        let decision = self.decide_with(request, Known::default()).await?;
-        Ok(decision.admission)
+    /// Whether clients may connect to `namespace` if nothing else opens it.
+    pub(crate) fn claims_as_last_resort(&self, namespace: &str) -> bool {
+        self.0.claims_as_last_resort(namespace)
     }
 
-    async fn decide_with(
+    /// Whether a connected backend serves `namespace`.
+    pub(crate) fn serves(&self, namespace: &str) -> bool {
+        self.0.registry.serves(namespace)
+    }
+
+    /// Whether the built-in handler is the current fallback for `namespace`.
+    pub(crate) fn falls_back_to_builtin(&self, namespace: &str) -> bool {
+        self.0.policy(namespace) == Policy::Builtin
+    }
+
+    /// Returns the socket's entry, through which a backend can take it over at any time.
+    pub(crate) fn track(&self, socket: &Socket) -> Arc<TrackedSocket> {
+        self.0.sockets.entry(socket)
+    }
+
+    /// Waits for the socket's current call to finish, and locks its binding.
+    pub(crate) async fn lock<'a>(&'a self, tracked: &'a TrackedSocket) -> LockedSocket<'a> {
+        tracked.lock(&self.0).await
+    }
+
+    /// Asks a backend whether a client may connect. Returns `None` if the built-in handler must
+    /// decide.
+    pub(crate) async fn admit(
         &self,
         request: &ConnectRequest<'_>,
-        known: Known<'_>,
-    ) -> Result<Decision, Unadmitted> {
+        known: &Known<'_>,
+    ) -> Result<Option<Decision>, Unadmitted> {
         let hub = &self.0;
         let namespace = request.namespace;
         let latest = Instant::now() + hub.config.wait.max(hub.config.call_timeout);
@@ -64,31 +92,19 @@ impl Handler for BackendHandler {
         let socket: SocketId = known.socket.unwrap_or_else(new_id);
         let mut busy = Vec::new();
         while Instant::now() < latest {
-            let admitting = match hub.registry.of_connect(namespace, socket, &busy) {
-                Ok(Some(tie)) => tie,
+            let admitting = match hub.registry.for_connect(namespace, socket, &busy) {
+                Ok(Some(binding)) => binding,
                 _ if !busy.is_empty() => break,
-                Ok(None) => return Ok(Decision::default()),
+                Ok(None) => return Ok(Some(Decision::default())),
                 Err(NotServed) => match hub.policy(namespace) {
                     // If a backend serves the namespace, it would get a socket that it did not
                     // admit.
-                    Policy::Builtin if !hub.registry.serves(namespace) => {
-                        return hub.builtin.decide_with(request, known).await;
-                    }
-                    Policy::Refuse => {
-                        REFUSED.count(namespace, |namespace, count| {
-                            tracing::warn!(
-                                namespace,
-                                count,
-                                "clients rejected: no backend is connected; see \
-                                 --backend-policies"
-                            );
-                        });
-                        return Err(unavailable().into());
-                    }
+                    Policy::Builtin if !hub.registry.serves(namespace) => return Ok(None),
+                    Policy::Refuse => return Err(reject_without_backend(namespace).into()),
                     Policy::Wait | Policy::Builtin => {
                         let deadline = Instant::now() + hub.config.wait;
-                        self.comes(namespace, deadline, || {
-                            hub.registry.of_connect(namespace, socket, &[]).is_ok()
+                        wait_for_backend(hub, namespace, deadline, || {
+                            hub.registry.for_connect(namespace, socket, &[]).is_ok()
                         })
                         .await?;
                         continue;
@@ -96,7 +112,7 @@ impl Handler for BackendHandler {
                 },
             };
             let io = Io::new(Arc::clone(&hub.adapter), namespace.into());
-            let operator = Operator::of_server(hub, io, &admitting.backend);
+            let executor = Executor::for_server(hub, io, &admitting.backend);
             let admit = to_backend::Message::Admit(Admit {
                 namespace: namespace.to_owned(),
                 auth: convert::auth(request.auth),
@@ -104,183 +120,52 @@ impl Handler for BackendHandler {
                 claims: known.claims.map_or_else(String::new, convert::claims),
                 socket: socket.to_string(),
             });
-            match Box::pin(ask(hub, &admitting.backend, admit, &operator)).await {
-                Ok(from_backend::Message::Admission(said)) => {
-                    if let Some(admission::Decision::Unread(_)) = said.decision {
-                        goes(hub, &admitting).await;
+            match Box::pin(call_backend(hub, &admitting.backend, admit, &executor)).await {
+                Ok(from_backend::Message::Admission(reply)) => {
+                    if let Some(admission::Decision::Unread(_)) = reply.decision {
+                        wait_until_gone(hub, &admitting).await;
                         continue;
                     }
-                    let admission = convert::decision(said);
-                    return Ok(Decision {
-                        admission: admission.ok_or_else(|| malformed(&admitting))??,
+                    let admission = convert::decision(reply);
+                    return Ok(Some(Decision {
+                        admission: admission.ok_or_else(|| invalid_admission(&admitting))??,
                         served_by: Some(ServedBy {
                             backend: admitting.backend.id.as_str().into(),
                             admitted: Some(socket),
                         }),
                         ..Decision::default()
-                    });
+                    }));
                 }
-                Ok(_) => return Err(malformed(&admitting)),
-                Err(Unanswered::NotWritten | Unanswered::Lost) => {
+                Ok(_) => return Err(invalid_admission(&admitting)),
+                Err(CallError::NotWritten | CallError::Lost) => {
                     sleep(limits::BACKEND_RETRY_PAUSE).await;
                 }
-                Err(Unanswered::Overloaded) => busy.push(admitting.backend.id.clone()),
-                Err(Unanswered::TimedOut) => break,
+                Err(CallError::Overloaded) => busy.push(admitting.backend.id.clone()),
+                Err(CallError::TimedOut) => break,
             }
         }
         Err(Unadmitted::Later)
     }
 
-    async fn on_connect(&self, socket: &Socket) {
-        let bound = self.0.bindings.of(socket);
-        let mut turn = bound.turn.lock().await;
-        self.keep_tie(&bound, &mut turn);
-        match self.tie(&bound, &mut turn).await {
-            Ok(_) | Err(Untied::Unwanted) => {}
-            Err(Untied::NotServed) if self.0.policy(socket.namespace()) == Policy::Builtin => {
-                self.0.builtin.on_connect(socket).await;
-                turn.told = true;
-            }
-            // The socket is bound when a backend connects.
-            Err(Untied::NotServed) => {
-                tracing::debug!(socket = socket.id(), "a socket has no backend yet");
-            }
-            // No backend would learn of the socket before its first event, so make it reconnect.
-            Err(Untied::Overloaded) => socket.close_for_retry(),
-        }
-    }
-
-    async fn on_renewed(&self, socket: &Socket) {
-        let hub = &self.0;
-        if hub.policy(socket.namespace()) == Policy::Builtin {
-            hub.builtin.on_renewed(socket).await;
-        }
-    }
-
-    async fn on_event(&self, socket: &Socket, event: Event, ack: Option<Ack>) {
-        let hub = &self.0;
-        let policy = hub.policy(socket.namespace());
-        let bound = hub.bindings.of(socket);
-        let mut turn = bound.turn.lock().await;
-        loop {
-            let refusal = match self.find(&bound, &mut turn).await {
-                Ok(tie) if tie.registered().leaves_acknowledgement(socket, &event) => {
-                    socket.take_acknowledgement(&event, ack);
-                    break;
-                }
-                Ok(tie) if tie.registered().wants(&event.name) => {
-                    // Boxed, so that it does not enlarge the futures of the built-in handler's
-                    // events.
-                    match Box::pin(self.bring(&tie, socket, &event, ack.is_some())).await {
-                        Ok((Some(done::Outcome::Later(_)), rest)) => {
-                            if let Some(ack) = ack {
-                                let is_silent = tie.registered().silent;
-                                bound.late.wait_for(rest, socket.clone(), ack, is_silent);
-                            }
-                            break;
-                        }
-                        Ok((Some(done::Outcome::Unread(_)), _)) => {
-                            if goes(hub, &tie).await {
-                                continue;
-                            }
-                            in_doubt(Unanswered::NotWritten)
-                        }
-                        Ok((done, _)) => {
-                            answer(socket, ack, done);
-                            break;
-                        }
-                        Err(Unanswered::NotWritten) => {
-                            sleep(limits::BACKEND_RETRY_PAUSE).await;
-                            continue;
-                        }
-                        Err(unanswered) => in_doubt(unanswered),
-                    }
-                }
-                Ok(tie) if tie.registered().leaves_presence(&event.name) => {
-                    Box::pin(hub.presence.answer_member(socket, &event, ack)).await;
-                    break;
-                }
-                Err(Untied::NotServed) if policy == Policy::Builtin => {
-                    hub.builtin.on_event(socket, event, ack).await;
-                    break;
-                }
-                Ok(tie) if tie.registered().builtin || policy == Policy::Builtin => {
-                    let rooms = rooms_named(&event);
-                    if let Some(room) = tie.registered().reserved(&rooms) {
-                        let message = format!("the room {room:?} is reserved for the application");
-                        refuse(ack, &Refusal::new(Code::Forbidden, message));
-                        break;
-                    }
-                    hub.builtin.on_event(socket, event, ack).await;
-                    break;
-                }
-                Ok(_) => {
-                    let message = format!(
-                        "this namespace has no handler for the event {:?}",
-                        event.name
-                    );
-                    Refusal::new(Code::UnknownEvent, message)
-                }
-                Err(Untied::NotServed) => {
-                    Refusal::new(Code::Unavailable, "no backend is connected")
-                }
-                Err(Untied::Overloaded) => in_doubt(Unanswered::Overloaded),
-                Err(Untied::Unwanted) => return,
-            };
-            // A silent backend's client gets no acknowledgement and runs into its own timeout.
-            if !turn.is_silent() {
-                refuse(ack, &refusal);
-            }
-            break;
-        }
-        // If the backend disconnected during the call, bind the socket to the next one now.
-        if self.tie(&bound, &mut turn).await.is_err() {
-            tracing::trace!(socket = socket.id(), "a socket has no backend now");
-        }
-    }
-
-    async fn on_disconnect(&self, socket: &Socket, reason: &str) {
-        let hub = &self.0;
-        let Some(bound) = hub.bindings.take(socket) else {
-            return;
+    /// Reports a disconnect to the socket's backend.
+    pub(crate) async fn on_disconnect(&self, socket: &Socket, reason: &str) -> Routed {
+        let Some(tracked) = self.0.sockets.take(socket) else {
+            return Routed::Handled;
         };
-        let goes_on = socket.continues_elsewhere(reason).await;
-        let mut turn = bound.turn.lock().await;
-        let deadline = Instant::now() + limits::BACKEND_END_DEADLINE;
-        if turn.over || goes_on {
-            // The session's new backend knows the socket. Notify only a different, still connected
-            // one.
-            while let Some(tie) = self.left_behind(socket, &turn, reason)
-                && Instant::now() < deadline
-                && !self.tell_end(&tie, socket, reason).await
-            {}
-            turn.over = true;
-            return;
-        }
-        while turn.tie.is_some() && Instant::now() < deadline {
-            let tie = match self.tie(&bound, &mut turn).await {
-                Ok(tie) => tie,
-                Err(Untied::NotServed) => break,
-                Err(Untied::Overloaded) => continue,
-                Err(Untied::Unwanted) => return,
-            };
-            if self.tell_end(&tie, socket, reason).await {
-                break;
-            }
-        }
-        if turn.tie.is_none() && hub.policy(socket.namespace()) == Policy::Builtin {
-            hub.builtin.on_disconnect(socket, reason).await;
-        }
-        turn.over = true;
+        let continues = socket.continues_elsewhere(reason).await;
+        let mut locked = self.lock(&tracked).await;
+        let routed = locked.on_disconnect(socket, reason, continues).await;
+        locked.state.ended = true;
+        routed
     }
 
-    /// Notifies one backend. Another one is tried only if the first did not, or may not have, read
-    /// it.
-    async fn on_expire(&self, io: &Io, session: ExpiredSession) {
+    /// Reports an expired session to one backend. Another one is tried only if the first did not,
+    /// or may not have, read the call.
+    pub(crate) async fn on_expire(&self, io: &Io, session: ExpiredSession) {
         let hub = &self.0;
-        for _ in 0..EXPIRED_TOLD_MAX {
-            let mut ties = hub.registry.serving(&session.namespace).into_iter();
-            let Some(tie) = ties.find(|tie| tie.registered().disconnects) else {
+        for _ in 0..EXPIRED_ATTEMPTS_MAX {
+            let mut bindings = hub.registry.serving(&session.namespace).into_iter();
+            let Some(binding) = bindings.find(|binding| binding.registered().disconnects) else {
                 return;
             };
             let data = session.data.as_ref();
@@ -290,34 +175,154 @@ impl Handler for BackendHandler {
                 identity: session.identity.clone(),
                 data: data.map_or_else(String::new, ToString::to_string),
             });
-            let operator = Operator::of_server(hub, io.clone(), &tie.backend);
-            match ask(hub, &tie.backend, expired, &operator).await {
-                Err(Unanswered::NotWritten | Unanswered::Lost) => {
+            let executor = Executor::for_server(hub, io.clone(), &binding.backend);
+            match call_backend(hub, &binding.backend, expired, &executor).await {
+                Err(CallError::NotWritten | CallError::Lost) => {
                     sleep(limits::BACKEND_RETRY_PAUSE).await;
                 }
-                Ok(said) if is_unread(&said) && goes(hub, &tie).await => {}
+                Ok(reply) if is_unread(&reply) && wait_until_gone(hub, &binding).await => {}
                 _ => return,
             }
         }
     }
 }
 
-impl BackendHandler {
+impl LockedSocket<'_> {
+    /// Binds a newly connected socket to a backend.
+    pub(crate) async fn on_connect(&mut self, socket: &Socket) -> Routed {
+        self.keep_binding();
+        match self.bind().await {
+            Ok(_) | Err(BindError::Ended) => {}
+            Err(BindError::NotServed) if self.hub.policy(socket.namespace()) == Policy::Builtin => {
+                self.state.notified = true;
+                return Routed::ToBuiltin(());
+            }
+            // The socket is bound when a backend connects.
+            Err(BindError::NotServed) => {
+                tracing::debug!(socket = socket.id(), "a socket has no backend yet");
+            }
+            // No backend would learn of the socket before its first event, so make it reconnect.
+            Err(BindError::Overloaded) => socket.close_for_retry(),
+        }
+        Routed::Handled
+    }
+
+    /// Sends an event to the socket's backend, or returns `ack` for the built-in handler.
+    pub(crate) async fn on_event(
+        &mut self,
+        socket: &Socket,
+        event: &Event,
+        ack: Option<Ack>,
+        falls_back_to_builtin: bool,
+    ) -> Routed<Option<Ack>> {
+        let hub = self.hub;
+        let refusal = loop {
+            let binding = match self.bind_or_wait().await {
+                Ok(binding) => binding,
+                Err(BindError::NotServed) if falls_back_to_builtin => {
+                    return Routed::ToBuiltin(ack);
+                }
+                Err(BindError::NotServed) => {
+                    break Refusal::new(Code::Unavailable, "no backend is connected");
+                }
+                Err(BindError::Overloaded) => break call_refusal(CallError::Overloaded),
+                Err(BindError::Ended) => return Routed::Handled,
+            };
+            let registered = binding.registered();
+            if registered.leaves_acknowledgement(socket, event) {
+                socket.take_acknowledgement(event, ack);
+            } else if registered.wants(&event.name) {
+                // Boxed, so that it does not enlarge the futures of the built-in handler's events.
+                match Box::pin(self.send_event(&binding, socket, event, ack.is_some())).await {
+                    Ok((Some(done::Outcome::Later(_)), deferred)) => {
+                        if let Some(ack) = ack {
+                            let acks = &self.tracked.deferred;
+                            acks.wait_for(deferred, socket.clone(), ack, registered.silent);
+                        }
+                    }
+                    Ok((Some(done::Outcome::Unread(_)), _)) => {
+                        if wait_until_gone(hub, &binding).await {
+                            continue;
+                        }
+                        break call_refusal(CallError::NotWritten);
+                    }
+                    Ok((done, _)) => answer(socket, ack, done),
+                    Err(CallError::NotWritten) => {
+                        sleep(limits::BACKEND_RETRY_PAUSE).await;
+                        continue;
+                    }
+                    Err(error) => break call_refusal(error),
+                }
+            } else if registered.leaves_presence(&event.name) {
+                Box::pin(hub.presence.answer_member(socket, event, ack)).await;
+            } else if registered.builtin || falls_back_to_builtin {
+                let rooms = rooms_named(event);
+                let Some(room) = registered.reserved(&rooms) else {
+                    return Routed::ToBuiltin(ack);
+                };
+                let message = format!("the room {room:?} is reserved for the application");
+                refuse(ack, &Refusal::new(Code::Forbidden, message));
+            } else {
+                let name = &event.name;
+                let message = format!("this namespace has no handler for the event {name:?}");
+                break Refusal::new(Code::UnknownEvent, message);
+            }
+            return Routed::Handled;
+        };
+        // A silent backend's client gets no acknowledgement and runs into its own timeout.
+        if !self.state.is_silent() {
+            refuse(ack, &refusal);
+        }
+        Routed::Handled
+    }
+
+    /// `continues` means that the session continues on another connection.
+    async fn on_disconnect(&mut self, socket: &Socket, reason: &str, continues: bool) -> Routed {
+        let deadline = Instant::now() + limits::BACKEND_END_DEADLINE;
+        if self.state.ended || continues {
+            // The session's new backend knows the socket. Notify only a backend that it has left.
+            while let Some(binding) = self.left_behind(socket, reason)
+                && Instant::now() < deadline
+                && !self.send_disconnected(&binding, socket, reason).await
+            {}
+            return Routed::Handled;
+        }
+        while self.state.binding.is_some() && Instant::now() < deadline {
+            let binding = match self.bind().await {
+                Ok(binding) => binding,
+                Err(BindError::NotServed) => break,
+                Err(BindError::Overloaded) => continue,
+                Err(BindError::Ended) => return Routed::Handled,
+            };
+            if self.send_disconnected(&binding, socket, reason).await {
+                break;
+            }
+        }
+        if self.state.binding.is_none() && self.hub.policy(socket.namespace()) == Policy::Builtin {
+            return Routed::ToBuiltin(());
+        }
+        Routed::Handled
+    }
+
     /// Returns the socket's backend if the session continues with a different one. A connection
     /// that moved to another node keeps its backend.
-    fn left_behind(&self, socket: &Socket, turn: &Turn, reason: &str) -> Option<Tie> {
-        if turn.over || reason == CloseReason::Moved.disconnect_reason() {
+    fn left_behind(&self, socket: &Socket, reason: &str) -> Option<Binding> {
+        if self.state.ended || reason == CloseReason::Moved.disconnect_reason() {
             return None;
         }
-        let tie = turn.tie.clone().filter(|tie| !tie.backend.is_gone())?;
+        let binding = self
+            .state
+            .binding
+            .clone()
+            .filter(|binding| !binding.backend.is_gone())?;
         let (namespace, id) = (socket.namespace(), socket.local.id);
-        let next = self.0.registry.of_socket(namespace, id, None)?;
-        (next.backend.id != tie.backend.id).then_some(tie)
+        let next = self.hub.registry.for_socket(namespace, id, None)?;
+        (next.backend.id != binding.backend.id).then_some(binding)
     }
 
     /// Sends `Disconnected` to a backend. Returns `false` if the call must be retried.
-    async fn tell_end(&self, tie: &Tie, socket: &Socket, reason: &str) -> bool {
-        if !tie.registered().disconnects {
+    async fn send_disconnected(&self, binding: &Binding, socket: &Socket, reason: &str) -> bool {
+        if !binding.registered().disconnects {
             return true;
         }
         let gone = to_backend::Message::Disconnected(Disconnected {
@@ -325,10 +330,10 @@ impl BackendHandler {
             reason: reason.to_owned(),
             connection: socket.local.generation,
         });
-        let operator = Operator::of_socket(&self.0, socket.clone(), &tie.backend);
-        match ask(&self.0, &tie.backend, gone, &operator).await {
+        let executor = Executor::for_socket(self.hub, socket.clone(), &binding.backend);
+        match call_backend(self.hub, &binding.backend, gone, &executor).await {
             // No client waits for this call, so it is also retried if the backend is busy.
-            Err(Unanswered::NotWritten | Unanswered::Lost | Unanswered::Overloaded) => {
+            Err(CallError::NotWritten | CallError::Lost | CallError::Overloaded) => {
                 sleep(limits::BACKEND_RETRY_PAUSE).await;
                 false
             }
@@ -338,25 +343,26 @@ impl BackendHandler {
 
     /// Sends an event to a backend. Returns the outcome and the handle for a deferred
     /// acknowledgement.
-    async fn bring(
+    async fn send_event(
         &self,
-        tie: &Tie,
+        binding: &Binding,
         socket: &Socket,
         event: &Event,
         wants_answer: bool,
-    ) -> Result<(Option<done::Outcome>, Rest), Unanswered> {
+    ) -> Result<(Option<done::Outcome>, DeferredAck), CallError> {
         let message = to_backend::Message::Event(SocketEvent {
             socket: socket.id().to_owned(),
             event: Some(messages::handled_event_of(event.clone())),
             wants_answer,
         });
-        let operator = Operator::of_socket(&self.0, socket.clone(), &tie.backend);
-        let (said, rest) = ask_openly(&self.0, &tie.backend, message, &operator).await?;
-        let outcome = match said {
+        let executor = Executor::for_socket(self.hub, socket.clone(), &binding.backend);
+        let (reply, deferred) =
+            call_deferrable(self.hub, &binding.backend, message, &executor).await?;
+        let outcome = match reply {
             from_backend::Message::Done(done) => done.outcome,
             other => {
                 tracing::warn!(
-                    backend = tie.backend.id,
+                    backend = binding.backend.id,
                     ?other,
                     "a backend sent an unexpected reply to an event; expected: Done"
                 );
@@ -364,20 +370,20 @@ impl BackendHandler {
                 Some(done::Outcome::Error(messages::error_of(&refusal)))
             }
         };
-        Ok((outcome, rest))
+        Ok((outcome, deferred))
     }
 }
 
-fn is_unread(said: &from_backend::Message) -> bool {
-    let from_backend::Message::Done(done) = said else {
+fn is_unread(reply: &from_backend::Message) -> bool {
+    let from_backend::Message::Done(done) = reply else {
         return false;
     };
     matches!(done.outcome, Some(done::Outcome::Unread(_)))
 }
 
 /// Logs an invalid admission. The backend can be fixed, so the client is told to retry.
-fn malformed(tie: &Tie) -> Unadmitted {
-    let backend = &tie.backend;
+fn invalid_admission(binding: &Binding) -> Unadmitted {
+    let backend = &binding.backend;
     tracing::warn!(
         backend = backend.id,
         name = backend.description.name,
@@ -386,6 +392,13 @@ fn malformed(tie: &Tie) -> Unadmitted {
     Unadmitted::Later
 }
 
-fn unavailable() -> Rejection {
+fn reject_without_backend(namespace: &str) -> Rejection {
+    REFUSED.count(namespace, |namespace, count| {
+        tracing::warn!(
+            namespace,
+            count,
+            "clients rejected: no backend is connected; see --backend-policies"
+        );
+    });
     Rejection::new("no backend is connected").with_data(json!({ "code": "unavailable" }))
 }

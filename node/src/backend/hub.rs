@@ -7,19 +7,18 @@ use std::time::Duration;
 use roomcast_proto::api::backend_server::BackendServer;
 use tokio::time::{Instant, timeout};
 
+use super::active_namespaces::{self, ActiveNamespaces};
 use super::announce::Announcement;
-use super::binding::Bindings;
+use super::binding::{SocketTable, rebind_on_changes};
+use super::discovery;
 use super::handler::BackendHandler;
-use super::inhabited::{self, Inhabited};
-use super::other_nodes;
-use super::registry::{Backend, Registry, Way};
+use super::registry::{Backend, Registry, Transport};
 use super::service::Service;
-use super::tying::bind_anew;
 use crate::adapter::{Adapter, BackendPeers};
 use crate::api::messages::BackendReport;
 use crate::config::{BackendConfig, Policy};
 use crate::pubsub::Presence;
-use crate::socketio::{Namespaces, Opener, SharedHandler};
+use crate::socketio::SharedHandler;
 use roomcast_base::late::Late;
 use roomcast_base::metrics;
 use roomcast_base::shutdown::Tasks;
@@ -60,13 +59,13 @@ pub(super) struct Hub {
     policy: Policy,
     started: Instant,
     start_grace: Duration,
-    pub(super) builtin: SharedHandler,
+    builtin: SharedHandler,
     /// The namespaces that the permission policy lists. The built-in handler serves them.
-    permits: Listed,
+    is_listed: Listed,
     pub(super) registry: Registry,
-    pub(super) inhabited: Inhabited,
+    pub(super) active_namespaces: ActiveNamespaces,
     pub(super) announcement: Arc<Announcement>,
-    pub(super) bindings: Bindings,
+    pub(super) sockets: SocketTable,
     /// Presence for the clients of namespaces that backends serve.
     pub(super) presence: Presence,
     /// The tasks that serve other nodes' calls to local backends.
@@ -89,22 +88,39 @@ impl Hub {
     /// configured, clients wait after a backend has just disconnected, because it may reconnect.
     pub(super) fn policy(&self, namespace: &str) -> Policy {
         let given = self.config.policy(namespace);
-        given.unwrap_or_else(|| match self.has_just_lost(namespace) {
+        given.unwrap_or_else(|| match self.recently_lost(namespace) {
             true => Policy::Wait,
             // The permission policy must not replace an admitting backend that is disconnected.
-            false if self.registry.is_admitted_to(namespace, None) => self.policy,
-            false if (self.permits)(namespace) => Policy::Builtin,
+            false if self.registry.has_admitter(namespace, None) => self.policy,
+            false if (self.is_listed)(namespace) => Policy::Builtin,
             false => self.policy,
         })
     }
 
-    fn has_just_lost(&self, namespace: &str) -> bool {
+    /// See [`BackendHandler::claims`].
+    pub(super) fn claims(&self, namespace: &str) -> bool {
+        self.config.policy(namespace).is_some()
+            || self.registry.serves(namespace)
+            || self.registry.has_admitter(namespace, None)
+            || self.recently_lost(namespace)
+    }
+
+    /// See [`BackendHandler::claims_as_last_resort`].
+    pub(super) fn claims_as_last_resort(&self, namespace: &str) -> bool {
+        // A zero grace period means that no backend can connect.
+        (self.is_listed)(namespace)
+            || self.registry.has_seen(namespace)
+            || self.started.elapsed() < self.start_grace
+            || !self.start_grace.is_zero() && self.active_namespaces.knows(&self.adapter, namespace)
+    }
+
+    fn recently_lost(&self, namespace: &str) -> bool {
         let lost = self.registry.lost(namespace);
         lost.is_some_and(|lost| lost.elapsed() < self.config.wait)
     }
 
     /// Returns the deadline until which a namespace's events wait under [`Policy::Wait`].
-    pub(super) fn awaited_until(&self, namespace: &str) -> Instant {
+    pub(super) fn wait_deadline(&self, namespace: &str) -> Instant {
         match self.registry.lost(namespace) {
             Some(lost) => lost + self.config.wait,
             None => self.started + self.config.wait.max(self.start_grace),
@@ -143,33 +159,6 @@ impl Hub {
     }
 }
 
-/// Resolves namespaces to the backend handler.
-struct Open {
-    hub: Arc<Hub>,
-    handler: SharedHandler,
-}
-
-impl Opener for Open {
-    fn open(&self, name: &str) -> Option<SharedHandler> {
-        let hub = &self.hub;
-        let is_open = hub.config.policy(name).is_some()
-            || hub.registry.serves(name)
-            || hub.registry.is_admitted_to(name, None)
-            || hub.has_just_lost(name);
-        is_open.then(|| Arc::clone(&self.handler))
-    }
-
-    fn open_at_last(&self, name: &str) -> Option<SharedHandler> {
-        let hub = &self.hub;
-        // A zero grace period means that no backend can connect.
-        let is_open = (hub.permits)(name)
-            || hub.registry.has_seen(name)
-            || hub.started.elapsed() < hub.start_grace
-            || !hub.start_grace.is_zero() && hub.inhabited.knows(&hub.adapter, name);
-        is_open.then(|| Arc::clone(&self.handler))
-    }
-}
-
 /// The backends of the whole cluster, as seen by this node.
 #[derive(Debug, Clone)]
 pub struct Backends(Arc<Hub>);
@@ -178,15 +167,15 @@ impl Backends {
     /// Starts exchanging backend lists with the other nodes.
     #[must_use]
     pub fn start(adapter: Arc<Adapter>, settings: BackendSettings) -> Self {
-        Self::start_beside(adapter, settings, Arc::new(|_| false))
+        Self::start_with_policy(adapter, settings, Arc::new(|_| false))
     }
 
     /// Like [`Self::start`], with a permission policy. The built-in handler serves the namespaces
     /// that the policy lists, unless a backend serves them or another fallback is configured.
-    pub(crate) fn start_beside(
+    pub(crate) fn start_with_policy(
         adapter: Arc<Adapter>,
         settings: BackendSettings,
-        permits: Listed,
+        is_listed: Listed,
     ) -> Self {
         let hub = Arc::new(Hub {
             adapter,
@@ -195,37 +184,27 @@ impl Backends {
             started: Instant::now(),
             start_grace: settings.start_grace,
             builtin: settings.builtin,
-            permits,
+            is_listed,
             registry: Registry::new(),
-            inhabited: Inhabited::default(),
+            active_namespaces: ActiveNamespaces::default(),
             announcement: Arc::new(Announcement::new()),
-            bindings: Bindings::default(),
+            sockets: SocketTable::default(),
             presence: Presence::default(),
             tunnels: Tasks::new(),
             draining: AtomicBool::new(false),
         });
         let peers: Arc<dyn BackendPeers> = Arc::<Hub>::clone(&hub);
         hub.adapter.serve_backends(peers);
-        tokio::spawn(other_nodes::run(Arc::clone(&hub)));
-        tokio::spawn(bind_anew(Arc::clone(&hub)));
-        tokio::spawn(inhabited::learn(Arc::clone(&hub)));
+        tokio::spawn(discovery::run(Arc::clone(&hub)));
+        tokio::spawn(rebind_on_changes(Arc::clone(&hub)));
+        tokio::spawn(active_namespaces::learn(Arc::clone(&hub)));
         Self(hub)
     }
 
-    /// Lets backends serve the namespaces that they register.
-    #[must_use]
-    pub fn open(&self, namespaces: Namespaces) -> Namespaces {
-        let hub = Arc::clone(&self.0);
-        let handler: SharedHandler = Arc::new(BackendHandler(Arc::clone(&hub)));
-        namespaces.open_from(Arc::new(Open { hub, handler }))
-    }
-
-    /// Like [`Self::open`], but also opens every other namespace. The built-in handler serves those
-    /// that no backend has ever served.
-    #[must_use]
-    pub fn open_all(&self, namespaces: Namespaces) -> Namespaces {
-        let every_other = BackendHandler(Arc::clone(&self.0));
-        self.open(namespaces).open_every_other(every_other)
+    /// Returns the backends' handler and the built-in handler, for `crate::dispatch`.
+    pub(crate) fn handlers(&self) -> (BackendHandler, SharedHandler) {
+        let hub = &self.0;
+        (BackendHandler(Arc::clone(hub)), Arc::clone(&hub.builtin))
     }
 
     /// Returns all backends that this node knows.
@@ -237,9 +216,9 @@ impl Backends {
             name: backend.description.name.clone(),
             node: backend.node,
             namespaces: backend.description.namespaces(),
-            open_calls: match &backend.way {
-                Way::Here(stream) => stream.open_calls(),
-                Way::Elsewhere(_) => backend.open.load(Ordering::Relaxed),
+            open_calls: match &backend.transport {
+                Transport::Local(stream) => stream.open_calls(),
+                Transport::Remote(_) => backend.open.load(Ordering::Relaxed),
             },
         };
         backends.map(report).collect()
@@ -257,10 +236,10 @@ impl Backends {
         let hub = &self.0;
         let here = hub.registry.at(hub.node());
         hub.registry.remove(|backend| backend.node == hub.node());
-        hub.announcement.is_known(hub.announce()).await;
-        let streams = here.iter().filter_map(|backend| match &backend.way {
-            Way::Here(stream) => Some(stream),
-            Way::Elsewhere(_) => None,
+        hub.announcement.wait_until_acked(hub.announce()).await;
+        let streams = here.iter().filter_map(|backend| match &backend.transport {
+            Transport::Local(stream) => Some(stream),
+            Transport::Remote(_) => None,
         });
         let settled = futures_util::future::join_all(streams.clone().map(|s| s.settle()));
         if timeout(limits::BACKEND_DRAIN_DEADLINE, settled)

@@ -1,44 +1,49 @@
-//! Namespaces that programs outside the cluster serve, *backends*, each over one stream to the API
-//! port of some node. The node that owns a socket binds it to one backend and asks that one: over
-//! the stream, if it ends here, else by way of the node where it ends.
+//! Lets external services, called *backends*, serve namespaces.
 //!
-//! In reading order: what a node knows of backends, what they say of themselves, how nodes tell
-//! each other, and which namespaces have sessions already; the handler that asks them, which
-//! socket is whose and how it becomes that, and what clients are answered; one call, what a
-//! backend does in it, and what it tells the others; how a call gets there, from this node or
-//! another; the doors, for backends and for other nodes.
+//! - `hub`: the shared state, the fallback policy and the public handles.
+//! - `service`: the gRPC service to which backends connect.
+//! - `description`: validates a backend's `Hello`.
+//! - `registry`: the cluster's backends, and the choice of one for a socket.
+//! - `announce`: publishes this node's backends to the other nodes.
+//! - `discovery`: subscribes to the other nodes' backends.
+//! - `active_namespaces`: the namespaces that have sessions.
+//! - `handler`: turns Socket.IO handler calls into calls to a backend.
+//! - `binding`: binds sockets to backends.
+//! - `acks`: acknowledges a client's event with a backend's reply.
+//! - `call`: makes one call to a backend.
+//! - `executor`: runs a backend's operations.
+//! - `backend_events`: events between the backends of a namespace.
+//! - `convert`: conversions to and from the stream's messages.
+//! - `call_table`: the open calls of one stream.
+//! - `stream`: the stream of a local backend.
+//! - `tunnel`: carries calls to a backend on another node.
+//! - `peer_service`: the receiving end of other nodes' tunnels and subscriptions.
+//! - `webhook`: the alternative for applications that can only serve HTTP.
+//!
+//! Each backend holds one gRPC stream to the API port of any node. The node that owns a socket
+//! binds it to one backend. It calls a local backend directly, and a remote one through a tunnel.
 
-mod hub;
-pub mod webhook;
-
-mod description;
-mod registry;
-
+mod acks;
+mod active_namespaces;
 mod announce;
-mod other_nodes;
-
-mod inhabited;
-
-mod handler;
-
+mod backend_events;
 mod binding;
-mod tying;
-
-mod answering;
-
-mod ask;
+mod call;
+mod call_table;
 mod convert;
+mod description;
+mod discovery;
 mod executor;
-mod telling;
-
-mod routes;
+mod handler;
+mod hub;
+mod peer_service;
+mod registry;
+mod service;
 mod stream;
 mod tunnel;
-
-mod service;
-
-mod peers;
+pub mod webhook;
 
 #[doc(hidden)]
 pub use crate::api::messages::BackendReport as BackendStatus;
+pub(crate) use handler::{BackendHandler, Routed};
 pub use hub::{BackendDoor, BackendSettings, Backends};

@@ -25,14 +25,14 @@ pub(super) struct Backend {
     /// The node to which the backend is connected.
     pub(super) node: NodeId,
     pub(super) description: Description,
-    pub(super) way: Way,
+    pub(super) transport: Transport,
     /// One permit per open call from this node. The stream's own window counts the calls of all
     /// nodes.
     pub(super) window: Arc<Semaphore>,
     /// One permit per operation in flight.
     pub(super) operations: Arc<Semaphore>,
     /// One permit per emit that waits for acknowledgements, which can take long.
-    pub(super) questions: Arc<Semaphore>,
+    pub(super) ack_emits: Arc<Semaphore>,
     /// The number of open calls from this node, including those that wait for the window.
     pub(super) open: AtomicUsize,
     /// Cancelled when the backend is unregistered.
@@ -41,25 +41,30 @@ pub(super) struct Backend {
 
 /// How this node reaches a backend.
 #[derive(Debug)]
-pub(super) enum Way {
+pub(super) enum Transport {
     /// The backend is connected to this node.
-    Here(Arc<BackendStream>),
+    Local(Arc<BackendStream>),
     /// The backend is connected to another node.
-    Elsewhere(Tunnel),
+    Remote(Tunnel),
 }
 
 impl Backend {
-    pub(super) fn new(id: String, node: NodeId, description: Description, way: Way) -> Arc<Self> {
+    pub(super) fn new(
+        id: String,
+        node: NodeId,
+        description: Description,
+        transport: Transport,
+    ) -> Arc<Self> {
         Arc::new(Self {
             id,
             node,
             window: Arc::new(Semaphore::new(description.window as usize)),
             operations: Arc::new(Semaphore::new(limits::BACKEND_OPERATIONS_MAX)),
-            questions: Arc::new(Semaphore::new(limits::BACKEND_OPERATIONS_MAX)),
+            ack_emits: Arc::new(Semaphore::new(limits::BACKEND_OPERATIONS_MAX)),
             open: AtomicUsize::new(0),
             gone: CancellationToken::new(),
             description,
-            way,
+            transport,
         })
     }
 
@@ -76,14 +81,14 @@ impl Backend {
 
 /// A backend together with one of its registrations.
 #[derive(Debug, Clone)]
-pub(super) struct Tie {
+pub(super) struct Binding {
     pub(super) backend: Arc<Backend>,
-    place: usize,
+    index: usize,
 }
 
-impl Tie {
+impl Binding {
     pub(super) fn registered(&self) -> &Registered {
-        &self.backend.description.registrations[self.place]
+        &self.backend.description.registrations[self.index]
     }
 }
 
@@ -126,7 +131,7 @@ impl Inner {
         let seen = match known {
             Some(known) => known,
             None => {
-                self.forget_one();
+                self.evict_if_full();
                 self.seen.push_back(Seen {
                     pattern: registered.pattern.clone(),
                     admitting: BTreeSet::new(),
@@ -146,7 +151,7 @@ impl Inner {
     }
 
     /// Makes room in a full list. Prefers the oldest pattern that no backend serves or admits for.
-    fn forget_one(&mut self) {
+    fn evict_if_full(&mut self) {
         if self.seen.len() < limits::BACKEND_PATTERNS_REMEMBERED_MAX {
             return;
         }
@@ -215,11 +220,11 @@ impl Registry {
     }
 
     /// Unregisters the backends that match, and returns their number.
-    pub(super) fn remove(&self, meant: impl Fn(&Backend) -> bool) -> usize {
+    pub(super) fn remove(&self, matches: impl Fn(&Backend) -> bool) -> usize {
         let mut inner = self.inner.write();
         let (gone, kept) = std::mem::take(&mut inner.backends)
             .into_iter()
-            .partition::<Vec<_>, _>(|backend| meant(backend));
+            .partition::<Vec<_>, _>(|backend| matches(backend));
         inner.backends = kept;
         for backend in &gone {
             backend.gone.cancel();
@@ -256,16 +261,16 @@ impl Registry {
     pub(super) fn serves(&self, namespace: &str) -> bool {
         let inner = self.inner.read();
         let mut descriptions = inner.backends.iter().map(|backend| &backend.description);
-        descriptions.any(|description| description.fitting(namespace).is_some())
+        descriptions.any(|description| description.best_match(namespace).is_some())
     }
 
     /// Returns the backends with the most specific registration that matches `namespace`.
-    pub(super) fn serving(&self, namespace: &str) -> Vec<Tie> {
+    pub(super) fn serving(&self, namespace: &str) -> Vec<Binding> {
         let inner = self.inner.read();
         let mut best = None;
         let mut serving = Vec::new();
         for backend in &inner.backends {
-            let Some((fit, place)) = backend.description.fitting(namespace) else {
+            let Some((fit, index)) = backend.description.best_match(namespace) else {
                 continue;
             };
             if best.is_some_and(|best| fit < best) {
@@ -276,7 +281,7 @@ impl Registry {
                 serving.clear();
             }
             let backend = Arc::clone(backend);
-            serving.push(Tie { backend, place });
+            serving.push(Binding { backend, index });
         }
         serving
     }
@@ -284,46 +289,49 @@ impl Registry {
     /// Chooses the backend for a socket. It prefers the backend to which the socket is bound, or
     /// the one that admitted the client if all backends admit. Otherwise the choice is a hash,
     /// which is equal on all nodes while the set of backends is unchanged.
-    pub(super) fn of_socket(
+    pub(super) fn for_socket(
         &self,
         namespace: &str,
         socket: SocketId,
         served_by: Option<&ServedBy>,
-    ) -> Option<Tie> {
+    ) -> Option<Binding> {
         let serving = self.serving(namespace);
-        let all_admit = || serving.iter().all(|tie| tie.registered().admits);
+        let all_admit = || serving.iter().all(|binding| binding.registered().admits);
         let served_by = served_by.filter(|by| by.admitted.is_none() || all_admit());
         let bound = served_by.and_then(|by| {
             let mut serving = serving.iter();
-            serving.find(|tie| *tie.backend.id == *by.backend).cloned()
+            serving
+                .find(|binding| *binding.backend.id == *by.backend)
+                .cloned()
         });
-        bound.or_else(|| fallen_to(serving, socket))
+        bound.or_else(|| rendezvous(serving, socket))
     }
 
     /// Chooses the backend that decides about a connect, skipping the `busy` ones. If all backends
     /// admit, it is the one that would serve the socket. Returns `Ok(None)` if no backend,
     /// connected or disconnected, wants to decide.
-    pub(super) fn of_connect(
+    pub(super) fn for_connect(
         &self,
         namespace: &str,
         socket: SocketId,
         busy: &[String],
-    ) -> Result<Option<Tie>, NotServed> {
+    ) -> Result<Option<Binding>, NotServed> {
         let serving = self.serving(namespace);
-        let pattern = serving.first().map(|tie| &tie.registered().pattern);
+        let pattern = serving.first().map(|binding| &binding.registered().pattern);
         let fit = pattern.ok_or(NotServed)?.closeness();
-        let is_guarded = serving.iter().any(|tie| tie.registered().guarded);
-        let may = |tie: &Tie| tie.registered().admits && !busy.contains(&tie.backend.id);
+        let is_guarded = serving.iter().any(|binding| binding.registered().guarded);
+        let may =
+            |binding: &Binding| binding.registered().admits && !busy.contains(&binding.backend.id);
         let admitting = serving.into_iter().filter(may);
-        match fallen_to(admitting, socket) {
-            None if is_guarded || self.is_admitted_to(namespace, Some(fit)) => Err(NotServed),
+        match rendezvous(admitting, socket) {
+            None if is_guarded || self.has_admitter(namespace, Some(fit)) => Err(NotServed),
             admitting => Ok(admitting),
         }
     }
 
     /// Whether a backend, even a disconnected one, decides about connects to `namespace`. Patterns
     /// less specific than `least` are ignored.
-    pub(super) fn is_admitted_to(&self, namespace: &str, least: Option<Fit>) -> bool {
+    pub(super) fn has_admitter(&self, namespace: &str, least: Option<Fit>) -> bool {
         let inner = self.inner.read();
         let mut seen = inner.seen(namespace);
         seen.any(|(fit, seen)| Some(fit) >= least && !seen.admitting.is_empty())
@@ -336,11 +344,11 @@ impl Registry {
 
 /// Picks a backend by rendezvous hashing. Sockets spread evenly, and when a backend disconnects,
 /// only its sockets move.
-fn fallen_to(backends: impl IntoIterator<Item = Tie>, socket: SocketId) -> Option<Tie> {
-    let weight = |tie: &Tie| {
+fn rendezvous(backends: impl IntoIterator<Item = Binding>, socket: SocketId) -> Option<Binding> {
+    let weight = |binding: &Binding| {
         let mut hash = Xxh3::new();
         hash.update(&socket.0);
-        hash.update(tie.backend.id.as_bytes());
+        hash.update(binding.backend.id.as_bytes());
         hash.digest()
     };
     backends.into_iter().max_by_key(weight)

@@ -10,9 +10,9 @@ use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::description::Description;
-use super::executor::{Operator, refuse_closed};
+use super::executor::{Executor, refuse_closed};
 use super::hub::{BackendDoor, Hub};
-use super::registry::{Backend, Way};
+use super::registry::{Backend, Transport};
 use super::stream::{BackendStream, Sent};
 use super::tunnel::call_of;
 use crate::api::messages;
@@ -41,9 +41,9 @@ impl BackendService for Service {
     }
 }
 
-async fn run(hub: Arc<Hub>, stream: Arc<BackendStream>, mut said: Streaming<FromBackend>) {
-    let served = match hello(&mut said).await {
-        Ok(description) => serve(&hub, &stream, description, said).await,
+async fn run(hub: Arc<Hub>, stream: Arc<BackendStream>, mut incoming: Streaming<FromBackend>) {
+    let served = match hello(&mut incoming).await {
+        Ok(description) => serve(&hub, &stream, description, incoming).await,
         Err(status) => Err(status),
     };
     match served {
@@ -55,8 +55,8 @@ async fn run(hub: Arc<Hub>, stream: Arc<BackendStream>, mut said: Streaming<From
     }
 }
 
-async fn hello(said: &mut Streaming<FromBackend>) -> Result<Description, Status> {
-    let first = timeout(limits::BACKEND_HELLO_DEADLINE, said.message()).await;
+async fn hello(incoming: &mut Streaming<FromBackend>) -> Result<Description, Status> {
+    let first = timeout(limits::BACKEND_HELLO_DEADLINE, incoming.message()).await;
     let first =
         first.map_err(|_| Status::deadline_exceeded("the backend sent no Hello in time"))??;
     let Some(from_backend::Message::Hello(hello)) = first.and_then(|first| first.message) else {
@@ -71,12 +71,12 @@ async fn serve(
     hub: &Arc<Hub>,
     stream: &Arc<BackendStream>,
     description: Description,
-    said: Streaming<FromBackend>,
+    incoming: Streaming<FromBackend>,
 ) -> Result<(), Status> {
     let id = hub.adapter.entropy().socket_id().to_string();
     let window = description.window;
-    let way = Way::Here(Arc::clone(stream));
-    let backend = Backend::new(id, hub.node(), description, way);
+    let transport = Transport::Local(Arc::clone(stream));
+    let backend = Backend::new(id, hub.node(), description, transport);
     let version = hub.register(Arc::clone(&backend));
     let version = version.ok_or_else(|| {
         let max = limits::BACKENDS_MAX;
@@ -84,7 +84,7 @@ async fn serve(
             "this node has reached its limit of {max} backends; connect to another node"
         ))
     })?;
-    hub.announcement.is_known(version).await;
+    hub.announcement.wait_until_acked(version).await;
     let welcome = ToBackend {
         call: 0,
         message: Some(to_backend::Message::Welcome(Welcome {
@@ -96,7 +96,7 @@ async fn serve(
     };
     stream.send(Ok(welcome)).await;
     stream.open_window(window);
-    let ended = listen(hub, stream, &backend, said).await;
+    let ended = listen(hub, stream, &backend, incoming).await;
     hub.leave(&backend.id);
     ended
 }
@@ -114,13 +114,13 @@ async fn listen(
     hub: &Arc<Hub>,
     stream: &Arc<BackendStream>,
     backend: &Arc<Backend>,
-    mut said: Streaming<FromBackend>,
+    mut incoming: Streaming<FromBackend>,
 ) -> Result<(), Status> {
     loop {
         let message = tokio::select! {
             biased;
             () = stream.ended() => return Ok(()),
-            message = said.message() => message?,
+            message = incoming.message() => message?,
         };
         let Some(message) = message else {
             return Ok(());
@@ -136,10 +136,10 @@ async fn listen(
             Some(from_backend::Message::Operations(batch)) => {
                 for operation in batch.operations {
                     let operation = from_backend::Message::Operation(operation);
-                    hear(hub, stream, backend, operation).await?;
+                    handle_message(hub, stream, backend, operation).await?;
                 }
             }
-            Some(message) => hear(hub, stream, backend, message).await?,
+            Some(message) => handle_message(hub, stream, backend, message).await?,
             None => {
                 return Err(Status::invalid_argument(
                     "the backend sent an empty message",
@@ -150,7 +150,7 @@ async fn listen(
 }
 
 /// Handles an operation or a reply to a call.
-async fn hear(
+async fn handle_message(
     hub: &Arc<Hub>,
     stream: &BackendStream,
     backend: &Arc<Backend>,
@@ -162,7 +162,7 @@ async fn hear(
         }
         message => {
             let call = call_of(&message).unwrap_or_default();
-            if let Err(message) = stream.said(call, message).await {
+            if let Err(message) = stream.deliver(call, message).await {
                 refuse_closed(backend, &message).await;
             }
         }
@@ -180,8 +180,8 @@ async fn operate(
     let namespace = messages::namespace(namespace);
     let namespace = namespace.map_err(|refusal| messages::refusal_status(&refusal))?;
     let io = Io::new(Arc::clone(&hub.adapter), namespace.into());
-    let operator = Operator::of_server(hub, io, backend);
-    operator.run(operation).await;
+    let executor = Executor::for_server(hub, io, backend);
+    executor.run(operation).await;
     Ok(())
 }
 

@@ -11,7 +11,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::routes::{Replies, Reply, Routes, Unopened, What, is_told_anyway};
+use super::call_table::{CallTable, OpenError, Replies, Reply, ReplyKind, must_always_send};
 use roomcast_core::limits;
 
 /// The messages that are sent to a backend.
@@ -21,7 +21,7 @@ pub(super) type Sent = BoxStream<'static, Result<ToBackend, Status>>;
 #[derive(Debug)]
 pub(super) struct BackendStream {
     out: mpsc::Sender<Result<ToBackend, Status>>,
-    routes: Arc<Routes>,
+    calls: Arc<CallTable>,
     /// One permit per open call. Closed when no new calls are accepted.
     window: Arc<Semaphore>,
     /// Cancelled when the stream ends.
@@ -34,15 +34,15 @@ impl BackendStream {
         let (out, sent) = mpsc::channel(limits::BACKEND_QUEUE_MAX);
         let stream = Arc::new(Self {
             out,
-            routes: Arc::new(Routes::default()),
+            calls: Arc::new(CallTable::default()),
             window: Arc::new(Semaphore::new(0)),
             ended: CancellationToken::new(),
         });
-        let routes = Arc::clone(&stream.routes);
+        let calls = Arc::clone(&stream.calls);
         let sent = ReceiverStream::new(sent).filter(move |sent| {
             let waited_for = match sent {
                 Ok(ToBackend { call, message }) if *call > 0 => {
-                    routes.written(*call) || message.as_ref().is_none_or(is_told_anyway)
+                    calls.written(*call) || message.as_ref().is_none_or(must_always_send)
                 }
                 _ => true,
             };
@@ -64,20 +64,20 @@ impl BackendStream {
         message: to_backend::Message,
         call: u64,
         replies: Replies,
-    ) -> Result<u64, Unopened> {
-        let place = Arc::clone(&self.window).acquire_owned();
-        let place = match timeout(limits::BACKEND_WINDOW_DEADLINE, place).await {
-            Ok(Ok(place)) => place,
-            Ok(Err(_)) => return Err(Unopened::Gone),
-            Err(_) => return Err(Unopened::Overloaded),
+    ) -> Result<u64, OpenError> {
+        let permit = Arc::clone(&self.window).acquire_owned();
+        let permit = match timeout(limits::BACKEND_WINDOW_DEADLINE, permit).await {
+            Ok(Ok(permit)) => permit,
+            Ok(Err(_)) => return Err(OpenError::Gone),
+            Err(_) => return Err(OpenError::Overloaded),
         };
         let room = tokio::select! {
             biased;
-            () = self.ended.cancelled() => return Err(Unopened::Gone),
-            room = self.out.reserve() => room.map_err(|_| Unopened::Gone)?,
+            () = self.ended.cancelled() => return Err(OpenError::Gone),
+            room = self.out.reserve() => room.map_err(|_| OpenError::Gone)?,
         };
-        let number = self.routes.open(call, replies, Some(place));
-        let number = number.ok_or(Unopened::Gone)?;
+        let number = self.calls.open(call, replies, Some(permit));
+        let number = number.ok_or(OpenError::Gone)?;
         room.send(Ok(ToBackend {
             call: number,
             message: Some(message),
@@ -87,7 +87,7 @@ impl BackendStream {
 
     /// Closes a call that its caller has given up, and releases its permit.
     pub(super) fn close(&self, number: u64) {
-        self.routes.close(number);
+        self.calls.close(number);
     }
 
     /// Sends the outcome of an operation.
@@ -100,15 +100,15 @@ impl BackendStream {
     }
 
     /// Passes a backend's message to the waiting caller. Returns the message if there is none.
-    pub(super) async fn said(
+    pub(super) async fn deliver(
         &self,
         number: u64,
         message: from_backend::Message,
     ) -> Result<(), from_backend::Message> {
-        let Some((call, replies)) = self.routes.waiting(number, &message) else {
+        let Some((call, replies)) = self.calls.waiting(number, &message) else {
             return Err(message);
         };
-        let what = What::Message(message);
+        let what = ReplyKind::Message(message);
         if replies.send(Reply { call, what }).await.is_err() {
             tracing::debug!(call, "a backend's reply arrived after its call ended");
         }
@@ -119,7 +119,7 @@ impl BackendStream {
     pub(super) async fn settle(&self) {
         self.window.close();
         tokio::select! {
-            () = self.routes.settled() => {}
+            () = self.calls.settled() => {}
             () = self.ended.cancelled() => {}
         }
     }
@@ -127,7 +127,7 @@ impl BackendStream {
     /// Ends the stream. Open calls are lost.
     pub(super) fn end(&self) {
         self.window.close();
-        self.routes.end();
+        self.calls.end();
         self.ended.cancel();
     }
 
@@ -135,7 +135,7 @@ impl BackendStream {
     pub(super) async fn refuse(&self, status: Status) {
         self.send(Err(status)).await;
         self.window.close();
-        self.routes.end();
+        self.calls.end();
     }
 
     /// Waits until the stream has ended.
@@ -145,7 +145,7 @@ impl BackendStream {
 
     /// Returns the number of running calls.
     pub(super) fn open_calls(&self) -> usize {
-        self.routes.count()
+        self.calls.count()
     }
 
     /// Waits for room in the queue and sends. Returns `false` if the stream has ended.

@@ -17,7 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
-use super::routes::{Replies, Reply, Routes, Unopened, What, is_told_anyway};
+use super::call_table::{CallTable, OpenError, Replies, Reply, ReplyKind, must_always_send};
 use crate::adapter::Adapter;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
@@ -29,14 +29,18 @@ struct Step {
     /// The ID of the call that this request opens, or 0.
     call: u64,
     /// Send the request even if its caller has given up.
-    anyway: bool,
+    always_send: bool,
 }
 
 impl Step {
     /// A request that opens no call.
-    fn of_none(what: backend_request::Step) -> Self {
-        let (call, anyway) = (0, true);
-        Self { what, call, anyway }
+    fn without_call(what: backend_request::Step) -> Self {
+        let (call, always_send) = (0, true);
+        Self {
+            what,
+            call,
+            always_send,
+        }
     }
 }
 
@@ -53,7 +57,7 @@ pub(super) struct Tunnel {
 #[derive(Debug)]
 pub(super) struct OpenTunnel {
     steps: mpsc::Sender<Step>,
-    routes: Arc<Routes>,
+    calls: Arc<CallTable>,
 }
 
 impl Tunnel {
@@ -70,12 +74,12 @@ impl Tunnel {
         &self,
         adapter: &Adapter,
         gone: &CancellationToken,
-    ) -> Result<Arc<OpenTunnel>, Unopened> {
+    ) -> Result<Arc<OpenTunnel>, OpenError> {
         let mut open = self.open.lock().await;
-        if let Some(known) = open.as_ref().filter(|known| !known.routes.has_ended()) {
+        if let Some(known) = open.as_ref().filter(|known| !known.calls.has_ended()) {
             return Ok(Arc::clone(known));
         }
-        let reached = OpenTunnel::reach(adapter, self.node, &self.backend_id, gone.clone());
+        let reached = OpenTunnel::connect(adapter, self.node, &self.backend_id, gone.clone());
         match timeout(limits::BACKEND_REACH_DEADLINE, reached).await {
             Ok(Ok(tunnel)) => {
                 *open = Some(Arc::clone(&tunnel));
@@ -83,9 +87,9 @@ impl Tunnel {
             }
             Ok(Err(status)) => {
                 tracing::debug!(node = self.node, %status, "cannot open a tunnel to a backend");
-                Err(Unopened::Gone)
+                Err(OpenError::Gone)
             }
-            Err(_) => Err(Unopened::Gone),
+            Err(_) => Err(OpenError::Gone),
         }
     }
 
@@ -98,7 +102,7 @@ impl Tunnel {
                 message: Some(to_backend::Message::Result(outcome)),
             };
             let step = backend_request::Step::Message(message.encode_to_vec().into());
-            if open.steps.send(Step::of_none(step)).await.is_err() {
+            if open.steps.send(Step::without_call(step)).await.is_err() {
                 tracing::debug!("dropping an operation's outcome: the backend has disconnected");
             }
         }
@@ -106,31 +110,31 @@ impl Tunnel {
 }
 
 impl OpenTunnel {
-    async fn reach(
+    async fn connect(
         adapter: &Adapter,
         node: NodeId,
         backend: &str,
         gone: CancellationToken,
     ) -> Result<Arc<Self>, Status> {
         let (steps, taken) = mpsc::channel::<Step>(limits::BACKEND_QUEUE_MAX);
-        let routes = Arc::new(Routes::default());
-        let written = Arc::clone(&routes);
+        let calls = Arc::new(CallTable::default());
+        let written = Arc::clone(&calls);
         let taken = ReceiverStream::new(taken).filter_map(move |step| {
-            let goes = written.written(step.call) || step.anyway;
+            let goes = written.written(step.call) || step.always_send;
             ready(goes.then(|| BackendRequest {
                 step: Some(step.what),
                 ..BackendRequest::default()
             }))
         });
-        let open = Arc::clone(&routes);
+        let open = Arc::clone(&calls);
         let taken = taken.take_until(Box::pin(async move {
             gone.cancelled().await;
             open.settled().await;
         }));
         let answers = adapter.reach_backend(node, backend.to_owned(), taken);
         let answers = answers.await?;
-        let tunnel = Arc::new(Self { steps, routes });
-        tokio::spawn(read(answers, Arc::clone(&tunnel.routes)));
+        let tunnel = Arc::new(Self { steps, calls });
+        tokio::spawn(read(answers, Arc::clone(&tunnel.calls)));
         Ok(tunnel)
     }
 
@@ -139,11 +143,11 @@ impl OpenTunnel {
         message: to_backend::Message,
         call: u64,
         replies: Replies,
-    ) -> Result<u64, Unopened> {
-        let room = self.steps.reserve().await.map_err(|_| Unopened::Gone)?;
-        let number = self.routes.open(call, replies, None);
-        let number = number.ok_or(Unopened::Gone)?;
-        let anyway = is_told_anyway(&message);
+    ) -> Result<u64, OpenError> {
+        let room = self.steps.reserve().await.map_err(|_| OpenError::Gone)?;
+        let number = self.calls.open(call, replies, None);
+        let number = number.ok_or(OpenError::Gone)?;
+        let always_send = must_always_send(&message);
         let message = ToBackend {
             call: number,
             message: Some(message),
@@ -151,7 +155,7 @@ impl OpenTunnel {
         room.send(Step {
             what: backend_request::Step::Message(message.encode_to_vec().into()),
             call: number,
-            anyway,
+            always_send,
         });
         Ok(number)
     }
@@ -159,13 +163,13 @@ impl OpenTunnel {
     /// Closes a call that its caller has given up, so that the other node releases its permit.
     /// Nothing is sent for a call that has already ended.
     pub(super) fn close(&self, number: u64) {
-        if self.routes.close(number).is_none() {
+        if self.calls.close(number).is_none() {
             return;
         }
         let steps = self.steps.clone();
         tokio::spawn(async move {
             let closed = backend_request::Step::Closed(number);
-            if steps.send(Step::of_none(closed)).await.is_err() {
+            if steps.send(Step::without_call(closed)).await.is_err() {
                 tracing::trace!("the tunnel ended before a call was closed");
             }
         });
@@ -173,7 +177,7 @@ impl OpenTunnel {
 }
 
 /// Passes replies to their callers until the stream ends. Calls that are still open are then lost.
-async fn read(mut answers: Streaming<BackendResponse>, routes: Arc<Routes>) {
+async fn read(mut answers: Streaming<BackendResponse>, calls: Arc<CallTable>) {
     loop {
         let step = match answers.message().await {
             Ok(Some(response)) => response.step,
@@ -187,8 +191,8 @@ async fn read(mut answers: Streaming<BackendResponse>, routes: Arc<Routes>) {
             continue;
         };
         let waiting = match &what {
-            What::Message(said) => routes.waiting(number, said),
-            What::Overloaded | What::Lost { .. } => routes.close(number),
+            ReplyKind::Message(message) => calls.waiting(number, message),
+            ReplyKind::Overloaded | ReplyKind::Lost { .. } => calls.close(number),
         };
         if let Some((call, replies)) = waiting
             && replies.send(Reply { call, what }).await.is_err()
@@ -196,21 +200,21 @@ async fn read(mut answers: Streaming<BackendResponse>, routes: Arc<Routes>) {
             tracing::debug!(call, "a backend's reply arrived after its call ended");
         }
     }
-    routes.end();
+    calls.end();
 }
 
 /// Decodes the other node's reply to a call.
-fn reply(step: backend_response::Step) -> Option<(u64, What)> {
+fn reply(step: backend_response::Step) -> Option<(u64, ReplyKind)> {
     match step {
         backend_response::Step::Message(message) => {
             let message = FromBackend::decode(message).ok()?.message?;
-            Some((call_of(&message)?, What::Message(message)))
+            Some((call_of(&message)?, ReplyKind::Message(message)))
         }
         backend_response::Step::Lost(lost) => {
             let written = lost.written;
-            Some((lost.call, What::Lost { written }))
+            Some((lost.call, ReplyKind::Lost { written }))
         }
-        backend_response::Step::Overloaded(call) => Some((call, What::Overloaded)),
+        backend_response::Step::Overloaded(call) => Some((call, ReplyKind::Overloaded)),
     }
 }
 

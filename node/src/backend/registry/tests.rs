@@ -19,13 +19,16 @@ fn backend(id: &str, namespaces: &[&str]) -> Arc<Backend> {
         window: 0,
     };
     let description = Description::read(hello).unwrap();
-    let way = Way::Elsewhere(Tunnel::new(1, id.to_owned()));
-    Backend::new(id.to_owned(), 1, description, way)
+    let transport = Transport::Remote(Tunnel::new(1, id.to_owned()));
+    Backend::new(id.to_owned(), 1, description, transport)
 }
 
 fn ids(registry: &Registry, namespace: &str) -> Vec<String> {
     let serving = registry.serving(namespace);
-    serving.iter().map(|tie| tie.backend.id.clone()).collect()
+    serving
+        .iter()
+        .map(|binding| binding.backend.id.clone())
+        .collect()
 }
 
 #[test]
@@ -54,8 +57,8 @@ fn a_socket_stays_where_it_is_unless_its_own_backend_goes() {
     let entropy = Entropy::from_seed(7);
     let sockets: Vec<_> = (0..300).map(|_| entropy.socket_id()).collect();
     let of = |registry: &Registry, id| {
-        let tie = registry.of_socket("/", id, None);
-        tie.unwrap().backend.id.clone()
+        let binding = registry.for_socket("/", id, None);
+        binding.unwrap().backend.id.clone()
     };
     let before: Vec<String> = sockets.iter().map(|id| of(&registry, *id)).collect();
     let mut shares = BTreeMap::new();
@@ -78,11 +81,11 @@ fn who_let_a_client_in_serves_it_where_all_decide() {
     }
     let entropy = Entropy::from_seed(7);
     let of = |socket, by: &ServedBy| {
-        let tie = registry.of_socket("/", socket, Some(by));
-        tie.unwrap().backend.id.clone()
+        let binding = registry.for_socket("/", socket, Some(by));
+        binding.unwrap().backend.id.clone()
     };
-    let first = registry.of_connect("/", SOCKET, &[]).unwrap().unwrap();
-    let fallen = registry.of_socket("/", SOCKET, None).unwrap();
+    let first = registry.for_connect("/", SOCKET, &[]).unwrap().unwrap();
+    let fallen = registry.for_socket("/", SOCKET, None).unwrap();
     assert_eq!(first.backend.id, fallen.backend.id, "without a word of it");
     let admitted = ServedBy {
         backend: "admits 2".into(),
@@ -105,13 +108,16 @@ fn who_let_a_client_in_serves_it_where_all_decide() {
 #[test]
 fn whoever_wants_to_decide_about_connects_does() {
     let registry = Registry::new();
-    assert_eq!(registry.of_connect("/", SOCKET, &[]).err(), Some(NotServed));
+    assert_eq!(
+        registry.for_connect("/", SOCKET, &[]).err(),
+        Some(NotServed)
+    );
     registry.add(backend("silent", &["/"]));
-    assert!(registry.of_connect("/", SOCKET, &[]).unwrap().is_none());
+    assert!(registry.for_connect("/", SOCKET, &[]).unwrap().is_none());
     registry.add(backend("admits", &["/"]));
     assert_eq!(
         registry
-            .of_connect("/", SOCKET, &[])
+            .for_connect("/", SOCKET, &[])
             .unwrap()
             .unwrap()
             .backend
@@ -122,9 +128,14 @@ fn whoever_wants_to_decide_about_connects_does() {
     registry.add(backend("admits all", &["/*"]));
     registry.add(backend("news", &["/news"]));
     registry.remove(|backend| backend.id.starts_with("admits"));
-    assert!(registry.of_connect("/news", SOCKET, &[]).unwrap().is_none());
+    assert!(
+        registry
+            .for_connect("/news", SOCKET, &[])
+            .unwrap()
+            .is_none()
+    );
     assert_eq!(
-        registry.of_connect("/", SOCKET, &[]).err(),
+        registry.for_connect("/", SOCKET, &[]).err(),
         Some(NotServed),
         "it is away"
     );
@@ -137,11 +148,11 @@ fn whoever_wants_to_decide_about_connects_does() {
         namespaces: vec![registration],
         window: 0,
     };
-    let way = Way::Elsewhere(Tunnel::new(1, "anew".to_owned()));
+    let transport = Transport::Remote(Tunnel::new(1, "anew".to_owned()));
     let description = Description::read(hello).unwrap();
-    registry.add(Backend::new("anew".to_owned(), 1, description, way));
+    registry.add(Backend::new("anew".to_owned(), 1, description, transport));
     assert!(
-        registry.of_connect("/", SOCKET, &[]).unwrap().is_none(),
+        registry.for_connect("/", SOCKET, &[]).unwrap().is_none(),
         "it has changed its mind"
     );
 }

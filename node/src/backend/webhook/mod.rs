@@ -125,20 +125,6 @@ impl Webhook {
 
 #[async_trait]
 impl Handler for Webhook {
-    async fn admit(&self, request: &ConnectRequest<'_>) -> Result<Admission, Rejection> {
-        self.decide(request)
-            .await
-            .map_err(|unadmitted| match unadmitted {
-                Unadmitted::Rejected(rejection) => rejection,
-                Unadmitted::Later => Rejection::internal(),
-            })
-    }
-
-    async fn decide(&self, request: &ConnectRequest<'_>) -> Result<Admission, Unadmitted> {
-        let decision = self.decide_with(request, Known::default()).await?;
-        Ok(decision.admission)
-    }
-
     async fn decide_with(
         &self,
         request: &ConnectRequest<'_>,

@@ -12,7 +12,7 @@ use tonic::Status;
 
 use super::description::Description;
 use super::hub::Hub;
-use super::registry::{Backend, Way};
+use super::registry::{Backend, Transport};
 use super::tunnel::Tunnel;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
@@ -34,7 +34,7 @@ pub(super) async fn run(hub: Arc<Hub>) {
 /// Resubscribes forever. Retrying a removed member is useless but cheap.
 async fn follow(hub: Arc<Hub>, node: NodeId) {
     loop {
-        if let Err(status) = take_in(&hub, node).await {
+        if let Err(status) = sync_backends(&hub, node).await {
             tracing::debug!(node, %status, "the subscription to a node's backend list failed");
         }
         hub.registry.remove(|backend| backend.node == node);
@@ -42,7 +42,7 @@ async fn follow(hub: Arc<Hub>, node: NodeId) {
     }
 }
 
-async fn take_in(hub: &Hub, node: NodeId) -> Result<(), Status> {
+async fn sync_backends(hub: &Hub, node: NodeId) -> Result<(), Status> {
     let (seen, versions) = mpsc::channel(1);
     let mut lists = hub.adapter.follow_backends(node, versions).await?;
     while let Some(list) = lists.message().await? {
@@ -73,9 +73,9 @@ fn replace(hub: &Hub, node: NodeId, list: BackendsList) {
         let described = Hello::decode(announced.hello).map_err(|error| error.to_string());
         match described.and_then(Description::read) {
             Ok(description) => {
-                let way = Way::Elsewhere(Tunnel::new(node, announced.id.clone()));
+                let transport = Transport::Remote(Tunnel::new(node, announced.id.clone()));
                 hub.registry
-                    .add(Backend::new(announced.id, node, description, way));
+                    .add(Backend::new(announced.id, node, description, transport));
             }
             Err(wrong) => {
                 tracing::warn!(node, wrong, "ignoring an invalid backend of another node")

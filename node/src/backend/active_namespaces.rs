@@ -17,9 +17,9 @@ use roomcast_state::MembersQuery;
 /// The namespaces that have had sessions. Entries stay until the node stops, because sessions can
 /// expire while their clients wait.
 #[derive(Debug, Default)]
-pub(super) struct Inhabited(RwLock<BTreeSet<Arc<str>>>);
+pub(super) struct ActiveNamespaces(RwLock<BTreeSet<Arc<str>>>);
 
-impl Inhabited {
+impl ActiveNamespaces {
     /// Whether a namespace has sessions, or has had any since this node started.
     pub(super) fn knows(&self, adapter: &Adapter, namespace: &str) -> bool {
         if self.0.read().contains(namespace) {
@@ -33,11 +33,11 @@ impl Inhabited {
             include_away: true,
         };
         let view = adapter.group_of(namespace).view();
-        let is_inhabited = view.members(&sessions).count > 0;
-        if is_inhabited {
+        let has_sessions = view.members(&sessions).count > 0;
+        if has_sessions {
             self.learn([namespace.into()]);
         }
-        is_inhabited
+        has_sessions
     }
 
     /// Remembers names up to a limit. Other namespaces are known only while they have sessions.
@@ -58,7 +58,7 @@ pub(super) async fn learn(hub: Arc<Hub>) {
         while !group.holds_lease() {
             sleep(limits::BACKEND_MEMBERS_EVERY).await;
         }
-        hub.inhabited.learn(group.view().inhabited());
+        hub.active_namespaces.learn(group.view().inhabited());
     }
 }
 

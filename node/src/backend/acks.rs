@@ -8,7 +8,7 @@ use roomcast_proto::offset::Offset;
 use serde_json::json;
 use tokio::task::AbortHandle;
 
-use super::ask::{Rest, Unanswered};
+use super::call::{CallError, DeferredAck};
 use crate::api::messages::{self, Payload};
 use crate::socketio::{Ack, Code, Refusal, Socket};
 use roomcast_base::metrics;
@@ -16,16 +16,22 @@ use roomcast_core::limits;
 
 /// The deferred acknowledgements of one socket, oldest first. Dropping this cancels them.
 #[derive(Debug, Default)]
-pub(super) struct LateAnswers(Mutex<VecDeque<AbortHandle>>);
+pub(super) struct DeferredAcks(Mutex<VecDeque<AbortHandle>>);
 
-impl LateAnswers {
+impl DeferredAcks {
     /// Waits for a deferred acknowledgement in a task, so that later events are not blocked.
-    pub(super) fn wait_for(&self, rest: Rest, socket: Socket, ack: Ack, is_silent: bool) {
+    pub(super) fn wait_for(
+        &self,
+        deferred: DeferredAck,
+        socket: Socket,
+        ack: Ack,
+        is_silent: bool,
+    ) {
         let waiting = tokio::spawn(async move {
-            match rest.answer().await {
-                Ok(answer) => give(&socket, ack, answer).await,
+            match deferred.answer().await {
+                Ok(answer) => send_in_order(&socket, ack, answer).await,
                 Err(_) if is_silent => drop(ack),
-                Err(unanswered) => ack.refuse(&in_doubt(unanswered)),
+                Err(error) => ack.refuse(&call_refusal(error)),
             }
         });
         let mut open = self.0.lock();
@@ -45,7 +51,7 @@ impl LateAnswers {
     }
 }
 
-impl Drop for LateAnswers {
+impl Drop for DeferredAcks {
     fn drop(&mut self) {
         for waiting in self.0.lock().drain(..) {
             waiting.abort();
@@ -60,16 +66,16 @@ pub(super) fn answer(socket: &Socket, ack: Option<Ack>, outcome: Option<done::Ou
         Some(done::Outcome::Answer(answer)) if answer.after.is_empty() => send(ack, answer),
         Some(done::Outcome::Answer(answer)) => {
             let socket = socket.clone();
-            tokio::spawn(async move { give(&socket, ack, answer).await });
+            tokio::spawn(async move { send_in_order(&socket, ack, answer).await });
         }
-        Some(done::Outcome::Error(error)) => refuse_in_its_words(ack, &error),
+        Some(done::Outcome::Error(error)) => refuse_with_backend_error(ack, &error),
         // The client gets no acknowledgement.
         _ => drop(ack),
     }
 }
 
 /// Sends an acknowledgement after the client has received the events up to `answer.after`.
-async fn give(socket: &Socket, ack: Ack, answer: done::Answer) {
+async fn send_in_order(socket: &Socket, ack: Ack, answer: done::Answer) {
     match answer.after.parse::<Offset>() {
         Ok(after) => socket.wait_for_fanout(after).await,
         Err(_) if answer.after.is_empty() => {}
@@ -91,7 +97,7 @@ fn send(ack: Ack, answer: done::Answer) {
 
 /// Rejects an event with the backend's own error code. The metric uses one label for all such
 /// codes.
-fn refuse_in_its_words(ack: Ack, error: &api::Error) {
+fn refuse_with_backend_error(ack: Ack, error: &api::Error) {
     metrics::refusals("backend").increment(1);
     ack.note_refusal(&error.code, &error.message);
     let error = json!({ "code": error.code, "message": error.message });
@@ -106,14 +112,14 @@ pub(super) fn refuse(ack: Option<Ack>, refusal: &Refusal) {
 }
 
 /// Returns the error for an event whose call failed.
-pub(super) fn in_doubt(unanswered: Unanswered) -> Refusal {
-    match unanswered {
-        Unanswered::NotWritten => Refusal::new(Code::Unavailable, "the backend disconnected"),
-        Unanswered::Lost => Refusal::new(
+pub(super) fn call_refusal(error: CallError) -> Refusal {
+    match error {
+        CallError::NotWritten => Refusal::new(Code::Unavailable, "the backend disconnected"),
+        CallError::Lost => Refusal::new(
             Code::UnknownOutcome,
             "the backend disconnected and may have handled the event",
         ),
-        Unanswered::Overloaded => Refusal::new(Code::Overloaded, "the backend has too many calls"),
-        Unanswered::TimedOut => Refusal::new(Code::Timeout, "the backend did not respond in time"),
+        CallError::Overloaded => Refusal::new(Code::Overloaded, "the backend has too many calls"),
+        CallError::TimedOut => Refusal::new(Code::Timeout, "the backend did not respond in time"),
     }
 }

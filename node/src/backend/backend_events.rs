@@ -12,8 +12,8 @@ use roomcast_proto::api::{
 };
 use tokio::time::timeout;
 
-use super::ask::ask;
-use super::executor::Operator;
+use super::call::call_backend;
+use super::executor::Executor;
 use super::hub::Hub;
 use super::registry::Backend;
 use crate::api::messages;
@@ -21,39 +21,40 @@ use crate::socketio::{Io, Refusal};
 
 /// Sends an event to the namespace's other backends. The future completes when all have replied or
 /// the timeout expires. Nothing is sent before its first poll.
-pub(super) fn tell(
+pub(super) fn send(
     hub: &Arc<Hub>,
     io: &Io,
-    teller: &Arc<Backend>,
+    sender: &Arc<Backend>,
     tell: Tell,
 ) -> Result<BoxFuture<'static, result::Outcome>, Refusal> {
     messages::payload(tell.event.clone())?;
     let deadline = messages::timeout(tell.timeout_ms)?;
     let event = BackendEvent {
         namespace: io.namespace().to_owned(),
-        from: teller.id.clone(),
+        from: sender.id.clone(),
         event: tell.event,
         wants_answer: tell.with_ack,
     };
     let others = hub.registry.serving(io.namespace()).into_iter();
-    let others = others.filter(|tie| tie.registered().hears && tie.backend.id != teller.id);
-    let told = others.map(|tie| {
-        let answer = one(
+    let others =
+        others.filter(|binding| binding.registered().hears && binding.backend.id != sender.id);
+    let replies = others.map(|binding| {
+        let answer = send_to_one(
             Arc::clone(hub),
             io.clone(),
-            tie.backend.clone(),
+            binding.backend.clone(),
             event.clone(),
         );
-        async move { (tie.backend.id.clone(), timeout(deadline, answer).await) }
+        async move { (binding.backend.id.clone(), timeout(deadline, answer).await) }
     });
-    let told = join_all(told);
+    let replies = join_all(replies);
     Ok(async move {
-        let told = told.await;
+        let replies = replies.await;
         if !event.wants_answer {
             return result::Outcome::Done(PublishResponse::default());
         }
         let mut response = EmitWithAckResponse::default();
-        for (backend, answered) in told {
+        for (backend, answered) in replies {
             match answered {
                 Ok(Some(done::Answer {
                     args, attachments, ..
@@ -71,16 +72,16 @@ pub(super) fn tell(
 }
 
 /// Sends the event to one backend and returns its acknowledgement.
-fn one(
+fn send_to_one(
     hub: Arc<Hub>,
     io: Io,
     backend: Arc<Backend>,
     event: BackendEvent,
 ) -> BoxFuture<'static, Option<done::Answer>> {
     Box::pin(async move {
-        let operator = Operator::of_server(&hub, io, &backend);
+        let executor = Executor::for_server(&hub, io, &backend);
         let event = to_backend::Message::BackendEvent(event);
-        match ask(&hub, &backend, event, &operator).await {
+        match call_backend(&hub, &backend, event, &executor).await {
             Ok(from_backend::Message::Done(done)) => match done.outcome {
                 Some(done::Outcome::Answer(answer)) => Some(answer),
                 _ => None,

@@ -20,9 +20,9 @@ use tokio::time::sleep;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
+use super::call_table::{Replies, Reply, ReplyKind, keeps_call_open};
 use super::hub::Hub;
-use super::registry::Way;
-use super::routes::{Replies, Reply, What, goes_on};
+use super::registry::Transport;
 use super::stream::BackendStream;
 use super::tunnel::renumbered;
 use crate::adapter::BackendPeers;
@@ -50,10 +50,10 @@ impl BackendPeers for Hub {
         let backend = backends.iter().find(|backend| backend.id == backend_id);
         let backend = backend
             .ok_or_else(|| Status::not_found("the backend is not connected to this node"))?;
-        let Way::Here(stream) = &backend.way else {
+        let Transport::Local(stream) = &backend.transport else {
             return Err(Status::internal("a local backend is registered as remote"));
         };
-        let (replies, came) = mpsc::channel(limits::BACKEND_QUEUE_MAX);
+        let (replies, received) = mpsc::channel(limits::BACKEND_QUEUE_MAX);
         let calls = Arc::new(Calls {
             stream: Arc::clone(stream),
             open: Mutex::default(),
@@ -64,8 +64,8 @@ impl BackendPeers for Hub {
             "a node opened a tunnel to a backend"
         );
         self.tunnels.spawn(take(Arc::clone(&calls), replies, steps));
-        let said = ReceiverStream::new(came).map(move |reply| Ok(calls.response(reply)));
-        Ok(said.boxed())
+        let responses = ReceiverStream::new(received).map(move |reply| Ok(calls.response(reply)));
+        Ok(responses.boxed())
     }
 }
 
@@ -79,18 +79,20 @@ impl Calls {
     /// Converts a reply for the calling node, and forgets the call if it has ended.
     fn response(&self, reply: Reply) -> BackendResponse {
         let Reply { call, what } = reply;
-        if !matches!(&what, What::Message(said) if goes_on(said)) {
+        if !matches!(&what, ReplyKind::Message(responses) if keeps_call_open(responses)) {
             self.open.lock().remove(&call);
         }
         let step = match what {
-            What::Message(message) => {
+            ReplyKind::Message(message) => {
                 let message = FromBackend {
                     message: Some(renumbered(message, call)),
                 };
                 backend_response::Step::Message(message.encode_to_vec().into())
             }
-            What::Overloaded => backend_response::Step::Overloaded(call),
-            What::Lost { written } => backend_response::Step::Lost(BackendLost { call, written }),
+            ReplyKind::Overloaded => backend_response::Step::Overloaded(call),
+            ReplyKind::Lost { written } => {
+                backend_response::Step::Lost(BackendLost { call, written })
+            }
         };
         BackendResponse { step: Some(step) }
     }
@@ -110,8 +112,8 @@ impl Calls {
                     self.stream.close(number);
                 }
             }
-            Err(unopened) => {
-                let what = unopened.into();
+            Err(error) => {
+                let what = error.into();
                 if replies.send(Reply { call, what }).await.is_err() {
                     tracing::trace!(call, "no caller is waiting for a call that failed to open");
                 }
