@@ -1,14 +1,21 @@
 //! Assembles a node from its configuration, starts it and shuts it down.
+//!
+//! - `server`: the public `Server`, its builder, and the order of startup.
+//! - `api_port`: the API port's routes and authorization.
+//! - `clients`: client authentication and the permission policy.
+//! - `secrets`: reloadable API tokens and webhook secrets.
+//! - `tls`: the ports' certificates.
+//! - `logging`: the server log.
+//! - `observing`: trace export and the Admin UI.
+//! - `demo`: the handler for the demo page.
+//! - `page`: serves the demo page.
 
-mod access;
-mod admin;
+mod api_port;
 mod clients;
 pub mod demo;
-mod exposure;
 pub(crate) mod logging;
 mod observing;
 mod page;
-mod report;
 mod secrets;
 mod server;
 mod tls;
@@ -20,16 +27,17 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 
 use crate::adapter::{Adapter, Forwarder, OwnSettings, Start};
-use crate::api::http::{self, ApiListener, ForNodes};
+use crate::api::http::NodeHandle;
+use crate::api::http::{self, ApiListener, ForwardedRequests};
 use crate::api::operations::Operations;
 use crate::app::demo::Demo;
 use crate::backend::{BackendDoor, BackendSettings, Backends};
 use crate::client_port::{ClientPort, ClientPortParts, Cors, HttpSettings, Readiness};
 use crate::config::{Mode, Policy, Role, ServeConfig};
+use crate::diagnostics::sampler;
 use crate::diagnostics::{self, Diagnostics};
 use crate::pubsub::{Authorizer, Pubsub};
 use crate::socketio::{Clients, Door, Gate, NamespaceError, Namespaces, SharedHandler};
-use admin::Admin;
 use clients::ClientAccess;
 use roomcast_base::metrics::Metrics;
 use roomcast_base::process;
@@ -38,7 +46,7 @@ use roomcast_core::ids::Entropy;
 use roomcast_core::limits;
 use roomcast_engine::{DrainPace, Engine, EngineConfig};
 use roomcast_raft::{Outside, PeerAddress, Timings};
-use tls::Secured;
+use tls::PortTls;
 
 pub(crate) use page::router as page;
 pub use server::{Server, ServerBuilder};
@@ -104,27 +112,27 @@ fn serve_api(
     node: &Node,
     listener: TcpListener,
     tasks: &Tasks,
-) -> Result<http::Gate, ServeError> {
+) -> Result<http::ApiAuth, ServeError> {
     let tasks = tasks.child();
     let looking = Arc::clone(&node.diagnostics).run();
     tasks.spawn(tasks.token().run_until_cancelled_owned(looking));
-    let gate = access::gate(config, &tasks)?;
-    let router = access::served(node).behind(gate.clone());
+    let auth = api_port::auth(config, &tasks)?;
+    let router = api_port::services(node).with_auth(auth.clone());
     let listener = ApiListener::new(listener, http::CONNECTIONS_MAX);
     let listener = listener.secured(node.tls.api_port.clone());
     tasks.spawn(http::serve(listener, router, tasks.token()));
-    Ok(gate)
+    Ok(auth)
 }
 
 /// The client side of a node. It listens before the node joins a cluster, and admits clients after.
-struct Front {
+struct ClientSide {
     port: ClientPort,
     door: Arc<Door>,
     forwarder: Arc<Forwarder>,
     tasks: Tasks,
 }
 
-impl Front {
+impl ClientSide {
     fn start(
         config: &ServeConfig,
         node: &Node,
@@ -151,7 +159,7 @@ impl Front {
         let sessions_max = config.engine.sessions_max.min(files_max);
         let parts = ClientPortParts {
             engine: Arc::new(engine),
-            readiness: Arc::<Admin>::clone(&node.admin) as Arc<dyn Readiness>,
+            readiness: Arc::<NodeHandle>::clone(&node.handle) as Arc<dyn Readiness>,
             owners: Some(Arc::<Forwarder>::clone(&forwarder)),
             http: HttpSettings {
                 tls: node.tls.client_port.clone(),
@@ -194,7 +202,7 @@ impl Front {
             self.door.unlock(clients);
         }
         let (engine, metrics) = (Arc::clone(self.port.engine()), node.metrics.clone());
-        let report = report::run(
+        let report = sampler::run(
             Arc::clone(adapter),
             engine,
             metrics,
@@ -209,19 +217,21 @@ impl Front {
 }
 
 struct Node {
-    admin: Arc<Admin>,
+    handle: Arc<NodeHandle>,
     diagnostics: Arc<Diagnostics>,
     operations: Arc<Operations>,
     metrics: Metrics,
     backends: BackendDoor,
-    tls: Secured,
+    tls: PortTls,
 }
 
 impl Node {
-    fn new(config: &ServeConfig, metrics: Metrics, tls: Secured) -> Self {
+    fn new(config: &ServeConfig, metrics: Metrics, tls: PortTls) -> Self {
         let backends = BackendDoor::default();
+        let service = backends.clone();
+        let list_backends = move || service.backends().map_or(Vec::new(), Backends::status);
         Self {
-            admin: Arc::new(Admin::new(config, backends.clone())),
+            handle: Arc::new(NodeHandle::new(config, list_backends)),
             diagnostics: Arc::new(Diagnostics::new(config.node_id, metrics.clone())),
             operations: Arc::default(),
             metrics,
@@ -231,12 +241,12 @@ impl Node {
     }
 
     /// Connects status and diagnostics to the cluster, and starts serving forwarded API requests.
-    fn knows(&self, adapter: &Arc<Adapter>) {
-        self.admin.adapter_started(adapter);
-        let standing = Arc::clone(adapter);
+    fn joined_cluster(&self, adapter: &Arc<Adapter>) {
+        self.handle.adapter_started(adapter);
+        let sampled = Arc::clone(adapter);
         self.diagnostics
-            .unlock(adapter, move || report::standing(&standing));
-        let forwarded = ForNodes(access::served(self).for_nodes());
+            .unlock(adapter, move || sampler::sample_health(&sampled));
+        let forwarded = ForwardedRequests(api_port::services(self).for_forwarded());
         adapter.serve_api_requests(self.diagnostics.responder(forwarded));
     }
 }
@@ -254,21 +264,21 @@ fn listen(key: &'static str, address: std::net::SocketAddr) -> Result<TcpListene
 fn advertised(config: &ServeConfig, chosen: Option<&String>) -> Vec<String> {
     let listens = config.peer_addr;
     let own = config.initial_cluster.get(config.node_id);
-    let mut places = match chosen {
+    let mut addresses = match chosen {
         Some(chosen) => vec![chosen.clone()],
         None => vec![config.advertise_peer.clone()],
     };
-    places.extend(own.map(|own| own.address.clone()));
+    addresses.extend(own.map(|own| own.address.clone()));
     if !listens.ip().is_unspecified() && listens.port() != 0 {
         // After a move, the node's entry in its own list may still be the old IP address.
-        let is_listed = own.is_some_and(|own| own.address == places[0]);
-        let may_be_old = is_listed && places[0].parse::<std::net::SocketAddr>().is_ok();
-        let rank = if may_be_old { 0 } else { places.len() };
-        places.insert(rank, listens.to_string());
+        let is_listed = own.is_some_and(|own| own.address == addresses[0]);
+        let may_be_old = is_listed && addresses[0].parse::<std::net::SocketAddr>().is_ok();
+        let rank = if may_be_old { 0 } else { addresses.len() };
+        addresses.insert(rank, listens.to_string());
     }
     let mut seen = BTreeSet::new();
-    places.retain(|place| seen.insert(place.clone()));
-    places
+    addresses.retain(|address| seen.insert(address.clone()));
+    addresses
 }
 
 fn adapter_start(
@@ -307,7 +317,7 @@ fn adapter_start(
     };
     let outside = Outside {
         advertised: advertised(config, own.as_ref()),
-        waits: node.admin.waits(),
+        waits: node.handle.waits(),
         tls: node.tls.members.clone(),
     };
     let start = Start {
@@ -377,7 +387,7 @@ fn demo(config: &ServeConfig, permits: Option<Authorizer>) -> Demo {
 
 /// Shuts the node down gracefully. It becomes unready, rejects new sessions, transfers leadership,
 /// closes sessions gradually, ends the backend streams, and stops Raft.
-async fn end(
+async fn shut_down(
     config: &ServeConfig,
     adapter: &Arc<Adapter>,
     port: &ClientPort,

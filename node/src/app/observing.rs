@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use super::Node;
-use crate::api::http::Gate;
+use crate::api::http::ApiAuth;
 use crate::config::{Mode, ServeConfig};
 use crate::diagnostics::admin_ui::AdminUi;
 use crate::socketio::Namespaces;
@@ -26,18 +26,18 @@ pub(super) fn trace(config: &ServeConfig, tasks: &Tasks) -> io::Result<()> {
 pub(super) fn open_admin_ui(
     config: &ServeConfig,
     node: &Node,
-    opened: Namespaces,
-    gate: Gate,
+    namespaces: Namespaces,
+    auth: ApiAuth,
 ) -> Namespaces {
     let Some(namespace) = config.observing.admin_ui.clone() else {
-        return opened;
+        return namespaces;
     };
-    if opened.serves_by_name(&namespace) {
+    if namespaces.serves_by_name(&namespace) {
         tracing::error!(
             namespace,
             "admin-ui is disabled: the application already serves this namespace"
         );
-        return opened;
+        return namespaces;
     }
     if config.mode == Mode::Production && config.api_tokens.is_none() {
         tracing::warn!(
@@ -45,9 +45,9 @@ pub(super) fn open_admin_ui(
             "admin-ui rejects all logins without api-token-file"
         );
     }
-    let opens = move |token: &str, scope| gate.opens(token, scope);
-    opened.open(
+    let grants = move |token: &str, scope| auth.grants(token, scope);
+    namespaces.open(
         namespace,
-        AdminUi::new(Arc::clone(&node.diagnostics), opens),
+        AdminUi::new(Arc::clone(&node.diagnostics), grants),
     )
 }

@@ -14,13 +14,14 @@ use tokio::signal::unix::Signal;
 
 use super::clients::ClientAccess;
 use super::{
-    Front, Node, Secured, ServeError, adapter_start, backends, end, exposure, listen, observing,
-    own_settings, secrets, serve_api,
+    ClientSide, Node, PortTls, ServeError, adapter_start, backends, listen, observing,
+    own_settings, secrets, serve_api, shut_down,
 };
 use crate::adapter::{Adapter, SettingsMemory};
 use crate::backend::Backends;
 use crate::backend::webhook;
 use crate::config::{ConfigErrors, Mode, Role, ServeConfig};
+use crate::diagnostics::exposure;
 use crate::socketio::{Gate, Io, Namespace, Namespaces, Routes};
 use roomcast_base::process::{self, EndSignals};
 use roomcast_base::shutdown::Tasks;
@@ -205,12 +206,12 @@ impl ServerBuilder {
             super::logging::start_log_if_none();
         }
         let entropy = Entropy::from_os();
-        let mut config = numbered(self.config, &entropy);
+        let mut config = with_node_id(self.config, &entropy);
         let (opened, state) = (self.namespaces, self.state);
         let clients = ClientAccess::open(&config)?;
         let metrics = roomcast_base::metrics::install()?;
-        let tls = Secured::open(&config)?;
-        open_files(config.engine.sessions_max);
+        let tls = PortTls::open(&config)?;
+        raise_file_limit(config.engine.sessions_max);
         let client = listen("client-addr", config.client_addr)?;
         let api = listen("api-addr", config.api_addr)?;
         let peer = match self.peer {
@@ -221,8 +222,8 @@ impl ServerBuilder {
         let tasks = Tasks::new();
         tls.watch(&tasks);
         let node = Node::new(&config, metrics, tls);
-        let gate = serve_api(&config, &node, api, &tasks)?;
-        exposure::tell(&config, &clients.permissions());
+        let auth = serve_api(&config, &node, api, &tasks)?;
+        exposure::log(&config, &clients.permissions());
         tracing::info!(node = config.node_id, client = %config.client_addr, api = %api_addr,
             peer = %config.peer_addr, "node starting");
 
@@ -230,7 +231,7 @@ impl ServerBuilder {
         let opens_all = opened.is_none() && config.mode == Mode::Development;
         let opened = opened.unwrap_or_else(Namespaces::closed);
         let opened = open_webhooks(&config, &tasks, opened)?;
-        let front = Front::start(
+        let client_side = ClientSide::start(
             &config,
             &node,
             entropy.clone(),
@@ -243,17 +244,17 @@ impl ServerBuilder {
         let adapter = Adapter::start_seen(start, outside).await?;
         // A node that joined through seeds learns its ID only now.
         config.node_id = adapter.consensus().node_id();
-        front.port.engine().is_of(config.node_id);
+        client_side.port.engine().is_of(config.node_id);
         observing::trace(&config, &tasks)?;
         adapter.keep_settings(own_settings(&config), remembered);
-        node.knows(&adapter);
+        node.joined_cluster(&adapter);
         clients.start(&tasks);
         let backends = backends(&config, &adapter, &clients);
         let opened = open_to(&backends, opened, opens_all);
         node.backends.unlock(&backends);
-        let opened = observing::open_admin_ui(&config, &node, opened, gate);
+        let opened = observing::open_admin_ui(&config, &node, opened, auth);
         let opened = opened.with_state(state).with_authenticator(clients.guard());
-        front.accept_clients(&config, &node, &adapter, opened);
+        client_side.accept_clients(&config, &node, &adapter, opened);
         node.operations
             .unlock(Io::new(Arc::clone(&adapter), "/".into()));
         let cluster = adapter.consensus().cluster_id();
@@ -261,7 +262,7 @@ impl ServerBuilder {
         Ok(Server {
             config,
             node,
-            front,
+            client_side,
             adapter,
             api_addr,
             tasks,
@@ -315,7 +316,7 @@ impl ServerBuilder {
 }
 
 /// Assigns the node ID. A gateway gets a new one at each start.
-fn numbered(config: ServeConfig, entropy: &Entropy) -> ServeConfig {
+fn with_node_id(config: ServeConfig, entropy: &Entropy) -> ServeConfig {
     let node_id = match config.role {
         Role::All | Role::Core => config.node_id,
         Role::Gateway => roomcast_raft::gateway_id(entropy),
@@ -350,7 +351,7 @@ fn open_webhooks(
 
 /// Raises the open file limit as far as possible, because each connection needs a descriptor. Warns
 /// if the limit is still too low for `sessions_max`.
-fn open_files(sessions_max: usize) {
+fn raise_file_limit(sessions_max: usize) {
     roomcast_base::metrics::sessions_max().set(sessions_max as f64);
     let files = process::raise_open_files();
     roomcast_base::metrics::open_files_max().set(files as f64);
@@ -387,7 +388,7 @@ fn open_files(sessions_max: usize) {
 pub struct Server {
     config: ServeConfig,
     node: Node,
-    front: Front,
+    client_side: ClientSide,
     adapter: Arc<Adapter>,
     api_addr: SocketAddr,
     tasks: Tasks,
@@ -429,7 +430,7 @@ impl Server {
     /// Returns the address of the client port.
     #[must_use]
     pub fn client_addr(&self) -> SocketAddr {
-        self.front.port.local_addr()
+        self.client_side.port.local_addr()
     }
 
     /// Returns the address of the API port, which serves status and metrics.
@@ -460,14 +461,20 @@ impl Server {
     /// waits for the operations that it has accepted.
     pub async fn shutdown(self) {
         let backends = self.node.backends.backends();
-        end(&self.config, &self.adapter, &self.front.port, backends).await;
+        shut_down(
+            &self.config,
+            &self.adapter,
+            &self.client_side.port,
+            backends,
+        )
+        .await;
         self.tasks.stop();
     }
 
     async fn until(self, mut signals: EndSignals, mut hangups: Signal) {
         let reload = async {
             while hangups.recv().await.is_some() {
-                self.read_anew();
+                self.reload_config();
             }
             std::future::pending::<()>().await;
         };
@@ -475,7 +482,7 @@ impl Server {
             () = reload => {}
             () = statefulset::remove_leftovers(&self.adapter) => {}
             signal = signals.next() => tracing::info!(signal, "draining"),
-            () = self.node.admin.drain_asked() => {
+            () = self.node.handle.drain_requested() => {
                 tracing::info!("draining at the request of the API");
             }
             () = self.adapter.consensus().removed() => tracing::info!(
@@ -485,7 +492,7 @@ impl Server {
         self.shutdown().await;
     }
 
-    fn read_anew(&self) {
+    fn reload_config(&self) {
         let Some(Reload(read)) = &self.reload else {
             return tracing::info!("SIGHUP: this application does not reload its configuration");
         };

@@ -8,13 +8,13 @@ use roomcast_base::tls::{API_PROTOCOLS, CLIENT_PROTOCOLS, MemberTls, Plain, TlsP
 
 /// The TLS configuration of each port. `None` means plaintext.
 #[derive(Debug, Clone)]
-pub(super) struct Secured {
+pub(super) struct PortTls {
     pub(super) client_port: Option<TlsPort>,
     pub(super) api_port: Option<TlsPort>,
     pub(super) members: Option<MemberTls>,
 }
 
-impl Secured {
+impl PortTls {
     /// Reads all files. The configuration was validated, but the files may have changed since.
     ///
     /// # Errors

@@ -16,12 +16,16 @@
 //! - `local_sockets`: the delivery progress of this node's sockets.
 //! - `namespaces`: counts per namespace.
 //! - `diagnostics`: the entry point, and the sampling task.
+//! - `sampler`: samples the engine and the groups into the metrics.
+//! - `exposure`: logs at startup who can access each port.
 //! - `admin_ui`: the server side of the Socket.IO Admin UI.
 //!
 //! All numbers come from the node's metrics, so the console and the alerts always agree.
 
 pub(crate) mod admin_ui;
+pub(crate) mod exposure;
 mod reading;
+pub(crate) mod sampler;
 
 mod series;
 mod totals;

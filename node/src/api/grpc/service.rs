@@ -15,7 +15,7 @@ use roomcast_proto::api::{
 };
 use tonic::{Code, Request, Response, Status};
 
-use crate::api::http::{Asked, StatusSource, status_json};
+use crate::api::http::{StatusOptions, StatusSource, status_json};
 use crate::api::messages;
 use crate::api::operations::Operations;
 use crate::socketio::{Follow, Refusal};
@@ -27,7 +27,7 @@ pub(super) struct Service {
 }
 
 /// Counts the outcome of a call, and converts it to a gRPC response.
-fn answer<T>(method: &'static str, outcome: Result<T, Refusal>) -> Result<Response<T>, Status> {
+fn respond<T>(method: &'static str, outcome: Result<T, Refusal>) -> Result<Response<T>, Status> {
     let outcome = outcome.map(Response::new).map_err(|refusal| {
         refusal.count();
         messages::refusal_status(&refusal)
@@ -38,106 +38,106 @@ fn answer<T>(method: &'static str, outcome: Result<T, Refusal>) -> Result<Respon
 }
 
 type FollowStream = BoxStream<'static, Result<Followed, Status>>;
-type Answer<T> = Result<Response<T>, Status>;
+type GrpcResult<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
 impl Api for Service {
     type FollowStream = FollowStream;
 
-    async fn publish(&self, request: Request<PublishRequest>) -> Answer<PublishResponse> {
+    async fn publish(&self, request: Request<PublishRequest>) -> GrpcResult<PublishResponse> {
         let published = self.operations.publish(request.into_inner());
-        answer("Publish", published.await)
+        respond("Publish", published.await)
     }
 
     async fn publish_batch(
         &self,
         request: Request<PublishBatchRequest>,
-    ) -> Answer<PublishBatchResponse> {
+    ) -> GrpcResult<PublishBatchResponse> {
         let publishes = request.into_inner().publishes.into_iter().map(Ok);
         let published = self.operations.publish_batch(publishes.collect());
-        answer("PublishBatch", published.await)
+        respond("PublishBatch", published.await)
     }
 
     async fn emit_with_ack(
         &self,
         request: Request<EmitWithAckRequest>,
-    ) -> Answer<EmitWithAckResponse> {
+    ) -> GrpcResult<EmitWithAckResponse> {
         let asked = self.operations.emit_with_ack(request.into_inner());
-        answer("EmitWithAck", asked.await)
+        respond("EmitWithAck", asked.await)
     }
 
     async fn sockets_join(
         &self,
         request: Request<SocketsJoinRequest>,
-    ) -> Answer<OperationResponse> {
+    ) -> GrpcResult<OperationResponse> {
         let joined = self.operations.sockets_join(request.into_inner());
-        answer("SocketsJoin", joined.await)
+        respond("SocketsJoin", joined.await)
     }
 
     async fn sockets_leave(
         &self,
         request: Request<SocketsLeaveRequest>,
-    ) -> Answer<OperationResponse> {
+    ) -> GrpcResult<OperationResponse> {
         let left = self.operations.sockets_leave(request.into_inner());
-        answer("SocketsLeave", left.await)
+        respond("SocketsLeave", left.await)
     }
 
     async fn disconnect_sockets(
         &self,
         request: Request<DisconnectSocketsRequest>,
-    ) -> Answer<OperationResponse> {
+    ) -> GrpcResult<OperationResponse> {
         let ended = self.operations.disconnect_sockets(request.into_inner());
-        answer("DisconnectSockets", ended.await)
+        respond("DisconnectSockets", ended.await)
     }
 
-    async fn set_data(&self, request: Request<SetDataRequest>) -> Answer<OperationResponse> {
+    async fn set_data(&self, request: Request<SetDataRequest>) -> GrpcResult<OperationResponse> {
         let set = self.operations.set_data(request.into_inner());
-        answer("SetData", set.await)
+        respond("SetData", set.await)
     }
 
-    async fn revoke(&self, request: Request<RevokeRequest>) -> Answer<RevokeResponse> {
+    async fn revoke(&self, request: Request<RevokeRequest>) -> GrpcResult<RevokeResponse> {
         let revoked = self.operations.revoke(request.into_inner());
-        answer("Revoke", revoked.await)
+        respond("Revoke", revoked.await)
     }
 
     async fn fetch_sockets(
         &self,
         request: Request<FetchSocketsRequest>,
-    ) -> Answer<FetchSocketsResponse> {
+    ) -> GrpcResult<FetchSocketsResponse> {
         let page = self.operations.fetch_sockets(request.into_inner());
-        answer("FetchSockets", page)
+        respond("FetchSockets", page)
     }
 
-    async fn members(&self, request: Request<MembersRequest>) -> Answer<MembersResponse> {
-        answer("Members", self.operations.members(request.into_inner()))
+    async fn members(&self, request: Request<MembersRequest>) -> GrpcResult<MembersResponse> {
+        respond("Members", self.operations.members(request.into_inner()))
     }
 
-    async fn rooms(&self, request: Request<RoomsRequest>) -> Answer<RoomsResponse> {
-        answer("Rooms", self.operations.rooms(request.into_inner()))
+    async fn rooms(&self, request: Request<RoomsRequest>) -> GrpcResult<RoomsResponse> {
+        respond("Rooms", self.operations.rooms(request.into_inner()))
     }
 
-    async fn history(&self, request: Request<HistoryRequest>) -> Answer<HistoryResponse> {
+    async fn history(&self, request: Request<HistoryRequest>) -> GrpcResult<HistoryResponse> {
         let page = self.operations.history(request.into_inner());
-        answer("History", page.await)
+        respond("History", page.await)
     }
 
     async fn server_side_emit(
         &self,
         request: Request<ServerSideEmitRequest>,
-    ) -> Answer<ServerSideEmitResponse> {
+    ) -> GrpcResult<ServerSideEmitResponse> {
         let emitted = self.operations.server_side_emit(request.into_inner());
-        answer("ServerSideEmit", emitted.await)
+        respond("ServerSideEmit", emitted.await)
     }
 
-    async fn status(&self, request: Request<StatusRequest>) -> Answer<StatusResponse> {
+    async fn status(&self, request: Request<StatusRequest>) -> GrpcResult<StatusResponse> {
         let StatusRequest { namespace, hash } = request.into_inner();
-        let json = status_json(&*self.status, Asked { namespace, hash }).await;
-        answer("Status", Ok(StatusResponse { json }))
+        let json = status_json(&*self.status, StatusOptions { namespace, hash }).await;
+        respond("Status", Ok(StatusResponse { json }))
     }
 
-    async fn follow(&self, request: Request<FollowRequest>) -> Answer<Self::FollowStream> {
+    async fn follow(&self, request: Request<FollowRequest>) -> GrpcResult<Self::FollowStream> {
         let follow = self.operations.follow(request.into_inner());
-        answer("Follow", follow.map(stream))
+        respond("Follow", follow.map(stream))
     }
 }
 

@@ -8,9 +8,9 @@ use axum::{Json, Router};
 use roomcast_proto::offset::Offset;
 use serde::Serialize;
 
-use super::json::{Given, Parameters};
-use super::port::all;
-use super::refused::Refused;
+use super::error::HttpError;
+use super::json::{Parameters, RawQuery};
+use super::routes::all;
 use crate::api::messages;
 use crate::diagnostics::{
     Diagnostics, ExplainQuery, Explanation, NamespaceStats, Problems, SeriesReport, SocketProgress,
@@ -22,7 +22,7 @@ use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 
 type Shared = Arc<Diagnostics>;
-type Answer<T> = Result<Json<T>, Refused>;
+type JsonResult<T> = Result<Json<T>, HttpError>;
 
 pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
     vec![
@@ -40,8 +40,11 @@ pub(crate) fn router(diagnostics: Shared) -> Router {
 }
 
 /// Lists the current problems. Any caller that may read the status may read them.
-pub(super) async fn problems(diagnostics: &Diagnostics, given: Given) -> Answer<Problems> {
-    let mut query = Parameters::of(given)?;
+pub(super) async fn problems(
+    diagnostics: &Diagnostics,
+    raw_query: RawQuery,
+) -> JsonResult<Problems> {
+    let mut query = Parameters::of(raw_query)?;
     let own = query.flag("own", false)?;
     query.end()?;
     Ok(Json(match own {
@@ -50,8 +53,11 @@ pub(super) async fn problems(diagnostics: &Diagnostics, given: Given) -> Answer<
     }))
 }
 
-async fn series(State(diagnostics): State<Shared>, given: Given) -> Answer<SeriesReport> {
-    let mut query = Parameters::of(given)?;
+async fn series(
+    State(diagnostics): State<Shared>,
+    raw_query: RawQuery,
+) -> JsonResult<SeriesReport> {
+    let mut query = Parameters::of(raw_query)?;
     let last = query
         .number("last")?
         .map_or(usize::MAX, |last| last as usize);
@@ -64,8 +70,8 @@ struct RefusedList {
     refused: Vec<Denial>,
 }
 
-async fn refused(given: Given) -> Answer<RefusedList> {
-    let mut query = Parameters::of(given)?;
+async fn refused(raw_query: RawQuery) -> JsonResult<RefusedList> {
+    let mut query = Parameters::of(raw_query)?;
     let limit = messages::limit(query.limit()?, limits::DENIALS_MAX)?;
     query.end()?;
     let refused = denials::lately(limit, |_| true);
@@ -77,8 +83,8 @@ struct SlowList {
     slow: Vec<SocketProgress>,
 }
 
-async fn slow(State(diagnostics): State<Shared>, given: Given) -> Answer<SlowList> {
-    let mut query = Parameters::of(given)?;
+async fn slow(State(diagnostics): State<Shared>, raw_query: RawQuery) -> JsonResult<SlowList> {
+    let mut query = Parameters::of(raw_query)?;
     let only = socket(&mut query)?;
     query.end()?;
     let slow = diagnostics.slow(only).await;
@@ -91,8 +97,11 @@ struct NamespaceList {
     next: Option<String>,
 }
 
-async fn namespaces(State(diagnostics): State<Shared>, given: Given) -> Answer<NamespaceList> {
-    let mut query = Parameters::of(given)?;
+async fn namespaces(
+    State(diagnostics): State<Shared>,
+    raw_query: RawQuery,
+) -> JsonResult<NamespaceList> {
+    let mut query = Parameters::of(raw_query)?;
     let limit = messages::limit(query.limit()?, limits::SOCKETS_PAGE_MAX)?;
     let (after, search) = (query.one("after")?, query.one("search")?);
     query.end()?;
@@ -109,8 +118,11 @@ async fn namespaces(State(diagnostics): State<Shared>, given: Given) -> Answer<N
     Ok(Json(NamespaceList { namespaces, next }))
 }
 
-async fn explain(State(diagnostics): State<Shared>, given: Given) -> Answer<Explanation> {
-    let mut query = Parameters::of(given)?;
+async fn explain(
+    State(diagnostics): State<Shared>,
+    raw_query: RawQuery,
+) -> JsonResult<Explanation> {
+    let mut query = Parameters::of(raw_query)?;
     let namespace = messages::namespace(query.one("namespace")?.unwrap_or_default())?;
     let subject = Subject {
         socket: socket(&mut query)?,

@@ -1,52 +1,55 @@
-//! The API port: `/metrics`, `/v1/status`, the operators' commands, and the operations of programs
-//! in JSON. What it tells of the node and does to it comes through two traits that a higher floor
-//! implements; what programs ask for is carried out by `operations`.
+//! The HTTP side of the API port: status, metrics, admin commands and application operations.
 //!
-//! What changes something takes JSON only, so that no page in a browser can send it unasked.
+//! - `listener`: accepts a limited number of connections.
+//! - `serve`: serves HTTP/1 and HTTP/2, with optional TLS.
+//! - `routes`: assembles the router.
+//! - `auth`: authenticates and authorizes requests.
+//! - `scopes`: the token scope that each route requires.
+//! - `until`: ends a stream when its token is revoked.
+//! - `forward`: forwards `?node=` requests to another node.
+//! - `node`: the handle to the running node.
+//! - `status`: the metrics and status routes.
+//! - `admin`: the admin commands and backups.
+//! - `diagnostics`: the routes for the console and `roomcast explain`.
+//! - `json`: the application operations.
+//! - `console`: serves the console's files.
+//! - `error`: the error responses.
 //!
-//! In reading order: the routes, and the two traits; what operators want to know beside a node's
-//! status; requests that are about another node; the console's page; who may use them, for what and
-//! how long, and how others are refused; the operations in JSON; the server, and its connections;
-//! the client of operators' commands, and of their backups.
+//! Routes that change anything accept only JSON, so a browser cannot send them cross-site without a
+//! preflight request.
 
-mod backup;
-mod port;
-mod source;
-
-pub(crate) mod diagnostics;
-
-mod elsewhere;
-
+mod admin;
+mod auth;
 mod console;
-
-mod gate;
-mod rights;
+pub(crate) mod diagnostics;
+mod error;
+mod forward;
+pub mod json;
+mod listener;
+mod node;
+mod routes;
+mod scopes;
+mod serve;
+mod status;
 mod until;
 
-mod refused;
-
-pub mod json;
-
-mod serve;
-
-mod listener;
-
 pub use crate::api::messages::BackendReport;
-pub(crate) use backup::PATH as BACKUP_PATH;
-pub(crate) use elsewhere::{ForNodes, OtherNodes};
-pub use gate::Access;
-pub(crate) use gate::Gate;
+pub(crate) use admin::BACKUP_PATH;
+pub use admin::{AdminError, AdminSource, BackupStream, SnapshotReport};
+pub use auth::Access;
+pub(crate) use auth::ApiAuth;
+pub(crate) use forward::ForwardedRequests;
 pub use listener::{ApiListener, CONNECTIONS_MAX};
-pub(crate) use port::Served;
-pub(crate) use port::{Asked, status_json};
-pub use port::{Extra, router};
-pub(crate) use rights::scope_of;
+pub(crate) use node::NodeHandle;
 pub use roomcast_base::tls::Trust;
+pub(crate) use routes::Services;
+pub use routes::{Extra, router};
+pub(crate) use scopes::scope_of;
 pub use serve::serve;
-pub use source::{
-    AdminError, AdminSource, BackupStream, GatewayReport, GroupReport, NamespaceReport, NodeReport,
-    PeerReport, SnapshotReport, StatusSource,
+pub use status::{
+    GatewayReport, GroupReport, NamespaceReport, NodeReport, PeerReport, StatusSource,
 };
+pub(crate) use status::{StatusOptions, status_json};
 
 #[cfg(test)]
 mod tests;

@@ -136,7 +136,7 @@ fn check_names(list: &str, names: &[String]) -> Result<(), Refusal> {
         )));
     }
     match names.iter().position(String::is_empty) {
-        Some(place) => Err(Refusal::invalid(format!("{list}[{place}] is empty"))),
+        Some(index) => Err(Refusal::invalid(format!("{list}[{index}] is empty"))),
         None => Ok(()),
     }
 }

@@ -31,7 +31,7 @@ static FAILED: Seldom = Seldom::new();
 
 /// The reason why a request produced no usable response.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Undelivered {
+pub(super) enum DeliveryError {
     /// The application responded with a status that a retry would not change.
     Refused(StatusCode, Bytes),
     /// No attempt succeeded before the deadline. The application may have acted on one.
@@ -41,7 +41,7 @@ pub(super) enum Undelivered {
 }
 
 /// The response to one attempt.
-struct Answer {
+struct Response {
     status: StatusCode,
     /// The delay from the `Retry-After` header.
     retry_after: Option<Duration>,
@@ -87,13 +87,13 @@ impl Client {
         kind: &'static str,
         body: Bytes,
         deadline: Instant,
-    ) -> Result<Bytes, Undelivered> {
+    ) -> Result<Bytes, DeliveryError> {
         let delivered = self.attempts(url, &body, deadline).await;
         let outcome = match &delivered {
             Ok(_) => "answered",
-            Err(Undelivered::Refused(..)) => "refused",
-            Err(Undelivered::Failed) => "failed",
-            Err(Undelivered::Overloaded) => "overloaded",
+            Err(DeliveryError::Refused(..)) => "refused",
+            Err(DeliveryError::Failed) => "failed",
+            Err(DeliveryError::Overloaded) => "overloaded",
         };
         metrics::webhooks(kind, outcome).increment(1);
         delivered
@@ -104,21 +104,21 @@ impl Client {
         url: &Uri,
         body: &Bytes,
         deadline: Instant,
-    ) -> Result<Bytes, Undelivered> {
+    ) -> Result<Bytes, DeliveryError> {
         let id = format!("msg_{:032x}", rand::rng().random::<u128>());
         let mut pause = PAUSE_MIN;
         loop {
             // Hold the permit for one attempt only, so that a failing application cannot starve the
             // others.
             let permit = tokio::time::timeout_at(deadline, self.running.acquire()).await;
-            let permit = permit.map_err(|_| Undelivered::Overloaded)?;
+            let permit = permit.map_err(|_| DeliveryError::Overloaded)?;
             let until = deadline.min(Instant::now() + self.timeout);
             let attempt = tokio::time::timeout_at(until, self.attempt(url, &id, body)).await;
             drop(permit);
-            let (why, told) = match attempt {
+            let (why, delay) = match attempt {
                 Ok(Ok(answer)) if answer.status.is_success() => return Ok(answer.body),
-                Ok(Ok(Answer { status, body, .. })) if is_final(status) => {
-                    return Err(Undelivered::Refused(status, body));
+                Ok(Ok(Response { status, body, .. })) if is_final(status) => {
+                    return Err(DeliveryError::Refused(status, body));
                 }
                 Ok(Ok(answer)) => (format!("status {}", answer.status), answer.retry_after),
                 Ok(Err(error)) => (error, None),
@@ -130,17 +130,17 @@ impl Client {
             });
             // Add jitter, so that a restarted application does not get all retries at once.
             let spread = pause.mul_f64(rand::rng().random_range(0.5..1.0));
-            let told = told.unwrap_or_default();
-            let next = Instant::now() + spread + told.min(limits::WEBHOOK_RETRY_AFTER_MAX);
+            let delay = delay.unwrap_or_default();
+            let next = Instant::now() + spread + delay.min(limits::WEBHOOK_RETRY_AFTER_MAX);
             if next >= deadline {
-                return Err(Undelivered::Failed);
+                return Err(DeliveryError::Failed);
             }
             tokio::time::sleep_until(next).await;
             pause = (pause * 2).min(PAUSE_MAX);
         }
     }
 
-    async fn attempt(&self, url: &Uri, id: &str, body: &Bytes) -> Result<Answer, String> {
+    async fn attempt(&self, url: &Uri, id: &str, body: &Bytes) -> Result<Response, String> {
         let mut request = Request::builder()
             .method(Method::POST)
             .uri(url)
@@ -160,7 +160,7 @@ impl Client {
         let retry_after = retry_after(response.headers(), SystemTime::now());
         let body = Limited::new(response.into_body(), limits::WEBHOOK_ANSWER_BYTES_MAX);
         let body = body.collect().await.map_err(|error| error.to_string())?;
-        Ok(Answer {
+        Ok(Response {
             status,
             retry_after,
             body: body.to_bytes(),
@@ -170,11 +170,11 @@ impl Client {
 
 /// Parses `Retry-After` as seconds or as a date (RFC 9110, 10.2.3). Other values are ignored.
 fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
-    let told = headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim();
-    if let Ok(seconds) = told.parse() {
+    let delay = headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim();
+    if let Ok(seconds) = delay.parse() {
         return Some(Duration::from_secs(seconds));
     }
-    let date = httpdate::parse_http_date(told).ok()?;
+    let date = httpdate::parse_http_date(delay).ok()?;
     Some(date.duration_since(now).unwrap_or_default())
 }
 
@@ -193,7 +193,7 @@ mod tests {
     #[test]
     fn a_time_to_come_again_is_seconds_or_a_date() {
         let now = UNIX_EPOCH + Duration::from_secs(784_111_777);
-        for (told, expected) in [
+        for (delay, expected) in [
             ("2", Some(2)),
             ("0", Some(0)),
             ("Sun, 06 Nov 1994 08:50:07 GMT", Some(30)),
@@ -202,9 +202,9 @@ mod tests {
             ("-1", None),
         ] {
             let mut headers = HeaderMap::new();
-            headers.insert(header::RETRY_AFTER, told.parse().unwrap());
+            headers.insert(header::RETRY_AFTER, delay.parse().unwrap());
             let expected = expected.map(Duration::from_secs);
-            assert_eq!(retry_after(&headers, now), expected, "{told}");
+            assert_eq!(retry_after(&headers, now), expected, "{delay}");
         }
         assert_eq!(retry_after(&HeaderMap::new(), now), None);
     }

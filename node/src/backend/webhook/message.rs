@@ -18,26 +18,26 @@ use roomcast_engine::{Handshake, header_text};
 #[derive(Debug, Serialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub(super) enum Message<'a> {
-    /// Asks whether a client may connect. The response is an [`Admitted`].
+    /// Asks whether a client may connect. The response is an [`ConnectResponse`].
     Connect {
         namespace: &'a str,
         auth: &'a Value,
         /// The claims of the client's token, if the node verifies tokens.
         #[serde(skip_serializing_if = "Option::is_none")]
         claims: Option<&'a Map<String, Value>>,
-        handshake: Shake<'a>,
+        handshake: HandshakeInfo<'a>,
     },
-    /// The socket has connected. The response is an [`Acted`], as for an event.
+    /// The socket has connected. The response is an [`EventResponse`], as for an event.
     Connected {
         namespace: &'a str,
-        socket: Who<'a>,
-        handshake: Shake<'a>,
+        socket: SocketInfo<'a>,
+        handshake: HandshakeInfo<'a>,
         recovered: bool,
     },
     /// The client emitted an event.
     Event {
         namespace: &'a str,
-        socket: Who<'a>,
+        socket: SocketInfo<'a>,
         event: &'a str,
         args: Vec<Box<RawValue>>,
         /// Base64, in the order of the placeholders in `args`.
@@ -47,7 +47,7 @@ pub(super) enum Message<'a> {
     /// The socket lost its transport or was disconnected. The response is ignored.
     Disconnect {
         namespace: &'a str,
-        socket: Who<'a>,
+        socket: SocketInfo<'a>,
         reason: &'a str,
     },
 }
@@ -71,14 +71,14 @@ impl Message<'_> {
 
 /// A socket, as the application sees it.
 #[derive(Debug, Serialize)]
-pub(super) struct Who<'a> {
+pub(super) struct SocketInfo<'a> {
     id: &'a str,
     identity: Option<&'a str>,
     data: Option<Value>,
     rooms: Vec<String>,
 }
 
-impl<'a> Who<'a> {
+impl<'a> SocketInfo<'a> {
     pub(super) fn of(socket: &'a Socket) -> Self {
         Self {
             id: socket.id(),
@@ -91,13 +91,13 @@ impl<'a> Who<'a> {
 
 /// An Engine.IO handshake.
 #[derive(Debug, Serialize)]
-pub(super) struct Shake<'a> {
+pub(super) struct HandshakeInfo<'a> {
     query: &'a [(String, String)],
     headers: Vec<(&'a str, Cow<'a, str>)>,
     remote: String,
 }
 
-impl<'a> Shake<'a> {
+impl<'a> HandshakeInfo<'a> {
     pub(super) fn of(handshake: &'a Handshake) -> Self {
         let headers = handshake.headers.iter();
         Self {
@@ -115,7 +115,7 @@ pub(super) fn event<'a>(socket: &'a Socket, event: &'a Event, wants_answer: bool
     let args = event.args.iter();
     Message::Event {
         namespace: socket.namespace(),
-        socket: Who::of(socket),
+        socket: SocketInfo::of(socket),
         event: &event.name,
         args: args
             .map(|arg| {
@@ -143,7 +143,7 @@ fn absent<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
 /// The response to a connect request: the client's identity, or a rejection.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct Admitted {
+pub(super) struct ConnectResponse {
     pub(super) identity: Option<String>,
     pub(super) data: Option<Value>,
     #[serde(deserialize_with = "absent")]
@@ -208,14 +208,14 @@ pub(super) struct Reject {
 /// The response to a `connected` or event request: operations, then the acknowledgement.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct Acted {
+pub(super) struct EventResponse {
     /// Run in this order.
     #[serde(deserialize_with = "absent")]
-    pub(super) operations: Vec<Act>,
+    pub(super) operations: Vec<SocketOperation>,
     /// The arguments of the acknowledgement. If absent, none is sent.
     pub(super) answer: Option<Vec<Box<RawValue>>>,
     /// Rejects the event.
-    pub(super) error: Option<Refused>,
+    pub(super) error: Option<EventError>,
     #[serde(rename = "identity")]
     _identity: Nothing,
     #[serde(rename = "data")]
@@ -228,15 +228,15 @@ pub(super) struct Acted {
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Refused {
+pub(super) struct EventError {
     pub(super) code: String,
     pub(super) message: String,
 }
 
 /// One operation on behalf of the socket.
 #[derive(Debug, Deserialize)]
-#[serde(try_from = "Named")]
-pub(super) enum Act {
+#[serde(try_from = "OperationFields")]
+pub(super) enum SocketOperation {
     Join(Vec<String>),
     Leave(Vec<String>),
     Emit(Emit),
@@ -252,7 +252,7 @@ pub(super) enum Act {
 /// The JSON form of an operation: one key is set, and the others are absent or `null`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Named {
+struct OperationFields {
     #[serde(default, deserialize_with = "names")]
     join: Option<Vec<String>>,
     #[serde(default, deserialize_with = "names")]
@@ -269,10 +269,10 @@ fn given<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Value>, D::Error> 
     Value::deserialize(from).map(Some)
 }
 
-impl TryFrom<Named> for Act {
+impl TryFrom<OperationFields> for SocketOperation {
     type Error = &'static str;
 
-    fn try_from(named: Named) -> Result<Self, Self::Error> {
+    fn try_from(named: OperationFields) -> Result<Self, Self::Error> {
         let (no_data, data) = match named.set_data {
             Some(Value::Null) => (Some(Self::SetData(Value::Null)), None),
             data => (None, data),
@@ -329,25 +329,25 @@ mod tests {
 
     #[test]
     fn an_answer_may_be_short_and_has_no_unknown_parts() {
-        let acted: Acted = serde_json::from_str(
+        let event_response: EventResponse = serde_json::from_str(
             r#"{"operations":[{"join":["a"]},{"emit":{"event":"hi","args":[1,"x"]}},
                 {"disconnect":false}],"answer":[{"ok":true}]}"#,
         )
         .unwrap();
-        assert_eq!(acted.operations.len(), 3);
-        let Act::Emit(emit) = &acted.operations[1] else {
-            panic!("{acted:?}");
+        assert_eq!(event_response.operations.len(), 3);
+        let SocketOperation::Emit(emit) = &event_response.operations[1] else {
+            panic!("{event_response:?}");
         };
         assert!(emit.rooms.is_none() && emit.args[1].get() == r#""x""#);
         assert!(
-            serde_json::from_str::<Acted>("{}")
+            serde_json::from_str::<EventResponse>("{}")
                 .unwrap()
                 .answer
                 .is_none()
         );
-        let typo = serde_json::from_str::<Acted>(r#"{"opperations":[]}"#);
+        let typo = serde_json::from_str::<EventResponse>(r#"{"opperations":[]}"#);
         assert!(typo.is_err(), "what is not understood is not ignored");
-        let admitted: Admitted = serde_json::from_str(r#"{"recovery":"opt_in"}"#).unwrap();
+        let admitted: ConnectResponse = serde_json::from_str(r#"{"recovery":"opt_in"}"#).unwrap();
         assert!(matches!(admitted.recovery, Recover::OptIn));
     }
 
@@ -355,16 +355,16 @@ mod tests {
     #[test]
     fn null_is_as_absent_for_each_part() {
         let nothing = r#"{"identity":null,"data":null,"recovery":null,"reject":null}"#;
-        let admitted: Admitted = serde_json::from_str(nothing).unwrap();
+        let admitted: ConnectResponse = serde_json::from_str(nothing).unwrap();
         assert!(admitted.reject.is_none() && matches!(admitted.recovery, Recover::Offered));
         let nothing = r#"{"operations":null,"answer":null,"error":null}"#;
         assert!(
-            serde_json::from_str::<Acted>(nothing)
+            serde_json::from_str::<EventResponse>(nothing)
                 .unwrap()
                 .operations
                 .is_empty()
         );
-        let acted: Acted = serde_json::from_str(
+        let event_response: EventResponse = serde_json::from_str(
             r#"{"operations":[
                 {"join":["a"],"leave":null,"emit":null,"set_data":null,"disconnect":null},
                 {"join":null,"leave":null},
@@ -374,26 +374,28 @@ mod tests {
         )
         .unwrap();
         let [
-            Act::Join(rooms),
-            Act::Nothing,
-            Act::SetData(Value::Null),
-            Act::Emit(emit),
-        ] = &acted.operations[..]
+            SocketOperation::Join(rooms),
+            SocketOperation::Nothing,
+            SocketOperation::SetData(Value::Null),
+            SocketOperation::Emit(emit),
+        ] = &event_response.operations[..]
         else {
-            panic!("{acted:?}");
+            panic!("{event_response:?}");
         };
         assert!(rooms.len() == 1 && emit.args.is_empty() && !emit.volatile);
         let two = r#"{"operations":[{"join":["a"],"leave":["b"]}]}"#;
-        let wrong = serde_json::from_str::<Acted>(two).unwrap_err();
+        let wrong = serde_json::from_str::<EventResponse>(two).unwrap_err();
         assert!(wrong.to_string().contains("expected: one"), "{wrong}");
     }
 
     #[test]
     fn rooms_may_be_numbers() {
         let by_number = r#"{"operations":[{"join":[42]},{"emit":{"rooms":[42],"event":"hi"}}]}"#;
-        let acted: Acted = serde_json::from_str(by_number).unwrap();
-        let [Act::Join(rooms), Act::Emit(emit)] = &acted.operations[..] else {
-            panic!("{acted:?}");
+        let event_response: EventResponse = serde_json::from_str(by_number).unwrap();
+        let [SocketOperation::Join(rooms), SocketOperation::Emit(emit)] =
+            &event_response.operations[..]
+        else {
+            panic!("{event_response:?}");
         };
         assert_eq!(
             (rooms, &emit.rooms),
@@ -405,9 +407,9 @@ mod tests {
     fn one_type_may_stand_for_both_answers() {
         let both = r#"{"identity":null,"data":null,"recovery":null,"reject":null,
             "operations":[],"answer":null,"error":null}"#;
-        assert!(serde_json::from_str::<Admitted>(both).is_ok());
-        assert!(serde_json::from_str::<Acted>(both).is_ok());
+        assert!(serde_json::from_str::<ConnectResponse>(both).is_ok());
+        assert!(serde_json::from_str::<EventResponse>(both).is_ok());
         let misplaced = r#"{"reject":{"message":"too late"}}"#;
-        assert!(serde_json::from_str::<Acted>(misplaced).is_err());
+        assert!(serde_json::from_str::<EventResponse>(misplaced).is_err());
     }
 }

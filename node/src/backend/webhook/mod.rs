@@ -4,17 +4,17 @@
 //! - `message`: the JSON of requests and responses.
 //! - `client`: delivers requests, with retries.
 //! - `signature`: signs requests.
-//! - `answer`: parses a response body.
-//! - `acting`: runs the operations in a response.
+//! - `response`: parses a response body.
+//! - `operations`: runs the operations in a response.
 
 mod message;
 
 mod client;
 mod signature;
 
-mod answer;
+mod response;
 
-mod acting;
+mod operations;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -31,17 +31,17 @@ use crate::socketio::{
     Ack, Admission, Code, ConnectRequest, Decision, Event, Handler, Known, Namespaces, Refusal,
     Rejection, Socket, Unadmitted,
 };
-use answer::Said;
-use client::{Client, Undelivered};
-use message::{Acted, Admitted, Message, Reject, Shake, Who};
+use client::{Client, DeliveryError};
+use message::{ConnectResponse, EventResponse, HandshakeInfo, Message, Reject, SocketInfo};
+use response::ResponseBody;
 use roomcast_base::logging::Seldom;
 use roomcast_base::metrics;
 use roomcast_core::limits;
 
-static NOT_UNDERSTOOD: Seldom = Seldom::new();
+static UNPARSABLE: Seldom = Seldom::new();
 static RECEIPTS: Seldom = Seldom::new();
 static NOT_CONNECTED: Seldom = Seldom::new();
-static NOT_TOLD: Seldom = Seldom::new();
+static DISCONNECTS_LOST: Seldom = Seldom::new();
 
 /// Adds the namespaces that the configured webhooks serve.
 ///
@@ -95,13 +95,13 @@ impl Webhook {
     async fn ask<T: DeserializeOwned + Default>(
         &self,
         message: &Message<'_>,
-    ) -> Result<T, Undelivered> {
+    ) -> Result<T, DeliveryError> {
         let deadline = Instant::now() + self.deadline;
         let (kind, body) = (message.kind(), message.to_body());
         let answer = self.client.deliver(&self.url, kind, body, deadline).await?;
-        match answer::read(&answer) {
-            Ok(Said::Contents(contents)) => Ok(contents),
-            Ok(Said::Receipt) => {
+        match response::read(&answer) {
+            Ok(ResponseBody::Contents(contents)) => Ok(contents),
+            Ok(ResponseBody::Receipt) => {
                 metrics::webhook_receipts().increment(1);
                 RECEIPTS.count(&format!("{} {kind}", self.url), |webhook, count| {
                     tracing::warn!(
@@ -114,10 +114,10 @@ impl Webhook {
             }
             Err(error) => {
                 let what = format!("{} {kind}: {error}", self.url);
-                NOT_UNDERSTOOD.count(&what, |webhook, count| {
+                UNPARSABLE.count(&what, |webhook, count| {
                     tracing::warn!(webhook, count, "webhook responses cannot be parsed");
                 });
-                Err(Undelivered::Refused(StatusCode::OK, answer))
+                Err(DeliveryError::Refused(StatusCode::OK, answer))
             }
         }
     }
@@ -134,9 +134,9 @@ impl Handler for Webhook {
             namespace: request.namespace,
             auth: request.auth,
             claims: known.claims.map(|claims| claims.all()),
-            handshake: Shake::of(request.handshake),
+            handshake: HandshakeInfo::of(request.handshake),
         };
-        let admitted: Admitted = self.ask(&message).await.map_err(refused)?;
+        let admitted: ConnectResponse = self.ask(&message).await.map_err(refused)?;
         if let Some(reject) = admitted.reject {
             return Err(reject.into());
         }
@@ -153,14 +153,16 @@ impl Handler for Webhook {
     async fn on_connect(&self, socket: &Socket) {
         let message = Message::Connected {
             namespace: socket.namespace(),
-            socket: Who::of(socket),
-            handshake: Shake::of(socket.handshake()),
+            socket: SocketInfo::of(socket),
+            handshake: HandshakeInfo::of(socket.handshake()),
             recovered: socket.recovered(),
         };
-        let acted: Result<Acted, Undelivered> = self.ask(&message).await;
-        let done = match acted {
-            Ok(acted) if acted.error.is_some() => return socket.disconnect(false),
-            Ok(acted) => acting::run(socket, acted.operations).await,
+        let event_response: Result<EventResponse, DeliveryError> = self.ask(&message).await;
+        let done = match event_response {
+            Ok(event_response) if event_response.error.is_some() => {
+                return socket.disconnect(false);
+            }
+            Ok(event_response) => operations::run(socket, event_response.operations).await,
             Err(_) => Err(Refusal::new(
                 Code::Unavailable,
                 "the webhook did not respond",
@@ -185,8 +187,8 @@ impl Handler for Webhook {
         }
         let message = message::event(socket, &event, ack.is_some());
         let outcome = match self.ask(&message).await {
-            Ok(acted) => acting::carry_out(socket, acted).await,
-            Err(undelivered) => Err(unanswered(&undelivered)),
+            Ok(event_response) => operations::run_and_ack(socket, event_response).await,
+            Err(error) => Err(event_refusal(&error)),
         };
         let Some(ack) = ack else { return };
         match outcome {
@@ -205,7 +207,7 @@ impl Handler for Webhook {
         if self.notices.fetch_add(1, Ordering::Relaxed) < limits::WEBHOOK_NOTICES_MAX {
             let message = Message::Disconnect {
                 namespace: socket.namespace(),
-                socket: Who::of(socket),
+                socket: SocketInfo::of(socket),
                 reason,
             };
             let (kind, body) = (message.kind(), message.to_body());
@@ -213,7 +215,7 @@ impl Handler for Webhook {
             let delivered = self.client.deliver(&self.url, kind, body, deadline).await;
             if let Err(error) = delivered {
                 tracing::debug!(url = %self.url, ?error, "a disconnect webhook was not delivered");
-                NOT_TOLD.count(&self.url.to_string(), |webhook, count| {
+                DISCONNECTS_LOST.count(&self.url.to_string(), |webhook, count| {
                     tracing::warn!(webhook, count, "disconnect webhooks were not delivered");
                 });
             }
@@ -226,25 +228,25 @@ impl Handler for Webhook {
 
 /// Returns the error for an event that was not handled. If the application did not respond, the
 /// outcome is unknown.
-fn unanswered(undelivered: &Undelivered) -> Refusal {
-    match undelivered {
-        Undelivered::Refused(..) => Refusal::new(Code::Internal, "the application failed"),
-        Undelivered::Failed => {
+fn event_refusal(error: &DeliveryError) -> Refusal {
+    match error {
+        DeliveryError::Refused(..) => Refusal::new(Code::Internal, "the application failed"),
+        DeliveryError::Failed => {
             Refusal::new(Code::UnknownOutcome, "the application did not respond")
         }
-        Undelivered::Overloaded => {
+        DeliveryError::Overloaded => {
             Refusal::new(Code::Overloaded, "too many webhook requests are in flight")
         }
     }
 }
 
 /// Maps a failed connect request. Only an explicit rejection by the application is permanent.
-fn refused(undelivered: Undelivered) -> Unadmitted {
-    match undelivered {
-        Undelivered::Refused(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, body) => {
-            let reject = match answer::read::<Admitted>(&body) {
-                Ok(Said::Contents(admitted)) => admitted.reject,
-                Ok(Said::Receipt) | Err(_) => None,
+fn refused(error: DeliveryError) -> Unadmitted {
+    match error {
+        DeliveryError::Refused(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, body) => {
+            let reject = match response::read::<ConnectResponse>(&body) {
+                Ok(ResponseBody::Contents(admitted)) => admitted.reject,
+                Ok(ResponseBody::Receipt) | Err(_) => None,
             };
             let forbidden = || Rejection::new("forbidden").into();
             reject.map_or_else(forbidden, Into::into)

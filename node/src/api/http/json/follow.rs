@@ -17,9 +17,9 @@ use roomcast_proto::api::lifecycle::Kind;
 use serde::Serialize;
 
 use super::Shared;
-use super::query::{self, Given};
-use super::text::{Raw, encoded, optional, raw, some};
-use crate::api::http::refused::Refused;
+use super::query::{self, RawQuery};
+use super::text::{Raw, encoded, non_empty, optional, raw};
+use crate::api::http::error::HttpError;
 use crate::api::messages;
 use crate::socketio::Follow;
 use roomcast_core::limits;
@@ -30,7 +30,7 @@ pub(super) const PATH: &str = "/v1/follow";
 const LAST_EVENT_ID: &str = "last-event-id";
 /// Headers that stop proxies from buffering the stream. nginx holds a response until its buffer is
 /// full, and other proxies buffer while they compress.
-const AT_ONCE: [(&str, &str); 2] = [
+const NO_BUFFERING: [(&str, &str); 2] = [
     ("x-accel-buffering", "no"),
     ("cache-control", "no-cache, no-transform"),
 ];
@@ -58,28 +58,28 @@ struct Lifecycle {
 }
 
 #[derive(Serialize)]
-struct Place {
+struct Position {
     offset: String,
 }
 
 pub(super) async fn follow(
     State(operations): State<Shared>,
     headers: HeaderMap,
-    given: Given,
-) -> Result<impl IntoResponse, Refused> {
+    raw_query: RawQuery,
+) -> Result<impl IntoResponse, HttpError> {
     let last = headers.get(LAST_EVENT_ID);
     let last = last.and_then(|last| last.to_str().ok()).unwrap_or_default();
-    let request = query::follow(given, last)?;
+    let request = query::follow(raw_query, last)?;
     let follow = operations
         .follow(request)
         .inspect_err(|refusal| refusal.count())?;
     let events = Sse::new(stream_events(follow)).keep_alive(KeepAlive::default());
-    Ok((AT_ONCE, events))
+    Ok((NO_BUFFERING, events))
 }
 
 /// Turns a 503 on the follow route into an empty stream with a retry delay. A browser's
 /// `EventSource` never reconnects after a status other than 200.
-pub(in crate::api::http) async fn put_off(
+pub(in crate::api::http) async fn retry_when_unavailable(
     path: Option<MatchedPath>,
     request: Request,
     next: Next,
@@ -94,7 +94,7 @@ pub(in crate::api::http) async fn put_off(
         ": retry later: this node is unavailable or has too many consumers\nretry: {retry_ms}\n\n"
     );
     let kind = [(header::CONTENT_TYPE, "text/event-stream")];
-    (kind, AT_ONCE, body).into_response()
+    (kind, NO_BUFFERING, body).into_response()
 }
 
 /// The stream ends on the first error. A browser then reconnects automatically.
@@ -115,8 +115,8 @@ fn event(followed: api::Followed) -> Event {
     let (name, data) = match what {
         Some(What::Event(event)) => ("event", json(&logged(offset, event))),
         Some(What::Lifecycle(record)) => ("lifecycle", json(&lifecycle(offset, record))),
-        Some(What::Gap(_)) => ("gap", json(&Place { offset })),
-        Some(What::Mark(_)) | None => ("mark", json(&Place { offset })),
+        Some(What::Gap(_)) => ("gap", json(&Position { offset })),
+        Some(What::Mark(_)) | None => ("mark", json(&Position { offset })),
     };
     event.event(name).data(data)
 }
@@ -149,7 +149,7 @@ fn lifecycle(offset: String, record: api::Lifecycle) -> Lifecycle {
         socket: record.socket,
         identity: record.identity,
         data: optional(record.data),
-        room: some(record.room),
-        reason: some(record.reason),
+        room: non_empty(record.room),
+        reason: non_empty(record.reason),
     }
 }

@@ -1,23 +1,23 @@
 //! The application operations under `/v1/`, as HTTP with JSON.
 //!
-//! - `calls`: one handler per route.
+//! - `handlers`: one handler per route.
 //! - `object`: extracts a request body that must be a JSON object.
 //! - `query`: parses query parameters.
 //! - `requests`: the request bodies.
-//! - `answers`: the response bodies.
+//! - `responses`: the response bodies.
 //! - `text`: raw JSON and base64 conversions.
 //! - `follow`: streams a namespace as server-sent events.
 //!
 //! Event arguments keep the caller's exact JSON text. Binary attachments are sent as base64, and
 //! the arguments contain their placeholders.
 
-mod calls;
+mod handlers;
 
 mod object;
 mod query;
 mod requests;
 
-mod answers;
+mod responses;
 mod text;
 
 mod follow;
@@ -28,10 +28,10 @@ use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::routing::{MethodRouter, get, post};
 
-pub(super) use follow::put_off;
-pub(super) use query::{Given, Parameters};
+pub(super) use follow::retry_when_unavailable;
+pub(super) use query::{Parameters, RawQuery};
 
-use super::port::all;
+use super::routes::all;
 use crate::api::operations::Operations;
 use roomcast_core::limits;
 
@@ -42,19 +42,19 @@ type Shared = Arc<Operations>;
 
 pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
     vec![
-        ("/v1/publish", post(calls::publish)),
-        ("/v1/publish-batch", post(calls::publish_batch)),
-        ("/v1/emit-with-ack", post(calls::emit_with_ack)),
-        ("/v1/server-side-emit", post(calls::server_side_emit)),
-        ("/v1/sockets-join", post(calls::sockets_join)),
-        ("/v1/sockets-leave", post(calls::sockets_leave)),
-        ("/v1/disconnect-sockets", post(calls::disconnect_sockets)),
-        ("/v1/set-data", post(calls::set_data)),
-        ("/v1/revoke", post(calls::revoke)),
-        ("/v1/sockets", get(calls::sockets)),
-        ("/v1/members", get(calls::members)),
-        ("/v1/rooms", get(calls::rooms)),
-        ("/v1/history", get(calls::history)),
+        ("/v1/publish", post(handlers::publish)),
+        ("/v1/publish-batch", post(handlers::publish_batch)),
+        ("/v1/emit-with-ack", post(handlers::emit_with_ack)),
+        ("/v1/server-side-emit", post(handlers::server_side_emit)),
+        ("/v1/sockets-join", post(handlers::sockets_join)),
+        ("/v1/sockets-leave", post(handlers::sockets_leave)),
+        ("/v1/disconnect-sockets", post(handlers::disconnect_sockets)),
+        ("/v1/set-data", post(handlers::set_data)),
+        ("/v1/revoke", post(handlers::revoke)),
+        ("/v1/sockets", get(handlers::sockets)),
+        ("/v1/members", get(handlers::members)),
+        ("/v1/rooms", get(handlers::rooms)),
+        ("/v1/history", get(handlers::history)),
         (follow::PATH, get(follow::follow)),
     ]
 }

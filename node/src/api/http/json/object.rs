@@ -8,19 +8,19 @@ use roomcast_proto::socketio::plain::plain;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
-use crate::api::http::refused::Refused;
+use crate::api::http::error::HttpError;
 
 /// A body parsed from a JSON object. serde alone would also accept an array of the fields in order.
 pub(super) struct Object<T>(pub(super) T);
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Object<T> {
-    type Rejection = Refused;
+    type Rejection = HttpError;
 
-    async fn from_request(request: Request, state: &S) -> Result<Self, Refused> {
+    async fn from_request(request: Request, state: &S) -> Result<Self, HttpError> {
         let Json(body) = Json::<Box<RawValue>>::from_request(request, state).await?;
         if !body.get().starts_with('{') {
             let message = "the request body is not a JSON object".to_owned();
-            return Err(Refused::new(StatusCode::BAD_REQUEST, "invalid", message));
+            return Err(HttpError::new(StatusCode::BAD_REQUEST, "invalid", message));
         }
         let read: Result<Json<T>, JsonRejection> = Json::from_bytes(body.get().as_bytes());
         // Accept a string that was cut inside a surrogate pair, as the other JSON parsers do.

@@ -4,17 +4,17 @@ use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
 use roomcast_proto::api;
 
-use crate::api::http::refused::Refused;
+use crate::api::http::error::HttpError;
 use crate::socketio::Refusal;
 
 /// The query as axum extracts it.
-pub(in crate::api::http) type Given = Result<Query<Vec<(String, String)>>, QueryRejection>;
+pub(in crate::api::http) type RawQuery = Result<Query<Vec<(String, String)>>, QueryRejection>;
 
 /// The query parameters that have not been consumed yet.
 pub(in crate::api::http) struct Parameters(Vec<(String, String)>);
 
 impl Parameters {
-    pub(in crate::api::http) fn of(given: Given) -> Result<Self, Refused> {
+    pub(in crate::api::http) fn of(given: RawQuery) -> Result<Self, HttpError> {
         let Query(pairs) = given?;
         Ok(Self(pairs))
     }
@@ -85,7 +85,7 @@ impl Parameters {
     }
 }
 
-pub(super) fn fetch_sockets(given: Given) -> Result<api::FetchSocketsRequest, Refused> {
+pub(super) fn fetch_sockets(given: RawQuery) -> Result<api::FetchSocketsRequest, HttpError> {
     let mut query = Parameters::of(given)?;
     let request = api::FetchSocketsRequest {
         namespace: query.text("namespace")?,
@@ -101,7 +101,7 @@ pub(super) fn fetch_sockets(given: Given) -> Result<api::FetchSocketsRequest, Re
     Ok(request)
 }
 
-pub(super) fn members(given: Given) -> Result<api::MembersRequest, Refused> {
+pub(super) fn members(given: RawQuery) -> Result<api::MembersRequest, HttpError> {
     let mut query = Parameters::of(given)?;
     let request = api::MembersRequest {
         namespace: query.text("namespace")?,
@@ -114,7 +114,7 @@ pub(super) fn members(given: Given) -> Result<api::MembersRequest, Refused> {
     Ok(request)
 }
 
-pub(super) fn rooms(given: Given) -> Result<api::RoomsRequest, Refused> {
+pub(super) fn rooms(given: RawQuery) -> Result<api::RoomsRequest, HttpError> {
     let mut query = Parameters::of(given)?;
     let request = api::RoomsRequest {
         namespace: query.text("namespace")?,
@@ -126,7 +126,7 @@ pub(super) fn rooms(given: Given) -> Result<api::RoomsRequest, Refused> {
     Ok(request)
 }
 
-pub(super) fn history(given: Given) -> Result<api::HistoryRequest, Refused> {
+pub(super) fn history(given: RawQuery) -> Result<api::HistoryRequest, HttpError> {
     let mut query = Parameters::of(given)?;
     let from = match (query.one("after")?, query.number("last")?) {
         (Some(_), Some(_)) => {
@@ -147,7 +147,7 @@ pub(super) fn history(given: Given) -> Result<api::HistoryRequest, Refused> {
 }
 
 /// `last` is the `Last-Event-ID` header. It overrides `after`, which is from the first request.
-pub(super) fn follow(given: Given, last: &str) -> Result<api::FollowRequest, Refused> {
+pub(super) fn follow(given: RawQuery, last: &str) -> Result<api::FollowRequest, HttpError> {
     let mut query = Parameters::of(given)?;
     let after = query.text("after")?;
     let request = api::FollowRequest {

@@ -4,7 +4,7 @@ use roomcast_proto::api;
 use roomcast_proto::api::revoke_request::Whose;
 use serde::Deserialize;
 
-use super::text::{Raw, decoded, written};
+use super::text::{Raw, decoded, into_text};
 use crate::config::parse;
 use crate::socketio::Refusal;
 
@@ -134,7 +134,7 @@ fn event(
 ) -> Result<Option<api::Event>, Refusal> {
     Ok(Some(api::Event {
         name,
-        args: written(args),
+        args: into_text(args),
         attachments: decoded(attachments)?,
     }))
 }
@@ -247,7 +247,7 @@ impl From<SetData> for api::SetDataRequest {
         Self {
             namespace: set.namespace,
             socket: set.socket,
-            data: written(set.data),
+            data: into_text(set.data),
         }
     }
 }

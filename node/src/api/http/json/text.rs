@@ -20,15 +20,15 @@ pub(super) fn optional(json: String) -> Option<Raw> {
 }
 
 /// Returns the JSON text, or an empty string for `None`.
-pub(super) fn written(raw: Option<Raw>) -> String {
+pub(super) fn into_text(raw: Option<Raw>) -> String {
     raw.map_or_else(String::new, |raw| raw.get().to_owned())
 }
 
 /// Decodes attachments from base64.
 pub(super) fn decoded(attachments: &[String]) -> Result<Vec<Bytes>, Refusal> {
-    let decode = |(place, text): (usize, &String)| {
+    let decode = |(index, text): (usize, &String)| {
         base64::decode(text.as_bytes())
-            .map_err(|_| Refusal::invalid(format!("attachments[{place}] is not padded base64")))
+            .map_err(|_| Refusal::invalid(format!("attachments[{index}] is not padded base64")))
     };
     attachments.iter().enumerate().map(decode).collect()
 }
@@ -42,6 +42,6 @@ pub(super) fn encoded(attachments: &[Bytes]) -> Vec<String> {
 }
 
 /// Maps an empty string to `None`.
-pub(super) fn some(text: String) -> Option<String> {
+pub(super) fn non_empty(text: String) -> Option<String> {
     (!text.is_empty()).then_some(text)
 }

@@ -9,12 +9,11 @@ use serde_json::Value;
 use tower::ServiceExt;
 
 use super::Fake;
-use crate::api::http::backup;
 use crate::api::http::diagnostics;
 use crate::api::http::json::{self, OPENAPI};
-use crate::api::http::port::{command_routes, open_routes};
-use crate::api::http::rights::right;
+use crate::api::http::scopes::rule;
 use crate::api::http::{Access, Extra, router};
+use crate::api::http::{admin, status};
 use crate::api::operations::Operations;
 use crate::diagnostics::Diagnostics;
 
@@ -29,9 +28,9 @@ const METHODS: [Method; 5] = [
 /// Returns each route's path with every method that it supports.
 async fn routes() -> BTreeSet<(String, Method)> {
     let mut paths: Vec<&'static str> = Vec::new();
-    paths.extend(open_routes().iter().map(|(path, _)| *path));
-    paths.extend(command_routes().iter().map(|(path, _)| *path));
-    paths.extend(backup::routes().iter().map(|(path, _)| *path));
+    paths.extend(status::routes().iter().map(|(path, _)| *path));
+    paths.extend(admin::routes().iter().map(|(path, _)| *path));
+    paths.extend(admin::backup_routes().iter().map(|(path, _)| *path));
     paths.extend(json::routes().iter().map(|(path, _)| *path));
     paths.extend(diagnostics::routes().iter().map(|(path, _)| *path));
     let fake = Arc::new(Fake::default());
@@ -79,7 +78,7 @@ fn the_document_tells_the_scope_that_each_path_wants() {
     for (path, methods) in document["paths"].as_object().unwrap() {
         for operation in methods.as_object().unwrap().values() {
             let wanted = operation["security"].as_array().unwrap().last().unwrap();
-            assert_eq!(wanted["token"][0], right(path).scope.word(), "{path}");
+            assert_eq!(wanted["token"][0], rule(path).scope.word(), "{path}");
         }
     }
 }

@@ -3,7 +3,7 @@
 mod access;
 mod document;
 mod http2;
-mod rights;
+mod scopes;
 
 use std::sync::Arc;
 use std::time::Duration;

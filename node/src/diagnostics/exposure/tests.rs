@@ -19,18 +19,18 @@ fn config(flags: &[(&'static str, &str)]) -> ServeConfig {
 fn text(config: &ServeConfig) -> String {
     let permissions = config.policy_file.as_deref().map(Permissions::read);
     let permissions = permissions.transpose().unwrap().unwrap_or_default();
-    let doors = doors(config, &permissions).map(|door| {
-        let Door {
+    let ports = ports(config, &permissions).map(|access| {
+        let PortAccess {
             port,
             address,
             tls,
             open_to,
-        } = door;
+        } = access;
         format!("{port} {address}, TLS {tls}: {open_to}\n")
     });
     let warnings = warnings(config).into_iter();
     let warnings = warnings.map(|warning| format!("! {warning}\n"));
-    doors.into_iter().chain(warnings).collect()
+    ports.into_iter().chain(warnings).collect()
 }
 
 #[test]

@@ -16,7 +16,7 @@ const EVERY: Duration = Duration::from_secs(1);
 const STATE_TICKS: u32 = 5;
 
 /// Runs until the node stops. `round_trip_max` is the `peer-round-trip` setting.
-pub(super) async fn run(
+pub(crate) async fn run(
     adapter: Arc<Adapter>,
     engine: Arc<Engine>,
     recorder: Metrics,
@@ -38,7 +38,7 @@ pub(super) async fn run(
             states(&adapter);
         }
         process();
-        standing(&adapter);
+        sample_health(&adapter);
         sessions(&engine.counters().values());
         groups(&adapter, &mut leaders);
         round_trips(&adapter, &mut measured);
@@ -52,7 +52,7 @@ fn process() {
 }
 
 /// Updates the health metrics. Diagnostics also calls this, so that it never reports stale values.
-pub(super) fn standing(adapter: &Adapter) {
+pub(crate) fn sample_health(adapter: &Adapter) {
     voters(adapter);
     for group in adapter.groups() {
         let held = f64::from(u8::from(group.holds_lease()));

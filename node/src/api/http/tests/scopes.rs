@@ -17,12 +17,11 @@ use tower::ServiceExt;
 
 use super::Fake;
 use crate::api::grpc;
-use crate::api::http::backup;
 use crate::api::http::diagnostics;
 use crate::api::http::json::{self, OPENAPI};
-use crate::api::http::port::{command_routes, open_routes};
-use crate::api::http::rights::{RIGHTS, right};
-use crate::api::http::{Gate, Served};
+use crate::api::http::scopes::{RULES, rule};
+use crate::api::http::{ApiAuth, Services};
+use crate::api::http::{admin, status};
 use crate::api::operations::Operations;
 use crate::backend::BackendDoor;
 use crate::config::{ApiOpen, ApiTokens, Scope};
@@ -49,16 +48,16 @@ fn tokens() -> ApiTokens {
     ApiTokens::parse(&lines.concat()).unwrap()
 }
 
-fn gate(open: ApiOpen) -> (watch::Sender<ApiTokens>, Gate) {
+fn auth(open: ApiOpen) -> (watch::Sender<ApiTokens>, ApiAuth) {
     let (changes, tokens) = watch::channel(tokens());
-    (changes, Gate::watching(tokens, open))
+    (changes, ApiAuth::watching(tokens, open))
 }
 
-fn served(http: Router, grpc: Router) -> Served {
+fn served(http: Router, grpc: Router) -> Services {
     let fake = Arc::new(Fake::default());
     let metrics = roomcast_base::metrics::install().unwrap();
     let diagnostics = Arc::new(Diagnostics::new(0, metrics.clone()));
-    Served {
+    Services {
         status: Arc::clone(&fake) as _,
         admin: fake,
         metrics,
@@ -70,11 +69,11 @@ fn served(http: Router, grpc: Router) -> Served {
 }
 
 /// All routes of a node that has not joined its cluster.
-fn node(gate: &Gate) -> Router {
+fn node(auth: &ApiAuth) -> Router {
     let operations = Arc::new(Operations::default());
     let grpc = grpc::router(Arc::clone(&operations), Arc::new(Fake::default()));
     let grpc = grpc.merge(BackendDoor::default().router());
-    served(json::router(operations), grpc).behind(gate.clone())
+    served(json::router(operations), grpc).with_auth(auth.clone())
 }
 
 fn is_grpc(path: &str) -> bool {
@@ -128,9 +127,13 @@ async fn refusal(router: &Router, path: &str, token: Option<&str>) -> Option<(St
 #[test]
 fn every_route_and_method_has_its_scope_and_nothing_else_has_one() {
     let mut served = BTreeSet::new();
-    served.extend(open_routes().iter().map(|(path, _)| (*path).to_owned()));
-    served.extend(command_routes().iter().map(|(path, _)| (*path).to_owned()));
-    served.extend(backup::routes().iter().map(|(path, _)| (*path).to_owned()));
+    served.extend(status::routes().iter().map(|(path, _)| (*path).to_owned()));
+    served.extend(admin::routes().iter().map(|(path, _)| (*path).to_owned()));
+    served.extend(
+        admin::backup_routes()
+            .iter()
+            .map(|(path, _)| (*path).to_owned()),
+    );
     served.extend(json::routes().iter().map(|(path, _)| (*path).to_owned()));
     served.extend(
         diagnostics::routes()
@@ -138,34 +141,34 @@ fn every_route_and_method_has_its_scope_and_nothing_else_has_one() {
             .map(|(path, _)| (*path).to_owned()),
     );
     for proto in PROTOS {
-        let behind = |line: &str, word: &str| {
+        let after = |line: &str, word: &str| {
             let rest = line.trim().strip_prefix(word)?;
             Some(rest.split(['(', ' ']).next().unwrap().to_owned())
         };
-        let service = proto.lines().find_map(|line| behind(line, "service "));
+        let service = proto.lines().find_map(|line| after(line, "service "));
         let service = service.unwrap();
         let methods = proto.lines().filter_map(|line| {
-            let method = behind(line, "rpc ")?;
+            let method = after(line, "rpc ")?;
             let is_stream = line.contains("returns (stream ");
             Some((format!("/roomcast.v1.{service}/{method}"), is_stream))
         });
         for (path, is_stream) in methods {
-            assert_eq!(right(&path).is_stream, is_stream, "{path}");
+            assert_eq!(rule(&path).is_stream, is_stream, "{path}");
             served.insert(path);
         }
     }
-    let listed: Vec<String> = RIGHTS.iter().map(|right| right.path.to_owned()).collect();
+    let listed: Vec<String> = RULES.iter().map(|rule| rule.path.to_owned()).collect();
     assert_eq!(listed.iter().cloned().collect::<BTreeSet<_>>(), served);
     assert_eq!(listed.len(), served.len(), "a path has one row");
-    assert_eq!(right("/v1/anything").scope, Scope::Operate);
+    assert_eq!(rule("/v1/anything").scope, Scope::Operate);
 }
 
 #[tokio::test]
 async fn a_token_opens_what_its_scopes_say_and_nothing_else() {
-    let (_changes, gate) = gate(ApiOpen::NONE);
-    let router = node(&gate);
-    for right in RIGHTS {
-        let (path, own) = (right.path, right.scope.word());
+    let (_changes, auth) = auth(ApiOpen::NONE);
+    let router = node(&auth);
+    for rule in RULES {
+        let (path, own) = (rule.path, rule.scope.word());
         assert_eq!(refusal(&router, path, Some(own)).await, None, "{path}");
         let without = refusal(&router, path, Some(&format!("no-{own}"))).await;
         let lacks = format!("the token no-{own} lacks the scope {own}");
@@ -192,8 +195,8 @@ async fn what_is_open_wants_no_token_and_what_is_closed_does() {
         (ApiOpen::NONE, [401, 401, 401]),
         (metrics, [200, 401, 401]),
     ] {
-        let (_changes, gate) = gate(open);
-        let router = node(&gate);
+        let (_changes, auth) = auth(open);
+        let router = node(&auth);
         let paths = ["/metrics", "/v1/status", "/v1/openapi.json"];
         for (path, status) in paths.into_iter().zip(statuses) {
             let answer = ask(&router, path, None).await;
@@ -218,11 +221,11 @@ fn endless(ended: tokio::sync::mpsc::Sender<()>) -> routing::MethodRouter {
 
 #[tokio::test]
 async fn a_stream_ends_when_its_token_is_not_good_for_it_any_more() {
-    let (changes, gate) = gate(ApiOpen::ALL);
+    let (changes, auth) = auth(ApiOpen::ALL);
     let (ended, mut endings) = tokio::sync::mpsc::channel(2);
     let http = Router::new().route("/v1/follow", endless(ended.clone()));
     let serve = "/roomcast.v1.Backend/Serve";
-    let router = served(http, Router::new().route(serve, endless(ended))).behind(gate);
+    let router = served(http, Router::new().route(serve, endless(ended))).with_auth(auth);
     let open = |path: &'static str, kind, token| {
         let request = Request::post(path)
             .header(header::CONTENT_TYPE, kind)

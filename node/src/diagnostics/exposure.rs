@@ -7,7 +7,7 @@ use crate::config::{ApiOpen, ApiTokens, CorsOrigins, Mode, Permissions, Policy, 
 
 /// A port and a description of who can access it.
 #[derive(Debug, PartialEq, Eq)]
-struct Door {
+struct PortAccess {
     port: &'static str,
     address: SocketAddr,
     tls: &'static str,
@@ -15,14 +15,14 @@ struct Door {
 }
 
 /// Logs the summary and the warnings. `permissions` is the content of the policy file.
-pub(super) fn tell(config: &ServeConfig, permissions: &Permissions) {
-    for door in doors(config, permissions) {
-        let Door {
+pub(crate) fn log(config: &ServeConfig, permissions: &Permissions) {
+    for access in ports(config, permissions) {
+        let PortAccess {
             port,
             address,
             tls,
             open_to,
-        } = door;
+        } = access;
         tracing::info!(port, %address, tls, open_to, "port access");
     }
     for warning in warnings(config) {
@@ -30,7 +30,7 @@ pub(super) fn tell(config: &ServeConfig, permissions: &Permissions) {
     }
 }
 
-fn doors(config: &ServeConfig, permissions: &Permissions) -> [Door; 3] {
+fn ports(config: &ServeConfig, permissions: &Permissions) -> [PortAccess; 3] {
     let tls = |is_there| if is_there { "yes" } else { "no" };
     let (peer_tls, nodes) = match members(config) {
         Members::Certified => ("yes", "nodes with a certificate issued by peer-tls-ca-file"),
@@ -38,19 +38,19 @@ fn doors(config: &ServeConfig, permissions: &Permissions) -> [Door; 3] {
         Members::Plain => ("no", "anyone who can reach it"),
     };
     [
-        Door {
+        PortAccess {
             port: "client",
             address: config.client_addr,
             tls: tls(config.tls.client_port.is_some()),
             open_to: clients(config, permissions),
         },
-        Door {
+        PortAccess {
             port: "API",
             address: config.api_addr,
             tls: tls(config.tls.api_port.is_some()),
-            open_to: programs(config),
+            open_to: api_callers(config),
         },
-        Door {
+        PortAccess {
             port: "peer",
             address: config.peer_addr,
             tls: peer_tls,
@@ -132,7 +132,7 @@ fn list<'a>(parts: &mut Vec<String>, who: &str, namespaces: impl Iterator<Item =
     }
 }
 
-fn programs(config: &ServeConfig) -> String {
+fn api_callers(config: &ServeConfig) -> String {
     match (&config.api_tokens, config.mode) {
         (Some(tokens), _) => with_tokens(tokens, config.api_open),
         (None, Mode::Development) => "anyone, for all requests".to_owned(),

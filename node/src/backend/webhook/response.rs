@@ -15,7 +15,7 @@ const RECEIPT_WORDS: [&str; 4] = ["ok", "success", "received", "accepted"];
 
 /// A parsed response body.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Said<T> {
+pub(super) enum ResponseBody<T> {
     /// The expected contents. An empty body yields the default.
     Contents(T),
     /// A body without contents, which only confirms that the request arrived.
@@ -27,21 +27,23 @@ pub(super) enum Said<T> {
 /// # Errors
 /// The body seems to have contents but cannot be parsed. It is not ignored, because it might be a
 /// rejection.
-pub(super) fn read<T: DeserializeOwned + Default>(answer: &[u8]) -> Result<Said<T>, String> {
+pub(super) fn read<T: DeserializeOwned + Default>(
+    answer: &[u8],
+) -> Result<ResponseBody<T>, String> {
     let answer = answer.strip_prefix(BYTE_ORDER_MARK).unwrap_or(answer);
     let answer = answer.trim_ascii();
     if answer.is_empty() || answer == b"null" {
-        return Ok(Said::Contents(T::default()));
+        return Ok(ResponseBody::Contents(T::default()));
     }
     if answer == b"false" {
         return Err("the response is false, which may mean a rejection".to_owned());
     }
     if !answer.contains(&b'{') {
-        return Ok(Said::Receipt);
+        return Ok(ResponseBody::Receipt);
     }
     match serde_json::from_slice(answer).or_else(|_| plain::read(answer)) {
-        Ok(contents) => Ok(Said::Contents(contents)),
-        Err(_) if is_receipt(answer) => Ok(Said::Receipt),
+        Ok(contents) => Ok(ResponseBody::Contents(contents)),
+        Err(_) if is_receipt(answer) => Ok(ResponseBody::Receipt),
         Err(error) => Err(error.to_string()),
     }
 }
@@ -63,14 +65,14 @@ fn is_receipt(answer: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::backend::webhook::message::{Acted, Admitted};
+    use crate::backend::webhook::message::{ConnectResponse, EventResponse};
 
     /// Frameworks send these bodies when a handler returns nothing or only reports success.
     #[test]
     fn whoever_has_nothing_to_say_is_understood() {
         for nothing in ["", " \n", "null", "\u{feff}null", "{}", "\u{feff}{}"] {
-            let said = read::<Admitted>(nothing.as_bytes()).unwrap();
-            assert!(matches!(said, Said::Contents(_)), "{nothing:?}");
+            let said = read::<ConnectResponse>(nothing.as_bytes()).unwrap();
+            assert!(matches!(said, ResponseBody::Contents(_)), "{nothing:?}");
         }
         for receipt in [
             "OK",
@@ -85,8 +87,10 @@ mod tests {
             r#"{"status":"OK","message":null}"#,
         ] {
             for said in [
-                read::<Admitted>(receipt.as_bytes()).map(|said| matches!(said, Said::Receipt)),
-                read::<Acted>(receipt.as_bytes()).map(|said| matches!(said, Said::Receipt)),
+                read::<ConnectResponse>(receipt.as_bytes())
+                    .map(|said| matches!(said, ResponseBody::Receipt)),
+                read::<EventResponse>(receipt.as_bytes())
+                    .map(|said| matches!(said, ResponseBody::Receipt)),
             ] {
                 assert_eq!(said, Ok(true), "{receipt:?}");
             }
@@ -105,7 +109,7 @@ mod tests {
             r#"<b>Warning</b>: x in y.php {"reject":{"message":"no"}}"#,
             r#"{"reject":{"message":"no""#,
         ] {
-            assert!(read::<Admitted>(odd.as_bytes()).is_err(), "{odd}");
+            assert!(read::<ConnectResponse>(odd.as_bytes()).is_err(), "{odd}");
         }
     }
 }

@@ -4,7 +4,7 @@ use roomcast_proto::api;
 use roomcast_proto::api::publish_batch_response::outcome::Outcome;
 use serde::Serialize;
 
-use super::text::{Raw, encoded, optional, raw, some};
+use super::text::{Raw, encoded, non_empty, optional, raw};
 
 #[derive(Serialize)]
 pub(super) struct Published {
@@ -140,7 +140,7 @@ impl From<api::PublishResponse> for Published {
     fn from(published: api::PublishResponse) -> Self {
         Self {
             ok: true,
-            offset: some(published.offset),
+            offset: non_empty(published.offset),
             duplicate: published.duplicate,
         }
     }
@@ -225,7 +225,7 @@ impl From<api::FetchSocketsResponse> for Sockets {
         Self {
             ok: true,
             sockets: sockets.collect(),
-            next: some(page.next),
+            next: non_empty(page.next),
         }
     }
 }
@@ -243,7 +243,7 @@ impl From<api::MembersResponse> for Members {
             ok: true,
             count: page.count,
             members: members.collect(),
-            next: some(page.next),
+            next: non_empty(page.next),
             offset: page.offset,
         }
     }
@@ -258,7 +258,7 @@ impl From<api::RoomsResponse> for Rooms {
         Self {
             ok: true,
             rooms: rooms.collect(),
-            next: some(page.next),
+            next: non_empty(page.next),
         }
     }
 }

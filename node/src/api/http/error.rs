@@ -6,7 +6,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
 
-use super::source::AdminError;
+use super::admin::AdminError;
 use crate::api::messages;
 use crate::socketio::Refusal;
 use roomcast_core::limits;
@@ -16,13 +16,13 @@ const MESSAGE_CHARS_MAX: usize = 400;
 
 /// An HTTP error response.
 #[derive(Debug)]
-pub(super) struct Refused {
+pub(super) struct HttpError {
     status: StatusCode,
     code: &'static str,
     message: String,
 }
 
-impl Refused {
+impl HttpError {
     pub(super) fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Self {
         Self {
             status,
@@ -33,8 +33,8 @@ impl Refused {
 }
 
 /// The fallback for an unknown path.
-pub(super) async fn unknown() -> Refused {
-    Refused::new(
+pub(super) async fn unknown_path() -> HttpError {
+    HttpError::new(
         StatusCode::NOT_FOUND,
         "not_found",
         "the API has no such path",
@@ -42,22 +42,22 @@ pub(super) async fn unknown() -> Refused {
 }
 
 /// The fallback for a method that the path does not support.
-pub(super) async fn method() -> Refused {
-    Refused::new(
+pub(super) async fn unsupported_method() -> HttpError {
+    HttpError::new(
         StatusCode::METHOD_NOT_ALLOWED,
         "invalid",
         "this path does not support the request method",
     )
 }
 
-impl From<Refusal> for Refused {
+impl From<Refusal> for HttpError {
     fn from(refusal: Refusal) -> Self {
         let status = messages::http_status(refusal.code);
         Self::new(status, refusal.code.word(), refusal.message)
     }
 }
 
-impl From<AdminError> for Refused {
+impl From<AdminError> for HttpError {
     fn from(error: AdminError) -> Self {
         let (status, code) = match error {
             AdminError::Invalid(_) => (StatusCode::BAD_REQUEST, "invalid"),
@@ -68,7 +68,7 @@ impl From<AdminError> for Refused {
     }
 }
 
-impl From<JsonRejection> for Refused {
+impl From<JsonRejection> for HttpError {
     fn from(rejection: JsonRejection) -> Self {
         let (status, code) = match rejection.status() {
             StatusCode::PAYLOAD_TOO_LARGE => (StatusCode::PAYLOAD_TOO_LARGE, "too_large"),
@@ -80,13 +80,13 @@ impl From<JsonRejection> for Refused {
     }
 }
 
-impl From<QueryRejection> for Refused {
+impl From<QueryRejection> for HttpError {
     fn from(rejection: QueryRejection) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "invalid", rejection.body_text())
     }
 }
 
-impl IntoResponse for Refused {
+impl IntoResponse for HttpError {
     fn into_response(self) -> Response {
         let message: String = self.message.chars().take(MESSAGE_CHARS_MAX).collect();
         let error = json!({ "code": self.code, "message": message });

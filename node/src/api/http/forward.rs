@@ -13,10 +13,12 @@ use axum::response::{IntoResponse, Response};
 use roomcast_proto::peer::AskResponse;
 use tower::ServiceExt;
 
-use super::refused::Refused;
-use super::rights::right;
-use super::source::AdminError;
+use super::admin::AdminError;
+use super::error::HttpError;
+use super::node::NodeHandle;
+use super::scopes::rule;
 use crate::adapter::ApiRequestHandler;
+use crate::adapter::NodeRequestError;
 use crate::config::Scope;
 use crate::socketio::Refusal;
 use roomcast_core::ids::NodeId;
@@ -26,9 +28,9 @@ const PARAMETER: &str = "node=";
 
 /// Sends API requests to other nodes.
 #[async_trait]
-pub(crate) trait OtherNodes: Send + Sync + 'static {
+pub(crate) trait Forwarding: Send + Sync + 'static {
     /// Returns the response of `node`, or `None` if `node` is this node.
-    async fn ask(
+    async fn forward(
         &self,
         node: NodeId,
         path: String,
@@ -36,38 +38,60 @@ pub(crate) trait OtherNodes: Send + Sync + 'static {
     ) -> Result<Option<AskResponse>, AdminError>;
 }
 
+#[async_trait]
+impl Forwarding for NodeHandle {
+    async fn forward(
+        &self,
+        node: NodeId,
+        path: String,
+        body: Option<Bytes>,
+    ) -> Result<Option<AskResponse>, AdminError> {
+        let adapter = self.started()?;
+        if node == adapter.consensus().node_id() {
+            return Ok(None);
+        }
+        let response = adapter.request_node(node, path, body, limits::ASK_NODE_TIMEOUT);
+        response.await.map(Some).map_err(|error| match error {
+            NodeRequestError::Unknown(_) | NodeRequestError::Unsupported(_) => {
+                AdminError::Invalid(error.to_string())
+            }
+            NodeRequestError::NoResponse(..) => AdminError::Unavailable(error.to_string()),
+        })
+    }
+}
+
 /// Middleware that forwards a request if it names another node.
-pub(super) async fn pass_on(
-    State(nodes): State<Arc<dyn OtherNodes>>,
+pub(super) async fn middleware(
+    State(nodes): State<Arc<dyn Forwarding>>,
     request: Request,
     next: Next,
 ) -> Response {
     match answer(&*nodes, request).await {
-        Ok(Answered::Elsewhere(answer)) => answer,
-        Ok(Answered::Here(request)) => next.run(request).await,
+        Ok(Destination::Remote(answer)) => answer,
+        Ok(Destination::Local(request)) => next.run(request).await,
         Err(refused) => refused.into_response(),
     }
 }
 
-enum Answered {
-    Here(Request),
-    Elsewhere(Response),
+enum Destination {
+    Local(Request),
+    Remote(Response),
 }
 
-async fn answer(nodes: &dyn OtherNodes, request: Request) -> Result<Answered, Refused> {
-    let Some((node, path)) = about(&request)? else {
-        return Ok(Answered::Here(request));
+async fn answer(nodes: &dyn Forwarding, request: Request) -> Result<Destination, HttpError> {
+    let Some((node, path)) = target_node(&request)? else {
+        return Ok(Destination::Local(request));
     };
-    let is_read = right(request.uri().path()).scope == Scope::Read;
+    let is_read = rule(request.uri().path()).scope == Scope::Read;
     if is_read && request.method() != Method::GET {
         // The local router rejects the method, so the other node need not be contacted.
-        return Ok(Answered::Here(request));
+        return Ok(Destination::Local(request));
     }
     let (mut parts, body) = request.into_parts();
     let body = axum::body::to_bytes(body, limits::API_REQUEST_BYTES_MAX).await;
     let too_large = |_| {
         let message = "the request body is too large to forward to another node";
-        Refused::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message)
+        HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message)
     };
     let body = body.map_err(too_large)?;
     let posted = (parts.method == Method::POST).then(|| body.clone());
@@ -80,26 +104,26 @@ async fn answer(nodes: &dyn OtherNodes, request: Request) -> Result<Answered, Re
         // browsers.
         let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
         let message = "the request's content type must be application/json";
-        return Err(Refused::new(status, "invalid", message));
+        return Err(HttpError::new(status, "invalid", message));
     }
-    Ok(match nodes.ask(node, path.clone(), posted).await? {
-        Some(answer) => Answered::Elsewhere(response(answer)),
+    Ok(match nodes.forward(node, path.clone(), posted).await? {
+        Some(answer) => Destination::Remote(response(answer)),
         None => {
             let invalid = || Refusal::invalid("the request path is not valid");
             parts.uri = path.parse().map_err(|_| invalid())?;
-            Answered::Here(Request::from_parts(parts, Body::from(body)))
+            Destination::Local(Request::from_parts(parts, Body::from(body)))
         }
     })
 }
 
 /// Returns the node that a request names, and the request's path without the `node` parameter.
-fn about(request: &Request) -> Result<Option<(NodeId, String)>, Refused> {
+fn target_node(request: &Request) -> Result<Option<(NodeId, String)>, HttpError> {
     let query = request.uri().query().unwrap_or_default();
     let parts = || query.split('&');
     let Some(node) = parts().find_map(|part| part.strip_prefix(PARAMETER)) else {
         return Ok(None);
     };
-    if right(request.uri().path()).is_stream {
+    if rule(request.uri().path()).is_stream {
         return Err(Refusal::invalid(
             "a stream cannot be forwarded; send the request directly to that node",
         )
@@ -126,10 +150,10 @@ fn response(answer: AskResponse) -> Response {
 }
 
 /// Serves the requests that other nodes forward to this node.
-pub(crate) struct ForNodes(pub(crate) Router);
+pub(crate) struct ForwardedRequests(pub(crate) Router);
 
 #[async_trait]
-impl ApiRequestHandler for ForNodes {
+impl ApiRequestHandler for ForwardedRequests {
     async fn answer(&self, path: String, body: Option<Bytes>) -> AskResponse {
         let method = match body {
             Some(_) => Method::POST,
@@ -166,7 +190,7 @@ mod tests {
 
     fn asked(uri: &str) -> Result<Option<(NodeId, String)>, String> {
         let request = Request::builder().uri(uri).body(Body::empty()).unwrap();
-        about(&request).map_err(|refused| format!("{refused:?}"))
+        target_node(&request).map_err(|refused| format!("{refused:?}"))
     }
 
     #[test]

@@ -6,40 +6,45 @@ use bytes::Bytes;
 use roomcast_proto::api;
 use serde_json::value::RawValue;
 
-use super::message::{Act, Acted, Emit, Refused};
+use super::message::{Emit, EventError, EventResponse, SocketOperation};
 use crate::api::messages;
 use crate::socketio::{Class, Operation, Refusal, Socket, Target, UnloggedClass, refused};
 
 /// Runs the operations and waits until they are applied. Returns the acknowledgement as a JSON
 /// array, if there is one.
-pub(super) async fn carry_out(socket: &Socket, acted: Acted) -> Result<Option<Bytes>, Refusal> {
-    run(socket, acted.operations).await?;
-    if let Some(Refused { code, message }) = acted.error {
+pub(super) async fn run_and_ack(
+    socket: &Socket,
+    event_response: EventResponse,
+) -> Result<Option<Bytes>, Refusal> {
+    run(socket, event_response.operations).await?;
+    if let Some(EventError { code, message }) = event_response.error {
         roomcast_base::metrics::refusals("application").increment(1);
         return Ok(Some(refused(&code, &message)));
     }
-    Ok(acted.answer.map(|args| array(&args).into()))
+    Ok(event_response.answer.map(|args| array(&args).into()))
 }
 
 /// Submits all operations in order, then waits for each. Returns the first error.
-pub(super) async fn run(socket: &Socket, operations: Vec<Act>) -> Result<(), Refusal> {
+pub(super) async fn run(socket: &Socket, operations: Vec<SocketOperation>) -> Result<(), Refusal> {
     let mut issued = Vec::new();
     let mut end = None;
     for act in operations {
         let operation = match act {
-            Act::Join(rooms) => socket.join(rooms),
-            Act::Leave(rooms) => socket.leave(rooms),
-            Act::SetData(data) => socket.set_data(data),
-            Act::Emit(emit) => match emitted(socket, emit)? {
+            SocketOperation::Join(rooms) => socket.join(rooms),
+            SocketOperation::Leave(rooms) => socket.leave(rooms),
+            SocketOperation::SetData(data) => socket.set_data(data),
+            SocketOperation::Emit(emit) => match emitted(socket, emit)? {
                 Some(operation) => operation,
                 None => continue,
             },
-            Act::Acknowledge(text) => socket.acknowledge(messages::offset("acknowledge", &text)?),
-            Act::Disconnect(close) => {
+            SocketOperation::Acknowledge(text) => {
+                socket.acknowledge(messages::offset("acknowledge", &text)?)
+            }
+            SocketOperation::Disconnect(close) => {
                 end = Some(close);
                 break;
             }
-            Act::Nothing => continue,
+            SocketOperation::Nothing => continue,
         };
         issued.push(operation.into_future());
     }

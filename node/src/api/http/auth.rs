@@ -11,8 +11,8 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
-use super::refused::Refused;
-use super::rights::{Right, right};
+use super::error::HttpError;
+use super::scopes::{Rule, rule};
 use super::until::until;
 use crate::api::messages;
 use crate::config::{ApiOpen, ApiTokens, Holder, Scope};
@@ -47,8 +47,8 @@ pub enum Access {
 
 /// The authorization state that the API port's middleware shares.
 #[derive(Debug, Clone)]
-pub(crate) struct Gate {
-    keys: Keys,
+pub(crate) struct ApiAuth {
+    mode: AccessMode,
     open: ApiOpen,
     /// One permit per running application request.
     running: Arc<Semaphore>,
@@ -56,45 +56,45 @@ pub(crate) struct Gate {
 
 /// Like [`Access`], but the tokens can be reloaded.
 #[derive(Debug, Clone)]
-enum Keys {
+enum AccessMode {
     Open,
     Closed,
     Tokens(watch::Receiver<ApiTokens>),
 }
 
 /// The authenticated caller and its token. `None` if no tokens are configured.
-type Known = Option<(Arc<Holder>, String)>;
+type Caller = Option<(Arc<Holder>, String)>;
 
-impl Gate {
+impl ApiAuth {
     /// Uses a fixed access mode, whose tokens never change.
     pub(crate) fn new(access: Access) -> Self {
-        let keys = match access {
-            Access::Open => Keys::Open,
-            Access::Closed => Keys::Closed,
-            Access::Tokens(tokens) => Keys::Tokens(watch::channel(tokens).1),
+        let mode = match access {
+            Access::Open => AccessMode::Open,
+            Access::Closed => AccessMode::Closed,
+            Access::Tokens(tokens) => AccessMode::Tokens(watch::channel(tokens).1),
         };
-        Self::of(keys, ApiOpen::ALL)
+        Self::of(mode, ApiOpen::ALL)
     }
 
     /// Checks callers against the current `tokens`. The routes in `open` need no token.
     pub(crate) fn watching(tokens: watch::Receiver<ApiTokens>, open: ApiOpen) -> Self {
-        Self::of(Keys::Tokens(tokens), open)
+        Self::of(AccessMode::Tokens(tokens), open)
     }
 
-    fn of(keys: Keys, open: ApiOpen) -> Self {
+    fn of(mode: AccessMode, open: ApiOpen) -> Self {
         Self {
-            keys,
+            mode,
             open,
             running: Arc::new(Semaphore::new(limits::API_REQUESTS_MAX)),
         }
     }
 
     /// Whether `token` currently grants `scope`.
-    pub(crate) fn opens(&self, token: &str, scope: Scope) -> bool {
-        match &self.keys {
-            Keys::Open => true,
-            Keys::Closed => false,
-            Keys::Tokens(tokens) => {
+    pub(crate) fn grants(&self, token: &str, scope: Scope) -> bool {
+        match &self.mode {
+            AccessMode::Open => true,
+            AccessMode::Closed => false,
+            AccessMode::Tokens(tokens) => {
                 let tokens = tokens.borrow();
                 let holder = tokens.holder(token);
                 holder.is_some_and(|holder| holder.scopes.has(scope))
@@ -115,10 +115,10 @@ impl Gate {
     }
 
     /// Authorizes an admin command. Without configured tokens, every command passes.
-    fn command(&self, headers: &HeaderMap, scope: Scope) -> Result<Known, Refusal> {
-        match &self.keys {
-            Keys::Open | Keys::Closed => Ok(None),
-            Keys::Tokens(tokens) => authenticate(&tokens.borrow(), headers, scope).map(Some),
+    fn authorize_admin(&self, headers: &HeaderMap, scope: Scope) -> Result<Caller, Refusal> {
+        match &self.mode {
+            AccessMode::Open | AccessMode::Closed => Ok(None),
+            AccessMode::Tokens(tokens) => authenticate(&tokens.borrow(), headers, scope).map(Some),
         }
     }
 
@@ -126,7 +126,8 @@ impl Gate {
     /// It runs before `?node=` forwards a command, so the first node checks the real caller.
     fn check_caller(&self, request: &Request) -> Result<(), Refusal> {
         let path = request.uri().path();
-        let is_restricted = matches!(self.keys, Keys::Closed) && !REMOTE_COMMANDS.contains(&path);
+        let is_restricted =
+            matches!(self.mode, AccessMode::Closed) && !REMOTE_COMMANDS.contains(&path);
         if !is_restricted || is_from_loopback(request) {
             return Ok(());
         }
@@ -138,14 +139,14 @@ impl Gate {
     }
 
     /// Authorizes an application request.
-    fn request(&self, headers: &HeaderMap, scope: Scope) -> Result<Known, Refusal> {
-        if let Keys::Closed = self.keys {
+    fn authorize(&self, headers: &HeaderMap, scope: Scope) -> Result<Caller, Refusal> {
+        if let AccessMode::Closed = self.mode {
             metrics::api_refusals("-", "closed").increment(1);
             return Err(Refusal::forbidden(
                 "in production, the API rejects this request until --api-token-file is set",
             ));
         }
-        self.command(headers, scope)
+        self.authorize_admin(headers, scope)
     }
 
     /// Takes a concurrency permit, which is held until the response starts.
@@ -161,21 +162,21 @@ impl Gate {
 
     /// Authorizes and runs an application request. When a stream's token loses its scope, the
     /// stream ends in both directions. Otherwise a backend could keep sending operations.
-    async fn pass(&self, request: Request, next: Next) -> Result<Response, Refusal> {
-        let right = right(request.uri().path());
-        let known = self.request(request.headers(), right.scope)?;
+    async fn run_request(&self, request: Request, next: Next) -> Result<Response, Refusal> {
+        let rule = rule(request.uri().path());
+        let known = self.authorize(request.headers(), rule.scope)?;
         let _permit = self.permit()?;
-        note(known.as_ref(), &request, right.scope);
-        let (Keys::Tokens(tokens), Some((holder, token)), true) =
-            (&self.keys, known, right.is_stream)
+        log_request(known.as_ref(), &request, rule.scope);
+        let (AccessMode::Tokens(tokens), Some((holder, token)), true) =
+            (&self.mode, known, rule.is_stream)
         else {
             return Ok(next.run(request).await);
         };
-        let gone = || gone(tokens.clone(), token.clone(), right.scope);
-        let trailers = is_grpc(&request).then(ended);
+        let revoked = || revoked(tokens.clone(), token.clone(), rule.scope);
+        let trailers = is_grpc(&request).then(revoked_trailers);
         let path = request.uri().path().to_owned();
-        let request = request.map(|body| until(body, gone(), None));
-        let over = gone();
+        let request = request.map(|body| until(body, revoked(), None));
+        let over = revoked();
         let over = async move {
             over.await;
             let by = &holder.name;
@@ -187,8 +188,8 @@ impl Gate {
         };
         let response = next.run(request).await;
         // A response of known length, such as an error, is not a stream.
-        let is_whole = response.body().size_hint().exact().is_some();
-        Ok(match is_whole {
+        let has_known_length = response.body().size_hint().exact().is_some();
+        Ok(match has_known_length {
             true => response,
             false => response.map(|body| until(body, over, trailers)),
         })
@@ -239,7 +240,7 @@ fn authenticate(
 }
 
 /// Completes when `token` no longer grants `scope`.
-async fn gone(mut tokens: watch::Receiver<ApiTokens>, token: String, scope: Scope) {
+async fn revoked(mut tokens: watch::Receiver<ApiTokens>, token: String, scope: Scope) {
     while tokens.changed().await.is_ok() {
         let tokens = tokens.borrow_and_update();
         let holder = tokens.holder(&token);
@@ -252,7 +253,7 @@ async fn gone(mut tokens: watch::Receiver<ApiTokens>, token: String, scope: Scop
 }
 
 /// The trailers that end a gRPC stream whose token was revoked.
-fn ended() -> HeaderMap {
+fn revoked_trailers() -> HeaderMap {
     let refusal = messages::unauthenticated("the API token no longer grants access to this stream");
     let mut trailers = HeaderMap::new();
     let added = messages::refusal_status(&refusal).add_header(&mut trailers);
@@ -262,7 +263,7 @@ fn ended() -> HeaderMap {
 
 /// Logs who makes a request. Admin commands and backend connections are logged individually. Socket
 /// operations are logged once a minute, with a count.
-fn note(known: Option<&(Arc<Holder>, String)>, request: &Request, scope: Scope) {
+fn log_request(known: Option<&(Arc<Holder>, String)>, request: &Request, scope: Scope) {
     let by = known.map_or("anybody", |(holder, _)| &holder.name);
     let path = request.uri().path();
     match scope {
@@ -285,48 +286,64 @@ fn is_grpc(request: &Request) -> bool {
 }
 
 /// Middleware for the routes that need no token unless the operator restricts them.
-pub(super) async fn open(State(gate): State<Gate>, request: Request, next: Next) -> Response {
-    let Right { scope, path, .. } = right(request.uri().path());
-    let known = match gate.is_open(path) {
+pub(super) async fn open(State(auth): State<ApiAuth>, request: Request, next: Next) -> Response {
+    let Rule { scope, path, .. } = rule(request.uri().path());
+    let known = match auth.is_open(path) {
         true => Ok(None),
-        false => gate.request(request.headers(), scope),
+        false => auth.authorize(request.headers(), scope),
     };
     match known {
         Ok(_) => next.run(request).await,
-        Err(refusal) => Refused::from(refusal).into_response(),
+        Err(refusal) => HttpError::from(refusal).into_response(),
     }
 }
 
 /// Middleware for admin commands.
-pub(super) async fn commands(State(gate): State<Gate>, request: Request, next: Next) -> Response {
-    let scope = right(request.uri().path()).scope;
-    let allowed = gate.check_caller(&request);
-    match allowed.and_then(|()| gate.command(request.headers(), scope)) {
+pub(super) async fn admin_commands(
+    State(auth): State<ApiAuth>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let scope = rule(request.uri().path()).scope;
+    let allowed = auth.check_caller(&request);
+    match allowed.and_then(|()| auth.authorize_admin(request.headers(), scope)) {
         Ok(known) => {
-            note(known.as_ref(), &request, scope);
+            log_request(known.as_ref(), &request, scope);
             next.run(request).await
         }
-        Err(refusal) => Refused::from(refusal).into_response(),
+        Err(refusal) => HttpError::from(refusal).into_response(),
     }
 }
 
 /// Middleware for application operations over HTTP.
-pub(super) async fn requests(State(gate): State<Gate>, request: Request, next: Next) -> Response {
-    gate.pass(request, next).await.unwrap_or_else(|refusal| {
-        refusal.count();
-        Refused::from(refusal).into_response()
-    })
+pub(super) async fn http_requests(
+    State(auth): State<ApiAuth>,
+    request: Request,
+    next: Next,
+) -> Response {
+    auth.run_request(request, next)
+        .await
+        .unwrap_or_else(|refusal| {
+            refusal.count();
+            HttpError::from(refusal).into_response()
+        })
 }
 
 /// Middleware for gRPC. It rejects other content types, which a browser could send cross-site.
-pub(super) async fn calls(State(gate): State<Gate>, request: Request, next: Next) -> Response {
+pub(super) async fn grpc_calls(
+    State(auth): State<ApiAuth>,
+    request: Request,
+    next: Next,
+) -> Response {
     if !is_grpc(&request) {
         let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
-        return Refused::new(status, "invalid", "this path accepts only gRPC requests")
+        return HttpError::new(status, "invalid", "this path accepts only gRPC requests")
             .into_response();
     }
-    gate.pass(request, next).await.unwrap_or_else(|refusal| {
-        refusal.count();
-        messages::refusal_status(&refusal).into_http()
-    })
+    auth.run_request(request, next)
+        .await
+        .unwrap_or_else(|refusal| {
+            refusal.count();
+            messages::refusal_status(&refusal).into_http()
+        })
 }

@@ -1,0 +1,327 @@
+//! The admin commands: their routes, the [`AdminSource`] trait, and its implementation for a node.
+
+use std::io;
+
+use async_trait::async_trait;
+use axum::Json;
+use axum::body::Bytes;
+use axum::extract::State;
+use axum::extract::rejection::JsonRejection;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{MethodRouter, post};
+use futures_util::stream::BoxStream;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::error::HttpError;
+use super::forward::Forwarding;
+use super::node::NodeHandle;
+use super::routes::Api;
+use crate::adapter::{Adapter, MembersError};
+use crate::config::host_port;
+use roomcast_core::ids::{GroupId, NodeId};
+
+/// The path of the backup route.
+pub(crate) const BACKUP_PATH: &str = "/v1/backup";
+
+/// The routes of the admin commands.
+pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Api>)> {
+    vec![
+        ("/v1/drain", post(drain)),
+        ("/v1/transfer-leader", post(transfer_leader)),
+        ("/v1/snapshot", post(snapshot)),
+        ("/v1/add-node", post(add_node)),
+        ("/v1/remove-node", post(remove_node)),
+    ]
+}
+
+/// The backup route. A backup contains all data, so the route is closed on a production node
+/// without API tokens, unlike the other admin commands.
+pub(super) fn backup_routes() -> Vec<(&'static str, MethodRouter<Api>)> {
+    vec![(BACKUP_PATH, post(backup))]
+}
+
+/// The body of a command without arguments: `{}`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NoArguments {}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Transfer {
+    group: GroupId,
+    to: NodeId,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Snapshot {
+    group: Option<GroupId>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct AddNode {
+    /// If absent, the cluster assigns the next ID.
+    id: Option<NodeId>,
+    address: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RemoveNode {
+    id: NodeId,
+}
+
+#[derive(Serialize)]
+struct Done {
+    ok: bool,
+    /// The ID of the added node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<NodeId>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    snapshots: Option<Vec<SnapshotReport>>,
+}
+
+const DONE: Done = Done {
+    ok: true,
+    id: None,
+    snapshots: None,
+};
+
+type Body<T> = Result<Json<T>, JsonRejection>;
+
+async fn drain(State(api): State<Api>, body: Body<NoArguments>) -> Result<Json<Done>, HttpError> {
+    let Json(NoArguments {}) = body?;
+    api.admin.drain().await?;
+    Ok(Json(DONE))
+}
+
+async fn transfer_leader(
+    State(api): State<Api>,
+    body: Body<Transfer>,
+) -> Result<Json<Done>, HttpError> {
+    let Json(Transfer { group, to }) = body?;
+    api.admin.transfer_leader(group, to).await?;
+    Ok(Json(DONE))
+}
+
+async fn snapshot(State(api): State<Api>, body: Body<Snapshot>) -> Result<Json<Done>, HttpError> {
+    let Json(Snapshot { group }) = body?;
+    let snapshots = Some(api.admin.snapshot(group).await?);
+    Ok(Json(Done { snapshots, ..DONE }))
+}
+
+async fn add_node(State(api): State<Api>, body: Body<AddNode>) -> Result<Json<Done>, HttpError> {
+    let Json(AddNode { id, address }) = body?;
+    let address = host_port(&address).map_err(|(wrong, right)| {
+        AdminError::Invalid(format!("address: {wrong}; expected: {right}"))
+    })?;
+    if id == Some(0) {
+        return Err(AdminError::Invalid(
+            "id: 0 is not a valid node ID; expected: 1 or higher".to_owned(),
+        )
+        .into());
+    }
+    let id = Some(api.admin.add_node(id, address).await?);
+    Ok(Json(Done { id, ..DONE }))
+}
+
+async fn remove_node(
+    State(api): State<Api>,
+    body: Body<RemoveNode>,
+) -> Result<Json<Done>, HttpError> {
+    let Json(RemoveNode { id }) = body?;
+    api.admin.remove_node(id).await?;
+    Ok(Json(DONE))
+}
+
+async fn backup(State(api): State<Api>, body: Body<NoArguments>) -> Result<Response, HttpError> {
+    let Json(NoArguments {}) = body?;
+    let stream = api.admin.backup().await?;
+    let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
+    Ok((kind, axum::body::Body::from_stream(stream)).into_response())
+}
+
+/// The bytes of a backup file, streamed as they are read. A partial stream is not a valid backup.
+pub type BackupStream = BoxStream<'static, io::Result<Bytes>>;
+
+/// Runs admin commands.
+#[async_trait]
+pub trait AdminSource: Send + Sync + 'static {
+    /// Starts draining: the node becomes unready, transfers leadership and closes sessions
+    /// gradually. Returns as soon as draining has started.
+    async fn drain(&self) -> Result<(), AdminError>;
+
+    /// Transfers a group's leadership. Returns once the target node has been asked to lead.
+    async fn transfer_leader(&self, group: GroupId, to: NodeId) -> Result<(), AdminError>;
+
+    /// Adds a node to the cluster with the given ID or the next one, and returns the ID.
+    async fn add_node(&self, id: Option<NodeId>, address: String) -> Result<NodeId, AdminError> {
+        let _: (Option<NodeId>, String) = (id, address);
+        Err(AdminError::Unavailable(
+            "this server cannot add nodes".into(),
+        ))
+    }
+
+    /// Removes a node from the cluster.
+    async fn remove_node(&self, id: NodeId) -> Result<(), AdminError> {
+        let _: NodeId = id;
+        Err(AdminError::Unavailable(
+            "this server cannot remove nodes".into(),
+        ))
+    }
+
+    /// Builds a snapshot of one group, or of all groups for `None`.
+    async fn snapshot(&self, group: Option<GroupId>) -> Result<Vec<SnapshotReport>, AdminError>;
+
+    /// Starts a backup of the whole cluster.
+    async fn backup(&self) -> Result<BackupStream, AdminError> {
+        Err(AdminError::Unavailable(
+            "this server cannot make backups".into(),
+        ))
+    }
+}
+
+/// The reason why an admin command failed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum AdminError {
+    /// The command is invalid, for example for an unknown group or node. HTTP 400.
+    #[error("{0}")]
+    Invalid(String),
+    /// A temporary failure, such as a missing leader or quorum. Retry later or on another node.
+    /// HTTP 503.
+    #[error("{0}")]
+    Unavailable(String),
+    /// An internal error. HTTP 500.
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// A snapshot that was built.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SnapshotReport {
+    /// The group's number.
+    pub group: GroupId,
+    /// The index of the last entry that the snapshot covers.
+    pub index: u64,
+}
+
+#[async_trait]
+impl AdminSource for NodeHandle {
+    async fn drain(&self) -> Result<(), AdminError> {
+        self.started()?;
+        self.drain.notify_one();
+        Ok(())
+    }
+
+    async fn transfer_leader(&self, group: GroupId, to: NodeId) -> Result<(), AdminError> {
+        let adapter = self.started()?;
+        check_group(adapter, group)?;
+        // A leader accepts no proposals while it waits for an unknown node to take over.
+        if !adapter
+            .consensus()
+            .members()
+            .iter()
+            .any(|peer| peer.id == to)
+        {
+            return Err(AdminError::Invalid(format!(
+                "node {to} is not a member of the cluster"
+            )));
+        }
+        match adapter.consensus().leader(group) {
+            None => {
+                return Err(AdminError::Unavailable(format!(
+                    "group {group} has no leader"
+                )));
+            }
+            Some(leader) if leader == adapter.consensus().node_id() => {}
+            Some(leader) if leader == to => return Ok(()),
+            Some(leader) => return self.forward_transfer_leader(leader, group, to).await,
+        }
+        if let Some(reason) = adapter.consensus().transfer_obstacle(group, to) {
+            return Err(AdminError::Invalid(reason));
+        }
+        let failed = |error: roomcast_raft::ProposeError| AdminError::Failed(error.to_string());
+        adapter.transfer_leader(group, to).await.map_err(failed)
+    }
+
+    async fn add_node(&self, id: Option<NodeId>, address: String) -> Result<NodeId, AdminError> {
+        let added = self.started()?.add_member(id, address).await;
+        added.map_err(members_error)
+    }
+
+    async fn remove_node(&self, id: NodeId) -> Result<(), AdminError> {
+        let removed = self.started()?.remove_member(id).await;
+        removed.map_err(members_error)
+    }
+
+    async fn snapshot(&self, group: Option<GroupId>) -> Result<Vec<SnapshotReport>, AdminError> {
+        let adapter = self.started()?;
+        if adapter.consensus().is_gateway() {
+            let reason = "a gateway has no disk for snapshots; send the request to another node";
+            return Err(AdminError::Invalid(reason.to_owned()));
+        }
+        let wanted: Vec<GroupId> = match group {
+            Some(group) => vec![check_group(adapter, group)?],
+            None => adapter.groups().iter().map(|group| group.id).collect(),
+        };
+        let mut reports = Vec::new();
+        for id in wanted {
+            let index = adapter.consensus().snapshot(id).await;
+            let index = index.map_err(|error| AdminError::Failed(error.to_string()))?;
+            reports.push(SnapshotReport { group: id, index });
+        }
+        Ok(reports)
+    }
+
+    async fn backup(&self) -> Result<BackupStream, AdminError> {
+        let backup = crate::backup::of_node(self.started()?).await;
+        Ok(Box::pin(backup.map_err(AdminError::Unavailable)?))
+    }
+}
+
+impl NodeHandle {
+    /// Forwards a leadership transfer to the leader. Each hop knows a later term, so forwarding
+    /// cannot loop.
+    async fn forward_transfer_leader(
+        &self,
+        leader: NodeId,
+        group: GroupId,
+        to: NodeId,
+    ) -> Result<(), AdminError> {
+        let body = json!({ "group": group, "to": to }).to_string();
+        let path = "/v1/transfer-leader".to_owned();
+        let answer = self.forward(leader, path, Some(body.into())).await?;
+        let Some(answer) = answer.filter(|answer| answer.status != 200) else {
+            return Ok(());
+        };
+        let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let message = body["error"]["message"].as_str().unwrap_or_default();
+        Err(match answer.status {
+            400 => AdminError::Invalid(message.to_owned()),
+            _ => AdminError::Unavailable(format!("node {leader}: {message}")),
+        })
+    }
+}
+
+/// Checks that `group` exists.
+fn check_group(adapter: &Adapter, group: GroupId) -> Result<GroupId, AdminError> {
+    let last = adapter.groups().len() - 1;
+    if group as usize <= last {
+        return Ok(group);
+    }
+    let message = match last {
+        0 => "unknown group; expected: 0".to_owned(),
+        last => format!("unknown group; expected: 0 to {last}"),
+    };
+    Err(AdminError::Invalid(message))
+}
+
+fn members_error(error: MembersError) -> AdminError {
+    match error {
+        MembersError::Refused(reason) => AdminError::Invalid(reason),
+        MembersError::Unavailable(reason) => AdminError::Unavailable(reason),
+    }
+}

@@ -1,0 +1,80 @@
+//! The handle through which the API port and the readiness probe reach the running node.
+
+use std::sync::Arc;
+
+use tokio::sync::Notify;
+
+use super::admin::AdminError;
+use crate::adapter::Adapter;
+use crate::api::messages::BackendReport;
+use crate::client_port::Readiness;
+use crate::config::ServeConfig;
+use roomcast_base::late::Late;
+use roomcast_core::ids::NodeId;
+use roomcast_raft::Waits;
+
+/// The node as the API port sees it. It also responds before the node has joined its cluster.
+pub(crate) struct NodeHandle {
+    pub(super) node: NodeId,
+    pub(super) zone: Option<String>,
+    pub(super) adapter: Late<Arc<Adapter>>,
+    /// Lists the cluster's backends.
+    pub(super) backends: Box<dyn Fn() -> Vec<BackendReport> + Send + Sync>,
+    pub(super) drain: Notify,
+    waits: Waits,
+}
+
+impl NodeHandle {
+    pub(crate) fn new(
+        config: &ServeConfig,
+        backends: impl Fn() -> Vec<BackendReport> + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            node: config.node_id,
+            zone: config.zone.clone(),
+            adapter: Late::new(),
+            backends: Box::new(backends),
+            drain: Notify::new(),
+            waits: Waits::default(),
+        }
+    }
+
+    /// The handle through which Raft reports what the node is waiting for during startup.
+    pub(crate) fn waits(&self) -> Waits {
+        self.waits.clone()
+    }
+
+    /// Called once the node has joined its cluster.
+    pub(crate) fn adapter_started(&self, adapter: &Arc<Adapter>) {
+        self.adapter.set(Arc::clone(adapter));
+    }
+
+    /// Completes when the API has received a drain command.
+    pub(crate) async fn drain_requested(&self) {
+        self.drain.notified().await;
+    }
+
+    /// Returns the adapter, or an error until the node has joined its cluster.
+    pub(super) fn started(&self) -> Result<&Arc<Adapter>, AdminError> {
+        let waiting = || {
+            let what = self.waits.what();
+            let rest = if what.is_empty() { "" } else { ": it needs " };
+            AdminError::Unavailable(format!("this node is waiting for its cluster{rest}{what}"))
+        };
+        self.adapter.get().ok_or_else(waiting)
+    }
+}
+
+impl Readiness for NodeHandle {
+    fn ready(&self) -> Result<(), String> {
+        let adapter = self.started().map_err(|error| error.to_string())?;
+        adapter.ready().map_err(|reason| {
+            let nodes = adapter.consensus().contacts().into_iter();
+            let missing = nodes.filter_map(|node| Some(format!("; {}", node.complaint()?)));
+            let other = adapter.consensus().other_cluster();
+            let other = other.filter(|other| *other != reason);
+            let other = other.map(|other| format!("; {other}"));
+            reason + &missing.chain(other).collect::<String>()
+        })
+    }
+}

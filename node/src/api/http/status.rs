@@ -1,0 +1,326 @@
+//! The read-only routes of a node: `/metrics`, `/v1/status`, `/v1/problems` and the OpenAPI
+//! document.
+
+use async_trait::async_trait;
+use axum::Json;
+use axum::extract::State;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{MethodRouter, get};
+use serde::{Deserialize, Serialize};
+
+use super::diagnostics;
+use super::error::HttpError;
+use super::json::{OPENAPI, Parameters, RawQuery};
+use super::node::NodeHandle;
+use super::routes::Api;
+use crate::adapter::{Adapter, Digest, SettingInForce};
+use crate::api::messages::BackendReport;
+use crate::client_port::Readiness;
+use crate::diagnostics::Problems;
+use roomcast_core::ids::{GroupId, NodeId};
+use roomcast_raft::PeerContact;
+use roomcast_raft::peers::PeerAddress;
+
+/// The routes that need no token unless the operator restricts them.
+pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Api>)> {
+    vec![
+        ("/metrics", get(metrics)),
+        ("/v1/status", get(status)),
+        ("/v1/problems", get(problems)),
+        ("/v1/openapi.json", get(openapi)),
+    ]
+}
+
+/// Serves the OpenAPI document.
+async fn openapi() -> Response {
+    ([(header::CONTENT_TYPE, "application/json")], OPENAPI).into_response()
+}
+
+async fn metrics(State(api): State<Api>) -> Response {
+    let kind = "text/plain; version=0.0.4; charset=utf-8";
+    ([(header::CONTENT_TYPE, kind)], api.metrics.render()).into_response()
+}
+
+#[derive(Serialize)]
+struct StatusResponse {
+    #[serde(flatten)]
+    node: NodeReport,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    namespace: Option<NamespaceReport>,
+}
+
+/// The optional parts of a status request.
+#[derive(Debug, Default)]
+pub(crate) struct StatusOptions {
+    /// Report the group of this namespace.
+    pub(crate) namespace: Option<String>,
+    /// Compute the hash of each group's state.
+    pub(crate) hash: bool,
+}
+
+async fn status(
+    State(api): State<Api>,
+    raw_query: RawQuery,
+) -> Result<Json<StatusResponse>, HttpError> {
+    let mut query = Parameters::of(raw_query)?;
+    let options = StatusOptions {
+        namespace: query.one("namespace")?,
+        hash: query.flag("hash", false)?,
+    };
+    query.end()?;
+    Ok(Json(status_response(&*api.status, options).await))
+}
+
+async fn problems(
+    State(api): State<Api>,
+    raw_query: RawQuery,
+) -> Result<Json<Problems>, HttpError> {
+    diagnostics::problems(&api.diagnostics, raw_query).await
+}
+
+/// Returns the body of `GET /v1/status`, for the gRPC service.
+pub(crate) async fn status_json(status: &dyn StatusSource, options: StatusOptions) -> String {
+    let status_response = status_response(status, options).await;
+    serde_json::to_string(&status_response).expect("strings and numbers serialize to JSON")
+}
+
+async fn status_response(status: &dyn StatusSource, options: StatusOptions) -> StatusResponse {
+    let node = match options.hash {
+        true => status.hashed_report().await,
+        false => status.report().await,
+    };
+    let namespace = options.namespace.and_then(|name| {
+        let group = status.group_of(&name)?;
+        let known = node.groups.iter().find(|report| report.group == group);
+        Some(NamespaceReport {
+            name,
+            group,
+            leader: known.and_then(|report| report.leader),
+        })
+    });
+    StatusResponse { node, namespace }
+}
+
+/// Reports a node's status.
+#[async_trait]
+pub trait StatusSource: Send + Sync + 'static {
+    /// Returns the current status. Its cost does not depend on the size of the state, because it
+    /// reports the most recently computed hashes.
+    async fn report(&self) -> NodeReport;
+
+    /// Returns the status with a new hash of each group's state. This takes as long as a snapshot.
+    async fn hashed_report(&self) -> NodeReport {
+        self.report().await
+    }
+
+    /// Returns the group of a namespace, or `None` before the cluster is bootstrapped.
+    fn group_of(&self, namespace: &str) -> Option<GroupId>;
+}
+
+#[async_trait]
+impl StatusSource for NodeHandle {
+    async fn report(&self) -> NodeReport {
+        let reason = self.ready().err();
+        let adapter = self.adapter.get();
+        let groups = adapter.map_or(Vec::new(), |adapter| {
+            let groups = adapter.groups().iter();
+            groups
+                .map(|group| group_report(adapter, group.id))
+                .collect()
+        });
+        let nodes = adapter.map_or(Vec::new(), |adapter| adapter.consensus().contacts());
+        let without_vote = adapter.map_or(Vec::new(), |adapter| adapter.consensus().without_vote());
+        NodeReport {
+            node_id: adapter.map_or(self.node, |adapter| adapter.consensus().node_id()),
+            cluster_id: adapter
+                .map_or("", |a| a.consensus().cluster_id())
+                .to_owned(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            zone: self.zone.clone(),
+            ready: reason.is_none(),
+            reason,
+            nodes: nodes
+                .into_iter()
+                .map(|node| PeerReport {
+                    votes: !without_vote.contains(&node.id),
+                    ..peer_report(node)
+                })
+                .collect(),
+            gateways: adapter.map_or(Vec::new(), |adapter| gateways(adapter)),
+            groups,
+            backends: (self.backends)(),
+            settings: adapter.map_or(Vec::new(), |adapter| adapter.settings_in_force()),
+        }
+    }
+
+    async fn hashed_report(&self) -> NodeReport {
+        let mut digests = Vec::new();
+        if let Some(adapter) = self.adapter.get() {
+            for group in adapter.groups() {
+                digests.push(adapter.digest(group.id).await);
+            }
+        }
+        let mut report = self.report().await;
+        for (group, digest) in report.groups.iter_mut().zip(digests) {
+            if let Some(digest) = digest {
+                // Report the hash's index as applied, so that nodes are compared at the same index.
+                group.applied = digest.index;
+                (group.hash, group.hash_at) = hash(digest);
+            }
+        }
+        report
+    }
+
+    fn group_of(&self, namespace: &str) -> Option<GroupId> {
+        self.adapter
+            .get()
+            .map(|adapter| adapter.group_of(namespace).id)
+    }
+}
+
+fn gateways(adapter: &Adapter) -> Vec<GatewayReport> {
+    let gateways = adapter.gateways().into_iter();
+    let gateway = |(node, connected): (PeerAddress, usize)| GatewayReport {
+        id: node.id,
+        address: node.address,
+        connected: connected as u64,
+    };
+    gateways.map(gateway).collect()
+}
+
+fn peer_report(contact: PeerContact) -> PeerReport {
+    let silent = contact.silent.map(|silent| silent.as_millis());
+    let up = contact.is_up();
+    PeerReport {
+        id: contact.id,
+        address: contact.address,
+        up,
+        last_contact_ms: silent.map(|ms| u64::try_from(ms).unwrap_or(u64::MAX)),
+        error: contact.failure,
+        votes: true,
+    }
+}
+
+fn hash(digest: Digest) -> (String, Option<u64>) {
+    (format!("{:032x}", digest.hash), Some(digest.index))
+}
+
+fn group_report(adapter: &Adapter, id: GroupId) -> GroupReport {
+    let status = adapter.consensus().status(id);
+    let view = adapter.groups()[id as usize].view();
+    let (hash, hash_at) = adapter.last_digest(id).map(hash).unwrap_or_default();
+    GroupReport {
+        group: id,
+        leader: adapter.consensus().leader(id),
+        term: status.term,
+        applied: view.position().index,
+        first: status.first,
+        connected: view.connected_count() as u64,
+        away: view.away_count() as u64,
+        hash,
+        hash_at,
+    }
+}
+
+/// The body of `GET /v1/status`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeReport {
+    /// This node's ID.
+    pub node_id: NodeId,
+    /// The cluster's ID. Empty before the cluster is bootstrapped.
+    pub cluster_id: String,
+    /// The Roomcast version.
+    pub version: String,
+    /// The node's failure zone, if configured.
+    pub zone: Option<String>,
+    /// Whether `/readyz` succeeds.
+    pub ready: bool,
+    /// Why the node is not ready.
+    pub reason: Option<String>,
+    /// The cluster's members, ordered by ID. Empty before the cluster is bootstrapped.
+    #[serde(default)]
+    pub nodes: Vec<PeerReport>,
+    /// The gateways (nodes that serve clients without a Raft log), ordered by ID.
+    #[serde(default)]
+    pub gateways: Vec<GatewayReport>,
+    /// The Raft groups, ordered by number.
+    pub groups: Vec<GroupReport>,
+    /// The backends that are connected to any node.
+    #[serde(default)]
+    pub backends: Vec<BackendReport>,
+    /// The cluster settings in effect. Empty before this node has joined.
+    #[serde(default)]
+    pub settings: Vec<SettingInForce>,
+}
+
+/// A cluster member, as seen by the reporting node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PeerReport {
+    /// The member's ID.
+    pub id: NodeId,
+    /// The address of the member's peer port.
+    pub address: String,
+    /// Whether the member responds.
+    pub up: bool,
+    /// Milliseconds since the last contact. `None` if there was none since the reporting node
+    /// started.
+    pub last_contact_ms: Option<u64>,
+    /// Why the member does not respond.
+    pub error: Option<String>,
+    /// Whether the member is a voter. A learner stores and serves the same data, as a standby.
+    #[serde(default = "yes")]
+    pub votes: bool,
+}
+
+/// A gateway, as recorded in the replicated state.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GatewayReport {
+    /// The gateway's ID.
+    pub id: NodeId,
+    /// The address of the gateway's peer port.
+    pub address: String,
+    /// The number of connected clients.
+    pub connected: u64,
+}
+
+/// The default for `votes`. Releases that omit the field had only voters.
+fn yes() -> bool {
+    true
+}
+
+/// One Raft group, as seen by this node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupReport {
+    /// The group's number.
+    pub group: GroupId,
+    /// The leader, if known.
+    pub leader: Option<NodeId>,
+    /// The current term.
+    pub term: u64,
+    /// The index of the last entry applied on this node.
+    pub applied: u64,
+    /// The index of the first entry in this node's Raft log.
+    pub first: u64,
+    /// The number of the group's connected sessions, on all nodes.
+    pub connected: u64,
+    /// The number of the group's sessions that are disconnected but still recoverable.
+    pub away: u64,
+    /// The most recently requested hash of the replicated state, in hex. Empty before the first
+    /// request. It is equal on all replicas at the same index.
+    pub hash: String,
+    /// The applied index at which `hash` was computed.
+    #[serde(default)]
+    pub hash_at: Option<u64>,
+}
+
+/// The group of a namespace, as returned by `GET /v1/status?namespace=/chat`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NamespaceReport {
+    /// The namespace's name.
+    pub name: String,
+    /// The group that stores the namespace.
+    pub group: GroupId,
+    /// The group's leader, if known.
+    pub leader: Option<NodeId>,
+}

@@ -1,0 +1,37 @@
+//! Wires up the API port's routes and authorization.
+
+use std::sync::Arc;
+
+use super::{Node, NodeHandle, ServeError, secrets};
+use crate::api::grpc;
+use crate::api::http::{self, Access, ApiAuth, Services};
+use crate::config::{Mode, ServeConfig};
+use roomcast_base::shutdown::Tasks;
+
+/// Collects everything that the API port serves.
+pub(super) fn services(node: &Node) -> Services {
+    let (operations, admin) = (&node.operations, &node.handle);
+    let http = http::json::router(Arc::clone(operations));
+    let grpc = grpc::router(Arc::clone(operations), Arc::<NodeHandle>::clone(admin));
+    Services {
+        status: Arc::<NodeHandle>::clone(admin),
+        admin: Arc::<NodeHandle>::clone(admin),
+        metrics: node.metrics.clone(),
+        diagnostics: Arc::clone(&node.diagnostics),
+        nodes: Some(Arc::<NodeHandle>::clone(admin)),
+        http: http.merge(http::diagnostics::router(Arc::clone(&node.diagnostics))),
+        grpc: grpc.merge(node.backends.router()),
+    }
+}
+
+/// Without a token file, a production node rejects all application requests.
+pub(super) fn auth(config: &ServeConfig, tasks: &Tasks) -> Result<ApiAuth, ServeError> {
+    match (&config.api_tokens, config.mode) {
+        (Some(tokens), _) => {
+            let tokens = secrets::of_api(tokens, tasks)?;
+            Ok(ApiAuth::watching(tokens, config.api_open))
+        }
+        (None, Mode::Development) => Ok(ApiAuth::new(Access::Open)),
+        (None, Mode::Production) => Ok(ApiAuth::new(Access::Closed)),
+    }
+}
