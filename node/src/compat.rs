@@ -6,11 +6,25 @@
 pub use crate::api::{grpc, operations};
 pub use crate::app::demo;
 pub use crate::backend::webhook;
-pub use crate::cli::{check, dev, operator};
 pub use crate::client_port as server;
 pub use roomcast_base::{metrics, rates, shutdown};
 pub use roomcast_core::{ids, limits};
 pub use roomcast_state as state;
+
+/// The checks behind `roomcast check`.
+pub mod check {
+    pub use crate::cli::check::{CheckError, Tally, Target as Visit, round_trip, watch};
+}
+
+/// The development cluster behind `roomcast dev`.
+pub mod dev {
+    pub use crate::cli::dev::{Backend, Balancer, DevError, run_cluster as run};
+}
+
+/// The commands that call a node's API port.
+pub mod operator {
+    pub use crate::cli::compat::{BackupCommandError, OperatorError, PodError, backup, run};
+}
 
 /// Signals, the open-file limit and the server log.
 pub mod process {

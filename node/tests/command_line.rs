@@ -18,7 +18,7 @@ fn roomcast(arguments: &[&str], variables: &[(&str, &str)]) -> Output {
         .unwrap()
 }
 
-fn said(output: &Output) -> String {
+fn stderr(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
@@ -28,7 +28,7 @@ fn a_wrong_configuration_is_refused_with_all_its_keys() {
         &["serve", "--lease", "soon"],
         &[("ROOMCAST_CLIENT_ADDR", "everywhere")],
     );
-    let text = said(&output);
+    let text = stderr(&output);
     assert_eq!(output.status.code(), Some(2), "{text}");
     assert!(
         text.contains("invalid configuration (5 errors); nothing was started or changed"),
@@ -58,7 +58,7 @@ fn a_wrong_log_filter_is_refused() {
     let flags = [&flags[..], &[data_dir.to_str().unwrap()]].concat();
     let output = roomcast(&flags, &[("ROOMCAST_LOG", "roomcast=loud")]);
     assert_eq!(output.status.code(), Some(2));
-    assert!(said(&output).contains("ROOMCAST_LOG `roomcast=loud` is no log filter"));
+    assert!(stderr(&output).contains("ROOMCAST_LOG `roomcast=loud` is no log filter"));
     assert!(!data_dir.exists(), "nothing was opened");
 }
 
@@ -70,7 +70,7 @@ fn what_is_no_node_is_not_added() {
     ] {
         let output = roomcast(&["add-node", "--api", "127.0.0.1:1", node], &[]);
         assert_eq!(output.status.code(), Some(1));
-        let text = said(&output);
+        let text = stderr(&output);
         assert!(
             text.contains(wrong) && text.contains("ID=HOST:PORT"),
             "{text}"
@@ -84,21 +84,21 @@ fn a_restore_and_a_recovery_say_what_they_lack() {
     let place = dir.path().join("data");
     let place = place.to_str().unwrap();
     let output = roomcast(&["restore", "--from", "monday.backup"], &[]);
-    let text = said(&output);
+    let text = stderr(&output);
     assert_eq!(output.status.code(), Some(2), "{text}");
     assert!(text.contains("invalid configuration (3 errors)"), "{text}");
     let flags = ["restore", "--data-dir", place, "--from", "monday.backup"];
     let node = ["--node-id", "1", "--initial-cluster", "1=127.0.0.1:1"];
     let restore = [&flags[..], &node].concat();
     let short = [&restore[..], &["--new-cluster", "one"]].concat();
-    let text = said(&roomcast(&short, &[]));
+    let text = stderr(&roomcast(&short, &[]));
     assert!(
         text.contains("--new-cluster is too short; expected"),
         "{text}"
     );
-    let text = said(&roomcast(&restore, &[]));
+    let text = stderr(&roomcast(&restore, &[]));
     assert!(text.contains("monday.backup: No such file"), "{text}");
-    let text = said(&roomcast(&["recover", "--data-dir", place], &[]));
+    let text = stderr(&roomcast(&["recover", "--data-dir", place], &[]));
     assert!(
         text.contains("is not the data directory of a cluster member"),
         "{text}"
@@ -114,13 +114,13 @@ fn an_operator_is_told_when_nobody_answers() {
         .unwrap();
     let output = roomcast(&["status", "--api", &format!("http://{unused}/")], &[]);
     assert_eq!(output.status.code(), Some(1));
-    let text = said(&output);
+    let text = stderr(&output);
     assert!(
         text.starts_with(&format!("roomcast: cannot connect to {unused}: ")),
         "{text}"
     );
     let output = roomcast(&["drain", "--api", "4000"], &[]);
-    assert!(said(&output).contains("flag --api `4000` is not a valid address; expected"));
+    assert!(stderr(&output).contains("flag --api `4000` is not a valid address; expected"));
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn a_port_that_is_taken_is_said_once() {
     let place = dir.path().to_str().unwrap();
     let cluster = ["--initial-cluster", "1=127.0.0.1:1", "--data-dir", place];
     let output = roomcast(&[&flags[..], &rest, &cluster].concat(), &[]);
-    let text = said(&output);
+    let text = stderr(&output);
     assert_eq!(output.status.code(), Some(1), "{text}");
     assert_eq!(text.matches("Address already in use").count(), 1, "{text}");
 }

@@ -16,4 +16,8 @@ pub use self::http::{
     Extra, GatewayReport, GroupReport, NamespaceReport, NodeReport, PeerReport, SnapshotReport,
     StatusSource, Trust, json, router, serve,
 };
-pub use crate::cli::client;
+/// The HTTP client, under its released path and names.
+#[doc(hidden)]
+pub mod client {
+    pub use crate::cli::client::{ApiRequest as Asked, RequestError, request, request_trusting};
+}

@@ -1,73 +1,175 @@
-//! The flags of `roomcast explain`.
+//! `roomcast explain`: explains why an event was not delivered, and lists rejections and slow
+//! sockets.
 
-use clap::{Arg, ArgAction, ArgGroup, Command};
+use clap::ArgGroup;
+use serde::Deserialize;
+use serde_json::Value;
 
-use super::{operator, value};
+use super::client::ApiClient;
+use super::error::OperatorError;
+use super::text::{age, percent_encode, push};
+use crate::api::http::NodeReport;
+use crate::diagnostics::{Explanation, Severity, SocketProgress};
+use roomcast_base::denials::Denial;
 
 /// The flags that conflict with `--refused` and `--slow`.
-const ABOUT: [&str; 5] = ["socket", "identity", "offset", "key", "json"];
+const SUBJECT_FLAGS: [&str; 5] = ["socket", "identity", "offset", "key", "json"];
 
-pub(super) fn command() -> Command {
-    let flag = |name: &'static str, help: &'static str| {
-        Arg::new(name)
-            .long(name)
-            .action(ArgAction::SetTrue)
-            .help(help)
+/// Explain why an event was not delivered, for a socket, an identity or an event
+#[derive(Debug, clap::Args)]
+#[command(group = ArgGroup::new("about")
+    .args(["socket", "identity", "offset", "key", "refused", "slow"])
+    .multiple(true)
+    .required(true))]
+pub(super) struct Args {
+    #[command(flatten)]
+    client: ApiClient,
+    /// Namespace of the socket, identity or event
+    #[arg(long, value_name = "NAME", default_value = "/")]
+    namespace: String,
+    /// Explain delivery to the socket with this ID
+    #[arg(long, value_name = "ID")]
+    socket: Option<String>,
+    /// Explain delivery to all sockets of this identity
+    #[arg(long, value_name = "NAME")]
+    identity: Option<String>,
+    /// Explain delivery of the event at this offset
+    #[arg(long, value_name = "OFFSET")]
+    offset: Option<String>,
+    /// Explain delivery of the event that was published with this idempotency key
+    #[arg(long, value_name = "KEY")]
+    key: Option<String>,
+    /// List recent rejections on all nodes, with their reasons
+    #[arg(long, conflicts_with_all = SUBJECT_FLAGS)]
+    refused: bool,
+    /// List the sockets that cannot keep up with their events
+    #[arg(long, conflicts_with_all = SUBJECT_FLAGS)]
+    slow: bool,
+    /// Print JSON; not available with --refused or --slow
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) async fn run(args: &Args) -> Result<String, OperatorError> {
+    let client = &args.client;
+    if args.refused {
+        return list_all_nodes(client, "/v1/refused?limit=100", refused_lines).await;
+    }
+    if args.slow {
+        return list_all_nodes(client, "/v1/slow?", slow_lines).await;
+    }
+    let mut path = "/v1/explain?".to_owned();
+    for (name, value) in [
+        ("namespace", Some(&args.namespace)),
+        ("socket", args.socket.as_ref()),
+        ("identity", args.identity.as_ref()),
+        ("offset", args.offset.as_ref()),
+        ("key", args.key.as_ref()),
+    ] {
+        if let Some(value) = value {
+            let value: String = value.bytes().map(percent_encode).collect();
+            push(&mut path, format_args!("{name}={value}&"));
+        }
+    }
+    let value = client.get(path.trim_end_matches('&')).await?;
+    if args.json {
+        return Ok(format!("{value:#}"));
+    }
+    Ok(format_explanation(&client.decode(value)?))
+}
+
+/// Formats one node's response as lines, each with a sort key.
+type List = fn(&ApiClient, Value) -> Result<Vec<(u64, String)>, OperatorError>;
+
+/// Queries every reachable node and merges their lists.
+async fn list_all_nodes(
+    client: &ApiClient,
+    path: &str,
+    list: List,
+) -> Result<String, OperatorError> {
+    let report: NodeReport = client.decode(client.get("/v1/status").await?)?;
+    let members = report.nodes.iter().filter(|node| node.up);
+    let gateways = report.gateways.iter().map(|node| node.id);
+    let omitted = |node, why: &str| format!("this list does not include node {node}: {why}");
+    let down = report.nodes.iter().filter(|node| !node.up);
+    let mut missing: Vec<String> = down
+        .map(|node| omitted(node.id, "the node is down"))
+        .collect();
+    let mut lines = Vec::new();
+    for node in members.map(|node| node.id).chain(gateways) {
+        match client.get(&format!("{path}&node={node}")).await {
+            Ok(response) => lines.extend(list(client, response)?),
+            // Continue with the other nodes, unless the token was rejected.
+            Err(OperatorError::Refused { status, message }) if !matches!(status, 401 | 403) => {
+                missing.push(omitted(node, &message));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    if lines.is_empty() {
+        if missing.is_empty() {
+            return Ok("none".to_owned());
+        }
+        lines.push((0, "none on the reachable nodes".to_owned()));
+    }
+    lines.sort();
+    let lines = lines.into_iter().map(|(_, line)| line).chain(missing);
+    Ok(lines.collect::<Vec<_>>().join("\n"))
+}
+
+#[derive(Deserialize)]
+struct RefusedResponse {
+    refused: Vec<Denial>,
+}
+
+fn refused_lines(client: &ApiClient, value: Value) -> Result<Vec<(u64, String)>, OperatorError> {
+    let response: RefusedResponse = client.decode(value)?;
+    let line = |denial: Denial| {
+        let asker = denial.asker;
+        let who = asker.identity.or(asker.socket);
+        let who = who.unwrap_or_else(|| "unknown client".to_owned());
+        let place = asker.namespace.unwrap_or_else(|| "the API port".to_owned());
+        let what = asker
+            .event
+            .map_or(String::new(), |name| format!(" {name:?}"));
+        let (ago, code, message) = (age(denial.at_ms), denial.code, denial.message);
+        let line = format!("{ago:>8} ago  {who} at {place}{what}: {message} ({code})");
+        (denial.at_ms, line)
     };
-    operator(
-        "explain",
-        "Explain why an event was not delivered, for a socket, an identity or an event",
-    )
-    .arg(
-        value(
-            "namespace",
-            "NAME",
-            "Namespace of the socket, identity or event",
-        )
-        .default_value("/"),
-    )
-    .arg(value(
-        "socket",
-        "ID",
-        "Explain delivery to the socket with this ID",
-    ))
-    .arg(value(
-        "identity",
-        "NAME",
-        "Explain delivery to all sockets of this identity",
-    ))
-    .arg(value(
-        "offset",
-        "OFFSET",
-        "Explain delivery of the event at this offset",
-    ))
-    .arg(value(
-        "key",
-        "KEY",
-        "Explain delivery of the event that was published with this idempotency key",
-    ))
-    .arg(
-        flag(
-            "refused",
-            "List recent rejections on all nodes, with their reasons",
-        )
-        .conflicts_with_all(ABOUT),
-    )
-    .arg(
-        flag(
-            "slow",
-            "List the sockets that cannot keep up with their events",
-        )
-        .conflicts_with_all(ABOUT),
-    )
-    .arg(flag(
-        "json",
-        "Print JSON; not available with --refused or --slow",
-    ))
-    .group(
-        ArgGroup::new("about")
-            .args(["socket", "identity", "offset", "key", "refused", "slow"])
-            .multiple(true)
-            .required(true),
-    )
+    Ok(response.refused.into_iter().map(line).collect())
+}
+
+#[derive(Deserialize)]
+struct SlowResponse {
+    slow: Vec<SocketProgress>,
+}
+
+fn slow_lines(client: &ApiClient, value: Value) -> Result<Vec<(u64, String)>, OperatorError> {
+    let response: SlowResponse = client.decode(value)?;
+    let line = |of: SocketProgress| {
+        let who = of.identity.map_or(String::new(), |who| format!(" ({who})"));
+        let line = format!(
+            "{} {}{who} has been sent events up to offset {}",
+            of.namespace, of.socket, of.delivered
+        );
+        (0, line)
+    };
+    Ok(response.slow.into_iter().map(line).collect())
+}
+
+fn format_explanation(response: &Explanation) -> String {
+    let mut text = String::new();
+    for line in &response.lines {
+        let when = line.at_ms.map_or("now".to_owned(), |at| age(at) + " ago");
+        let sign = match line.level {
+            Severity::Info => ' ',
+            Severity::Warning => '!',
+            Severity::Error => '✗',
+        };
+        push(&mut text, format_args!("{when:>12} {sign} {}\n", line.text));
+    }
+    if let Some(verdict) = &response.verdict {
+        push(&mut text, format_args!("{verdict}"));
+    }
+    text
 }

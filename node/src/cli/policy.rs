@@ -3,86 +3,78 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use clap::{ArgMatches, Command};
-
-use super::value;
 use crate::auth::jwt::{Claims, UnverifiedToken};
 use crate::config::Permissions;
 use roomcast_base::clock::unix_time;
 
 const POLICY: &str = "policy";
-/// The variable from which a node reads `policy-file`.
-const POLICY_VARIABLE: &str = "ROOMCAST_POLICY_FILE";
 const TOKEN: &str = "token";
-const NAMESPACE: &str = "namespace";
 
 /// An invalid flag of `roomcast policy check`.
 #[derive(Debug, thiserror::Error)]
-#[error("flag --{flag} {wrong}")]
+#[error("flag --{flag} {problem}")]
 pub struct PolicyError {
     flag: &'static str,
-    wrong: String,
+    problem: String,
 }
 
-pub(super) fn command() -> Command {
-    let policy = value(POLICY, "FILE", "The node's --policy-file");
-    let token = value(
-        TOKEN,
-        "TOKEN",
-        "Client token to evaluate. Its signature is not verified [default: a guest]",
-    );
-    let namespace = value(
-        NAMESPACE,
-        "NAME",
-        "Show only this namespace [default: all namespaces in the file]",
-    );
-    let check = Command::new("check")
-        .about("Print a client's permissions in each namespace and room")
-        .arg(
-            policy
-                .env(POLICY_VARIABLE)
-                .hide_env_values(true)
-                .required(true),
-        )
-        .arg(token)
-        .arg(namespace);
-    Command::new("policy")
-        .about("Inspect a policy file")
-        .subcommand_required(true)
-        .arg_required_else_help(true)
-        .subcommand(check)
+/// Inspect a policy file
+#[derive(Debug, clap::Args)]
+pub(super) struct Args {
+    #[command(subcommand)]
+    command: Command,
 }
 
-/// Runs `roomcast policy check` and returns the text to print.
-///
-/// # Errors
-/// The policy file or the token is invalid.
-pub fn policy(matches: &ArgMatches) -> Result<String, PolicyError> {
-    let (_, matches) = matches.subcommand().expect("clap requires a subcommand");
-    let refuse = |flag, wrong: String| PolicyError { flag, wrong };
-    let text = |flag| matches.get_one::<String>(flag).map(String::as_str);
-    let path = text(POLICY).unwrap_or_default();
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    Check(CheckArgs),
+}
+
+/// Print a client's permissions in each namespace and room
+#[derive(Debug, clap::Args)]
+struct CheckArgs {
+    /// The node's --policy-file
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "ROOMCAST_POLICY_FILE",
+        hide_env_values = true
+    )]
+    policy: String,
+    /// Client token to evaluate. Its signature is not verified [default: a guest]
+    #[arg(long, value_name = "TOKEN")]
+    token: Option<String>,
+    /// Show only this namespace [default: all namespaces in the file]
+    #[arg(long, value_name = "NAME")]
+    namespace: Option<String>,
+}
+
+pub(super) fn run(args: &Args) -> Result<String, PolicyError> {
+    let Command::Check(args) = &args.command;
+    let invalid_flag = |flag, problem: String| PolicyError { flag, problem };
+    let path = &args.policy;
     let permissions = Permissions::read(Path::new(path));
-    let permissions = permissions.map_err(|wrong| refuse(POLICY, format!("`{path}` {wrong}")))?;
-    let claims = match text(TOKEN) {
+    let permissions =
+        permissions.map_err(|problem| invalid_flag(POLICY, format!("`{path}` {problem}")))?;
+    let claims = match args.token.as_deref() {
         Some(token) => {
             let token =
-                UnverifiedToken::read(token).map_err(|refused| refuse(TOKEN, refused.message))?;
+                UnverifiedToken::read(token).map_err(|error| invalid_flag(TOKEN, error.message))?;
             Some(token.unverified_claims().clone())
         }
         None => None,
     };
-    let listed: Vec<&str> = match text(NAMESPACE) {
+    let listed: Vec<&str> = match args.namespace.as_deref() {
         Some(namespace) => vec![namespace],
         None => permissions.namespaces().collect(),
     };
-    let mut said = who(claims.as_ref());
+    let mut output = describe_client(claims.as_ref());
     for namespace in listed {
         let grants = permissions.grants(namespace, claims.as_ref());
-        let grants = grants.map_err(|too_many| refuse(TOKEN, too_many.to_string()))?;
-        write!(said, "\n\n{namespace}").expect("writing to a String cannot fail");
+        let grants = grants.map_err(|too_many| invalid_flag(TOKEN, too_many.to_string()))?;
+        write!(output, "\n\n{namespace}").expect("writing to a String cannot fail");
         let Some(grants) = grants else {
-            said.push_str(match permissions.lists(namespace) {
+            output.push_str(match permissions.lists(namespace) {
                 true => "\n  connection rejected: the namespace allows no guests",
                 false => "\n  connection rejected: the namespace is not in the policy file",
             });
@@ -92,24 +84,24 @@ pub fn policy(matches: &ArgMatches) -> Result<String, PolicyError> {
         let width = lines.iter().map(|(room, _)| room.chars().count()).max();
         let width = width.unwrap_or_default();
         for (room, rights) in &lines {
-            write!(said, "\n  {room:width$}  {rights}").expect("writing to a String cannot fail");
+            write!(output, "\n  {room:width$}  {rights}").expect("writing to a String cannot fail");
         }
         if lines.is_empty() {
-            said.push_str("\n  no permissions");
+            output.push_str("\n  no permissions");
         }
         let missing = claims
             .as_ref()
             .map(|claims| permissions.missing(namespace, claims));
         for claim in missing.unwrap_or_default() {
-            write!(said, "\n  (the token has no claim `{claim}`)")
+            write!(output, "\n  (the token has no claim `{claim}`)")
                 .expect("writing to a String cannot fail");
         }
     }
-    Ok(said)
+    Ok(output)
 }
 
 /// Names the client, and notes if its token has expired.
-fn who(claims: Option<&Claims>) -> String {
+fn describe_client(claims: Option<&Claims>) -> String {
     let Some(claims) = claims else {
         return "a guest, without a token".to_owned();
     };
@@ -130,13 +122,13 @@ fn who(claims: Option<&Claims>) -> String {
 mod tests {
     use serde_json::json;
 
-    use super::*;
     use crate::auth::jwt;
 
     fn run(flags: &[&str]) -> Result<String, String> {
-        let line = ["policy", "check"].iter().chain(flags);
-        let matches = command().try_get_matches_from(line).unwrap();
-        policy(&matches).map_err(|error| error.to_string())
+        let line = ["roomcast", "policy", "check"].iter().chain(flags);
+        let matches = crate::cli::command().try_get_matches_from(line).unwrap();
+        let (_, matches) = matches.subcommand().unwrap();
+        crate::cli::policy(matches).map_err(|error| error.to_string())
     }
 
     #[test]

@@ -7,58 +7,46 @@ use std::io::{BufWriter, Write as _};
 use std::os::unix::fs::OpenOptionsExt;
 use std::time::{Duration, UNIX_EPOCH};
 
-use clap::{Arg, ArgAction, ArgMatches, Command};
-
-use super::restore::{Failure, members, random_word, refuse, to, told, wait};
-use super::{SOURCES_HELP, TO_FLAG, flag, known, sources};
+use super::Failure;
+use super::restore::{describe_cluster, invalid_flag, members, random_cluster_token, wait};
+use super::settings::{self, SOURCES_HELP, SettingFlags};
 use crate::backup::{self, Disk, Founding};
 use crate::config::RecoverConfig;
-use crate::config::keys::FILE_KEY;
 use roomcast_raft::peers::PeerAddress;
 
 /// The settings of `serve` that locate the node.
-const PLACE: [&str; 4] = ["data-dir", "initial-cluster", "peer-addr", "advertise-peer"];
+const SETTINGS: [&str; 4] = ["data-dir", "initial-cluster", "peer-addr", "advertise-peer"];
 const ACCEPT: &str = "accept-missing-events";
-const PAUSE: &str = "pause";
 
-pub(super) fn command() -> Command {
-    let accept = Arg::new(ACCEPT)
-        .long(ACCEPT)
-        .action(ArgAction::SetTrue)
-        .help(
-            "Bootstrap a new cluster from this disk, although acknowledged events may be missing",
-        );
-    let to = to()
-        .help("Write a backup of the disk for `roomcast restore`, instead of changing the disk");
-    let pause = Arg::new(PAUSE)
-        .long(PAUSE)
-        .action(ArgAction::SetTrue)
-        .help("For an init container: wait for SIGTERM, so that the node stays stopped");
-    Command::new("recover")
-        .about("Inspect the disk of a stopped node, and optionally bootstrap a new cluster from it")
-        .after_help(SOURCES_HELP)
-        .arg(flag(&FILE_KEY))
-        .args(PLACE.map(|name| flag(known(name))))
-        .arg(accept)
-        .arg(pause.conflicts_with(ACCEPT))
-        .arg(to.requires(ACCEPT))
+/// Inspect the disk of a stopped node, and optionally bootstrap a new cluster from it
+#[derive(Debug, clap::Args)]
+#[command(args = settings::flags(&SETTINGS), after_help = SOURCES_HELP)]
+pub(super) struct Args {
+    #[command(flatten)]
+    settings: SettingFlags,
+    /// Bootstrap a new cluster from this disk, although acknowledged events may be missing
+    #[arg(id = ACCEPT, long = ACCEPT)]
+    accept_missing_events: bool,
+    /// For an init container: wait for SIGTERM, so that the node stays stopped
+    #[arg(long, conflicts_with = ACCEPT)]
+    pause: bool,
+    /// Write a backup of the disk for `roomcast restore`, instead of changing the disk
+    #[arg(long, value_name = "FILE", requires = ACCEPT)]
+    to: Option<String>,
 }
 
-/// Runs `roomcast recover` and returns the text to print.
-///
-/// # Errors
-/// The configuration or the disk is invalid. The directory is left unchanged.
-pub fn recover(matches: &ArgMatches) -> Result<String, Failure> {
-    let config = RecoverConfig::check(sources(matches))?;
-    if matches.get_flag(PAUSE) {
+/// Returns the text to print. After an error, the data directory is unchanged.
+pub(super) fn run(args: &Args) -> Result<String, Failure> {
+    let config = RecoverConfig::check(args.settings.sources())?;
+    if args.pause {
         return wait::pause();
     }
     let disk = Disk::read(&config.data_dir)?;
     let dir = config.data_dir.display().to_string();
-    let mut said = report(&dir, &disk);
-    if !matches.get_flag(ACCEPT) {
+    let mut output = report(&dir, &disk);
+    if !args.accept_missing_events {
         write!(
-            said,
+            output,
             "\n\nNothing was changed. Writes that other nodes acknowledged after these entries \
              are missing here.\
              \nIf several disks survive, use the one with the highest term, then the highest last \
@@ -66,44 +54,48 @@ pub fn recover(matches: &ArgMatches) -> Result<String, Failure> {
              \nTo bootstrap a new cluster from this disk, add:\
              \n  --{ACCEPT}\
              \n    to create a one-node cluster in this directory, which other nodes can then join\
-             \n  --{ACCEPT} --{TO_FLAG} FILE\
+             \n  --{ACCEPT} --to FILE\
              \n    to write a backup from which `roomcast restore` creates every node"
         )?;
-        return Ok(said);
+        return Ok(output);
     }
-    if let Some(path) = matches.get_one::<String>(TO_FLAG) {
+    if let Some(path) = &args.to {
         save(&disk, path).map_err(|error| format!("{path}: {error}"))?;
         write!(
-            said,
+            output,
             "\n\nwrote the backup {path}; restore it with `roomcast restore`"
         )?;
-        return Ok(said);
+        return Ok(output);
     }
     let founding = Founding {
         node_id: disk.node_id(),
         members: vec![own(&config, &disk)?],
-        word: random_word(),
+        word: random_cluster_token(),
     };
     let restored = backup::recover(&disk, &config.data_dir, &founding)?;
-    write!(said, "\n\n{dir} now holds a new cluster")?;
-    said.push_str(&told(&restored, &founding));
+    write!(output, "\n\n{dir} now holds a new cluster")?;
+    output.push_str(&describe_cluster(&restored, &founding));
     if let Some(kept) = restored.kept {
-        write!(said, "\nthe previous data was moved to {}", kept.display())?;
+        write!(
+            output,
+            "\nthe previous data was moved to {}",
+            kept.display()
+        )?;
     }
-    Ok(said)
+    Ok(output)
 }
 
 /// This node's ID and address in the new cluster.
 fn own(config: &RecoverConfig, disk: &Disk) -> Result<PeerAddress, Failure> {
     let id = disk.node_id();
     let given = config.initial_cluster.as_ref().map(members);
-    let told = config.address.clone();
-    let told = told.map(|address| PeerAddress { id, address });
+    let advertised = config.address.clone();
+    let advertised = advertised.map(|address| PeerAddress { id, address });
     let known = given.into_iter().flatten().chain(disk.founders());
-    let own = known.chain(told).find(|member| member.id == id);
+    let own = known.chain(advertised).find(|member| member.id == id);
     own.ok_or_else(|| {
-        let right = format!("{id}=HOST:PORT");
-        refuse("initial-cluster", "has no entry for this node", &right)
+        let expected = format!("{id}=HOST:PORT");
+        invalid_flag("initial-cluster", "has no entry for this node", &expected)
     })
 }
 
@@ -120,7 +112,7 @@ fn save(disk: &Disk, path: &str) -> Result<(), Failure> {
 }
 
 fn report(dir: &str, disk: &Disk) -> String {
-    let mut said = format!(
+    let mut output = format!(
         "{dir} is the disk of node {} of cluster {}\
          \ngroup  term  last entry  events  sessions  written",
         disk.node_id(),
@@ -134,23 +126,23 @@ fn report(dir: &str, disk: &Disk) -> String {
             let at = UNIX_EPOCH + Duration::from_millis(ms.min(backup::LAST_DATE_MS));
             httpdate::fmt_http_date(at)
         });
-        said.push_str(&format!(
+        output.push_str(&format!(
             "\n{number:>5}  {term:>4}  {index:>10}  {:>6}  {:>8}  {written}",
             place.events, place.sessions
         ));
         lacking += group.lacking.len();
     }
     if lacking > 0 {
-        said.push_str(&format!(
+        output.push_str(&format!(
             "\nthe events of {lacking} log entries are missing: this node had received a \
              snapshot, but not yet all of its events"
         ));
     }
     if disk.may_be_old() {
-        said.push_str(
+        output.push_str(
             "\nthis disk is a copy or has lost the end of its log: the node may have had newer \
              entries",
         );
     }
-    said
+    output
 }

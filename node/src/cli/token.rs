@@ -3,21 +3,17 @@
 use std::path::Path;
 use std::time::Duration;
 
-use clap::{Arg, ArgAction, ArgMatches, Command};
 use serde_json::{Map, Value, json};
 
-use super::value;
 use crate::auth::jwt;
 use crate::config::{jwt_signing_secret, parse};
 use roomcast_base::clock::unix_time;
 
 const SECRET_FILE: &str = "secret-file";
-/// The variable from which a node reads `jwt-secret-file`.
-const SECRET_VARIABLE: &str = "ROOMCAST_JWT_SECRET_FILE";
 const CLAIM: &str = "claim";
 const CLAIM_JSON: &str = "claim-json";
 /// Claims that `--claim` cannot set, each with what to use instead.
-const OWN: [(&str, &str); 4] = [
+const RESERVED_CLAIMS: [(&str, &str); 4] = [
     ("sub", "--sub instead"),
     ("aud", "--aud instead"),
     ("exp", "--ttl instead"),
@@ -26,104 +22,87 @@ const OWN: [(&str, &str); 4] = [
 
 /// An invalid flag of `roomcast token`.
 #[derive(Debug, thiserror::Error)]
-#[error("flag --{flag} {wrong}; expected: {right}")]
+#[error("flag --{flag} {problem}; expected: {expected}")]
 pub struct TokenError {
     flag: &'static str,
-    wrong: String,
-    right: String,
+    problem: String,
+    expected: String,
 }
 
-pub(super) fn command() -> Command {
-    let file = value(
-        SECRET_FILE,
-        "FILE",
-        "The node's --jwt-secret-file. The first secret signs the token. To create the file: \
-         openssl rand -hex 32 > jwt-secret",
-    );
-    let sub = value(
-        "sub",
-        "USER",
-        "User that the token identifies (the sub claim)",
-    );
-    let ttl = value("ttl", "TIME", "Lifetime of the token").default_value("1h");
-    let claim = value(
-        CLAIM,
-        "NAME=TEXT",
-        "Additional claim. A value with a comma becomes a list: teams=red,blue or teams=red,",
-    );
-    let json = value(
-        CLAIM_JSON,
-        "NAME=JSON",
-        "Additional claim with a JSON value",
-    );
-    Command::new("token")
-        .about("Sign and print a token (JWT) that a client can connect with")
-        .arg(
-            file.env(SECRET_VARIABLE)
-                .hide_env_values(true)
-                .required(true),
-        )
-        .arg(sub.required(true))
-        .arg(ttl)
-        .arg(several(value(
-            "aud",
-            "AUDIENCE",
-            "Audience of the token (the aud claim), to match the node's --jwt-audience",
-        )))
-        .arg(several(claim))
-        .arg(several(json))
+/// Sign and print a token (JWT) that a client can connect with
+#[derive(Debug, clap::Args)]
+pub(super) struct Args {
+    /// The node's --jwt-secret-file. The first secret signs the token. To create the file:
+    /// openssl rand -hex 32 > jwt-secret
+    #[arg(
+        id = SECRET_FILE,
+        long = SECRET_FILE,
+        value_name = "FILE",
+        env = "ROOMCAST_JWT_SECRET_FILE",
+        hide_env_values = true
+    )]
+    secret_file: String,
+    /// User that the token identifies (the sub claim)
+    #[arg(long, value_name = "USER")]
+    sub: String,
+    /// Lifetime of the token
+    #[arg(long, value_name = "TIME", default_value = "1h")]
+    ttl: String,
+    /// Audience of the token (the aud claim), to match the node's --jwt-audience
+    #[arg(long, value_name = "AUDIENCE", allow_hyphen_values = true)]
+    aud: Vec<String>,
+    /// Additional claim. A value with a comma becomes a list: teams=red,blue or teams=red,
+    #[arg(long, value_name = "NAME=TEXT", allow_hyphen_values = true)]
+    claim: Vec<String>,
+    /// Additional claim with a JSON value
+    #[arg(id = CLAIM_JSON, long = CLAIM_JSON, value_name = "NAME=JSON", allow_hyphen_values = true)]
+    claim_json: Vec<String>,
 }
 
-fn several(flag: Arg) -> Arg {
-    flag.action(ArgAction::Append).allow_hyphen_values(true)
-}
-
-/// Runs `roomcast token` and returns the signed token.
-///
-/// # Errors
-/// A flag or the secret file is invalid.
-pub fn token(matches: &ArgMatches) -> Result<String, TokenError> {
-    let claims = claims(matches, unix_time())?;
-    let path = text(matches, SECRET_FILE);
-    let secret = jwt_signing_secret(Path::new(path));
-    let secret = secret.map_err(|wrong| refuse(SECRET_FILE, wrong))?;
+/// Returns the signed token.
+pub(super) fn run(args: &Args) -> Result<String, TokenError> {
+    let claims = claims(args, unix_time())?;
+    let secret = jwt_signing_secret(Path::new(&args.secret_file));
+    let secret = secret.map_err(|problem| invalid_flag(SECRET_FILE, problem))?;
     Ok(jwt::sign(&claims, &secret))
 }
 
-fn claims(matches: &ArgMatches, now: Duration) -> Result<Map<String, Value>, TokenError> {
-    let ttl = text(matches, "ttl");
-    let ttl = parse::duration(ttl).filter(|ttl| !ttl.is_zero());
+fn claims(args: &Args, now: Duration) -> Result<Map<String, Value>, TokenError> {
+    let ttl = parse::duration(&args.ttl).filter(|ttl| !ttl.is_zero());
     let ttl = ttl.ok_or_else(|| {
-        let wrong = format!("`{}` is not a valid duration", text(matches, "ttl"));
-        refuse("ttl", (wrong, parse::DURATION_FORM.to_owned()))
+        let problem = format!("`{}` is not a valid duration", args.ttl);
+        invalid_flag("ttl", (problem, parse::DURATION_FORM.to_owned()))
     })?;
-    if text(matches, "sub").is_empty() {
-        let wrong = ("is empty".to_owned(), "a user name or ID".to_owned());
-        return Err(refuse("sub", wrong));
+    if args.sub.is_empty() {
+        let problem = ("is empty".to_owned(), "a user name or ID".to_owned());
+        return Err(invalid_flag("sub", problem));
     }
     let mut claims = Map::new();
-    claims.insert("sub".to_owned(), text(matches, "sub").into());
+    claims.insert("sub".to_owned(), args.sub.clone().into());
     claims.insert("iat".to_owned(), now.as_secs().into());
     claims.insert("exp".to_owned(), (now + ttl).as_secs().into());
-    match &*texts(matches, "aud").collect::<Vec<_>>() {
+    match args.aud.as_slice() {
         [] => {}
         [one] => drop(claims.insert("aud".to_owned(), json!(one))),
         several => drop(claims.insert("aud".to_owned(), json!(several))),
     }
-    for (flag, form) in [(CLAIM, "NAME=TEXT"), (CLAIM_JSON, "NAME=JSON")] {
-        for pair in texts(matches, flag) {
-            let wrong = |what: &str| (format!("`{pair}` {what}"), form.to_owned());
-            let half = || refuse(flag, wrong("is not a name and a value"));
+    for (flag, form, pairs) in [
+        (CLAIM, "NAME=TEXT", &args.claim),
+        (CLAIM_JSON, "NAME=JSON", &args.claim_json),
+    ] {
+        for pair in pairs {
+            let problem = |what: &str| (format!("`{pair}` {what}"), form.to_owned());
+            let half = || invalid_flag(flag, problem("is not a name and a value"));
             let (name, value) = pair.split_once('=').ok_or_else(half)?;
-            let own = OWN.iter().find(|(own, _)| *own == name);
-            if let Some((_, right)) = own {
-                let (wrong, _) = wrong("sets a reserved claim");
-                return Err(refuse(flag, (wrong, (*right).to_owned())));
+            let own = RESERVED_CLAIMS.iter().find(|(own, _)| *own == name);
+            if let Some((_, expected)) = own {
+                let (problem, _) = problem("sets a reserved claim");
+                return Err(invalid_flag(flag, (problem, (*expected).to_owned())));
             }
             let value = match flag {
-                CLAIM => listed(value),
+                CLAIM => text_or_list(value),
                 _ => serde_json::from_str(value)
-                    .map_err(|_| refuse(flag, wrong("is not valid JSON")))?,
+                    .map_err(|_| invalid_flag(flag, problem("is not valid JSON")))?,
             };
             claims.insert(name.to_owned(), value);
         }
@@ -131,7 +110,7 @@ fn claims(matches: &ArgMatches, now: Duration) -> Result<Map<String, Value>, Tok
     Ok(claims)
 }
 
-fn listed(value: &str) -> Value {
+fn text_or_list(value: &str) -> Value {
     if !value.contains(',') {
         return value.into();
     }
@@ -139,18 +118,12 @@ fn listed(value: &str) -> Value {
     items.filter(|item| !item.is_empty()).collect()
 }
 
-fn texts<'a>(matches: &'a ArgMatches, flag: &str) -> impl Iterator<Item = &'a str> {
-    let all = matches.get_many::<String>(flag).into_iter().flatten();
-    all.map(String::as_str)
-}
-
-fn text<'a>(matches: &'a ArgMatches, flag: &str) -> &'a str {
-    let value = matches.get_one::<String>(flag);
-    value.expect("the flag is required or has a default")
-}
-
-fn refuse(flag: &'static str, (wrong, right): (String, String)) -> TokenError {
-    TokenError { flag, wrong, right }
+fn invalid_flag(flag: &'static str, (problem, expected): (String, String)) -> TokenError {
+    TokenError {
+        flag,
+        problem,
+        expected,
+    }
 }
 
 #[cfg(test)]
@@ -159,9 +132,10 @@ mod tests {
     use crate::auth::jwt::{Keys, SignatureCheck, UnverifiedToken};
 
     fn run(flags: &[&str]) -> Result<String, String> {
-        let line = ["token"].iter().chain(flags);
-        let matches = command().try_get_matches_from(line).unwrap();
-        token(&matches).map_err(|error| error.to_string())
+        let line = ["roomcast", "token"].iter().chain(flags);
+        let matches = crate::cli::command().try_get_matches_from(line).unwrap();
+        let (_, matches) = matches.subcommand().unwrap();
+        crate::cli::token(matches).map_err(|error| error.to_string())
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The `api-open` setting: the API endpoints that need no token.
 
 use super::pairs;
-use super::reader::{Reader, Wrong};
+use super::reader::{Invalid, Reader};
 
 /// The API endpoints that stay open without a token when API tokens are configured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,30 +31,35 @@ impl ApiOpen {
     pub(super) fn read(reader: &mut Reader) -> Self {
         let open = reader.value("api-open", Self::parse);
         if open != Self::ALL && reader.origin("api-token-file").is_none() {
-            let wrong =
+            let problem =
                 "closes endpoints, but there are no API tokens to access them with".to_owned();
-            let right = "api-token-file as well".to_owned();
-            reader.refuse("api-open", (wrong, right));
+            let expected = "api-token-file as well".to_owned();
+            reader.reject("api-open", (problem, expected));
         }
         open
     }
 
-    fn parse(text: &str) -> Result<Self, Wrong> {
+    fn parse(text: &str) -> Result<Self, Invalid> {
         let mut open = Self::NONE;
         if text == "none" {
             return Ok(open);
         }
-        let right = || "none, or a list of status, metrics and openapi".to_owned();
+        let expected = || "none, or a list of status, metrics and openapi".to_owned();
         for word in pairs::items(text) {
             match word {
                 "status" => open.status = true,
                 "metrics" => open.metrics = true,
                 "openapi" => open.openapi = true,
-                _ => return Err((format!("has `{word}`, which is not a valid value"), right())),
+                _ => {
+                    return Err((
+                        format!("has `{word}`, which is not a valid value"),
+                        expected(),
+                    ));
+                }
             }
         }
         match open {
-            Self::NONE => Err(("is empty".to_owned(), right())),
+            Self::NONE => Err(("is empty".to_owned(), expected())),
             _ => Ok(open),
         }
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::pairs;
-use super::reader::{Reader, Wrong};
+use super::reader::{Invalid, Reader};
 use roomcast_core::limits;
 
 const POLICIES_FORM: &str = "NAMESPACE=POLICY pairs separated by commas, for example \
@@ -80,7 +80,7 @@ fn matches(pattern: &str, name: &str) -> bool {
     let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));
     for part in middle.split('*') {
         match name.split_once(part) {
-            Some((_, behind)) => name = behind,
+            Some((_, after)) => name = after,
             None => return false,
         }
     }
@@ -134,20 +134,20 @@ impl BackendConfig {
     }
 }
 
-fn policies(text: &str) -> Result<Vec<(NamespacePattern, Policy)>, Wrong> {
+fn policies(text: &str) -> Result<Vec<(NamespacePattern, Policy)>, Invalid> {
     let mut policies: Vec<(NamespacePattern, Policy)> = Vec::new();
     for (name, word) in pairs::split(text, "a policy", POLICIES_FORM)? {
-        let refuse = |wrong: String| (wrong, POLICIES_FORM.to_owned());
+        let reject = |problem: String| (problem, POLICIES_FORM.to_owned());
         let pattern = NamespacePattern::parse(name)
-            .map_err(|wrong| refuse(format!("has `{name}`, which {wrong}")))?;
+            .map_err(|problem| reject(format!("has `{name}`, which {problem}")))?;
         let policy = match word {
             "wait" => Policy::Wait,
             "refuse" => Policy::Refuse,
             "builtin" => Policy::Builtin,
-            _ => return Err(refuse(format!("has `{word}`, which is not a valid policy"))),
+            _ => return Err(reject(format!("has `{word}`, which is not a valid policy"))),
         };
         if policies.iter().any(|(known, _)| *known == pattern) {
-            return Err(refuse(format!("lists `{name}` twice")));
+            return Err(reject(format!("lists `{name}` twice")));
         }
         policies.push((pattern, policy));
     }

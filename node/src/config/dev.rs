@@ -10,7 +10,7 @@ use super::http::HttpConfig;
 use super::keys::{KEYS, Section};
 use super::observing::ObservingConfig;
 use super::parse;
-use super::reader::{Reader, Wrong, future_directory};
+use super::reader::{Invalid, Reader, creatable_directory};
 use super::sections::{ClusterSettings, EngineConfig};
 use super::serve::{Mode, mode};
 use super::sources::Sources;
@@ -63,7 +63,7 @@ impl DevConfig {
         let node_count = reader.small("nodes", 1..=9);
         let last_port = u32::from(u16::MAX) - PORT_SPAN - node_count;
         let port = reader.small("port", 1..=last_port);
-        let data_dir = reader.optional("data-dir", future_directory);
+        let data_dir = reader.optional("data-dir", creatable_directory);
         // Read only to report errors here that every node would report.
         reader.small("groups", 1..=256);
         let cluster = ClusterSettings::read(reader);
@@ -85,7 +85,7 @@ impl DevConfig {
 
 /// Reads `mode`. Unlike `serve`, `dev` defaults to development mode.
 fn own_mode(reader: &mut Reader) -> Mode {
-    match reader.given_text("mode") {
+    match reader.explicit_text("mode") {
         Some(_) => reader.value("mode", mode),
         None => Mode::Development,
     }
@@ -102,11 +102,11 @@ pub(crate) fn is_passed(flag: &str) -> bool {
 fn passed(reader: &Reader) -> Vec<(&'static str, String)> {
     let given = KEYS.iter().filter(|key| is_passed(key.flag));
     given
-        .filter_map(|key| Some((key.flag, reader.given_text(key.flag)?.to_owned())))
+        .filter_map(|key| Some((key.flag, reader.explicit_text(key.flag)?.to_owned())))
         .collect()
 }
 
-fn restart(text: &str) -> Result<Option<Duration>, Wrong> {
+fn restart(text: &str) -> Result<Option<Duration>, Invalid> {
     if text == "off" {
         return Ok(None);
     }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::reader::{Reader, Wrong, duration};
+use super::reader::{Invalid, Reader, duration};
 use super::{pairs, parse};
 
 /// The browser bundles in the `dist` directory of the npm package `socket.io-client`. The Node.js
@@ -75,17 +75,17 @@ impl HttpConfig {
 }
 
 /// Parses `path` and removes its trailing slash, as the Node.js Socket.IO server does.
-fn path(text: &str) -> Result<String, Wrong> {
+fn path(text: &str) -> Result<String, Invalid> {
     let fits = |b: u8| b.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:@".contains(&b);
     if text.starts_with('/') && text.bytes().all(fits) {
         return Ok(text.strip_suffix('/').unwrap_or(text).to_owned());
     }
-    let right = "a path that starts with a slash, for example /socket.io/";
-    Err((format!("`{text}` is not a valid path"), right.to_owned()))
+    let expected = "a path that starts with a slash, for example /socket.io/";
+    Err((format!("`{text}` is not a valid path"), expected.to_owned()))
 }
 
 /// Parses `path-slash` into the suffix that is appended to the path.
-fn slash(text: &str) -> Result<&'static str, Wrong> {
+fn slash(text: &str) -> Result<&'static str, Invalid> {
     match text {
         "required" => Ok("/"),
         "optional" => Ok(""),
@@ -96,19 +96,22 @@ fn slash(text: &str) -> Result<&'static str, Wrong> {
     }
 }
 
-fn origins(text: &str) -> Result<CorsOrigins, Wrong> {
+fn origins(text: &str) -> Result<CorsOrigins, Invalid> {
     match text {
         "off" => return Ok(CorsOrigins::Off),
         "*" => return Ok(CorsOrigins::Any),
         _ => {}
     }
-    let right = "off, *, or origins as browsers send them, for example https://a.example:8443";
-    if let Some(wrong) = pairs::items(text).find(|text| !is_origin(text)) {
-        return Err((format!("`{wrong}` is not a valid origin"), right.to_owned()));
+    let expected = "off, *, or origins as browsers send them, for example https://a.example:8443";
+    if let Some(problem) = pairs::items(text).find(|text| !is_origin(text)) {
+        return Err((
+            format!("`{problem}` is not a valid origin"),
+            expected.to_owned(),
+        ));
     }
     let listed: Vec<_> = pairs::items(text).map(without_default_port).collect();
     if listed.is_empty() {
-        return Err(("is empty".to_owned(), right.to_owned()));
+        return Err(("is empty".to_owned(), expected.to_owned()));
     }
     Ok(CorsOrigins::Listed(listed))
 }
@@ -134,16 +137,16 @@ fn is_origin(text: &str) -> bool {
     })
 }
 
-pub(super) fn cookie(text: &str) -> Result<String, Wrong> {
+pub(super) fn cookie(text: &str) -> Result<String, Invalid> {
     let token = |b: u8| b.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&b);
     if !text.is_empty() && text.bytes().all(token) {
         return Ok(text.to_owned());
     }
-    let right = "a name of letters, digits and -_., for example io".to_owned();
-    Err((format!("`{text}` is not a valid cookie name"), right))
+    let expected = "a name of letters, digits and -_., for example io".to_owned();
+    Err((format!("`{text}` is not a valid cookie name"), expected))
 }
 
-fn compression(text: &str) -> Result<Option<usize>, Wrong> {
+fn compression(text: &str) -> Result<Option<usize>, Invalid> {
     if text == "off" {
         return Ok(None);
     }
@@ -152,13 +155,13 @@ fn compression(text: &str) -> Result<Option<usize>, Wrong> {
             usize::try_from(bytes).expect("the threshold is at most 1 GiB"),
         )),
         None => {
-            let right = format!("off, or a size: {}", parse::BYTES_FORM);
-            Err((format!("`{text}` is not a valid size"), right))
+            let expected = format!("off, or a size: {}", parse::BYTES_FORM);
+            Err((format!("`{text}` is not a valid size"), expected))
         }
     }
 }
 
-fn offsets_to_all(text: &str) -> Result<bool, Wrong> {
+fn offsets_to_all(text: &str) -> Result<bool, Invalid> {
     match text {
         "known" => Ok(false),
         "all" => Ok(true),
@@ -169,17 +172,17 @@ fn offsets_to_all(text: &str) -> Result<bool, Wrong> {
     }
 }
 
-fn bundle_directory(text: &str) -> Result<PathBuf, Wrong> {
+fn bundle_directory(text: &str) -> Result<PathBuf, Invalid> {
     let path = PathBuf::from(text);
-    let right = || "the directory `dist` of the npm package socket.io-client".to_owned();
+    let expected = || "the directory `dist` of the npm package socket.io-client".to_owned();
     if !path.is_dir() {
-        return Err((format!("`{text}` is not a directory"), right()));
+        return Err((format!("`{text}` is not a directory"), expected()));
     }
     let missing = CLIENT_BUNDLE_FILES
         .iter()
         .find(|name| !path.join(name).is_file());
     match missing {
-        Some(name) => Err((format!("`{text}` does not contain {name}"), right())),
+        Some(name) => Err((format!("`{text}` does not contain {name}"), expected())),
         None => Ok(path),
     }
 }

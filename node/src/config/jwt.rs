@@ -7,7 +7,7 @@ use std::time::Duration;
 use http::Uri;
 
 use super::http::{CorsOrigins, cookie};
-use super::reader::{Reader, Wrong};
+use super::reader::{Invalid, Reader};
 use super::serve::Mode;
 use super::{pairs, parse, text};
 use crate::auth::jwt::{Expected, Keys, secret_lines};
@@ -78,18 +78,18 @@ impl JwtConfig {
             cookie: name.map(|name| TokenCookie { name, origins }),
             recheck: reader.value("jwt-recheck", recheck),
         };
-        config.refuse_halves(reader);
+        config.reject_incomplete(reader);
         config
     }
 
     /// Rejects keys that are set without another key that they depend on.
-    fn refuse_halves(&self, reader: &mut Reader) {
+    fn reject_incomplete(&self, reader: &mut Reader) {
         const SOURCES: [&str; 3] = ["jwt-issuers", "jwt-secret-file", "jwt-key-file"];
         if !self.issuers.is_empty() && self.audience.is_empty() {
-            let wrong =
+            let problem =
                 "requires jwt-audience, or tokens issued for other applications would be accepted";
-            let wrong = (wrong.to_owned(), AUDIENCE_FORM.to_owned());
-            reader.refuse_beside("jwt-issuers", &["jwt-audience"], wrong);
+            let problem = (problem.to_owned(), AUDIENCE_FORM.to_owned());
+            reader.reject_conflict("jwt-issuers", &["jwt-audience"], problem);
         }
         if self.is_given() {
             return;
@@ -99,9 +99,9 @@ impl JwtConfig {
             ("jwt-cookie", self.cookie.is_some()),
         ] {
             if is_given {
-                let wrong = "is set, but token verification is not configured".to_owned();
-                let right = format!("{} as well", SOURCES.join(", or "));
-                reader.refuse_beside(flag, &SOURCES, (wrong, right));
+                let problem = "is set, but token verification is not configured".to_owned();
+                let expected = format!("{} as well", SOURCES.join(", or "));
+                reader.reject_conflict(flag, &SOURCES, (problem, expected));
             }
         }
     }
@@ -109,33 +109,33 @@ impl JwtConfig {
 
 /// The secrets of `jwt-secret-file`. A running node accepts a file with only comments, so that
 /// commenting out the last secret withdraws it.
-pub(crate) fn jwt_secrets(path: &Path) -> Result<Keys, Wrong> {
+pub(crate) fn jwt_secrets(path: &Path) -> Result<Keys, Invalid> {
     keys(path, SECRET_FORM, Keys::secrets)
 }
 
 /// The first secret of `jwt-secret-file`, which signs new tokens.
-pub(crate) fn jwt_signing_secret(path: &Path) -> Result<String, Wrong> {
+pub(crate) fn jwt_signing_secret(path: &Path) -> Result<String, Invalid> {
     let secret = text::read(path).and_then(|text| match secret_lines(&text)?.first() {
         Some(first) => Ok((*first).to_owned()),
         None => Err("has only comments; a secret cannot begin with #".to_owned()),
     });
-    secret.map_err(|wrong| refused(path, wrong, SECRET_FORM))
+    secret.map_err(|problem| invalid_file(path, problem, SECRET_FORM))
 }
 
 /// The keys of `jwt-key-file`.
-pub(crate) fn jwt_public_keys(path: &Path) -> Result<Keys, Wrong> {
+pub(crate) fn jwt_public_keys(path: &Path) -> Result<Keys, Invalid> {
     keys(path, KEY_FORM, Keys::public)
 }
 
-fn keys(path: &Path, form: &str, read: fn(&str) -> Result<Keys, String>) -> Result<Keys, Wrong> {
+fn keys(path: &Path, form: &str, read: fn(&str) -> Result<Keys, String>) -> Result<Keys, Invalid> {
     let keys = text::read(path).and_then(|text| read(&text));
-    keys.map_err(|wrong| refused(path, wrong, form))
+    keys.map_err(|problem| invalid_file(path, problem, form))
 }
 
-fn refused(path: &Path, wrong: String, form: &str) -> Wrong {
+fn invalid_file(path: &Path, problem: String, form: &str) -> Invalid {
     let path = path.display();
     (
-        format!("`{path}` {wrong}"),
+        format!("`{path}` {problem}"),
         form.replace("FILE", &path.to_string()),
     )
 }
@@ -156,19 +156,19 @@ fn is_loopback(host: &str) -> bool {
     is_address || host == "localhost"
 }
 
-fn issuers(text: &str) -> Result<Vec<String>, Wrong> {
+fn issuers(text: &str) -> Result<Vec<String>, Invalid> {
     let mut issuers: Vec<String> = Vec::new();
     for issuer in pairs::items(text) {
-        let refuse = |wrong: String| Err((wrong, ISSUERS_FORM.to_owned()));
+        let reject = |problem: String| Err((problem, ISSUERS_FORM.to_owned()));
         match issuer.parse::<Uri>() {
             Ok(url) if !issuer.contains(['?', '#', '@']) && is_safe_source(&url) => {}
             Ok(url) if url.scheme_str() == Some("http") => {
-                return refuse(format!("has `{issuer}`, which does not use HTTPS"));
+                return reject(format!("has `{issuer}`, which does not use HTTPS"));
             }
-            _ => return refuse(format!("has `{issuer}`, which is not a valid issuer URL")),
+            _ => return reject(format!("has `{issuer}`, which is not a valid issuer URL")),
         }
         if issuers.iter().any(|known| known == issuer) {
-            return refuse(format!("lists `{issuer}` twice"));
+            return reject(format!("lists `{issuer}` twice"));
         }
         issuers.push(issuer.to_owned());
     }
@@ -178,7 +178,7 @@ fn issuers(text: &str) -> Result<Vec<String>, Wrong> {
     }
 }
 
-fn audience(text: &str) -> Result<Vec<Expected>, Wrong> {
+fn audience(text: &str) -> Result<Vec<Expected>, Invalid> {
     let items: Vec<_> = pairs::items(text).map(expected).collect();
     let is_whole = |item: &Expected| !item.claim.is_empty() && !item.value.is_empty();
     match !items.is_empty() && items.iter().all(is_whole) {
@@ -206,17 +206,17 @@ fn expected(item: &str) -> Expected {
     }
 }
 
-fn recheck(text: &str) -> Result<Option<Duration>, Wrong> {
+fn recheck(text: &str) -> Result<Option<Duration>, Invalid> {
     if text == "off" {
         return Ok(None);
     }
     match parse::duration(text).filter(|time| *time <= RECHECK_MAX) {
         Some(time) => Ok(Some(time)),
         None => {
-            let right = "off, or a duration of at most 1d, for example 15m";
+            let expected = "off, or a duration of at most 1d, for example 15m";
             Err((
                 format!("`{text}` is not a valid duration"),
-                right.to_owned(),
+                expected.to_owned(),
             ))
         }
     }

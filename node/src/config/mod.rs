@@ -9,7 +9,7 @@
 //! - `error`: the error types.
 //! - `pairs`, [`parse`]: parsers for lists, durations and sizes.
 //! - `serve`, `dev`, `offline`: the configurations of `serve`, `dev`, `restore` and `recover`.
-//! - `node_id`, `role`, `place`: the node's ID and role, and how it discovers its cluster.
+//! - `node_id`, `role`, `identity`: the node's ID and role, and how it discovers its cluster.
 //! - `sections`, `overrides`, `replicated`: the `[cluster]` and `[engine]` sections.
 //! - `http`, `proxies`, `rates`, `tls`: ports, trusted proxies, rate limits and certificates.
 //! - `backends`, `webhooks`: namespaces that applications serve.
@@ -39,8 +39,8 @@ mod dev;
 mod node_id;
 mod role;
 
+mod identity;
 mod offline;
-mod place;
 mod serve;
 
 mod engine;
@@ -74,11 +74,12 @@ pub use dev::DevConfig;
 pub(crate) use dev::is_passed;
 pub use error::{ConfigError, ConfigErrors, Origin};
 pub use http::{CLIENT_BUNDLE_FILES, CorsOrigins, HttpConfig};
+pub(crate) use identity::NodeIdentity;
+pub use identity::{InitialCluster, Member, NodeIdentity as Place};
 pub use jwt::{JwtConfig, TokenCookie};
 pub(crate) use jwt::{is_safe_source, jwt_public_keys, jwt_secrets, jwt_signing_secret};
 pub use observing::ObservingConfig;
 pub use offline::RecoverConfig;
-pub use place::{InitialCluster, Member, Place};
 pub use proxies::TrustedProxies;
 pub use rates::{CountedAddresses, RatesConfig};
 pub(crate) use reader::host_port;

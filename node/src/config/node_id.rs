@@ -1,11 +1,11 @@
 //! Parses `--node-id`: a number, or the name of a StatefulSet pod, so that the pod needs no shell.
 
-use super::reader::{Wrong, number};
+use super::reader::{Invalid, number};
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
 
 /// Node IDs start at 1 and pod ordinals at 0, so `chat-0` is node 1.
-pub(super) fn node_id(text: &str) -> Result<NodeId, Wrong> {
+pub(super) fn node_id(text: &str) -> Result<NodeId, Invalid> {
     let bounds = 1..=limits::NODE_ID_MAX;
     let ordinal = text.rsplit_once('-').filter(|(name, _)| !name.is_empty());
     let ordinal = ordinal.and_then(|(_, ordinal)| ordinal.parse::<u64>().ok());
@@ -24,8 +24,8 @@ mod tests {
         assert_eq!(node_id("7"), Ok(7));
         assert_eq!(node_id("chat-roomcast-0"), Ok(1));
         assert_eq!(node_id("chat-12"), Ok(13));
-        for wrong in ["0", "-1", "chat", "chat-", "chat-x"] {
-            assert!(node_id(wrong).is_err(), "{wrong}");
+        for problem in ["0", "-1", "chat", "chat-", "chat-x"] {
+            assert!(node_id(problem).is_err(), "{problem}");
         }
     }
 }

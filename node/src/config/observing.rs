@@ -2,7 +2,7 @@
 
 use http::Uri;
 
-use super::reader::{Reader, Wrong};
+use super::reader::{Invalid, Reader};
 use roomcast_core::limits;
 
 /// Settings for traces and the Socket.IO Admin UI.
@@ -26,18 +26,18 @@ impl ObservingConfig {
     }
 }
 
-fn endpoint(text: &str) -> Result<Uri, Wrong> {
+fn endpoint(text: &str) -> Result<Uri, Invalid> {
     let url = text.parse::<Uri>().ok().filter(|url| {
         let scheme = url.scheme_str().unwrap_or_default();
         ["http", "https"].contains(&scheme) && url.host().is_some() && url.query().is_none()
     });
     url.ok_or_else(|| {
-        let right = "the address of a collector, for example http://127.0.0.1:4318".to_owned();
-        (format!("`{text}` is not a valid URL"), right)
+        let expected = "the address of a collector, for example http://127.0.0.1:4318".to_owned();
+        (format!("`{text}` is not a valid URL"), expected)
     })
 }
 
-fn namespace(text: &str) -> Result<String, Wrong> {
+fn namespace(text: &str) -> Result<String, Invalid> {
     let fits = text.len() <= limits::NAMESPACE_NAME_BYTES_MAX;
     match text.starts_with('/') && text.len() > 1 && fits {
         true => Ok(text.to_owned()),

@@ -4,8 +4,8 @@
 use std::path::PathBuf;
 
 use super::error::ConfigErrors;
-use super::place::{InitialCluster, Place};
-use super::reader::{Reader, future_directory, host_port};
+use super::identity::{InitialCluster, NodeIdentity};
+use super::reader::{Reader, creatable_directory, host_port};
 use super::role::Role;
 use super::sources::Sources;
 
@@ -20,15 +20,15 @@ pub struct RecoverConfig {
     pub address: Option<String>,
 }
 
-impl Place {
+impl NodeIdentity {
     /// Reads the identity of the node whose data directory is being restored.
     ///
     /// # Errors
     /// Returns all configuration errors at once.
     pub fn check(sources: Sources) -> Result<Self, ConfigErrors> {
         Reader::check(sources, |reader| {
-            let listens = reader.listen("peer-addr");
-            Self::read(reader, Role::All, listens)
+            let listen_addr = reader.listen("peer-addr");
+            Self::read(reader, Role::All, listen_addr)
         })
     }
 }
@@ -40,16 +40,16 @@ impl RecoverConfig {
     /// Returns all configuration errors at once.
     pub fn check(sources: Sources) -> Result<Self, ConfigErrors> {
         Reader::check(sources, |reader| {
-            let is_given = reader.given_text("peer-addr").is_some();
-            let listens = is_given.then(|| reader.listen("peer-addr"));
-            let listens = listens.filter(|address| !address.ip().is_unspecified());
-            let told = reader.optional("advertise-peer", host_port);
+            let is_given = reader.explicit_text("peer-addr").is_some();
+            let listen_addr = is_given.then(|| reader.listen("peer-addr"));
+            let listen_addr = listen_addr.filter(|address| !address.ip().is_unspecified());
+            let advertised = reader.optional("advertise-peer", host_port);
             Self {
                 data_dir: reader
-                    .required("data-dir", "DIR", future_directory)
+                    .required("data-dir", "DIR", creatable_directory)
                     .unwrap_or_default(),
                 initial_cluster: reader.optional("initial-cluster", InitialCluster::parse),
-                address: told.or_else(|| listens.map(|address| address.to_string())),
+                address: advertised.or_else(|| listen_addr.map(|address| address.to_string())),
             }
         })
     }

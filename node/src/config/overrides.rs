@@ -7,7 +7,7 @@ use roomcast_proto::command;
 
 use super::pairs;
 use super::parse;
-use super::reader::{Wrong, within};
+use super::reader::{Invalid, within};
 use super::sections::RETENTION;
 use roomcast_core::limits;
 
@@ -23,12 +23,12 @@ impl RetentionByNamespace {
     /// No overrides.
     pub(super) const NONE: Self = Self(BTreeMap::new());
 
-    pub(super) fn parse(text: &str) -> Result<Self, Wrong> {
+    pub(super) fn parse(text: &str) -> Result<Self, Invalid> {
         let mut overrides = BTreeMap::new();
         for (name, time) in pairs::split(text, "a duration", FORM)? {
-            let refuse = |wrong: String| Err((wrong, FORM.to_owned()));
+            let reject = |problem: String| Err((problem, FORM.to_owned()));
             if !is_pattern(name) {
-                return refuse(format!("has `{name}`, which is not a valid namespace"));
+                return reject(format!("has `{name}`, which is not a valid namespace"));
             }
             let (max, min) = match time.split_once('/') {
                 Some((max, min)) => (max.trim_end(), Some(min.trim_start())),
@@ -37,14 +37,14 @@ impl RetentionByNamespace {
             let max = duration(name, max)?;
             let min = min.map(|min| duration(name, min)).transpose()?;
             if overrides.insert(name.to_owned(), (max, min)).is_some() {
-                return refuse(format!("lists {name} twice"));
+                return reject(format!("lists {name} twice"));
             }
         }
         let max = limits::RETENTION_OVERRIDES_MAX;
         if overrides.len() > max {
-            let wrong = format!("lists {} namespaces", overrides.len());
+            let problem = format!("lists {} namespaces", overrides.len());
             return Err((
-                wrong,
+                problem,
                 format!("at most {max}; use NAME* to match several namespaces"),
             ));
         }
@@ -68,13 +68,13 @@ impl RetentionByNamespace {
     }
 }
 
-fn duration(name: &str, text: &str) -> Result<Duration, Wrong> {
+fn duration(name: &str, text: &str) -> Result<Duration, Invalid> {
     let Some(time) = parse::duration(text) else {
-        let wrong = format!("has `{text}` for {name}, which is not a valid duration");
-        return Err((wrong, FORM.to_owned()));
+        let problem = format!("has `{text}` for {name}, which is not a valid duration");
+        return Err((problem, FORM.to_owned()));
     };
     let time = within(time, &RETENTION, parse::show_duration);
-    time.map_err(|(wrong, right)| (format!("for {name}: {wrong}"), right))
+    time.map_err(|(problem, expected)| (format!("for {name}: {problem}"), expected))
 }
 
 fn is_pattern(text: &str) -> bool {

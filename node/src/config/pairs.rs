@@ -1,6 +1,6 @@
 //! Parses comma-separated lists, including lists of `NAME=VALUE` pairs.
 
-use super::reader::Wrong;
+use super::reader::Invalid;
 
 /// Splits a list into trimmed names and values. Empty items are skipped, because they result from
 /// trailing commas and from empty shell variables.
@@ -12,15 +12,15 @@ pub(super) fn split<'a>(
     text: &'a str,
     value: &str,
     form: &str,
-) -> Result<Vec<(&'a str, &'a str)>, Wrong> {
-    let refuse = |wrong: String| Err((wrong, form.to_owned()));
+) -> Result<Vec<(&'a str, &'a str)>, Invalid> {
+    let reject = |problem: String| Err((problem, form.to_owned()));
     let mut pairs = Vec::new();
     for item in items(text) {
         let Some((name, value)) = item.split_once('=') else {
-            return refuse(format!("has `{item}` without {value}"));
+            return reject(format!("has `{item}` without {value}"));
         };
         if let Some(next) = next_pair(value) {
-            return refuse(format!("has `{next}` without a comma before it"));
+            return reject(format!("has `{next}` without a comma before it"));
         }
         let (name, value) = match value.contains("://") {
             true => (name, value),
@@ -29,7 +29,7 @@ pub(super) fn split<'a>(
         };
         let (name, value) = (name.trim_end(), value.trim_start());
         if name.contains(';') || name.contains(char::is_whitespace) {
-            return refuse(format!("has `{name}`, which is not a single name"));
+            return reject(format!("has `{name}`, which is not a single name"));
         }
         pairs.push((name, value));
     }
@@ -43,13 +43,13 @@ pub(super) fn items(text: &str) -> impl Iterator<Item = &str> {
         .filter(|item| !item.is_empty())
 }
 
-/// Finds a second pair inside a value, as in `/a=5m;/b=7d` or `/a=wait /b=refuse`. A separator
+/// Finds a second pair inside a value, as in `/a=5m;/b=7d` or `/a=wait /b=reject`. A separator
 /// alone is not enough, because the value may be a URL that contains one.
 fn next_pair(value: &str) -> Option<&str> {
     let is_break = |c: char| c == ';' || c.is_whitespace();
     let breaks = value.char_indices().filter(|(_, c)| is_break(*c));
-    let mut behind = breaks.map(|(at, c)| &value[at + c.len_utf8()..]);
-    let next = behind.find(|next| {
+    let mut rest = breaks.map(|(at, c)| &value[at + c.len_utf8()..]);
+    let next = rest.find(|next| {
         let pair = next.split(is_break).next().unwrap_or_default();
         pair.starts_with(['/', '*']) && pair.contains('=')
     });
@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     fn several_pairs_are_never_taken_for_one() {
-        for (text, wrong) in [
+        for (text, problem) in [
             ("/a=5m;/b=7d", "has `/b=7d` without a comma before it"),
             ("/a=5m; /b=7d", "has `/b=7d` without a comma before it"),
             (
@@ -94,7 +94,7 @@ mod tests {
             let refused = split(text, "a duration", "NAME=TIME").unwrap_err();
             assert_eq!(
                 refused,
-                (wrong.to_owned(), "NAME=TIME".to_owned()),
+                (problem.to_owned(), "NAME=TIME".to_owned()),
                 "{text}"
             );
         }

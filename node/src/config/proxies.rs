@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use super::pairs;
-use super::reader::Wrong;
+use super::reader::Invalid;
 
 const FORM: &str = "IP addresses or CIDR ranges separated by commas, for example \
      10.0.0.7,192.168.0.0/16,fd00::/8";
@@ -27,11 +27,11 @@ impl TrustedProxies {
     /// Returns the problem and the expected value.
     pub fn parse(text: &str) -> Result<Self, (String, String)> {
         let networks = pairs::items(text).map(|item| {
-            let refused: Wrong = (
+            let invalid: Invalid = (
                 format!("has `{item}`, which is not an IP address or range"),
                 FORM.to_owned(),
             );
-            Network::parse(item).ok_or(refused)
+            Network::parse(item).ok_or(invalid)
         });
         networks.collect::<Result<_, _>>().map(Self)
     }
@@ -101,7 +101,7 @@ mod tests {
         let all = TrustedProxies::parse("0.0.0.0/0").unwrap();
         assert!(all.contains([1, 2, 3, 4].into()) && !all.contains("::1".parse().unwrap()));
         assert!(TrustedProxies::parse("").unwrap().is_empty());
-        for wrong in [
+        for problem in [
             "balancer",
             "10.0.0.0/33",
             "::/129",
@@ -109,7 +109,7 @@ mod tests {
             "10.0.0/8",
             "1.2.3.4:5",
         ] {
-            assert!(TrustedProxies::parse(wrong).is_err(), "{wrong}");
+            assert!(TrustedProxies::parse(problem).is_err(), "{problem}");
         }
     }
 }

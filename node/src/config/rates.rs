@@ -1,7 +1,7 @@
 //! Rate limits on this node, per connection, address, identity and namespace.
 
 use super::reader;
-use super::reader::{Reader, Wrong, number};
+use super::reader::{Invalid, Reader, number};
 use super::serve::Mode;
 use roomcast_base::rates::Rate;
 use roomcast_core::limits;
@@ -47,9 +47,9 @@ impl RatesConfig {
             let default = default.filter(|_| mode == Mode::Production);
             reader.optional(flag, limit).unwrap_or(default)
         };
-        let places = |count: u64| usize::try_from(count).expect("at most COUNT_MAX");
-        let sessions_per_address = count("sessions-per-address", Some(10_000)).map(places);
-        let rooms_per_namespace = count("rooms-per-namespace", Some(1_000_000)).map(places);
+        let to_usize = |count: u64| usize::try_from(count).expect("at most COUNT_MAX");
+        let sessions_per_address = count("sessions-per-address", Some(10_000)).map(to_usize);
+        let rooms_per_namespace = count("rooms-per-namespace", Some(1_000_000)).map(to_usize);
         let mut rate = |flag, default| count(flag, default).map(Rate::per_second);
         let events = rate("events-per-connection", Some(200));
         Self {
@@ -82,18 +82,18 @@ fn of_connection(rate: Rate) -> Rate {
     rate.at_once(limits::INTAKE_BURST)
 }
 
-fn limit(text: &str) -> Result<Option<u64>, Wrong> {
+fn limit(text: &str) -> Result<Option<u64>, Invalid> {
     match text {
         "off" => Ok(None),
         _ => number(text, &(1..=COUNT_MAX)).map(Some).map_err(or_off),
     }
 }
 
-fn or_off((wrong, right): Wrong) -> Wrong {
-    (wrong, format!("off, or {right}"))
+fn or_off((problem, expected): Invalid) -> Invalid {
+    (problem, format!("off, or {expected}"))
 }
 
-fn counted(text: &str) -> Result<CountedAddresses, Wrong> {
+fn counted(text: &str) -> Result<CountedAddresses, Invalid> {
     match text {
         "public" => Ok(CountedAddresses::Public),
         "all" => Ok(CountedAddresses::All),

@@ -8,10 +8,10 @@ use std::time::Duration;
 use super::error::{ConfigError, ConfigErrors, Origin};
 use super::keys::{KEYS, Key, Section};
 use super::parse;
-use super::sources::{Given, Sources};
+use super::sources::{RawValue, Sources};
 
 /// Why a value is invalid: the problem, and the expected value.
-pub(crate) type Wrong = (String, String);
+pub(crate) type Invalid = (String, String);
 
 /// Reads keys one by one and records errors. An invalid value is replaced by a placeholder so that
 /// the remaining keys are validated too. Placeholders never leave [`Reader::check`].
@@ -45,8 +45,8 @@ impl Reader {
     }
 
     /// The keys of a section that were set explicitly.
-    pub(crate) fn given_in(&self, section: Section) -> Vec<&'static str> {
-        self.sources.given_in(section)
+    pub(crate) fn explicit_keys(&self, section: Section) -> Vec<&'static str> {
+        self.sources.explicit_keys(section)
     }
 
     /// The source of a key's value, if it has a value.
@@ -55,35 +55,35 @@ impl Reader {
     }
 
     /// The text of a key that was set explicitly; `None` if it has its default.
-    pub(crate) fn given_text(&self, flag: &str) -> Option<&str> {
+    pub(crate) fn explicit_text(&self, flag: &str) -> Option<&str> {
         let given = self.sources.get(flag)?;
         (given.origin != Origin::Default).then_some(given.text.as_str())
     }
 
     /// Records an error for a key.
-    pub(crate) fn refuse(&mut self, flag: &'static str, (wrong, right): Wrong) {
+    pub(crate) fn reject(&mut self, flag: &'static str, (problem, expected): Invalid) {
         let origin = self.origin(flag);
         let key = known(flag).path();
         self.sources.errors.push(ConfigError {
             key,
             origin,
-            wrong,
-            right,
+            wrong: problem,
+            right: expected,
         });
     }
 
     /// Records that a key conflicts with `others`. Does nothing if one of these keys already has an
     /// error, because the conflict may come from its placeholder.
-    pub(crate) fn refuse_beside(
+    pub(crate) fn reject_conflict(
         &mut self,
         flag: &'static str,
         others: &[&'static str],
-        wrong: Wrong,
+        problem: Invalid,
     ) {
         let errors = &self.sources.errors;
-        let is_refused = |flag: &str| errors.iter().any(|error| error.key == known(flag).path());
-        if !is_refused(flag) && !others.iter().any(|flag| is_refused(flag)) {
-            self.refuse(flag, wrong);
+        let has_error = |flag: &str| errors.iter().any(|error| error.key == known(flag).path());
+        if !has_error(flag) && !others.iter().any(|flag| has_error(flag)) {
+            self.reject(flag, problem);
         }
     }
 
@@ -91,16 +91,16 @@ impl Reader {
     pub(crate) fn optional<T>(
         &mut self,
         flag: &'static str,
-        read: impl FnOnce(&str) -> Result<T, Wrong>,
+        read: impl FnOnce(&str) -> Result<T, Invalid>,
     ) -> Option<T> {
-        let Given { text, .. } = self.sources.get(flag)?;
+        let RawValue { text, .. } = self.sources.get(flag)?;
         // Quotes and templates add whitespace around values. In a path it may be intended.
         let is_path = ["DIR", "FILE"].contains(&known(flag).value);
         let outcome = read(if is_path { text } else { text.trim() });
         match outcome {
             Ok(value) => Some(value),
-            Err(wrong) => {
-                self.refuse(flag, wrong);
+            Err(problem) => {
+                self.reject(flag, problem);
                 None
             }
         }
@@ -110,7 +110,7 @@ impl Reader {
     pub(crate) fn value<T>(
         &mut self,
         flag: &'static str,
-        read: impl Fn(&str) -> Result<T, Wrong>,
+        read: impl Fn(&str) -> Result<T, Invalid>,
     ) -> T {
         self.optional(flag, &read).unwrap_or_else(|| {
             let default = known(flag).default.expect("the key has a default");
@@ -123,7 +123,7 @@ impl Reader {
         &mut self,
         flag: &'static str,
         example: &str,
-        read: impl FnOnce(&str) -> Result<T, Wrong>,
+        read: impl FnOnce(&str) -> Result<T, Invalid>,
     ) -> Option<T> {
         if self.sources.get(flag).is_none() {
             self.sources
@@ -171,10 +171,10 @@ impl Reader {
                 None => text,
             };
             address.parse().map_err(|_| {
-                let right = "IP:PORT, for example 127.0.0.1:3001 or [::]:3001";
+                let expected = "IP:PORT, for example 127.0.0.1:3001 or [::]:3001";
                 (
                     format!("`{text}` is not a valid listen address"),
-                    right.to_owned(),
+                    expected.to_owned(),
                 )
             })
         })
@@ -196,50 +196,53 @@ impl Reader {
 }
 
 /// Parses the path of a directory that exists or can be created.
-pub(crate) fn future_directory(text: &str) -> Result<PathBuf, Wrong> {
+pub(crate) fn creatable_directory(text: &str) -> Result<PathBuf, Invalid> {
     let path = PathBuf::from(text);
-    let right = "a directory, or a path where one can be created".to_owned();
+    let expected = "a directory, or a path where one can be created".to_owned();
     if text.is_empty() {
-        return Err(("is empty".to_owned(), right));
+        return Err(("is empty".to_owned(), expected));
     }
     let existing = path.ancestors().find(|ancestor| ancestor.exists());
     match existing {
         Some(ancestor) if !ancestor.is_dir() => Err((
             format!("`{}` is not a directory", ancestor.display()),
-            right,
+            expected,
         )),
         _ => Ok(path),
     }
 }
 
 /// A duration within bounds.
-pub(crate) fn duration(text: &str, bounds: &RangeInclusive<Duration>) -> Result<Duration, Wrong> {
+pub(crate) fn duration(text: &str, bounds: &RangeInclusive<Duration>) -> Result<Duration, Invalid> {
     let value = parse::duration(text);
-    let value = value.ok_or_else(|| not_a("duration", text, parse::DURATION_FORM))?;
+    let value = value.ok_or_else(|| invalid_value("duration", text, parse::DURATION_FORM))?;
     within(value, bounds, parse::show_duration)
 }
 
 /// A size in bytes within bounds.
-pub(crate) fn bytes(text: &str, bounds: &RangeInclusive<u64>) -> Result<u64, Wrong> {
-    let value = parse::bytes(text).ok_or_else(|| not_a("size", text, parse::BYTES_FORM))?;
+pub(crate) fn bytes(text: &str, bounds: &RangeInclusive<u64>) -> Result<u64, Invalid> {
+    let value = parse::bytes(text).ok_or_else(|| invalid_value("size", text, parse::BYTES_FORM))?;
     within(value, bounds, parse::show_bytes)
 }
 
 /// A whole number within bounds.
-pub(crate) fn number(text: &str, bounds: &RangeInclusive<u64>) -> Result<u64, Wrong> {
+pub(crate) fn number(text: &str, bounds: &RangeInclusive<u64>) -> Result<u64, Invalid> {
     let value = text
         .parse()
-        .map_err(|_| not_a("integer", text, &range(bounds, u64::to_string)))?;
+        .map_err(|_| invalid_value("integer", text, &range(bounds, u64::to_string)))?;
     within(value, bounds, |bound| bound.to_string())
 }
 
 /// Parses a `host:port` that other nodes can connect to. The host may be a DNS name.
-pub(crate) fn host_port(text: &str) -> Result<String, Wrong> {
-    let wrong = || {
-        let right = "HOST:PORT, for example node-1.example:5001 or 127.0.0.1:5001";
-        (format!("`{text}` is not a valid address"), right.to_owned())
+pub(crate) fn host_port(text: &str) -> Result<String, Invalid> {
+    let problem = || {
+        let expected = "HOST:PORT, for example node-1.example:5001 or 127.0.0.1:5001";
+        (
+            format!("`{text}` is not a valid address"),
+            expected.to_owned(),
+        )
     };
-    let (host, port) = text.rsplit_once(':').ok_or_else(wrong)?;
+    let (host, port) = text.rsplit_once(':').ok_or_else(problem)?;
     let named = host
         .bytes()
         .all(|b| b.is_ascii_alphanumeric() || b"-._".contains(&b));
@@ -249,7 +252,7 @@ pub(crate) fn host_port(text: &str) -> Result<String, Wrong> {
     let numeric = bracketed.is_some_and(|ip| ip.parse::<std::net::IpAddr>().is_ok());
     let port_ok = port.parse::<u16>().is_ok_and(|port| port != 0);
     if host.is_empty() || !(named || numeric) || !port_ok {
-        return Err(wrong());
+        return Err(problem());
     }
     // A template such as `[$(POD_IP)]:5000` cannot know the address family.
     match bracketed.filter(|ip| !ip.contains(':')) {
@@ -262,13 +265,13 @@ fn known(flag: &str) -> &'static Key {
     Key::find(flag).expect("the flag is in the key table")
 }
 
-fn not_a(what: &str, text: &str, right: &str) -> Wrong {
-    let article = if text.is_empty() {
+fn invalid_value(what: &str, text: &str, expected: &str) -> Invalid {
+    let problem = if text.is_empty() {
         "is empty".to_owned()
     } else {
         format!("`{text}` is not a valid {what}")
     };
-    (article, right.to_owned())
+    (problem, expected.to_owned())
 }
 
 fn range<T>(bounds: &RangeInclusive<T>, show: impl Fn(&T) -> String) -> String {
@@ -279,7 +282,7 @@ pub(super) fn within<T: PartialOrd + Copy>(
     value: T,
     bounds: &RangeInclusive<T>,
     show: impl Fn(T) -> String,
-) -> Result<T, Wrong> {
+) -> Result<T, Invalid> {
     if bounds.contains(&value) {
         return Ok(value);
     }

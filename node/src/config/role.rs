@@ -1,7 +1,7 @@
 //! A node's role, and the discovery settings of gateways and of members that use seeds.
 
 use super::pairs;
-use super::reader::{Reader, Wrong, host_port};
+use super::reader::{Invalid, Reader, host_port};
 
 /// A node's role in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub enum Role {
 /// Keys that a gateway must not have.
 const MEMBERS_ONLY: [&str; 3] = ["node-id", "data-dir", "initial-cluster"];
 
-pub(super) fn role(text: &str) -> Result<Role, Wrong> {
+pub(super) fn role(text: &str) -> Result<Role, Invalid> {
     match text {
         "all" => Ok(Role::All),
         "core" => Ok(Role::Core),
@@ -30,11 +30,11 @@ pub(super) fn role(text: &str) -> Result<Role, Wrong> {
 }
 
 /// Rejects member-only keys and returns the gateway's seeds.
-pub(super) fn of_gateway(reader: &mut Reader) -> Vec<String> {
+pub(super) fn gateway_seeds(reader: &mut Reader) -> Vec<String> {
     for flag in MEMBERS_ONLY {
-        if reader.given_text(flag).is_some() {
-            let wrong = "does not apply to a gateway".to_owned();
-            reader.refuse(flag, (wrong, "no such setting, or --role all".to_owned()));
+        if reader.explicit_text(flag).is_some() {
+            let problem = "does not apply to a gateway".to_owned();
+            reader.reject(flag, (problem, "no such setting, or --role all".to_owned()));
         }
     }
     seeds(reader)
@@ -56,11 +56,12 @@ pub(super) fn seeds(reader: &mut Reader) -> Vec<String> {
 }
 
 /// The default advertised address of a node without `initial-cluster`: its listen address.
-pub(super) fn own_address(reader: &mut Reader, listens: std::net::SocketAddr) -> String {
-    if listens.ip().is_unspecified() && reader.given_text("advertise-peer").is_none() {
-        let wrong = format!("`{listens}` is not an address that other nodes can connect to");
-        let right = "a specific IP address of this machine, or advertise-peer as well".to_owned();
-        reader.refuse_beside("peer-addr", &["advertise-peer"], (wrong, right));
+pub(super) fn own_address(reader: &mut Reader, listen_addr: std::net::SocketAddr) -> String {
+    if listen_addr.ip().is_unspecified() && reader.explicit_text("advertise-peer").is_none() {
+        let problem = format!("`{listen_addr}` is not an address that other nodes can connect to");
+        let expected =
+            "a specific IP address of this machine, or advertise-peer as well".to_owned();
+        reader.reject_conflict("peer-addr", &["advertise-peer"], (problem, expected));
     }
-    listens.to_string()
+    listen_addr.to_string()
 }

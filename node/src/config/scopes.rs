@@ -78,8 +78,8 @@ mod tests {
         assert_eq!(has, [true, true, false, false, false]);
         let all = Scopes::parse("all").unwrap();
         assert!(Scope::ALL.into_iter().all(|scope| all.has(scope)));
-        for wrong in ["", "read,", "Read", "read;publish", "read,all", "write"] {
-            assert_eq!(Scopes::parse(wrong), None, "{wrong}");
+        for problem in ["", "read,", "Read", "read;publish", "read,all", "write"] {
+            assert_eq!(Scopes::parse(problem), None, "{problem}");
         }
     }
 }

@@ -7,7 +7,7 @@ use roomcast_proto::command;
 use roomcast_proto::socketio::Parser;
 
 use super::overrides::RetentionByNamespace;
-use super::reader::{Reader, Wrong, bytes};
+use super::reader::{Invalid, Reader, bytes};
 use roomcast_core::limits;
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -124,7 +124,7 @@ impl ClusterSettings {
     }
 }
 
-fn crowd_policy(text: &str) -> Result<command::CrowdPolicy, Wrong> {
+fn crowd_policy(text: &str) -> Result<command::CrowdPolicy, Invalid> {
     match text {
         "oldest-out" => Ok(command::CrowdPolicy::OldestOut),
         "refuse" => Ok(command::CrowdPolicy::Refuse),
@@ -184,7 +184,7 @@ impl EngineConfig {
     }
 }
 
-fn parser(text: &str) -> Result<Parser, Wrong> {
+fn parser(text: &str) -> Result<Parser, Invalid> {
     let named = |parser: &Parser| parser.name() == text;
     match Parser::ALL.into_iter().find(named) {
         Some(parser) => Ok(parser),

@@ -8,13 +8,13 @@ use super::api_open::ApiOpen;
 use super::backends::BackendConfig;
 use super::error::ConfigErrors;
 use super::http::HttpConfig;
+use super::identity::{InitialCluster, NodeIdentity};
 use super::jwt::JwtConfig;
 use super::keys::Section;
 use super::observing::ObservingConfig;
-use super::place::{InitialCluster, Place};
 use super::proxies::TrustedProxies;
 use super::rates::RatesConfig;
-use super::reader::{Reader, Wrong};
+use super::reader::{Invalid, Reader};
 use super::role::{self, Role};
 use super::sections::{ClusterSettings, EngineConfig};
 use super::sources::Sources;
@@ -179,7 +179,7 @@ impl ServeConfig {
     fn read(reader: &mut Reader) -> Self {
         let role = reader.value("role", role::role);
         let peer_addr = reader.listen("peer-addr");
-        let place = Place::read(reader, role, peer_addr);
+        let identity = NodeIdentity::read(reader, role, peer_addr);
         let rates = limits::TRANSFER_BYTES_PER_SECOND_MIN..=1 << 40;
         let round_trips = Duration::from_millis(1)..=limits::PEER_ROUND_TRIP_MAX;
         let mode = reader.value("mode", mode);
@@ -187,19 +187,19 @@ impl ServeConfig {
         let http = HttpConfig::read(reader);
         let (policy_file, permissions) = reader.optional("policy-file", policy_file).unzip();
         let mut config = Self {
-            node_id: place.node_id,
-            data_dir: place.data_dir,
+            node_id: identity.node_id,
+            data_dir: identity.data_dir,
             disk_reserve_bytes: reader.bytes("disk-reserve-bytes", 0..=1 << 40),
             snapshot_every_entries: reader.number("snapshot-every-entries", 100..=10_000_000),
             transfer_bytes_per_second: reader.bytes("transfer-bytes-per-second", rates),
             client_addr: reader.listen("client-addr"),
             api_addr: reader.listen("api-addr"),
             peer_addr,
-            initial_cluster: place.initial_cluster,
+            initial_cluster: identity.initial_cluster,
             role,
-            seeds: place.seeds,
-            bootstrap_expect: place.bootstrap_expect,
-            advertise_peer: place.address,
+            seeds: identity.seeds,
+            bootstrap_expect: identity.bootstrap_expect,
+            advertise_peer: identity.address,
             zone: reader.optional("zone", zone),
             groups: reader.small("groups", 1..=256),
             mode,
@@ -214,11 +214,13 @@ impl ServeConfig {
             page_dir: reader.directory("page-dir"),
             engine: EngineConfig::read(reader, cluster.event_bytes_max),
             cluster,
-            cluster_given: reader.given_in(Section::Cluster),
+            cluster_given: reader.explicit_keys(Section::Cluster),
             http,
             rates: RatesConfig::read(reader, mode),
             webhooks: WebhooksConfig::read(reader, mode),
-            webhook_secret_file: reader.given_text("webhook-secret-file").map(PathBuf::from),
+            webhook_secret_file: reader
+                .explicit_text("webhook-secret-file")
+                .map(PathBuf::from),
             backends: BackendConfig::read(reader),
             observing: ObservingConfig::read(reader),
         };
@@ -226,14 +228,14 @@ impl ServeConfig {
         config.initial_cluster.round_trip =
             Some(round_trip).filter(|it| *it != limits::REGIONAL_ROUND_TRIP);
         config.extend_default_lease();
-        config.refuse_equal_ports(reader);
+        config.reject_equal_ports(reader);
         if let Some(permissions) = permissions {
-            config.refuse_a_policy_for_nobody(reader, &permissions);
+            config.reject_unusable_policy(reader, &permissions);
         }
         if config.page_dir.is_some() && mode != Mode::Development {
-            let wrong = "is only allowed in development mode".to_owned();
-            let right = "no page-dir, or --mode development".to_owned();
-            reader.refuse_beside("page-dir", &["mode"], (wrong, right));
+            let problem = "is only allowed in development mode".to_owned();
+            let expected = "no page-dir, or --mode development".to_owned();
+            reader.reject_conflict("page-dir", &["mode"], (problem, expected));
         }
         config
     }
@@ -253,21 +255,25 @@ impl ServeConfig {
     }
 
     /// Rejects a policy that admits no client. Without token verification, all clients are guests.
-    fn refuse_a_policy_for_nobody(&self, reader: &mut Reader, permissions: &Permissions) {
+    fn reject_unusable_policy(&self, reader: &mut Reader, permissions: &Permissions) {
         let is_for_tokens = self.jwt.is_given() || self.mode == Mode::Development;
         let mut namespaces = permissions.namespaces();
         if !is_for_tokens && !namespaces.any(|name| permissions.takes_guests(name)) {
-            let wrong = "allows no guests and token verification is not configured, so no client \
+            let problem = "allows no guests and token verification is not configured, so no client \
                 could connect";
-            let right =
+            let expected =
                 "jwt-issuers, jwt-secret-file or jwt-key-file, or a guests table in the policy";
             let others = ["mode", "jwt-issuers", "jwt-secret-file", "jwt-key-file"];
-            reader.refuse_beside("policy-file", &others, (wrong.to_owned(), right.to_owned()));
+            reader.reject_conflict(
+                "policy-file",
+                &others,
+                (problem.to_owned(), expected.to_owned()),
+            );
         }
     }
 
     /// Rejects two ports with the same address. Port 0 means any free port, so it never conflicts.
-    fn refuse_equal_ports(&self, reader: &mut Reader) {
+    fn reject_equal_ports(&self, reader: &mut Reader) {
         let (client, api, peer) = (self.client_addr, self.api_addr, self.peer_addr);
         for (flag, address, other, taken) in [
             ("api-addr", api, "client-addr", client),
@@ -275,28 +281,28 @@ impl ServeConfig {
             ("peer-addr", peer, "api-addr", api),
         ] {
             if address == taken && address.port() != 0 {
-                let wrong = format!("`{address}` is already used by {}", other.replace('-', "_"));
-                let right = "a different address for each port".to_owned();
-                reader.refuse_beside(flag, &[other], (wrong, right));
+                let problem = format!("`{address}` is already used by {}", other.replace('-', "_"));
+                let expected = "a different address for each port".to_owned();
+                reader.reject_conflict(flag, &[other], (problem, expected));
             }
         }
     }
 }
 
 /// Reads the policy file only to validate it. The node reads it again when it starts.
-fn policy_file(text: &str) -> Result<(PathBuf, Permissions), Wrong> {
+fn policy_file(text: &str) -> Result<(PathBuf, Permissions), Invalid> {
     let path = PathBuf::from(text);
     match Permissions::read(&path) {
         Ok(permissions) => Ok((path, permissions)),
-        Err(wrong) => {
-            let right = "a file with a table per namespace, such as [\"/\"], and a line per room, \
-                such as \"lobby\" = \"join publish history\"";
-            Err((format!("`{text}` {wrong}"), right.to_owned()))
+        Err(problem) => {
+            let expected = "a file with a table per namespace, such as [\"/\"], and a line per \
+                room, such as \"lobby\" = \"join publish history\"";
+            Err((format!("`{text}` {problem}"), expected.to_owned()))
         }
     }
 }
 
-pub(super) fn mode(text: &str) -> Result<Mode, Wrong> {
+pub(super) fn mode(text: &str) -> Result<Mode, Invalid> {
     match text {
         "production" => Ok(Mode::Production),
         "development" => Ok(Mode::Development),
@@ -307,11 +313,11 @@ pub(super) fn mode(text: &str) -> Result<Mode, Wrong> {
     }
 }
 
-fn zone(text: &str) -> Result<String, Wrong> {
+fn zone(text: &str) -> Result<String, Invalid> {
     let fits = |b: u8| b.is_ascii_alphanumeric() || b"-_.".contains(&b);
     if (1..=63).contains(&text.len()) && text.bytes().all(fits) {
         return Ok(text.to_owned());
     }
-    let right = "1 to 63 letters, digits, dots, dashes or underscores, for example eu-west-1a";
-    Err((format!("`{text}` is not a valid zone"), right.to_owned()))
+    let expected = "1 to 63 letters, digits, dots, dashes or underscores, for example eu-west-1a";
+    Err((format!("`{text}` is not a valid zone"), expected.to_owned()))
 }

@@ -16,7 +16,7 @@ pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<OsString>;
 
 /// The text of a key, and its source.
 #[derive(Debug, Clone)]
-pub(crate) struct Given {
+pub(crate) struct RawValue {
     pub(crate) text: String,
     pub(crate) origin: Origin,
 }
@@ -25,7 +25,7 @@ pub(crate) struct Given {
 #[derive(Debug, Default)]
 pub struct Sources {
     /// By flag name.
-    given: BTreeMap<&'static str, Given>,
+    given: BTreeMap<&'static str, RawValue>,
     /// Errors found while collecting.
     pub(crate) errors: Vec<ConfigError>,
     /// The file could not be read or parsed, so its keys are unknown.
@@ -62,12 +62,12 @@ impl Sources {
     }
 
     /// The text and source of a key.
-    pub(crate) fn get(&self, flag: &str) -> Option<&Given> {
+    pub(crate) fn get(&self, flag: &str) -> Option<&RawValue> {
         self.given.get(flag)
     }
 
     /// The keys of a section that were set explicitly.
-    pub(crate) fn given_in(&self, section: Section) -> Vec<&'static str> {
+    pub(crate) fn explicit_keys(&self, section: Section) -> Vec<&'static str> {
         let in_section = KEYS.iter().filter(|key| key.section == section);
         in_section
             .filter(|key| {
@@ -80,7 +80,7 @@ impl Sources {
     }
 
     fn insert(&mut self, key: &Key, text: String, origin: Origin) {
-        self.given.insert(key.flag, Given { text, origin });
+        self.given.insert(key.flag, RawValue { text, origin });
     }
 
     /// An empty variable counts as unset, because Helm charts and shells create them by accident.
@@ -101,19 +101,19 @@ impl Sources {
     }
 
     fn read_file(&mut self, path: &Path, named_by: Origin) {
-        let mut refuse = |wrong: String, right: &str| {
+        let mut reject = |problem: String, expected: &str| {
             self.errors.push(ConfigError {
                 key: FILE_KEY.path(),
                 origin: Some(named_by.clone()),
-                wrong,
-                right: right.to_owned(),
+                wrong: problem,
+                right: expected.to_owned(),
             });
         };
         let text = match text::read(path) {
             Ok(text) => text,
-            Err(wrong) => {
-                refuse(
-                    format!("`{}` {wrong}", path.display()),
+            Err(problem) => {
+                reject(
+                    format!("`{}` {problem}", path.display()),
                     "a readable file of UTF-8 text",
                 );
                 self.is_file_unread = true;
@@ -130,13 +130,13 @@ impl Sources {
                         .filter(|byte| *byte == b'\n')
                         .count()
                 });
-                let wrong = format!(
+                let problem = format!(
                     "is not valid TOML: {}: line {line}: {}",
                     path.display(),
                     error.message()
                 );
-                refuse(
-                    wrong,
+                reject(
+                    problem,
                     "key = value lines and [cluster], [engine], [dev] tables",
                 );
                 self.is_file_unread = true;
@@ -168,14 +168,14 @@ impl Sources {
             }
             value => text_of(value),
         };
-        let (key, wrong, right) = match (known, text) {
+        let (key, problem, expected) = match (known, text) {
             (Some(key), Some(text)) => return self.insert(key, text, origin),
             (Some(key), None) => {
-                let right = format!("a string, a number or a list of strings ({})", key.value);
+                let expected = format!("a string, a number or a list of strings ({})", key.value);
                 (
                     key.path(),
                     "has a value of an unsupported type".to_owned(),
-                    right,
+                    expected,
                 )
             }
             (None, _) => {
@@ -193,8 +193,8 @@ impl Sources {
         self.errors.push(ConfigError {
             key,
             origin: Some(origin),
-            wrong,
-            right,
+            wrong: problem,
+            right: expected,
         });
     }
 }
@@ -226,9 +226,9 @@ fn pairs_of(pairs: &Table) -> Option<String> {
 
 /// Suggests the most similar key of any section, or lists the section's keys if none is similar.
 fn suggestion(section: Section, name: &str) -> String {
-    let distance = |key: &&Key| (edits(&key.name(), name), key.section != section);
+    let distance = |key: &&Key| (edit_distance(&key.name(), name), key.section != section);
     if let Some(near) = KEYS.iter().min_by_key(distance)
-        && edits(&near.name(), name) <= 2
+        && edit_distance(&near.name(), name) <= 2
     {
         return match near.section.table() {
             "" => format!("`{}` at the top of the file", near.name()),
@@ -243,7 +243,7 @@ fn suggestion(section: Section, name: &str) -> String {
 }
 
 /// Levenshtein distance in bytes.
-pub(super) fn edits(left: &str, right: &str) -> usize {
+pub(super) fn edit_distance(left: &str, right: &str) -> usize {
     let mut row: Vec<usize> = (0..=right.len()).collect();
     for (i, a) in left.bytes().enumerate() {
         let mut diagonal = std::mem::replace(&mut row[0], i + 1);

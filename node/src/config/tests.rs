@@ -9,11 +9,11 @@ use roomcast_proto::socketio::Parser;
 
 use super::*;
 
-mod refusals;
+mod invalid;
 mod tls;
 mod typed;
 
-use refusals::REFUSALS;
+use invalid::INVALID_VALUES;
 
 const NODE: [(&str, &str); 3] = [
     ("node-id", "1"),
@@ -60,7 +60,7 @@ fn with<'a>(more: Pairs<'a>) -> Vec<(&'static str, &'a str)> {
 }
 
 /// Returns the message of the only error.
-fn refusal(flags: Pairs<'_>, variables: Pairs<'_>, file: &str) -> String {
+fn only_error(flags: Pairs<'_>, variables: Pairs<'_>, file: &str) -> String {
     let ConfigErrors(errors) = check(&with(flags), variables, file).unwrap_err();
     assert_eq!(errors.len(), 1, "{errors:?}");
     errors[0].to_string()
@@ -204,15 +204,19 @@ fn every_key_can_come_from_each_source() {
 
 #[test]
 fn every_refusal_names_key_origin_fault_and_cure() {
-    let table = REFUSALS.lines().map(|line| {
+    let table = INVALID_VALUES.lines().map(|line| {
         let cells: Vec<&str> = line.splitn(3, " | ").collect();
-        let (wrong, right) = cells[2].split_once(" =>").unwrap();
-        (cells[0], cells[1], format!("{wrong}; expected:{right}"))
+        let (problem, expected) = cells[2].split_once(" =>").unwrap();
+        (
+            cells[0],
+            cells[1],
+            format!("{problem}; expected:{expected}"),
+        )
     });
     let table: Vec<_> = table.collect();
     for (flag, text, words) in &table {
         let key = keys::Key::find(flag).unwrap();
-        let message = refusal(&[(key.flag, *text)], &[], "");
+        let message = only_error(&[(key.flag, *text)], &[], "");
         let start = format!("{} (flag --{flag}) {words}", key.path());
         assert!(message.starts_with(&start), "{flag} {text}: {message}");
     }
@@ -230,12 +234,12 @@ fn every_refusal_names_key_origin_fault_and_cure() {
 
 #[test]
 fn origins_are_named() {
-    let message = refusal(&[], &[("ROOMCAST_LEASE", "5")], "");
+    let message = only_error(&[], &[("ROOMCAST_LEASE", "5")], "");
     assert!(
         message.starts_with("cluster.lease (variable ROOMCAST_LEASE) `5` is"),
         "{message}"
     );
-    let message = refusal(&[], &[], "[cluster]\nlease = 5\n");
+    let message = only_error(&[], &[], "[cluster]\nlease = 5\n");
     assert!(
         message.starts_with("cluster.lease (file r.toml) `5` is"),
         "{message}"
@@ -276,7 +280,7 @@ fn all_errors_are_told_at_once() {
 
 #[test]
 fn equal_ports_are_refused_but_not_two_free_ones() {
-    let message = refusal(&[("api-addr", "127.0.0.1:3000")], &[], "");
+    let message = only_error(&[("api-addr", "127.0.0.1:3000")], &[], "");
     assert!(
         message.contains("`127.0.0.1:3000` is already used by client_addr; expected"),
         "{message}"
@@ -322,10 +326,10 @@ fn files_with_unknown_keys_or_broken_syntax_are_refused() {
         ),
         ("a = 1\nb = ", "config is not valid TOML: r.toml: line 2: "),
     ] {
-        let message = refusal(&[], &[], file);
+        let message = only_error(&[], &[], file);
         assert!(message.starts_with(words), "{file:?}: {message}");
     }
-    let message = refusal(&[("config", "nowhere.toml")], &[], "");
+    let message = only_error(&[("config", "nowhere.toml")], &[], "");
     assert!(
         message.starts_with("config `nowhere.toml` cannot be read: "),
         "{message}"
@@ -369,7 +373,7 @@ fn retention_by_namespace_is_a_list_or_a_table() {
 fn a_wrong_retention_of_a_namespace_is_refused_in_words() {
     let form = "NAME=TIME or NAME=TIME/MIN, separated by commas, for example /chat*=10m,/a=7d/7d";
     let many: Vec<String> = (0..65).map(|number| format!("/{number}=1m")).collect();
-    for (text, wrong, right) in [
+    for (text, problem, expected) in [
         ("/a", "has `/a` without a duration", form),
         ("/a=1m;/b=2m", "has `/b=2m` without a comma before it", form),
         ("/a;/b=2m", "has `/a;/b`, which is not a single name", form),
@@ -401,11 +405,11 @@ fn a_wrong_retention_of_a_namespace_is_refused_in_words() {
             "at most 64; use NAME* to match several namespaces",
         ),
     ] {
-        let message = refusal(&[("retention-by-namespace", text)], &[], "");
+        let message = only_error(&[("retention-by-namespace", text)], &[], "");
         let key = "cluster.retention_by_namespace (flag --retention-by-namespace)";
-        assert_eq!(message, format!("{key} {wrong}; expected: {right}"));
+        assert_eq!(message, format!("{key} {problem}; expected: {expected}"));
     }
-    let message = refusal(&[], &[], "[cluster.retention_by_namespace]\n\"/a\" = 5\n");
+    let message = only_error(&[], &[], "[cluster.retention_by_namespace]\n\"/a\" = 5\n");
     let words = "cluster.retention_by_namespace (file r.toml) has a value of an unsupported type";
     assert!(message.starts_with(words), "{message}");
 }

@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::reader::{Reader, Wrong};
+use super::reader::{Invalid, Reader};
 pub use roomcast_base::tls::{CertificateFiles, MemberFiles};
 use roomcast_base::tls::{chain, pair, private_key, roots};
 
@@ -39,13 +39,13 @@ impl TlsConfig {
         let own = certificate(reader, [certificate_flag, key_flag]);
         let ca = file(reader, ca_flag, CA_FORM, roots).map(|(path, _)| path);
         if own.is_some() && ca.is_none() {
-            let wrong = format!("requires {ca_flag}");
-            refuse(reader, certificate_flag, &[ca_flag], (wrong, CA_FORM));
+            let problem = format!("requires {ca_flag}");
+            reject(reader, certificate_flag, &[ca_flag], (problem, CA_FORM));
         }
         if ca.is_some() && own.is_none() {
-            let wrong = format!("requires {certificate_flag} and {key_flag}");
+            let problem = format!("requires {certificate_flag} and {key_flag}");
             let others = [certificate_flag, key_flag];
-            refuse(reader, ca_flag, &others, (wrong, CERTIFICATE_FORM));
+            reject(reader, ca_flag, &others, (problem, CERTIFICATE_FORM));
         }
         let rule = reader.value("peer-tls", |text| match text {
             "required" => Ok(false),
@@ -56,10 +56,10 @@ impl TlsConfig {
             )),
         });
         let members = own.zip(ca).map(|(own, ca)| MemberFiles { own, ca });
-        if members.is_none() && reader.given_text("peer-tls").is_some() {
-            let wrong = "is set, but no peer certificates are configured".to_owned();
-            let right = "peer-tls-cert-file, peer-tls-key-file and peer-tls-ca-file as well";
-            refuse(reader, "peer-tls", &MEMBER, (wrong, right));
+        if members.is_none() && reader.explicit_text("peer-tls").is_some() {
+            let problem = "is set, but no peer certificates are configured".to_owned();
+            let expected = "peer-tls-cert-file, peer-tls-key-file and peer-tls-ca-file as well";
+            reject(reader, "peer-tls", &MEMBER, (problem, expected));
         }
         Self {
             client_port,
@@ -79,9 +79,9 @@ fn certificate(
     let secret = file(reader, key, KEY_FORM, private_key);
     match (chain, secret) {
         (Some((certificate_path, chain)), Some((key_path, secret))) => {
-            if let Err(wrong) = pair(chain, secret) {
-                let right = "a certificate and its matching private key";
-                refuse(reader, certificate, &[key], (wrong, right));
+            if let Err(problem) = pair(chain, secret) {
+                let expected = "a certificate and its matching private key";
+                reject(reader, certificate, &[key], (problem, expected));
             }
             Some(CertificateFiles {
                 certificate: certificate_path,
@@ -89,7 +89,7 @@ fn certificate(
             })
         }
         (Some(_), None) => {
-            refuse(
+            reject(
                 reader,
                 certificate,
                 &[key],
@@ -98,8 +98,8 @@ fn certificate(
             None
         }
         (None, Some(_)) => {
-            let wrong = format!("requires {certificate}");
-            refuse(reader, key, &[certificate], (wrong, CERTIFICATE_FORM));
+            let problem = format!("requires {certificate}");
+            reject(reader, key, &[certificate], (problem, CERTIFICATE_FORM));
             None
         }
         (None, None) => None,
@@ -117,17 +117,17 @@ fn file<T>(
         let path = PathBuf::from(text);
         match read(&path) {
             Ok(value) => Ok((path, value)),
-            Err(wrong) => Err((format!("`{text}` {wrong}"), form.to_owned())),
+            Err(problem) => Err((format!("`{text}` {problem}"), form.to_owned())),
         }
     })
 }
 
-fn refuse(
+fn reject(
     reader: &mut Reader,
     flag: &'static str,
     others: &[&'static str],
-    (wrong, right): (String, &str),
+    (problem, expected): (String, &str),
 ) {
-    let wrong: Wrong = (wrong, right.to_owned());
-    reader.refuse_beside(flag, others, wrong);
+    let problem: Invalid = (problem, expected.to_owned());
+    reader.reject_conflict(flag, others, problem);
 }

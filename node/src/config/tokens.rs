@@ -5,7 +5,7 @@ use std::hint::black_box;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::reader::Wrong;
+use super::reader::Invalid;
 use super::scopes::{Scope, Scopes};
 use super::text;
 use roomcast_base::files::credential_lines;
@@ -55,20 +55,20 @@ impl fmt::Debug for ApiTokens {
 
 impl ApiTokens {
     /// Reads a token file. Empty lines and comments are ignored.
-    pub(crate) fn read(path: &str) -> Result<Self, Wrong> {
+    pub(crate) fn read(path: &str) -> Result<Self, Invalid> {
         Self::read_with(path, Self::parse)
     }
 
     /// Reads the file of a running node. It may have only comments, so that commenting out the last
     /// token withdraws it.
-    pub(crate) fn reload(path: &str) -> Result<Self, Wrong> {
+    pub(crate) fn reload(path: &str) -> Result<Self, Invalid> {
         Self::read_with(path, Self::parse_lines)
     }
 
-    fn read_with(path: &str, parse: fn(&str) -> Result<Self, String>) -> Result<Self, Wrong> {
+    fn read_with(path: &str, parse: fn(&str) -> Result<Self, String>) -> Result<Self, Invalid> {
         let text = text::read(Path::new(path));
-        let text = text.map_err(|what| wrong(format!("`{path}` {what}")))?;
-        let tokens = parse(&text).map_err(|what| wrong(format!("`{path}` {what}")))?;
+        let text = text.map_err(|what| invalid(format!("`{path}` {what}")))?;
+        let tokens = parse(&text).map_err(|what| invalid(format!("`{path}` {what}")))?;
         let file = Some(path.into());
         Ok(Self { file, ..tokens })
     }
@@ -181,7 +181,7 @@ fn same(known: &[u8], given: &[u8]) -> bool {
     difference == 0
 }
 
-fn wrong(what: String) -> Wrong {
+fn invalid(what: String) -> Invalid {
     (what, FORM.to_owned())
 }
 

@@ -1,7 +1,7 @@
 //! Detects unknown `ROOMCAST_*` variables, because a misspelled setting would be silently ignored.
 
 use super::keys::{FILE_KEY, KEYS, Key};
-use super::sources::edits;
+use super::sources::edit_distance;
 
 const PREFIX: &str = "ROOMCAST_";
 /// Variables that are read elsewhere: by logging, by the children of `roomcast dev`, by a node in a
@@ -54,8 +54,10 @@ fn near(name: &str, known: &[String]) -> Option<String> {
     if let Some(longer) = longer.next() {
         return Some(longer.clone());
     }
-    let closest = known.iter().min_by_key(|known| edits(known, name))?;
-    (edits(closest, name) <= 2).then(|| closest.clone())
+    let closest = known
+        .iter()
+        .min_by_key(|known| edit_distance(known, name))?;
+    (edit_distance(closest, name) <= 2).then(|| closest.clone())
 }
 
 #[cfg(test)]

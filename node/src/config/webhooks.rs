@@ -9,7 +9,7 @@ use http::Uri;
 use roomcast_proto::engineio::base64;
 
 use super::backends::NamespacePattern;
-use super::reader::{Reader, Wrong};
+use super::reader::{Invalid, Reader};
 use super::serve::Mode;
 use super::{pairs, parse, text};
 use roomcast_base::files::credential_lines;
@@ -78,30 +78,38 @@ impl WebhooksConfig {
         };
         if config.timeout > config.deadline {
             let [timeout, deadline] = [config.timeout, config.deadline].map(parse::show_duration);
-            let wrong = format!("{timeout} is longer than webhook-deadline");
-            let right = format!("at most {deadline}, or a longer webhook-deadline");
-            reader.refuse_beside("webhook-timeout", &["webhook-deadline"], (wrong, right));
+            let problem = format!("{timeout} is longer than webhook-deadline");
+            let expected = format!("at most {deadline}, or a longer webhook-deadline");
+            reader.reject_conflict(
+                "webhook-timeout",
+                &["webhook-deadline"],
+                (problem, expected),
+            );
         }
         if mode == Mode::Production && !config.hooks.is_empty() && config.secrets.is_empty() {
-            let wrong =
+            let problem =
                 "requires webhook-secret-file in production, to sign the requests".to_owned();
-            let right = format!("a file with {SECRET_FORM}");
-            reader.refuse_beside("webhooks", &["webhook-secret-file", "mode"], (wrong, right));
+            let expected = format!("a file with {SECRET_FORM}");
+            reader.reject_conflict(
+                "webhooks",
+                &["webhook-secret-file", "mode"],
+                (problem, expected),
+            );
         }
         config
     }
 }
 
-fn hooks(text: &str) -> Result<Vec<Webhook>, Wrong> {
+fn hooks(text: &str) -> Result<Vec<Webhook>, Invalid> {
     let mut hooks: Vec<Webhook> = Vec::new();
     for (namespaces, url) in pairs::split(text, "a URL", FORM)? {
-        let hook = hook(namespaces, url).map_err(|wrong| (wrong, FORM.to_owned()))?;
+        let hook = hook(namespaces, url).map_err(|problem| (problem, FORM.to_owned()))?;
         if hooks
             .iter()
             .any(|known| known.namespaces == hook.namespaces)
         {
-            let wrong = format!("lists {} twice", hook.namespaces.as_str());
-            return Err((wrong, FORM.to_owned()));
+            let problem = format!("lists {} twice", hook.namespaces.as_str());
+            return Err((problem, FORM.to_owned()));
         }
         hooks.push(hook);
     }
@@ -110,29 +118,35 @@ fn hooks(text: &str) -> Result<Vec<Webhook>, Wrong> {
 
 fn hook(namespaces: &str, url: &str) -> Result<Webhook, String> {
     let namespaces = NamespacePattern::parse(namespaces)
-        .map_err(|wrong| format!("has `{namespaces}`, which {wrong}"))?;
-    let wrong = || format!("has `{url}`, which is not an HTTP or HTTPS URL");
-    let url: Uri = url.parse().map_err(|_| wrong())?;
+        .map_err(|problem| format!("has `{namespaces}`, which {problem}"))?;
+    let problem = || format!("has `{url}`, which is not an HTTP or HTTPS URL");
+    let url: Uri = url.parse().map_err(|_| problem())?;
     let known = matches!(url.scheme_str(), Some("http" | "https"));
     if !known || url.host().is_none_or(str::is_empty) {
-        return Err(wrong());
+        return Err(problem());
     }
     Ok(Webhook { namespaces, url })
 }
 
 /// Reads a file of secrets.
-pub(crate) fn secrets(path: &str) -> Result<Vec<WebhookSecret>, Wrong> {
-    let right = || SECRET_FORM.to_owned();
+pub(crate) fn secrets(path: &str) -> Result<Vec<WebhookSecret>, Invalid> {
+    let expected = || SECRET_FORM.to_owned();
     let text = text::read(Path::new(path));
-    let text = text.map_err(|wrong| (format!("`{path}` {wrong}"), right()))?;
-    let lines = credential_lines(&text).map_err(|wrong| (format!("`{path}` {wrong}"), right()))?;
+    let text = text.map_err(|problem| (format!("`{path}` {problem}"), expected()))?;
+    let lines =
+        credential_lines(&text).map_err(|problem| (format!("`{path}` {problem}"), expected()))?;
     let secrets = lines.into_iter().zip(1..).map(|((line, _), number)| {
         // Do not print the line, because it may be a real secret in the wrong format.
-        secret(line).ok_or_else(|| (format!("`{path}`: secret {number} is not valid"), right()))
+        secret(line).ok_or_else(|| {
+            (
+                format!("`{path}`: secret {number} is not valid"),
+                expected(),
+            )
+        })
     });
-    let secrets = secrets.collect::<Result<Vec<_>, Wrong>>()?;
+    let secrets = secrets.collect::<Result<Vec<_>, Invalid>>()?;
     match secrets.len() {
-        0 => Err((format!("`{path}` is empty"), right())),
+        0 => Err((format!("`{path}` is empty"), expected())),
         count if count > SECRETS_MAX => Err((
             format!("`{path}` has {count} secrets"),
             format!("at most {SECRETS_MAX}"),
@@ -174,7 +188,7 @@ mod tests {
 
     #[test]
     fn what_is_no_webhook_is_said() {
-        for (text, wrong) in [
+        for (text, problem) in [
             ("/orders", "has `/orders` without a URL"),
             (
                 "orders=http://a",
@@ -192,7 +206,7 @@ mod tests {
         ] {
             assert_eq!(
                 hooks(text).unwrap_err(),
-                (wrong.to_owned(), FORM.to_owned())
+                (problem.to_owned(), FORM.to_owned())
             );
         }
     }

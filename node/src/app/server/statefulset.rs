@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use crate::adapter::Adapter;
-use crate::cli::client::own_set::{Pod, PodError, Size};
+use crate::cli::client::kubernetes::{Pod, PodError, Size};
 use crate::config::parse;
 use roomcast_base::logging::with_causes;
 use roomcast_core::ids::NodeId;

@@ -1,22 +1,136 @@
-//! `roomcast check`: what clients get from a cluster, seen from outside, through whatever balancer
-//! stands before it. It knows nothing of the server's own modules.
+//! `roomcast check`: tests a cluster from outside, as a client, through any load balancer.
 //!
-//! In reading order: where to go, and what can be wrong; one round trip; many clients for a time,
-//! with what they count; a client on long-polling.
-
-mod visit;
-
-mod round_trip;
-
-mod tally;
-mod watch;
+//! - `target`: what to check, the WebSocket client and the errors.
+//! - `round_trip`: the default check, with one client on each transport.
+//! - `watch`: the long-running check (`--for`) with many clients.
+//! - `tally`: counts lost, duplicated and reordered events.
+//! - `polling`: a minimal long-polling client.
 
 mod polling;
+mod round_trip;
+mod tally;
+mod target;
+mod watch;
+
+use std::path::Path;
+use std::time::Duration;
+
+use roomcast_base::files::credential_lines;
+use roomcast_base::process::EndSignals;
+
+use crate::config::parse;
 
 pub use round_trip::round_trip;
 pub use tally::Tally;
-pub use visit::{CheckError, Visit};
+pub use target::{CheckError, Target};
 pub use watch::watch;
 
-/// The event that checks publish.
+/// The name of the events that a check publishes.
 const EVENT: &str = "check";
+const TOKEN_FILE: &str = "client-token-file";
+const ACCEPT_REJECTION: &str = "refusal-is-an-answer";
+const FOR: &str = "for";
+
+/// Test a cluster as a client: connect, join a room, publish and receive
+#[derive(Debug, clap::Args)]
+pub(super) struct Args {
+    /// URL of a node, a load balancer or the public endpoint
+    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:3000")]
+    url: String,
+    /// Namespace to connect to. The built-in handler must serve it
+    #[arg(long, value_name = "NAME", default_value = "/")]
+    namespace: String,
+    /// Room to join and publish to [default: a new random room]
+    #[arg(long, value_name = "NAME")]
+    room: Option<String>,
+    /// File with the client token to connect with, for production
+    #[arg(id = TOKEN_FILE, long = TOKEN_FILE, value_name = "FILE")]
+    token_file: Option<String>,
+    /// Treat a rejected connection as success. Use this to check a production cluster without a
+    /// client token
+    #[arg(id = ACCEPT_REJECTION, long = ACCEPT_REJECTION)]
+    accept_rejection: bool,
+    /// Keep publishing for this long, and count lost, duplicated and reordered events
+    #[arg(id = FOR, long = FOR, value_name = "TIME", conflicts_with = ACCEPT_REJECTION)]
+    duration: Option<String>,
+    /// Number of receiving clients; used with --for
+    #[arg(
+        long,
+        value_name = "N",
+        default_value = "10",
+        value_parser = clap::value_parser!(u64).range(1..=1000)
+    )]
+    clients: u64,
+}
+
+/// Why `roomcast check` failed.
+#[derive(Debug, thiserror::Error)]
+pub enum CheckCommandError {
+    /// A flag has an invalid value.
+    #[error("flag --{flag} {wrong}; expected: {right}")]
+    Flag {
+        /// The flag's name.
+        flag: &'static str,
+        /// The problem.
+        wrong: String,
+        /// The expected value.
+        right: String,
+    },
+    /// The signal handlers could not be installed.
+    #[error(transparent)]
+    Signals(#[from] std::io::Error),
+    /// The check found a problem.
+    #[error(transparent)]
+    Found(#[from] CheckError),
+}
+
+pub(super) async fn run(args: &Args) -> Result<String, CheckCommandError> {
+    let room = args.room.clone().filter(|room| !room.is_empty());
+    let target = Target {
+        url: args.url.clone(),
+        namespace: args.namespace.clone(),
+        room: room.unwrap_or_else(|| format!("check-{:016x}", rand::random::<u64>())),
+        token: args.token_file.as_deref().map(read_token).transpose()?,
+    };
+    if let Some(time) = &args.duration {
+        let time = parse_duration(time)?;
+        let mut signals = EndSignals::take()?;
+        // A signal ends the check early, and the counts so far are still reported.
+        let end = async move {
+            tokio::select! {
+                () = tokio::time::sleep(time) => {}
+                _ = signals.next() => {}
+            }
+        };
+        let tally = watch(&target, args.clients, end).await?;
+        return Ok(tally.to_string());
+    }
+    match round_trip(&target).await {
+        Err(refused @ CheckError::Refused { .. }) if args.accept_rejection => {
+            Ok(format!("{} is reachable: {refused}", target.url))
+        }
+        outcome => Ok(outcome?),
+    }
+}
+
+fn read_token(path: &str) -> Result<String, CheckCommandError> {
+    let invalid_flag = |wrong: String| CheckCommandError::Flag {
+        flag: TOKEN_FILE,
+        wrong: format!("`{path}` {wrong}"),
+        right: "a file with a client token".to_owned(),
+    };
+    let token = std::fs::read_to_string(Path::new(path));
+    let token = token.map_err(|error| invalid_flag(format!("cannot be read: {error}")))?;
+    match credential_lines(&token).map_err(invalid_flag)?.first() {
+        None => Err(invalid_flag("is empty".to_owned())),
+        Some((token, _)) => Ok((*token).to_owned()),
+    }
+}
+
+fn parse_duration(text: &str) -> Result<Duration, CheckCommandError> {
+    parse::duration(text).ok_or_else(|| CheckCommandError::Flag {
+        flag: FOR,
+        wrong: format!("`{text}` is not a valid duration"),
+        right: parse::DURATION_FORM.to_owned(),
+    })
+}

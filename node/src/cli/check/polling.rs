@@ -16,13 +16,13 @@ use roomcast_proto::engineio::{self, OpenPacket, payload};
 use roomcast_proto::socketio::{Limits, Namespace, Packet, decode, encode};
 use serde_json::Value;
 
-use super::visit::{CheckError, Visit};
+use super::target::{CheckError, Target};
 use roomcast_base::https;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer than a node holds a poll open, which is until the next ping.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
-const ANSWER_BYTES_MAX: usize = 8 << 20;
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+const RESPONSE_BYTES_MAX: usize = 8 << 20;
 const PACKETS_MAX: usize = 10_000;
 
 pub(super) struct Polling {
@@ -40,8 +40,8 @@ pub(super) struct Polling {
 
 impl Polling {
     /// Performs the handshake and connects to the namespace.
-    pub(super) async fn connect(visit: &Visit) -> Result<Self, CheckError> {
-        let endpoint: Endpoint = visit.url.parse()?;
+    pub(super) async fn connect(target: &Target) -> Result<Self, CheckError> {
+        let endpoint: Endpoint = target.url.parse()?;
         // The endpoint is displayed as `ws://…` or `wss://…`.
         let endpoint = endpoint.to_string().replacen("ws", "http", 1);
         let is_secured = endpoint.starts_with("https");
@@ -49,28 +49,28 @@ impl Polling {
         let mut polling = Self {
             http: legacy::Client::builder(TokioExecutor::new()).build(connector),
             url: format!("{endpoint}?EIO=4&transport=polling"),
-            namespace: Namespace::new(&visit.namespace).map_err(broken)?,
+            namespace: Namespace::new(&target.namespace).map_err(broken)?,
             id: 0,
             arrived: VecDeque::new(),
             events: VecDeque::new(),
         };
-        let answer = polling.request(None).await?;
+        let response = polling.request(None).await?;
         let engineio::Packet::Open(open) =
-            engineio::Packet::decode_text(answer).map_err(foreign)?
+            engineio::Packet::decode_text(response).map_err(invalid_protocol)?
         else {
             return Err(broken("the response is not an Engine.IO handshake"));
         };
-        let open = OpenPacket::decode(&open).map_err(foreign)?;
+        let open = OpenPacket::decode(&open).map_err(invalid_protocol)?;
         polling.url = format!("{}&sid={}", polling.url, open.sid);
 
-        let auth = visit.auth().to_string();
+        let auth = target.auth().to_string();
         let connect = encode::connect_request(&polling.namespace, Some(auth.as_bytes()));
         polling.send(connect).await?;
         loop {
             match polling.next().await? {
                 Packet::Connect { .. } => return Ok(polling),
                 Packet::ConnectError { data, .. } => {
-                    return Err(visit.refusal(&serde_json::from_slice(&data).map_err(broken)?));
+                    return Err(target.rejection(&serde_json::from_slice(&data).map_err(broken)?));
                 }
                 _ => {}
             }
@@ -78,7 +78,11 @@ impl Polling {
     }
 
     /// Emits an event of the built-in handler and waits for its acknowledgement.
-    pub(super) async fn ask(&mut self, name: &str, args: &Value) -> Result<(), CheckError> {
+    pub(super) async fn emit_with_ack(
+        &mut self,
+        name: &str,
+        args: &Value,
+    ) -> Result<(), CheckError> {
         self.id += 1;
         let mut data = vec![Value::from(name)];
         data.extend(args.as_array().into_iter().flatten().cloned());
@@ -90,17 +94,17 @@ impl Polling {
         };
         self.send(encode::packet(&event)).await?;
         loop {
-            let answer = match self.next().await? {
+            let response = match self.next().await? {
                 Packet::Ack { id, data, .. } if id == self.id => data,
                 other => {
                     self.events.push_back(other);
                     continue;
                 }
             };
-            let answer: Value = serde_json::from_slice(&answer).map_err(broken)?;
-            return match answer[0]["ok"].as_bool() {
+            let response: Value = serde_json::from_slice(&response).map_err(broken)?;
+            return match response[0]["ok"].as_bool() {
                 Some(true) => Ok(()),
-                _ => Err(broken(format!("the event {name} failed: {}", answer[0]))),
+                _ => Err(broken(format!("the event {name} failed: {}", response[0]))),
             };
         }
     }
@@ -134,15 +138,16 @@ impl Polling {
             if let Some(packet) = self.arrived.pop_front() {
                 return Ok(packet);
             }
-            let answer = self.request(None).await?;
-            for packet in payload::decode(&answer, PACKETS_MAX).map_err(foreign)? {
+            let response = self.request(None).await?;
+            for packet in payload::decode(&response, PACKETS_MAX).map_err(invalid_protocol)? {
                 match packet {
                     engineio::Packet::Ping(data) => {
                         self.send(engineio::Packet::Pong(data).encode_text())
                             .await?;
                     }
                     engineio::Packet::Message(text) => {
-                        let packet = decode::decode(text, &Limits::CLIENT).map_err(foreign)?;
+                        let packet =
+                            decode::decode(text, &Limits::CLIENT).map_err(invalid_protocol)?;
                         self.arrived.push_back(packet);
                     }
                     engineio::Packet::Close => {
@@ -173,7 +178,7 @@ impl Polling {
         let exchange = async {
             let response = self.http.request(request).await.map_err(causes)?;
             let status = response.status();
-            let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX);
+            let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX);
             let body = body.collect().await.map_err(broken)?.to_bytes();
             match status.is_success() {
                 true => Ok(body),
@@ -183,13 +188,13 @@ impl Polling {
                 }
             }
         };
-        let late = |_| CheckError::Late {
+        let timed_out = |_| CheckError::Late {
             what: "the long-polling response",
-            within: ANSWER_TIMEOUT,
+            within: RESPONSE_TIMEOUT,
         };
-        tokio::time::timeout(ANSWER_TIMEOUT, exchange)
+        tokio::time::timeout(RESPONSE_TIMEOUT, exchange)
             .await
-            .map_err(late)?
+            .map_err(timed_out)?
     }
 }
 
@@ -204,6 +209,6 @@ fn causes(error: legacy::Error) -> CheckError {
     broken(roomcast_base::logging::with_causes(&error))
 }
 
-fn foreign(error: roomcast_proto::DecodeError) -> CheckError {
+fn invalid_protocol(error: roomcast_proto::DecodeError) -> CheckError {
     broken(format!("the response is not valid Socket.IO: {error}"))
 }

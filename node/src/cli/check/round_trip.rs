@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::EVENT;
 use super::polling::Polling;
-use super::visit::{CheckError, Visit, random_name};
+use super::target::{CheckError, Target, random_name};
 
 /// The time allowed from the acknowledgement of a publish to the delivery of its event.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -17,42 +17,42 @@ const EVENT_TIMEOUT: Duration = Duration::from_secs(10);
 ///
 /// # Errors
 /// Returns the first problem found.
-pub async fn round_trip(visit: &Visit) -> Result<String, CheckError> {
+pub async fn round_trip(target: &Target) -> Result<String, CheckError> {
     let started = Instant::now();
-    let mut polling = Polling::connect(visit).await?;
-    let mut guest = visit.guest().await?;
-    let pubsub = guest.socket.pubsub();
-    let room = visit.room.as_str();
+    let mut polling = Polling::connect(target).await?;
+    let mut websocket = target.connect_websocket().await?;
+    let pubsub = websocket.socket.pubsub();
+    let room = target.room.as_str();
 
-    polling.ask("join", &json!([room])).await?;
+    polling.emit_with_ack("join", &json!([room])).await?;
     pubsub.join(room).await.map_err(CheckError::websocket)?;
 
     let from_websocket = Value::from(random_name());
     let published = pubsub.publish(room, EVENT, from_websocket.clone()).await;
     published.map_err(CheckError::websocket)?;
-    let heard = async {
+    let received = async {
         while polling.event(EVENT).await?.first() != Some(&from_websocket) {}
         Ok(())
     };
-    in_time("the event from the WebSocket client", heard).await?;
+    with_timeout("the event from the WebSocket client", received).await?;
 
     let from_polling = Value::from(random_name());
     polling
-        .ask("publish", &json!([room, EVENT, from_polling]))
+        .emit_with_ack("publish", &json!([room, EVENT, from_polling]))
         .await?;
-    let heard = hear(&mut guest.inbox, &from_polling);
-    in_time("the event from the long-polling client", heard).await?;
+    let received = receive(&mut websocket.inbox, &from_polling);
+    with_timeout("the event from the long-polling client", received).await?;
 
-    guest.client.close().await;
+    websocket.client.close().await;
     polling.close().await?;
     Ok(format!(
         "{} is healthy: joined, published and received over long-polling and WebSocket in {} ms",
-        visit.url,
+        target.url,
         started.elapsed().as_millis()
     ))
 }
 
-async fn hear(inbox: &mut Inbox, word: &Value) -> Result<(), CheckError> {
+async fn receive(inbox: &mut Inbox, word: &Value) -> Result<(), CheckError> {
     while let Some(notice) = inbox.recv().await {
         if matches!(notice, Notice::Event(event) if event.args.first() == Some(word)) {
             return Ok(());
@@ -61,11 +61,13 @@ async fn hear(inbox: &mut Inbox, word: &Value) -> Result<(), CheckError> {
     Err(CheckError::websocket("the client stopped unexpectedly"))
 }
 
-async fn in_time(
+async fn with_timeout(
     what: &'static str,
-    heard: impl Future<Output = Result<(), CheckError>>,
+    received: impl Future<Output = Result<(), CheckError>>,
 ) -> Result<(), CheckError> {
     let within = EVENT_TIMEOUT;
-    let late = |_| CheckError::Late { what, within };
-    tokio::time::timeout(within, heard).await.map_err(late)?
+    let timed_out = |_| CheckError::Late { what, within };
+    tokio::time::timeout(within, received)
+        .await
+        .map_err(timed_out)?
 }

@@ -79,15 +79,15 @@ impl fmt::Display for Tally {
 
 /// The sequence numbers that one client has received. They start at 1.
 #[derive(Debug, Default)]
-pub(super) struct Numbers {
+pub(super) struct Sequence {
     /// The highest number received.
     last: u64,
     /// Lower numbers that have not arrived yet.
     missing: BTreeSet<u64>,
 }
 
-impl Numbers {
-    pub(super) fn see(&mut self, number: u64, tally: &mut Tally) {
+impl Sequence {
+    pub(super) fn record(&mut self, number: u64, tally: &mut Tally) {
         tally.received += 1;
         if number > self.last {
             self.missing.extend(self.last + 1..number);
@@ -100,7 +100,7 @@ impl Numbers {
     }
 
     /// Whether all numbers up to `last` have arrived.
-    pub(super) fn are_all(&self, last: u64) -> bool {
+    pub(super) fn is_complete(&self, last: u64) -> bool {
         self.last >= last && self.missing.is_empty()
     }
 
@@ -116,14 +116,14 @@ mod tests {
 
     #[test]
     fn what_is_lost_doubled_or_swapped_is_counted_as_such() {
-        let (mut numbers, mut tally) = (Numbers::default(), Tally::default());
+        let (mut numbers, mut tally) = (Sequence::default(), Tally::default());
         for number in [1, 2, 2, 5, 4, 6] {
-            numbers.see(number, &mut tally);
+            numbers.record(number, &mut tally);
         }
         assert_eq!((tally.received, tally.doubled, tally.swapped), (6, 1, 1));
         assert_eq!((numbers.lost(6), numbers.lost(8)), (1, 3));
-        assert!(!numbers.are_all(6) && !tally.is_exact());
-        numbers.see(3, &mut tally);
-        assert!(numbers.are_all(6) && !numbers.are_all(7));
+        assert!(!numbers.is_complete(6) && !tally.is_exact());
+        numbers.record(3, &mut tally);
+        assert!(numbers.is_complete(6) && !numbers.is_complete(7));
     }
 }

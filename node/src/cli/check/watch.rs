@@ -12,8 +12,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::EVENT;
-use super::tally::{Numbers, Tally};
-use super::visit::{CheckError, Guest, Visit};
+use super::tally::{Sequence, Tally};
+use super::target::{CheckError, Target, WebSocketClient};
 
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(50);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -30,22 +30,22 @@ const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(90);
 /// A client cannot connect initially. Returns [`CheckError::Wrong`] if publishing failed
 /// permanently, an event was lost, duplicated or reordered, or a session was not recovered.
 pub async fn watch(
-    visit: &Visit,
+    target: &Target,
     clients: u64,
     end: impl Future<Output = ()>,
 ) -> Result<Tally, CheckError> {
-    let publisher = visit.guest().await?;
-    let (say_last, last) = watch::channel(None);
+    let publisher = target.connect_websocket().await?;
+    let (set_last, last) = watch::channel(None);
     let mut listeners = JoinSet::new();
     for _ in 0..clients {
-        let guest = visit.guest().await?;
-        let room = visit.room.as_str();
-        let joined = guest.socket.pubsub().join(room).await;
+        let websocket = target.connect_websocket().await?;
+        let room = target.room.as_str();
+        let joined = websocket.socket.pubsub().join(room).await;
         joined.map_err(CheckError::websocket)?;
-        listeners.spawn(listen(visit.clone(), guest, last.clone()));
+        listeners.spawn(listen(target.clone(), websocket, last.clone()));
     }
-    let mut tally = publish(visit, &publisher, end).await;
-    say_last.send_replace(Some(tally.published));
+    let mut tally = publish(target, &publisher, end).await;
+    set_last.send_replace(Some(tally.published));
     while let Some(ended) = listeners.join_next().await {
         tally.add(&ended.map_err(CheckError::websocket)??);
     }
@@ -56,7 +56,11 @@ pub async fn watch(
     }
 }
 
-async fn publish(visit: &Visit, guest: &Guest, end: impl Future<Output = ()>) -> Tally {
+async fn publish(
+    target: &Target,
+    websocket: &WebSocketClient,
+    end: impl Future<Output = ()>,
+) -> Tally {
     let end = end.fuse();
     tokio::pin!(end);
     let mut tally = Tally::default();
@@ -77,7 +81,7 @@ async fn publish(visit: &Visit, guest: &Guest, end: impl Future<Output = ()>) ->
             tokio::time::sleep(LAST_TIMEOUT).await;
         };
         let published = tokio::select! {
-            published = publish_one(visit, guest, number) => published,
+            published = publish_one(target, websocket, number) => published,
             () = too_late => Err("the last event was not acknowledged in time".to_owned()),
         };
         match published {
@@ -95,13 +99,17 @@ async fn publish(visit: &Visit, guest: &Guest, end: impl Future<Output = ()>) ->
 }
 
 /// Retries a publish until it is acknowledged. Returns whether it needed a retry.
-async fn publish_one(visit: &Visit, guest: &Guest, number: u64) -> Result<bool, String> {
-    let pubsub = guest.socket.pubsub();
-    let target = Publish::to(&visit.room).key(format!("{} {number}", visit.room));
+async fn publish_one(
+    target: &Target,
+    websocket: &WebSocketClient,
+    number: u64,
+) -> Result<bool, String> {
+    let pubsub = websocket.socket.pubsub();
+    let options = Publish::to(&target.room).key(format!("{} {number}", target.room));
     let give_up = Instant::now() + PUBLISH_TIMEOUT;
     let mut is_retried = false;
     while let Err(error) = pubsub
-        .publish(target.clone(), EVENT, Value::from(number))
+        .publish(options.clone(), EVENT, Value::from(number))
         .await
     {
         if !error.is_temporary() || Instant::now() > give_up {
@@ -114,25 +122,25 @@ async fn publish_one(visit: &Visit, guest: &Guest, number: u64) -> Result<bool, 
 }
 
 async fn listen(
-    visit: Visit,
-    mut guest: Guest,
+    target: Target,
+    mut websocket: WebSocketClient,
     mut last: Receiver<Option<u64>>,
 ) -> Result<Tally, CheckError> {
-    let mut numbers = Numbers::default();
+    let mut numbers = Sequence::default();
     let mut tally = Tally {
         clients: 1,
         ..Tally::default()
     };
-    let mut gone = None;
+    let mut disconnected_at = None;
     let mut end = None;
     loop {
-        if last.borrow().is_some_and(|last| numbers.are_all(last)) {
+        if last.borrow().is_some_and(|last| numbers.is_complete(last)) {
             break;
         }
         let until = end.unwrap_or_else(Instant::now);
         let notice = tokio::select! {
             biased;
-            notice = guest.inbox.recv() => notice,
+            notice = websocket.inbox.recv() => notice,
             changed = last.changed(), if end.is_none() => {
                 if changed.is_err() {
                     // `watch` has returned early with its own error.
@@ -146,28 +154,28 @@ async fn listen(
         match notice {
             Some(Notice::Event(event)) if event.name == EVENT => {
                 let number = event.args.first().and_then(Value::as_u64);
-                numbers.see(number.unwrap_or_default(), &mut tally);
+                numbers.record(number.unwrap_or_default(), &mut tally);
             }
             Some(Notice::Disconnected { .. }) => {
                 tally.broken += 1;
-                gone.get_or_insert_with(Instant::now);
+                disconnected_at.get_or_insert_with(Instant::now);
             }
             Some(Notice::Connected(now)) => {
-                let since = gone.take();
+                let since = disconnected_at.take();
                 let away = since.map_or(Duration::ZERO, |since: Instant| since.elapsed());
                 tally.away_max = tally.away_max.max(away);
                 if !now.recovered {
                     tally.anew += 1;
-                    let joined = guest.socket.pubsub().join(&visit.room).await;
+                    let joined = websocket.socket.pubsub().join(&target.room).await;
                     joined.map_err(CheckError::websocket)?;
                 }
             }
-            Some(Notice::ConnectError { data }) => return Err(visit.refusal(&data)),
+            Some(Notice::ConnectError { data }) => return Err(target.rejection(&data)),
             Some(_) => {}
             None => return Err(CheckError::websocket("the client stopped unexpectedly")),
         }
     }
     tally.lost = numbers.lost(last.borrow().unwrap_or_default());
-    guest.client.close().await;
+    websocket.client.close().await;
     Ok(tally)
 }

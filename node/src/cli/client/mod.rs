@@ -1,21 +1,198 @@
-//! A small HTTP/1 client for the operator commands, readiness probes and the Kubernetes API.
+//! The HTTP client for a node's API port. Readiness probes and the Kubernetes API use it too.
 //!
-//! - `own_set`: reads the size of this pod's StatefulSet.
+//! - `download`: a response that is read in chunks.
+//! - `kubernetes`: reads the size of this pod's StatefulSet.
 
-pub(crate) mod own_set;
+pub(super) mod download;
+pub(crate) mod kubernetes;
 
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, Request, StatusCode, header};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::rt::TokioIo;
+use roomcast_base::tls::{Link, Trust};
+use roomcast_core::limits;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 use tokio::net::TcpStream;
 
-use roomcast_base::tls::{Link, Trust};
+use self::download::Download;
+use super::error::OperatorError;
+use crate::api::http::BACKUP_PATH;
+use crate::api::http::scope_of;
+use crate::config::{ApiTokens, Scope, host_port};
 
+/// Slightly longer than the API port's own response timeout.
+const API_TIMEOUT: Duration = Duration::from_secs(65);
+/// The maximum size of an error response to a download.
+const ERROR_BYTES_MAX: usize = 64 * 1024;
 /// The maximum size of a response body.
-const ANSWER_BYTES_MAX: usize = 16 << 20;
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
+const HTTPS: &str = "https://";
+
+/// The client for a node's API port, and the flags that configure it. The CA and token files are
+/// read again for each request.
+#[derive(Debug, clap::Args)]
+pub(super) struct ApiClient {
+    #[arg(
+        long,
+        value_name = "HOST:PORT",
+        default_value = "127.0.0.1:4000",
+        help = "Address of the node's API port. Use https://HOST:PORT if it has TLS"
+    )]
+    api: String,
+    /// PEM file with the CA of the API port's certificate [default: the system's trusted CAs]
+    #[arg(id = "ca-file", long, value_name = "FILE")]
+    ca_file: Option<String>,
+    /// File with an API token. The node's own --api-token-file works too
+    #[arg(
+        id = "token-file",
+        long,
+        value_name = "FILE",
+        env = "ROOMCAST_API_TOKEN_FILE",
+        hide_env_values = true
+    )]
+    token_file: Option<String>,
+}
+
+impl ApiClient {
+    pub(super) async fn add_node(
+        &self,
+        id: Option<u64>,
+        address: &str,
+    ) -> Result<Value, OperatorError> {
+        let body = json!({ "id": id, "address": address });
+        self.call("/v1/add-node", Some(&body)).await
+    }
+
+    pub(super) async fn remove_node(&self, id: u64) -> Result<(), OperatorError> {
+        let body = json!({ "id": id });
+        self.call("/v1/remove-node", Some(&body)).await.map(drop)
+    }
+
+    pub(super) async fn transfer_leader(&self, group: u64, to: u64) -> Result<(), OperatorError> {
+        let body = json!({ "group": group, "to": to });
+        self.call("/v1/transfer-leader", Some(&body))
+            .await
+            .map(drop)
+    }
+
+    pub(super) async fn drain(&self) -> Result<(), OperatorError> {
+        self.call("/v1/drain", Some(&json!({}))).await.map(drop)
+    }
+
+    pub(super) async fn snapshot(&self, group: Option<u64>) -> Result<Value, OperatorError> {
+        let body = json!({ "group": group });
+        self.call("/v1/snapshot", Some(&body)).await
+    }
+
+    /// Starts the download of a backup.
+    pub(super) async fn backup(&self) -> Result<Download, OperatorError> {
+        let (address, trust) = self.endpoint()?;
+        let token = self.token(Scope::Operate)?;
+        let body = json!({});
+        let request = ApiRequest {
+            path: BACKUP_PATH,
+            body: Some(&body),
+            token: token.as_deref(),
+        };
+        let idle_timeout = limits::BACKUP_STALL_TIMEOUT;
+        let mut download = Download::start(&address, trust.as_ref(), request, idle_timeout).await?;
+        if download.status == StatusCode::OK {
+            return Ok(download);
+        }
+        let mut bytes = Vec::new();
+        while let Some(chunk) = download.next().await?
+            && bytes.len() < ERROR_BYTES_MAX
+        {
+            bytes.extend_from_slice(&chunk);
+        }
+        let response = serde_json::from_slice(&bytes).unwrap_or_default();
+        Err(response_error(download.status, &response))
+    }
+
+    /// Sends a GET. `path` may include a query.
+    pub(super) async fn get(&self, path: &str) -> Result<Value, OperatorError> {
+        self.call(path, None).await
+    }
+
+    /// Deserializes a response of this node.
+    pub(super) fn decode<T: DeserializeOwned>(&self, response: Value) -> Result<T, OperatorError> {
+        serde_json::from_value(response).map_err(|source| OperatorError::Foreign {
+            address: self.address(),
+            source,
+        })
+    }
+
+    /// The `HOST:PORT` in `--api`, which may be written as a URL.
+    pub(super) fn address(&self) -> String {
+        let address = self.api.trim_start_matches("http://");
+        let address = address.trim_start_matches(HTTPS);
+        address.trim_end_matches('/').to_owned()
+    }
+
+    /// Sends a POST with `body`, or a GET if there is none.
+    async fn call(&self, path: &str, body: Option<&Value>) -> Result<Value, OperatorError> {
+        let (address, trust) = self.endpoint()?;
+        let token = self.token(scope_of(path.split('?').next().unwrap_or_default()))?;
+        let token = token.as_deref();
+        let request = ApiRequest { path, body, token };
+        let (status, bytes) =
+            request_trusting(&address, trust.as_ref(), request, API_TIMEOUT).await?;
+        let response = serde_json::from_slice(&bytes)
+            .map_err(|source| OperatorError::Foreign { address, source })?;
+        match status.is_success() {
+            true => Ok(response),
+            false => Err(response_error(status, &response)),
+        }
+    }
+
+    /// The validated address, and the CAs to trust if the port has TLS.
+    fn endpoint(&self) -> Result<(String, Option<Trust>), OperatorError> {
+        let trust = self.trust().map_err(|wrong| OperatorError::Ca { wrong })?;
+        let address = self.address();
+        host_port(&address).map_err(|(wrong, right)| OperatorError::Address { wrong, right })?;
+        Ok((address, trust))
+    }
+
+    /// TLS is used if `--ca-file` is given, or if `--api` is an `https` URL.
+    fn trust(&self) -> Result<Option<Trust>, String> {
+        match &self.ca_file {
+            Some(path) => Trust::file(Path::new(path))
+                .map(Some)
+                .map_err(|problem| format!("`{path}` {problem}")),
+            None if self.api.starts_with(HTTPS) => Trust::system()
+                .map(Some)
+                .map_err(|problem| format!("is missing, and {problem}")),
+            None => Ok(None),
+        }
+    }
+
+    /// Chooses a token that has `scope`, because the file may be the node's own list of tokens.
+    fn token(&self, scope: Scope) -> Result<Option<String>, OperatorError> {
+        let Some(path) = self.token_file.as_deref().filter(|path| !path.is_empty()) else {
+            return Ok(None);
+        };
+        let tokens = ApiTokens::read(path);
+        let tokens = tokens.map_err(|(wrong, right)| OperatorError::Token { wrong, right })?;
+        Ok(Some(tokens.one_for(scope).to_owned()))
+    }
+}
+
+fn response_error(status: StatusCode, response: &Value) -> OperatorError {
+    let message = response["error"]["message"].as_str();
+    let mut message = message.unwrap_or("no reason given").to_owned();
+    if status == StatusCode::UNAUTHORIZED {
+        message.push_str("; pass an API token with --token-file");
+    }
+    OperatorError::Refused {
+        status: status.as_u16(),
+        message,
+    }
+}
 
 /// Why a request got no complete response.
 #[derive(Debug, thiserror::Error)]
@@ -48,16 +225,16 @@ pub enum RequestError {
 
 /// An HTTP request.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Asked<'a> {
+pub struct ApiRequest<'a> {
     /// Path and query.
     pub path: &'a str,
     /// The JSON body of a POST. Without it, the request is a GET.
-    pub body: Option<&'a serde_json::Value>,
+    pub body: Option<&'a Value>,
     /// The bearer token.
     pub token: Option<&'a str>,
 }
 
-impl<'a> Asked<'a> {
+impl<'a> ApiRequest<'a> {
     /// A GET without a token.
     #[must_use]
     pub fn get(path: &'a str) -> Self {
@@ -66,56 +243,9 @@ impl<'a> Asked<'a> {
             ..Self::default()
         }
     }
-}
 
-/// Sends one request without TLS.
-///
-/// # Errors
-/// No complete response arrived within `timeout`. An error status is not an error here.
-pub async fn request(
-    address: &str,
-    asked: Asked<'_>,
-    timeout: Duration,
-) -> Result<(StatusCode, Bytes), RequestError> {
-    request_trusting(address, None, asked, timeout).await
-}
-
-/// Sends one request, over TLS if `trust` is given.
-///
-/// # Errors
-/// As for [`request`]. An untrusted certificate is a connection error.
-pub async fn request_trusting(
-    address: &str,
-    trust: Option<&Trust>,
-    asked: Asked<'_>,
-    timeout: Duration,
-) -> Result<(StatusCode, Bytes), RequestError> {
-    match tokio::time::timeout(timeout, exchange(address, trust, asked)).await {
-        Ok(outcome) => outcome,
-        Err(_) => Err(RequestError::Timeout {
-            address: address.to_owned(),
-            after: timeout,
-        }),
-    }
-}
-
-pub(super) async fn connect(address: &str, trust: Option<&Trust>) -> Result<Link, RequestError> {
-    let connected = async {
-        let stream = TcpStream::connect(address).await?;
-        match trust {
-            None => Ok(Link::Plain(stream)),
-            Some(trust) => trust.secure(address, stream).await,
-        }
-    };
-    connected.await.map_err(|source| RequestError::Connect {
-        address: address.to_owned(),
-        source,
-    })
-}
-
-impl Asked<'_> {
-    pub(super) fn request(self, address: &str) -> Result<Request<Full<Bytes>>, http::Error> {
-        let Asked { path, body, token } = self;
+    fn into_http(self, address: &str) -> Result<Request<Full<Bytes>>, http::Error> {
+        let ApiRequest { path, body, token } = self;
         let mut request = Request::builder().uri(path).header(header::HOST, address);
         if body.is_some() {
             request = request
@@ -130,7 +260,52 @@ impl Asked<'_> {
     }
 }
 
-pub(super) fn broken(
+/// Sends one request without TLS.
+///
+/// # Errors
+/// No complete response arrived within `timeout`. An error status is not an error here.
+pub async fn request(
+    address: &str,
+    api_request: ApiRequest<'_>,
+    timeout: Duration,
+) -> Result<(StatusCode, Bytes), RequestError> {
+    request_trusting(address, None, api_request, timeout).await
+}
+
+/// Sends one request, over TLS if `trust` is given.
+///
+/// # Errors
+/// As for [`request`]. An untrusted certificate is a connection error.
+pub async fn request_trusting(
+    address: &str,
+    trust: Option<&Trust>,
+    api_request: ApiRequest<'_>,
+    timeout: Duration,
+) -> Result<(StatusCode, Bytes), RequestError> {
+    match tokio::time::timeout(timeout, exchange(address, trust, api_request)).await {
+        Ok(outcome) => outcome,
+        Err(_) => Err(RequestError::Timeout {
+            address: address.to_owned(),
+            after: timeout,
+        }),
+    }
+}
+
+async fn connect(address: &str, trust: Option<&Trust>) -> Result<Link, RequestError> {
+    let connected = async {
+        let stream = TcpStream::connect(address).await?;
+        match trust {
+            None => Ok(Link::Plain(stream)),
+            Some(trust) => trust.secure(address, stream).await,
+        }
+    };
+    connected.await.map_err(|source| RequestError::Connect {
+        address: address.to_owned(),
+        source,
+    })
+}
+
+fn broken(
     address: &str,
     source: impl Into<Box<dyn std::error::Error + Send + Sync>>,
 ) -> RequestError {
@@ -143,31 +318,31 @@ pub(super) fn broken(
 async fn exchange(
     address: &str,
     trust: Option<&Trust>,
-    asked: Asked<'_>,
+    api_request: ApiRequest<'_>,
 ) -> Result<(StatusCode, Bytes), RequestError> {
     let broken = |source: Box<dyn std::error::Error + Send + Sync>| broken(address, source);
     let stream = connect(address, trust).await?;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
         .await
         .map_err(|error| broken(error.into()))?;
-    let request = asked
-        .request(address)
+    let request = api_request
+        .into_http(address)
         .map_err(|error| broken(error.into()))?;
-    let answer = async {
+    let receiving = async {
         let response = sender.send_request(request).await?;
         let status = response.status();
-        let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX)
+        let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX)
             .collect()
             .await?;
         Ok((status, body.to_bytes()))
     };
     // The connection is polled here instead of in its own task, so it ends with this request.
-    tokio::pin!(connection, answer);
+    tokio::pin!(connection, receiving);
     let mut driving = true;
     loop {
         tokio::select! {
             biased;
-            outcome = &mut answer => return outcome.map_err(broken),
+            outcome = &mut receiving => return outcome.map_err(broken),
             ended = &mut connection, if driving => {
                 driving = false;
                 if let Err(error) = ended {

@@ -59,7 +59,7 @@ impl Backend {
 pub struct Balancer {
     backends: Arc<[Backend]>,
     /// Counts connections. The next node is this count modulo the number of ready nodes.
-    turn: Arc<AtomicUsize>,
+    counter: Arc<AtomicUsize>,
 }
 
 impl Balancer {
@@ -68,7 +68,7 @@ impl Balancer {
     pub fn new(backends: Arc<[Backend]>) -> Self {
         Self {
             backends,
-            turn: Arc::new(AtomicUsize::new(0)),
+            counter: Arc::new(AtomicUsize::new(0)),
         }
     }
 
@@ -86,7 +86,7 @@ impl Balancer {
                     tokio::select! {
                         biased;
                         () = stop.cancelled() => {}
-                        () = balancer.carry(client) => {}
+                        () = balancer.proxy(client) => {}
                     }
                     drop(permit);
                 });
@@ -102,7 +102,7 @@ impl Balancer {
     }
 
     /// Proxies one client connection until it closes.
-    async fn carry(&self, client: TcpStream) {
+    async fn proxy(&self, client: TcpStream) {
         let Some(node) = self.connect().await else {
             tracing::warn!("no node accepts connections");
             return;
@@ -129,12 +129,12 @@ impl Balancer {
 
     /// The ready nodes in round-robin order, followed by the others.
     fn order(&self) -> Vec<&Backend> {
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
+        let counter = self.counter.fetch_add(1, Ordering::Relaxed);
         let (mut ready, mut others): (Vec<_>, Vec<_>) =
             self.backends.iter().partition(|backend| backend.is_ready());
         for list in [&mut ready, &mut others] {
             let count = list.len().max(1);
-            list.rotate_left(turn % count);
+            list.rotate_left(counter % count);
         }
         ready.append(&mut others);
         ready

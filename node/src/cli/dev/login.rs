@@ -32,7 +32,7 @@ const SECRET_FILE: &str = "jwt-secret";
 /// The policy file, in the data directory.
 const POLICY_FILE: &str = "policy.toml";
 /// The lifetime of a token. The page requests a new one for each connect.
-const TOKEN_LIFE: Duration = Duration::from_secs(600);
+const TOKEN_TTL: Duration = Duration::from_secs(600);
 const POLICY: &str = r#"# Permissions per room. Anything that is not listed is denied.
 # The nodes reload this file when it changes.
 ["/"]
@@ -99,7 +99,7 @@ struct Login {
 }
 
 /// Issues a token for any name. A real login would authenticate the user.
-async fn login(State(secret): State<PathBuf>, Json(login): Json<Login>) -> Answer {
+async fn login(State(secret): State<PathBuf>, Json(login): Json<Login>) -> LoginResponse {
     let refuse = |status, error: String| (status, Json(json!({ "error": error })));
     if login.name.is_empty() || login.name.len() > limits::IDENTITY_BYTES_MAX {
         return refuse(
@@ -114,15 +114,15 @@ async fn login(State(secret): State<PathBuf>, Json(login): Json<Login>) -> Answe
             let claims = json!({
                 "sub": login.name,
                 "iat": now.as_secs(),
-                "exp": (now + TOKEN_LIFE).as_secs(),
+                "exp": (now + TOKEN_TTL).as_secs(),
                 "data": { "name": login.name },
             });
             let claims = claims.as_object().expect("the claims are an object");
             let token = jwt::sign(claims, &secret);
             (StatusCode::OK, Json(json!({ "token": token })))
         }
-        Err((wrong, _)) => refuse(StatusCode::INTERNAL_SERVER_ERROR, wrong),
+        Err((problem, _)) => refuse(StatusCode::INTERNAL_SERVER_ERROR, problem),
     }
 }
 
-type Answer = (StatusCode, Json<Value>);
+type LoginResponse = (StatusCode, Json<Value>);

@@ -1,20 +1,76 @@
-//! `roomcast dev`: a whole cluster on one machine. Nodes are child processes, so that one can be
-//! killed from outside; a balancer without stickiness stands in front. Everything is on loopback.
+//! `roomcast dev`: runs a whole cluster on loopback, behind a round-robin load balancer.
 //!
-//! The children hold a pipe from this process and end when it closes, whatever ended us.
+//! - `cluster`: starts the cluster and reports its events.
+//! - `plan`: the ports, directories and command lines of the nodes.
+//! - `supervisor`: starts, restarts and stops one node.
+//! - `balancer`: the load balancer.
+//! - `login`: the mock login server for production mode.
 //!
-//! In reading order: the command, who runs where, the children, the balancer, and what a cluster in
-//! production mode needs beside it.
-
-mod run;
-
-mod plan;
-
-mod children;
+//! Each node is a child process, so that the user can kill it. A child exits when its pipe from
+//! this process closes, however this process ended.
 
 mod balancer;
-
+mod cluster;
 mod login;
+mod plan;
+mod supervisor;
+
+use clap::{Arg, ArgAction};
+use roomcast_base::process;
+
+use super::settings::{self, NO_RESTART, SOURCES_HELP, SettingFlags};
+use super::{Failure, run_service};
+use crate::app::logging::start_log;
+use crate::config::keys::{FILE_KEY, KEYS, Key, Section};
+use crate::config::{DevConfig, is_passed};
 
 pub use balancer::{Backend, Balancer};
-pub use run::{DevError, run};
+pub use cluster::{DevError, run_cluster};
+
+/// Run a development cluster and a load balancer on this machine
+#[derive(Debug, clap::Args)]
+#[command(args = flags(), after_help = SOURCES_HELP)]
+pub(super) struct Args {
+    #[command(flatten)]
+    settings: SettingFlags,
+}
+
+fn flags() -> Vec<Arg> {
+    let heading = Section::Dev.heading();
+    let data_dir = Key {
+        default: Some("roomcast-data/dev"),
+        ..*settings::key("data-dir")
+    };
+    let mode = Key {
+        default: Some("development"),
+        help: "Access mode of the nodes: development allows everything; production requires \
+            tokens, which the demo page gets from a mock login server",
+        ..*settings::key("mode")
+    };
+    let own = [&data_dir, settings::key("page-dir"), &mode];
+    let shared = KEYS
+        .iter()
+        .filter(|key| key.section == Section::Dev || is_passed(key.flag));
+    let no_restart = Arg::new(NO_RESTART)
+        .long(NO_RESTART)
+        .action(ArgAction::SetTrue)
+        .conflicts_with("restart")
+        .help_heading(heading)
+        .help("Do not restart nodes that exit; equivalent to --restart off");
+
+    let mut flags = vec![settings::flag(&FILE_KEY)];
+    flags.extend(own.map(|key| settings::flag(key).help_heading(heading)));
+    flags.extend(shared.map(settings::flag));
+    flags.push(no_restart);
+    flags
+}
+
+pub(super) fn run(args: &Args) -> Result<(), Failure> {
+    let config = DevConfig::check(args.settings.sources())?;
+    start_log()?;
+    process::end_with_parent()?;
+    // This is for the load balancer. Each node raises its own limit.
+    let open_files_max = process::raise_open_files();
+    tracing::debug!(open_files_max, "raised the open-file limit");
+    run_service(run_cluster(config))
+}

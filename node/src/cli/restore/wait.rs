@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use super::Failure;
+use crate::cli::Failure;
 use roomcast_base::process::EndSignals;
 use roomcast_raft::offline::{OfflineError, Reserved};
 

@@ -28,7 +28,7 @@ fn a_provider_is_reached_by_tls_or_on_this_machine() {
     ] {
         assert_eq!(issuers(issuer).unwrap(), [issuer]);
     }
-    for wrong in [
+    for problem in [
         "",
         "http://10.0.0.1/",
         "http://127.0.0.1.a.example/",
@@ -38,7 +38,7 @@ fn a_provider_is_reached_by_tls_or_on_this_machine() {
         "https://a.example/,https://a.example/",
         "file:///etc/passwd",
     ] {
-        assert!(issuers(wrong).is_err(), "{wrong}");
+        assert!(issuers(problem).is_err(), "{problem}");
     }
 }
 

@@ -37,7 +37,7 @@ fn files_that_do_not_go_together_are_refused_with_what_is_missing() {
         ),
     ] {
         let flags: Vec<_> = flags.iter().map(|(k, v)| (*k, v.as_str())).collect();
-        let message = refusal(&flags, &[], "");
+        let message = only_error(&flags, &[], "");
         assert!(message.starts_with(words), "{message}");
     }
     let all = [

@@ -52,15 +52,15 @@ fn blanks_and_commas_around_values_mean_nothing() {
 /// An invalid value is replaced by its default, which must not cause a second error.
 #[test]
 fn a_refused_value_is_not_held_against_other_keys() {
-    for (wrong, beside) in [
+    for (problem, other) in [
         (("node-id", "0"), ("initial-cluster", "2=a:1")),
         (("client-addr", "x"), ("api-addr", "127.0.0.1:3000")),
         (("mode", "dev"), ("page-dir", "src")),
         (("mode", "dev"), ("webhooks", "/a=http://a")),
         (("webhook-deadline", "x"), ("webhook-timeout", "45s")),
     ] {
-        let message = refusal(&[wrong, beside], &[], "");
-        let flag = format!("(flag --{}) ", wrong.0);
+        let message = only_error(&[problem, other], &[], "");
+        let flag = format!("(flag --{}) ", problem.0);
         assert!(message.contains(&flag), "{message}");
     }
 }

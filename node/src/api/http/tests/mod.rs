@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::*;
 use crate::adapter::SettingInForce;
-use crate::cli::client::{self, Asked};
+use crate::cli::client::{self, ApiRequest};
 use roomcast_core::ids::{GroupId, NodeId};
 
 #[derive(Default)]
@@ -159,7 +159,7 @@ async fn port(connections_max: usize) -> Fixture {
 impl Fixture {
     async fn ask(&self, path: &str, body: Option<Value>) -> (StatusCode, Value) {
         let patience = Duration::from_secs(10);
-        let asked = Asked {
+        let asked = ApiRequest {
             path,
             body: body.as_ref(),
             token: None,
@@ -345,7 +345,7 @@ async fn connections_above_the_bound_wait_for_their_turn() {
     let idle = TcpStream::connect(&port.address).await.unwrap();
     tokio::time::sleep(Duration::from_millis(50)).await;
     let short = Duration::from_millis(300);
-    let waiting = client::request(&port.address, Asked::get("/v1/status"), short).await;
+    let waiting = client::request(&port.address, ApiRequest::get("/v1/status"), short).await;
     assert!(
         matches!(waiting, Err(client::RequestError::Timeout { .. })),
         "{waiting:?}"

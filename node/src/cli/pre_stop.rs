@@ -4,15 +4,11 @@
 
 use std::time::Duration;
 
-use clap::ArgMatches;
-use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::asking::address;
-use super::{OperatorError, ask};
-use crate::cli::client::RequestError;
-use crate::cli::client::own_set::Pod;
-use crate::cli::{DELAY_FLAG, LEAVE_FLAG};
+use super::client::kubernetes::Pod;
+use super::client::{ApiClient, RequestError};
+use super::error::OperatorError;
 use crate::config::parse;
 
 /// Time for everything after the delay. The rest of the grace period belongs to the drain.
@@ -20,14 +16,26 @@ const DEADLINE: Duration = Duration::from_secs(10);
 /// Pause between two attempts: other nodes may be leaving at the same time.
 const PAUSE: Duration = Duration::from_millis(500);
 
-pub(super) async fn run(matches: &ArgMatches) -> Result<String, OperatorError> {
-    let delay = matches.get_one::<String>(DELAY_FLAG);
-    let delay = delay.map_or("", String::as_str);
+/// Run the preStop hook of a Kubernetes pod; needs no shell
+#[derive(Debug, clap::Args)]
+pub(super) struct Args {
+    #[command(flatten)]
+    client: ApiClient,
+    /// How long to wait for Kubernetes to stop sending new clients
+    #[arg(long, value_name = "TIME", default_value = "5s")]
+    delay: String,
+    /// After the delay, remove the node from the cluster if its pod was scaled away
+    #[arg(id = "leave-if-scaled-down", long)]
+    leave_if_scaled_down: bool,
+}
+
+pub(super) async fn run(args: &Args) -> Result<String, OperatorError> {
+    let delay = &args.delay;
     let delay = parse::duration(delay).ok_or_else(|| OperatorError::Delay {
         wrong: format!("`{delay}` is not a valid duration"),
     })?;
     sleep(delay).await;
-    if !matches.get_flag(LEAVE_FLAG) {
+    if !args.leave_if_scaled_down {
         return Ok("the delay has passed".to_owned());
     }
     let deadline = Instant::now() + DEADLINE;
@@ -35,16 +43,16 @@ pub(super) async fn run(matches: &ArgMatches) -> Result<String, OperatorError> {
     if !pod.size().await?.excludes(pod.ordinal()) {
         return Ok("this pod was not scaled away; its node stays in the cluster".to_owned());
     }
-    let remove = async || remove_own_node(matches).await;
-    retry_until(deadline, address(matches), remove).await?;
+    let remove = async || remove_own_node(&args.client).await;
+    retry_until(deadline, args.client.address(), remove).await?;
     Ok("this pod was scaled away; its node has left the cluster".to_owned())
 }
 
 /// Removes the node at `--api` from its cluster, and returns after the removal has completed.
-async fn remove_own_node(matches: &ArgMatches) -> Result<(), OperatorError> {
-    let status: Value = ask(matches, "/v1/status", None).await?;
-    let body = json!({ "id": status["node_id"] });
-    ask(matches, "/v1/remove-node", Some(body)).await.map(drop)
+async fn remove_own_node(client: &ApiClient) -> Result<(), OperatorError> {
+    let status = client.get("/v1/status").await?;
+    let id = client.decode(status["node_id"].clone())?;
+    client.remove_node(id).await
 }
 
 /// Repeats a request to `address`, unless its token is rejected. Fails with the last error.
@@ -60,14 +68,7 @@ async fn retry_until(
             return Ok(());
         };
         last = error;
-        let is_denied = matches!(
-            last,
-            OperatorError::Refused {
-                status: 401 | 403,
-                ..
-            }
-        );
-        if is_denied || Instant::now() + PAUSE >= deadline {
+        if last.is_unauthorized() || Instant::now() + PAUSE >= deadline {
             break;
         }
         sleep(PAUSE).await;

@@ -9,7 +9,7 @@ use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use tokio::time::timeout;
 
-use super::client::{Asked, RequestError, broken, connect};
+use super::{ApiRequest, RequestError, broken, connect};
 use roomcast_base::tls::Trust;
 
 /// A response that is being read.
@@ -17,45 +17,45 @@ pub(crate) struct Download {
     address: String,
     body: Incoming,
     /// The longest wait for the next chunk.
-    silence_max: Duration,
+    idle_timeout: Duration,
     /// The response status.
     pub(crate) status: StatusCode,
 }
 
 impl Download {
     /// Sends the request and waits for the response headers.
-    pub(crate) async fn begin(
+    pub(crate) async fn start(
         address: &str,
         trust: Option<&Trust>,
-        asked: Asked<'_>,
-        silence_max: Duration,
+        request: ApiRequest<'_>,
+        idle_timeout: Duration,
     ) -> Result<Self, RequestError> {
-        let begun = async {
+        let started = async {
             let stream = TokioIo::new(connect(address, trust).await?);
             let connected = hyper::client::conn::http1::handshake(stream).await;
             let (mut sender, connection) = connected.map_err(|error| broken(address, error))?;
             // The connection task ends when the response is complete or dropped.
             tokio::spawn(connection);
-            let request = asked.request(address);
+            let request = request.into_http(address);
             let request = request.map_err(|error| broken(address, error))?;
             let response = sender.send_request(request).await;
             response.map_err(|error| broken(address, error))
         };
-        let response = timeout(silence_max, begun).await;
-        let response = response.map_err(|_| late(address, silence_max))??;
+        let response = timeout(idle_timeout, started).await;
+        let response = response.map_err(|_| timed_out(address, idle_timeout))??;
         Ok(Self {
             address: address.to_owned(),
             status: response.status(),
             body: response.into_body(),
-            silence_max,
+            idle_timeout,
         })
     }
 
     /// Returns the next chunk, or `None` at the end of the body.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, RequestError> {
         loop {
-            let frame = timeout(self.silence_max, self.body.frame()).await;
-            match frame.map_err(|_| late(&self.address, self.silence_max))? {
+            let frame = timeout(self.idle_timeout, self.body.frame()).await;
+            match frame.map_err(|_| timed_out(&self.address, self.idle_timeout))? {
                 None => return Ok(None),
                 Some(Err(error)) => return Err(broken(&self.address, error)),
                 Some(Ok(frame)) => {
@@ -68,7 +68,7 @@ impl Download {
     }
 }
 
-fn late(address: &str, after: Duration) -> RequestError {
+fn timed_out(address: &str, after: Duration) -> RequestError {
     let address = address.to_owned();
     RequestError::Timeout { address, after }
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use roomcast_base::clock::unix_time;
 
-/// A byte of a query value.
-pub(super) fn escaped(byte: u8) -> String {
+/// Percent-encodes one byte of a query value.
+pub(super) fn percent_encode(byte: u8) -> String {
     if byte.is_ascii_alphanumeric() || b"-_.~/".contains(&byte) {
         return char::from(byte).to_string();
     }
@@ -36,7 +36,7 @@ mod tests {
 
     #[test]
     fn a_namespace_survives_its_way_through_a_query() {
-        let text: String = "/a b&ü".bytes().map(escaped).collect();
+        let text: String = "/a b&ü".bytes().map(percent_encode).collect();
         assert_eq!(text, "/a%20b%26%C3%BC");
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::node_id::node_id;
 use super::pairs;
-use super::reader::{Reader, Wrong, future_directory, host_port, number};
+use super::reader::{Invalid, Reader, creatable_directory, host_port, number};
 use super::role::{self, Role};
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
@@ -56,26 +56,26 @@ impl InitialCluster {
         members.collect::<Vec<_>>().join(",")
     }
 
-    pub(super) fn parse(text: &str) -> Result<Self, Wrong> {
+    pub(super) fn parse(text: &str) -> Result<Self, Invalid> {
         let mut members: Vec<Member> = Vec::new();
-        let refuse = |wrong: String| (wrong, CLUSTER_FORM.to_owned());
+        let reject = |problem: String| (problem, CLUSTER_FORM.to_owned());
         for item in pairs::items(text) {
             let (id, address) = item
                 .split_once('=')
-                .ok_or_else(|| refuse(format!("has `{item}` without a node ID")))?;
+                .ok_or_else(|| reject(format!("has `{item}` without a node ID")))?;
             let (id, address) = (id.trim_end(), address.trim_start());
-            let id = number(id, &(1..=u64::MAX)).map_err(|(wrong, _)| refuse(wrong))?;
-            let address = host_port(address).map_err(|(wrong, _)| refuse(wrong))?;
+            let id = number(id, &(1..=u64::MAX)).map_err(|(problem, _)| reject(problem))?;
+            let address = host_port(address).map_err(|(problem, _)| reject(problem))?;
             if members.iter().any(|member| member.id == id) {
-                return Err(refuse(format!("lists node {id} twice")));
+                return Err(reject(format!("lists node {id} twice")));
             }
             if members.iter().any(|member| member.address == address) {
-                return Err(refuse(format!("lists the address {address} twice")));
+                return Err(reject(format!("lists the address {address} twice")));
             }
             members.push(Member { id, address });
         }
         if members.is_empty() {
-            return Err(refuse("is empty".to_owned()));
+            return Err(reject("is empty".to_owned()));
         }
         members.sort_by_key(|member| member.id);
         Ok(Self {
@@ -87,7 +87,7 @@ impl InitialCluster {
 
 /// A node's identity, and how it discovers its cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Place {
+pub struct NodeIdentity {
     /// The node's ID, or 0 if the cluster assigns it.
     pub node_id: NodeId,
     /// The data directory; empty for a gateway.
@@ -102,28 +102,33 @@ pub struct Place {
     pub address: String,
 }
 
-impl Place {
-    pub(super) fn read(reader: &mut Reader, role: Role, listens: SocketAddr) -> Self {
-        let place = match role {
-            Role::Gateway => Self::of_gateway(reader, listens),
-            _ if reader.given_text("seeds").is_some() => Self::by_seeds(reader, listens),
-            Role::All | Role::Core => Self::of_member(reader),
+impl NodeIdentity {
+    pub(super) fn read(reader: &mut Reader, role: Role, listen_addr: SocketAddr) -> Self {
+        let identity = match role {
+            Role::Gateway => Self::read_gateway(reader, listen_addr),
+            _ if reader.explicit_text("seeds").is_some() => {
+                Self::read_with_seeds(reader, listen_addr)
+            }
+            Role::All | Role::Core => Self::read_static_member(reader),
         };
         match reader.optional("advertise-peer", host_port) {
-            Some(address) => Self { address, ..place },
-            None => place,
+            Some(address) => Self {
+                address,
+                ..identity
+            },
+            None => identity,
         }
     }
 
-    fn of_member(reader: &mut Reader) -> Self {
-        if reader.given_text("bootstrap-expect").is_some() {
-            let wrong = "has no effect without seeds".to_owned();
-            let right = "seeds as well, or no bootstrap-expect".to_owned();
-            reader.refuse_beside("bootstrap-expect", &["seeds"], (wrong, right));
+    fn read_static_member(reader: &mut Reader) -> Self {
+        if reader.explicit_text("bootstrap-expect").is_some() {
+            let problem = "has no effect without seeds".to_owned();
+            let expected = "seeds as well, or no bootstrap-expect".to_owned();
+            reader.reject_conflict("bootstrap-expect", &["seeds"], (problem, expected));
         }
         let node_id = reader.required("node-id", "1", node_id);
         let node_id = node_id.unwrap_or_default();
-        let data_dir = reader.required("data-dir", "DIR", future_directory);
+        let data_dir = reader.required("data-dir", "DIR", creatable_directory);
         let example = "1=127.0.0.1:5001";
         let initial_cluster = reader.required("initial-cluster", example, InitialCluster::parse);
         let initial_cluster = initial_cluster.unwrap_or_default();
@@ -137,32 +142,32 @@ impl Place {
     }
 
     /// Reads the settings of a member that discovers its cluster through seeds.
-    fn by_seeds(reader: &mut Reader, listens: SocketAddr) -> Self {
+    fn read_with_seeds(reader: &mut Reader, listen_addr: SocketAddr) -> Self {
         let seeds = role::seeds(reader);
         for flag in ["node-id", "initial-cluster"] {
-            if reader.given_text(flag).is_some() {
-                let wrong =
+            if reader.explicit_text(flag).is_some() {
+                let problem =
                     "conflicts with seeds, with which the cluster assigns the node ID".to_owned();
-                let right = "either seeds, or node-id and initial-cluster".to_owned();
-                reader.refuse_beside(flag, &["seeds"], (wrong, right));
+                let expected = "either seeds, or node-id and initial-cluster".to_owned();
+                reader.reject_conflict(flag, &["seeds"], (problem, expected));
             }
         }
         let most = u64::try_from(seeds.len().clamp(1, limits::VOTERS_MAX)).unwrap_or(1);
         let expected = reader.optional("bootstrap-expect", |text| number(text, &(1..=most)));
-        let data_dir = reader.required("data-dir", "DIR", future_directory);
+        let data_dir = reader.required("data-dir", "DIR", creatable_directory);
         Self {
             bootstrap_expect: expected.unwrap_or(most) as usize,
             data_dir: data_dir.unwrap_or_default(),
-            address: role::own_address(reader, listens),
+            address: role::own_address(reader, listen_addr),
             seeds,
             ..Self::default()
         }
     }
 
-    fn of_gateway(reader: &mut Reader, listens: SocketAddr) -> Self {
+    fn read_gateway(reader: &mut Reader, listen_addr: SocketAddr) -> Self {
         Self {
-            seeds: role::of_gateway(reader),
-            address: role::own_address(reader, listens),
+            seeds: role::gateway_seeds(reader),
+            address: role::own_address(reader, listen_addr),
             ..Self::default()
         }
     }
@@ -173,8 +178,8 @@ fn listed_address(reader: &mut Reader, node_id: NodeId, cluster: &InitialCluster
     if let Some(own) = cluster.get(node_id) {
         return own.address.clone();
     }
-    let wrong = format!("has no entry for this node, whose ID is {node_id}");
-    let right = format!("an entry {node_id}=HOST:PORT, or a --node-id that is in the list");
-    reader.refuse_beside("initial-cluster", &["node-id"], (wrong, right));
+    let problem = format!("has no entry for this node, whose ID is {node_id}");
+    let expected = format!("an entry {node_id}=HOST:PORT, or a --node-id that is in the list");
+    reader.reject_conflict("initial-cluster", &["node-id"], (problem, expected));
     String::new()
 }

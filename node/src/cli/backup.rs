@@ -7,23 +7,24 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use bytes::{Buf, Bytes};
-use clap::ArgMatches;
-use http::StatusCode;
-use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::{Asking, OperatorError};
-use crate::api::http::BACKUP_PATH;
+use super::client::download::Download;
+use super::client::{ApiClient, RequestError};
+use super::error::OperatorError;
 use crate::backup::{self, FileError};
-use crate::cli::TO_FLAG;
-use crate::cli::client::{Asked, RequestError};
-use crate::cli::download::Download;
-use crate::config::Scope;
 use roomcast_base::clock::unix_time;
 use roomcast_core::limits;
 
-/// The maximum size of an error response that is read.
-const REFUSAL_BYTES_MAX: usize = 64 * 1024;
+/// Write a backup of the whole cluster to a file
+#[derive(Debug, clap::Args)]
+pub(super) struct Args {
+    #[command(flatten)]
+    client: ApiClient,
+    /// Destination of the backup: a file, a directory, or - for standard output
+    #[arg(long, value_name = "FILE")]
+    to: String,
+}
 
 /// Why `roomcast backup` failed.
 #[derive(Debug, thiserror::Error)]
@@ -44,33 +45,15 @@ pub enum BackupCommandError {
     },
 }
 
-/// Runs `roomcast backup`. Returns the text to print, or `None` if the backup went to standard
-/// output.
-///
-/// # Errors
-/// The backup failed. No partial file is left under the destination name.
-pub async fn backup(matches: &ArgMatches) -> Result<Option<String>, BackupCommandError> {
-    let to = matches
-        .get_one::<String>(TO_FLAG)
-        .expect("clap requires this flag");
-    let asking = Asking::of(matches, Scope::Operate)?;
-    let nothing = json!({});
-    let asked = Asked {
-        path: BACKUP_PATH,
-        body: Some(&nothing),
-        token: asking.token(),
-    };
-    let silence_max = limits::BACKUP_STALL_TIMEOUT;
-    let begun = Download::begin(&asking.address, asking.trust.as_ref(), asked, silence_max);
-    let mut download = begun.await.map_err(OperatorError::Request)?;
-    if download.status != StatusCode::OK {
-        return Err(refusal(download).await?.into());
-    }
+/// Returns the text to print, or `None` if the backup went to standard output.
+pub(super) async fn run(args: &Args) -> Result<Option<String>, BackupCommandError> {
+    let to = &args.to;
+    let mut download = args.client.backup().await?;
     let target = Target::of(to);
-    let (pieces, taken) = mpsc::channel(limits::BACKUP_PARTS_QUEUED_MAX);
-    let writing = tokio::task::spawn_blocking(move || write(taken, target));
-    let received = receive(&mut download, &pieces).await;
-    drop(pieces);
+    let (chunks, receiver) = mpsc::channel(limits::BACKUP_PARTS_QUEUED_MAX);
+    let writing = tokio::task::spawn_blocking(move || write(receiver, target));
+    let received = receive(&mut download, &chunks).await;
+    drop(chunks);
     let written = writing.await.map_err(|error| BackupCommandError::Write {
         path: to.clone(),
         source: io::Error::other(error),
@@ -84,26 +67,15 @@ pub async fn backup(matches: &ArgMatches) -> Result<Option<String>, BackupComman
 
 async fn receive(
     download: &mut Download,
-    pieces: &mpsc::Sender<Bytes>,
+    chunks: &mpsc::Sender<Bytes>,
 ) -> Result<(), RequestError> {
-    while let Some(piece) = download.next().await? {
-        if pieces.send(piece).await.is_err() {
+    while let Some(chunk) = download.next().await? {
+        if chunks.send(chunk).await.is_err() {
             // The writer has stopped, and reports its own error.
             return Ok(());
         }
     }
     Ok(())
-}
-
-async fn refusal(mut download: Download) -> Result<OperatorError, OperatorError> {
-    let mut body = Vec::new();
-    while let Some(piece) = download.next().await?
-        && body.len() < REFUSAL_BYTES_MAX
-    {
-        body.extend_from_slice(&piece);
-    }
-    let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
-    Ok(super::refused(download.status, &answer))
 }
 
 /// The destination of a backup.
@@ -128,12 +100,12 @@ impl Target {
 
 /// Verifies the received chunks and writes them to `target`. Blocks.
 fn write(
-    pieces: mpsc::Receiver<Bytes>,
+    chunks: mpsc::Receiver<Bytes>,
     target: Target,
 ) -> Result<Option<String>, BackupCommandError> {
     let path = match target {
         Target::Stdout => {
-            let mut tee = Tee::new(pieces, io::stdout().lock());
+            let mut tee = Tee::new(chunks, io::stdout().lock());
             let header = backup::check(&mut tee)?;
             tee.to.flush().map_err(FileError::Io)?;
             eprintln!("{}", backup::describe(&header));
@@ -152,13 +124,13 @@ fn write(
         true => " (replaced the existing file)",
         false => "",
     };
-    let file = begin(&part).map_err(failed)?;
-    let mut tee = Tee::new(pieces, BufWriter::new(file));
-    let whole = backup::check(&mut tee).map_err(|error| match error {
+    let file = create_partial(&part).map_err(failed)?;
+    let mut tee = Tee::new(chunks, BufWriter::new(file));
+    let verified = backup::check(&mut tee).map_err(|error| match error {
         FileError::Io(source) => failed(source),
         other => other.into(),
     });
-    let written = whole.and_then(|header| {
+    let written = verified.and_then(|header| {
         let named = tee.to.into_inner().map_err(io::IntoInnerError::into_error);
         let named = named.and_then(|file| finish(&file, &part, &path));
         named.map(|()| header).map_err(failed)
@@ -179,7 +151,7 @@ fn write(
 
 /// Creates and locks the partial file. Only its owner may read it, because anyone who has a backup
 /// can impersonate any client.
-fn begin(part: &Path) -> io::Result<File> {
+fn create_partial(part: &Path) -> io::Result<File> {
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(false).mode(0o600);
     let file = options.open(part)?;
@@ -205,16 +177,16 @@ fn finish(file: &File, part: &Path, path: &Path) -> io::Result<()> {
 
 /// A reader of the received chunks that also writes them to `to`.
 struct Tee<W> {
-    pieces: mpsc::Receiver<Bytes>,
-    piece: Bytes,
+    chunks: mpsc::Receiver<Bytes>,
+    chunk: Bytes,
     to: W,
 }
 
 impl<W: Write> Tee<W> {
-    fn new(pieces: mpsc::Receiver<Bytes>, to: W) -> Self {
+    fn new(chunks: mpsc::Receiver<Bytes>, to: W) -> Self {
         Self {
-            pieces,
-            piece: Bytes::new(),
+            chunks,
+            chunk: Bytes::new(),
             to,
         }
     }
@@ -222,15 +194,15 @@ impl<W: Write> Tee<W> {
 
 impl<W: Write> Read for Tee<W> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.piece.is_empty() {
-            match self.pieces.blocking_recv() {
-                Some(piece) => self.piece = piece,
+        while self.chunk.is_empty() {
+            match self.chunks.blocking_recv() {
+                Some(chunk) => self.chunk = chunk,
                 None => return Ok(0),
             }
         }
-        let count = buffer.len().min(self.piece.len());
-        self.to.write_all(&self.piece[..count])?;
-        self.piece.copy_to_slice(&mut buffer[..count]);
+        let count = buffer.len().min(self.chunk.len());
+        self.to.write_all(&self.chunk[..count])?;
+        self.chunk.copy_to_slice(&mut buffer[..count]);
         Ok(count)
     }
 }

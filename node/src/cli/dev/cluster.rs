@@ -14,10 +14,10 @@ use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 
 use super::balancer::{Backend, Balancer};
-use super::children::{ChildEvent, Keeper, Stop};
 use super::login::{self, Files};
 use super::plan::{NodePlan, Plan};
-use crate::cli::client::{self, Asked};
+use super::supervisor::{ChildEvent, Stop, Supervisor};
+use crate::cli::client::{self, ApiRequest};
 use crate::config::{DevConfig, parse};
 use roomcast_base::process::EndSignals;
 use roomcast_core::ids::NodeId;
@@ -73,7 +73,7 @@ pub enum DevError {
 ///
 /// # Errors
 /// When it cannot start, or none of its nodes stays up.
-pub async fn run(config: DevConfig) -> Result<(), DevError> {
+pub async fn run_cluster(config: DevConfig) -> Result<(), DevError> {
     let system = |what| move |source| DevError::System { what, source };
     let program =
         std::env::current_exe().map_err(system("cannot determine the path of this executable"))?;
@@ -88,8 +88,8 @@ pub async fn run(config: DevConfig) -> Result<(), DevError> {
     let listener = listener.map_err(system("cannot open the load balancer's port"))?;
 
     let stop = Stop::default();
-    let (events, mut told) = mpsc::channel(EVENTS_MAX);
-    let keepers = start(&plan, &config, &program, &stop, &events);
+    let (events, mut received) = mpsc::channel(EVENTS_MAX);
+    let supervisors = start(&plan, &config, &program, &stop, &events);
     drop(events);
     let backends: Arc<[Backend]> = plan
         .nodes
@@ -100,16 +100,16 @@ pub async fn run(config: DevConfig) -> Result<(), DevError> {
     let logins = logins(&plan, &config, &stop).await?;
     let mut console = Console::new(&plan, &config, program);
 
-    let telling = async {
-        while let Some((id, event)) = told.recv().await {
-            console.tell(id, &event);
+    let reporting = async {
+        while let Some((id, event)) = received.recv().await {
+            console.report(id, &event);
         }
     };
     let work = async {
-        let balancing = balancer.run(listener, stop.gently.clone());
-        let living = live(keepers, &config, &stop);
+        let balancing = balancer.run(listener, stop.graceful.clone());
+        let supervising = wait_for_nodes(supervisors, &config, &stop);
         let probing = probe(&backends, &plan, &stop);
-        tokio::join!(living, balancing, probing, telling, logins).0
+        tokio::join!(supervising, balancing, probing, reporting, logins).0
     };
     tokio::select! {
         outcome = work => outcome,
@@ -131,11 +131,11 @@ async fn logins(
         None => None,
     };
     let (cluster, page_dir) = (plan.balancer, config.page_dir.clone());
-    let (files, stop) = (Files::in_dir(&config.data_dir), stop.gently.clone());
+    let (files, stop) = (Files::in_dir(&config.data_dir), stop.graceful.clone());
     Ok(async move {
         let Some(listener) = listener else { return };
         if let Err(error) = login::serve(listener, cluster, files, page_dir, stop).await {
-            say(&format!("the login server failed: {error}"));
+            print_line(&format!("the login server failed: {error}"));
         }
     })
 }
@@ -147,33 +147,37 @@ fn start(
     stop: &Stop,
     events: &mpsc::Sender<(NodeId, ChildEvent)>,
 ) -> JoinSet<()> {
-    let mut keepers = JoinSet::new();
+    let mut supervisors = JoinSet::new();
     for node in plan.nodes.clone() {
-        let keeper = Keeper {
+        let supervisor = Supervisor {
             program: program.to_owned(),
             plan: node,
             restart: config.restart,
             events: events.clone(),
             stop: stop.clone(),
         };
-        keepers.spawn(keeper.keep());
+        supervisors.spawn(supervisor.run());
     }
-    keepers
+    supervisors
 }
 
 /// Waits until every node is down permanently, then stops the other tasks. With restarts off it
 /// waits for a signal, because nodes that are started manually still need the load balancer.
-async fn live(mut keepers: JoinSet<()>, config: &DevConfig, stop: &Stop) -> Result<(), DevError> {
-    while let Some(ended) = keepers.join_next().await {
+async fn wait_for_nodes(
+    mut supervisors: JoinSet<()>,
+    config: &DevConfig,
+    stop: &Stop,
+) -> Result<(), DevError> {
+    while let Some(ended) = supervisors.join_next().await {
         if let Err(error) = ended {
             tracing::error!(%error, "the task that supervises a node failed");
         }
     }
     if config.restart.is_none() {
-        stop.gently.cancelled().await;
+        stop.graceful.cancelled().await;
     }
-    let asked = stop.gently.is_cancelled();
-    stop.gently.cancel();
+    let asked = stop.graceful.is_cancelled();
+    stop.graceful.cancel();
     if asked {
         Ok(())
     } else {
@@ -184,10 +188,10 @@ async fn live(mut keepers: JoinSet<()>, config: &DevConfig, stop: &Stop) -> Resu
 /// The first signal starts a graceful shutdown, and the second kills the nodes.
 async fn end(signals: &mut EndSignals, stop: &Stop) -> Infallible {
     let name = signals.next().await;
-    say(&format!(
+    print_line(&format!(
         "{name}: draining and stopping the nodes; send the signal again to kill them"
     ));
-    stop.gently.cancel();
+    stop.graceful.cancel();
     signals.next().await;
     stop.now.cancel();
     std::future::pending().await
@@ -223,16 +227,16 @@ async fn probe(backends: &[Backend], plan: &Plan, stop: &Stop) {
     loop {
         tokio::select! {
             biased;
-            () = stop.gently.cancelled() => return,
+            () = stop.graceful.cancelled() => return,
             _ = ticks.tick() => {}
         }
-        let answers = join_all(backends.iter().map(is_ready)).await;
-        if stop.gently.is_cancelled() {
+        let results = join_all(backends.iter().map(is_ready)).await;
+        if stop.graceful.is_cancelled() {
             return;
         }
-        for ((backend, ready), node) in backends.iter().zip(answers).zip(&plan.nodes) {
+        for ((backend, ready), node) in backends.iter().zip(results).zip(&plan.nodes) {
             if backend.set_ready(ready) && all_ready {
-                say(&format!(
+                print_line(&format!(
                     "node {} is {}",
                     node.id,
                     if ready { "ready" } else { "not ready" }
@@ -241,7 +245,7 @@ async fn probe(backends: &[Backend], plan: &Plan, stop: &Stop) {
         }
         if !all_ready && backends.iter().all(Backend::is_ready) {
             all_ready = true;
-            say(&format!(
+            print_line(&format!(
                 "ready: open http://{}/",
                 plan.login.unwrap_or(plan.balancer)
             ));
@@ -251,8 +255,8 @@ async fn probe(backends: &[Backend], plan: &Plan, stop: &Stop) {
 
 async fn is_ready(backend: &Backend) -> bool {
     let address = backend.address.to_string();
-    let answer = client::request(&address, Asked::get("/readyz"), PROBE_TIMEOUT).await;
-    answer.is_ok_and(|(status, _)| status.is_success())
+    let response = client::request(&address, ApiRequest::get("/readyz"), PROBE_TIMEOUT).await;
+    response.is_ok_and(|(status, _)| status.is_success())
 }
 
 /// Reports the cluster's events on standard output.
@@ -279,7 +283,7 @@ impl<'a> Console<'a> {
         }
     }
 
-    fn tell(&mut self, id: NodeId, event: &ChildEvent) {
+    fn report(&mut self, id: NodeId, event: &ChildEvent) {
         let node = self
             .plan
             .nodes
@@ -291,56 +295,58 @@ impl<'a> Console<'a> {
             ChildEvent::Started(pid) if first => {
                 self.started.insert(id, *pid);
             }
-            ChildEvent::Started(pid) => say(&format!("node {id} restarted: pid {pid}")),
-            ChildEvent::NotStarted(error) => say(&format!("node {id} cannot be started: {error}")),
-            ChildEvent::Ended {
+            ChildEvent::Started(pid) => print_line(&format!("node {id} restarted: pid {pid}")),
+            ChildEvent::NotStarted(error) => {
+                print_line(&format!("node {id} cannot be started: {error}"))
+            }
+            ChildEvent::Exited {
                 pid,
                 how,
                 tail,
-                again,
+                restart_in,
             } => {
-                say(&format!("node {id} (pid {pid}) exited: {how}"));
+                print_line(&format!("node {id} (pid {pid}) exited: {how}"));
                 if !tail.is_empty() {
-                    say(&format!("  {}", tail.replace('\n', "\n  ")));
+                    print_line(&format!("  {}", tail.replace('\n', "\n  ")));
                 }
-                match again {
+                match restart_in {
                     Some(pause) => {
                         let pause = parse::show_duration(*pause);
-                        say(&format!("  restarting it in {pause} with this command:"));
+                        print_line(&format!("  restarting it in {pause} with this command:"));
                     }
-                    None => say("  it will not be restarted; to start it manually:"),
+                    None => print_line("  it will not be restarted; to start it manually:"),
                 }
-                say(&format!("  {}", node.command_line(&self.program)));
+                print_line(&format!("  {}", node.command_line(&self.program)));
             }
         }
         if first && self.starting.is_empty() {
-            self.introduce();
+            self.print_overview();
         }
     }
 
     /// Prints the cluster's addresses after every node has been started.
-    fn introduce(&self) {
+    fn print_overview(&self) {
         let Plan {
             balancer,
             login,
             nodes,
         } = self.plan;
-        say(&format!(
+        print_line(&format!(
             "Roomcast development cluster with {} nodes",
             nodes.len()
         ));
-        say(&format!("  data      {}", self.config.data_dir.display()));
+        print_line(&format!("  data      {}", self.config.data_dir.display()));
         let what = login.map_or("", |_| "clients connect here; ");
-        say(&format!(
+        print_line(&format!(
             "  balancer  http://{balancer}/  ({what}round robin, no sticky sessions)"
         ));
         if let Some(login) = login {
             let Files { secret, policy } = Files::in_dir(&self.config.data_dir);
-            say(&format!(
+            print_line(&format!(
                 "  page      http://{login}/  (issues a token for any user name)"
             ));
-            say(&format!("  secret    {}", secret.display()));
-            say(&format!(
+            print_line(&format!("  secret    {}", secret.display()));
+            print_line(&format!(
                 "  policy    {}  (reloaded when it changes)",
                 policy.display()
             ));
@@ -357,25 +363,25 @@ impl<'a> Console<'a> {
                 continue;
             };
             let log = log.display();
-            say(&format!(
+            print_line(&format!(
                 "  node {id}    http://{client}/  api http://{api}  pid {pid}  log {log}"
             ));
         }
         if let Some(node) = nodes.first() {
-            say(&format!("  console   http://{}/console/", node.api));
+            print_line(&format!("  console   http://{}/console/", node.api));
         }
         let restart = match self.config.restart {
             Some(pause) => format!("it restarts after {}", parse::show_duration(pause)),
             None => "it stays down".to_owned(),
         };
-        say(&format!(
+        print_line(&format!(
             "Kill a node with `kill -9 PID`: {restart}. Press Ctrl-C to stop the cluster."
         ));
     }
 }
 
 /// Prints a line. A closed standard output does not stop the cluster.
-fn say(line: &str) {
+fn print_line(line: &str) {
     if let Err(error) = writeln!(io::stdout().lock(), "{line}") {
         tracing::debug!(%error, line, "standard output is closed");
     }

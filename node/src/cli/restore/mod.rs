@@ -7,18 +7,16 @@ pub(super) mod wait;
 use std::fs::File;
 use std::io::{BufReader, Read};
 
-use clap::{Arg, ArgMatches, Command};
-
-use super::{SOURCES_HELP, flag, known, sources, value};
+use super::Failure;
+use super::settings::{self, SOURCES_HELP, SettingFlags};
 use crate::backup::{self, BackupError, Founding, Restored};
-use crate::config::keys::FILE_KEY;
-use crate::config::{InitialCluster, Place, host_port};
+use crate::config::{InitialCluster, NodeIdentity, host_port};
 use roomcast_core::ids::{Entropy, NodeId};
 use roomcast_raft::offline::{Reserved, founders};
 use roomcast_raft::peers::PeerAddress;
 
 /// The settings of `serve` that identify the node and its cluster.
-const PLACE: [&str; 7] = [
+const SETTINGS: [&str; 7] = [
     "node-id",
     "data-dir",
     "initial-cluster",
@@ -27,72 +25,60 @@ const PLACE: [&str; 7] = [
     "peer-addr",
     "advertise-peer",
 ];
-const FROM: &str = "from";
 const WAIT: &str = "wait-unless-serving";
 const NEW_CLUSTER: &str = "new-cluster";
 /// The shortest `--new-cluster` value. It must be long enough never to be used twice by chance.
-const WORD_LENGTH_MIN: usize = 16;
+const CLUSTER_TOKEN_LENGTH_MIN: usize = 16;
 
-/// The error of a restore or a recovery.
-pub(super) type Failure = Box<dyn std::error::Error + Send + Sync>;
-
-pub(super) fn command() -> Command {
-    let from = value(
-        FROM,
-        "FILE",
-        "Backup file from `roomcast backup`, or - for standard input",
-    );
-    let wait = value(
-        WAIT,
-        "HOST:PORT",
-        "For an init container: restore nothing, but wait until the data directory holds a node's \
-         data or this address accepts connections",
-    );
-    let word = value(
-        NEW_CLUSTER,
-        "WORD",
-        "Random token that identifies the new cluster. Use the same one on all nodes that are \
-         restored together, and never reuse it [default: generated and printed]",
-    );
-    Command::new("restore")
-        .about("Create the data directory of one node of a new cluster from a backup")
-        .after_help(SOURCES_HELP)
-        .arg(flag(&FILE_KEY))
-        .args(PLACE.map(|name| flag(known(name))))
-        .arg(from.required_unless_present(WAIT))
-        .arg(wait.conflicts_with_all([FROM, NEW_CLUSTER]))
-        .arg(word)
+/// Create the data directory of one node of a new cluster from a backup
+#[derive(Debug, clap::Args)]
+#[command(args = settings::flags(&SETTINGS), after_help = SOURCES_HELP)]
+pub(super) struct Args {
+    #[command(flatten)]
+    settings: SettingFlags,
+    /// Backup file from `roomcast backup`, or - for standard input
+    #[arg(long, value_name = "FILE", required_unless_present = WAIT)]
+    from: Option<String>,
+    /// For an init container: restore nothing, but wait until the data directory holds a node's
+    /// data or this address accepts connections
+    #[arg(
+        id = WAIT,
+        long = WAIT,
+        value_name = "HOST:PORT",
+        conflicts_with_all = ["from", NEW_CLUSTER]
+    )]
+    wait_unless_serving: Option<String>,
+    /// Random text that identifies the new cluster. Use the same text on all nodes that are
+    /// restored together, and never reuse it [default: generated and printed]
+    #[arg(id = NEW_CLUSTER, long = NEW_CLUSTER, value_name = "WORD")]
+    new_cluster: Option<String>,
 }
 
 /// The error for an invalid flag value.
-pub(super) fn refuse(flag: &str, wrong: &str, right: &str) -> Failure {
-    format!("flag --{flag} {wrong}; expected: {right}").into()
+pub(super) fn invalid_flag(flag: &str, problem: &str, expected: &str) -> Failure {
+    format!("flag --{flag} {problem}; expected: {expected}").into()
 }
 
-/// Runs `roomcast restore` and returns the text to print.
-///
-/// # Errors
-/// The configuration, the backup or the directory is invalid. The directory is left unchanged.
-pub fn restore(matches: &ArgMatches) -> Result<String, Failure> {
-    let node = Place::check(sources(matches))?;
-    if let Some(service) = matches.get_one::<String>(WAIT) {
-        let checked = host_port(service).map_err(|(wrong, right)| refuse(WAIT, &wrong, &right));
+/// Returns the text to print. After an error, the data directory is unchanged.
+pub(super) fn run(args: &Args) -> Result<String, Failure> {
+    let node = NodeIdentity::check(args.settings.sources())?;
+    if let Some(service) = &args.wait_unless_serving {
+        let checked = host_port(service)
+            .map_err(|(problem, expected)| invalid_flag(WAIT, &problem, &expected));
         return wait::for_data(&node.data_dir, &checked?);
     }
-    let word = matches.get_one::<String>(NEW_CLUSTER);
-    if word.is_some_and(|word| word.len() < WORD_LENGTH_MIN) {
-        let right = "at least 16 random characters, for example from `openssl rand -hex 16`";
-        return Err(refuse(NEW_CLUSTER, "is too short", right));
+    let word = args.new_cluster.as_ref();
+    if word.is_some_and(|word| word.len() < CLUSTER_TOKEN_LENGTH_MIN) {
+        let expected = "at least 16 random characters, for example from `openssl rand -hex 16`";
+        return Err(invalid_flag(NEW_CLUSTER, "is too short", expected));
     }
-    let (node_id, members) = place_in_cluster(&node)?;
+    let (node_id, members) = new_membership(&node)?;
     let founding = Founding {
         node_id,
         members,
-        word: word.cloned().unwrap_or_else(random_word),
+        word: word.cloned().unwrap_or_else(random_cluster_token),
     };
-    let from = matches
-        .get_one::<String>(FROM)
-        .expect("clap requires this flag");
+    let from = args.from.as_ref().expect("clap requires this flag");
     let file: Box<dyn Read> = match from.as_str() {
         "-" => Box::new(std::io::stdin()),
         path => Box::new(File::open(path).map_err(|error| format!("{path}: {error}"))?),
@@ -104,23 +90,23 @@ pub fn restore(matches: &ArgMatches) -> Result<String, Failure> {
         other => Failure::from(other),
     })?;
     let dir = node.data_dir.display();
-    let mut said = format!("{dir} now holds {}", backup::describe(&restored.header));
-    said.push_str(&told(&restored, &founding));
+    let mut output = format!("{dir} now holds {}", backup::describe(&restored.header));
+    output.push_str(&describe_cluster(&restored, &founding));
     let others = founding.members.iter().map(|member| member.id);
     let others = others.filter(|id| *id != founding.node_id);
     let others: Vec<String> = others.map(|id| format!("node {id}")).collect();
     if word.is_none() && !others.is_empty() {
-        said.push_str(&format!(
+        output.push_str(&format!(
             "\nnext, restore {} from the same file with --{NEW_CLUSTER} {}, then start all nodes",
             others.join(" and "),
             founding.word
         ));
     }
-    Ok(said)
+    Ok(output)
 }
 
 /// Returns this node's ID in the new cluster, and all nodes that bootstrap that cluster.
-fn place_in_cluster(node: &Place) -> Result<(NodeId, Vec<PeerAddress>), Failure> {
+fn new_membership(node: &NodeIdentity) -> Result<(NodeId, Vec<PeerAddress>), Failure> {
     if node.seeds.is_empty() {
         return Ok((node.node_id, members(&node.initial_cluster)));
     }
@@ -147,16 +133,16 @@ pub(super) fn members(cluster: &InitialCluster) -> Vec<PeerAddress> {
     members.map(member).collect()
 }
 
-pub(super) fn random_word() -> String {
+pub(super) fn random_cluster_token() -> String {
     let bits = Entropy::from_os().bits128();
     bits.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Describes the new cluster group by group, and warns about data that may be missing.
-pub(super) fn told(restored: &Restored, founding: &Founding) -> String {
+pub(super) fn describe_cluster(restored: &Restored, founding: &Founding) -> String {
     let members = founding.members.iter().map(|of| of.id.to_string());
     let members: Vec<String> = members.collect();
-    let mut said = format!(
+    let mut output = format!(
         "\nthis is node {} of the new cluster {}, whose members are {}\
          \ngroup  last entry  events  sessions",
         founding.node_id,
@@ -165,32 +151,23 @@ pub(super) fn told(restored: &Restored, founding: &Founding) -> String {
     );
     for (number, group) in restored.header.groups.iter().enumerate() {
         let (index, events, sessions) = (group.index, group.events, group.sessions);
-        said.push_str(&format!(
+        output.push_str(&format!(
             "\n{number:>5}  {index:>10}  {events:>6}  {sessions:>8}"
         ));
     }
     if restored.header.of_a_disk {
-        said.push_str(
+        output.push_str(
             "\nthe data comes from a single disk: writes that other nodes acknowledged later may \
              be missing",
         );
     }
-    said.push_str("\ntoken revocations made after this state was saved are lost: repeat them");
+    output.push_str("\ntoken revocations made after this state was saved are lost: repeat them");
     if restored.lacking > 0 {
         let lacking = restored.lacking;
-        said.push_str(&format!(
+        output.push_str(&format!(
             "\nthe events of {lacking} log entries are lost: a client that has not received one \
              of them gets a new session"
         ));
     }
-    said
-}
-
-/// The `--to` flag of `backup` and `recover`.
-pub(super) fn to() -> Arg {
-    value(
-        super::TO_FLAG,
-        "FILE",
-        "Destination of the backup: a file, a directory, or - for standard output",
-    )
+    output
 }

@@ -13,7 +13,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The cluster, namespace and room to check, and the client's credentials.
 #[derive(Debug, Clone)]
-pub struct Visit {
+pub struct Target {
     /// The URL of a node, a load balancer or the public endpoint.
     pub url: String,
     /// The namespace, served by the built-in handler.
@@ -69,14 +69,14 @@ impl CheckError {
 }
 
 /// A WebSocket client that is connected to the namespace.
-pub(super) struct Guest {
+pub(super) struct WebSocketClient {
     /// The connection. Close it with [`Client::close`].
     pub(super) client: Client,
     pub(super) socket: Socket,
     pub(super) inbox: Inbox,
 }
 
-impl Visit {
+impl Target {
     /// The CONNECT payload.
     pub(super) fn auth(&self) -> Value {
         match &self.token {
@@ -86,7 +86,7 @@ impl Visit {
         }
     }
 
-    pub(super) fn refusal(&self, data: &Value) -> CheckError {
+    pub(super) fn rejection(&self, data: &Value) -> CheckError {
         let message = data.get("message").and_then(Value::as_str);
         CheckError::Refused {
             namespace: self.namespace.clone(),
@@ -94,7 +94,7 @@ impl Visit {
         }
     }
 
-    pub(super) async fn guest(&self) -> Result<Guest, CheckError> {
+    pub(super) async fn connect_websocket(&self) -> Result<WebSocketClient, CheckError> {
         let client = Client::new([&self.url], ClientOptions::default())?;
         let options = SocketOptions {
             auth: self.auth(),
@@ -105,7 +105,7 @@ impl Visit {
             while let Some(notice) = inbox.recv().await {
                 match notice {
                     Notice::Connected(_) => return Ok(()),
-                    Notice::ConnectError { data } => return Err(self.refusal(&data)),
+                    Notice::ConnectError { data } => return Err(self.rejection(&data)),
                     _ => {}
                 }
             }
@@ -119,7 +119,7 @@ impl Visit {
                 return Err(CheckError::websocket(why));
             }
         }
-        Ok(Guest {
+        Ok(WebSocketClient {
             client,
             socket,
             inbox,

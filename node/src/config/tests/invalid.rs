@@ -1,7 +1,7 @@
 //! Invalid values for every key, and the errors that they cause.
 
 /// Each line is `flag | value | problem => start of the expected value`.
-pub(super) const REFUSALS: &str = "\
+pub(super) const INVALID_VALUES: &str = "\
 node-id | 0 | `0` is out of range => 1 to
 node-id | one | `one` is not a valid integer => 1 to
 data-dir |  | is empty => a directory
@@ -28,7 +28,8 @@ zone | two words | `two words` is not a valid zone => 1 to 63 letters
 groups | 257 | `257` is out of range => 1 to 256
 mode | test | `test` is not a valid mode => production or development
 policy-file | src | `src` cannot be read: Is a directory (os error 21) => a file with a table
-policy-file | /dev/null | `/dev/null` has no namespace, so it would reject every client => a file with
+policy-file | /dev/null | `/dev/null` has no namespace, so it would reject every client => a file \
+    with
 page-dir | nowhere | `nowhere` is not a directory => an existing
 page-dir | src | is only allowed in development mode => no page-dir
 retention | 10 | `10` is not a valid duration => a whole number and a unit (ms

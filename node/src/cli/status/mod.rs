@@ -2,19 +2,19 @@
 //!
 //! - `problems`: formats the problems and derives the exit code.
 
+mod problems;
+
 use std::io::Write as _;
 use std::time::Duration;
 
-use clap::ArgMatches;
 use serde::Deserialize;
 
-use super::OperatorError;
-use super::asking::{ask, read};
-use super::problems::{exit_code, listed};
-use super::words::{age, escaped, push};
+use self::problems::{exit_code, format_problems};
+use super::client::ApiClient;
+use super::error::OperatorError;
+use super::text::{age, percent_encode, push};
 use crate::adapter::SettingInForce;
 use crate::api::http::{GatewayReport, GroupReport, NamespaceReport, NodeReport};
-use crate::cli::{CHECK_FLAG, WATCH_FLAG};
 use crate::diagnostics::{Problems, RoundTrip};
 
 /// The refresh interval of `--watch`.
@@ -22,8 +22,31 @@ const WATCH_EVERY: Duration = Duration::from_secs(2);
 /// The escape sequence that clears a terminal and moves the cursor to the top.
 const CLEAR: &str = "\x1b[2J\x1b[H";
 
+/// Show the cluster's problems and the status of a node
+#[derive(Debug, clap::Args)]
+pub(super) struct Args {
+    #[command(flatten)]
+    client: ApiClient,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    /// Include a hash of each Raft group's state, to compare nodes. This can be slow
+    #[arg(long)]
+    hash: bool,
+    /// Also show the Raft group that this namespace belongs to
+    #[arg(long, value_name = "NAME")]
+    namespace: Option<String>,
+    /// Refresh every two seconds until interrupted
+    #[arg(long, conflicts_with = "json")]
+    watch: bool,
+    /// Exit with 1 if the cluster has an error, or with 3 if it has only warnings
+    #[arg(long, conflicts_with = "watch")]
+    check: bool,
+}
+
+/// The response of `/v1/status`, with the round trips from `/v1/problems`.
 #[derive(Deserialize)]
-struct Answer {
+struct StatusResponse {
     #[serde(flatten)]
     node: NodeReport,
     namespace: Option<NamespaceReport>,
@@ -33,25 +56,21 @@ struct Answer {
 
 /// The result of `roomcast status`.
 #[derive(Debug, Default)]
-#[non_exhaustive]
-pub struct StatusOutput {
+pub(super) struct StatusOutput {
     /// What to print.
-    pub text: String,
+    pub(super) text: String,
     /// Always 0 without `--check`. With it, 1 for an error or when the problems cannot be read, and
     /// 3 when there are only warnings.
-    pub exit_code: u8,
+    pub(super) exit_code: u8,
 }
 
 /// Runs `roomcast status`. With `--watch` it prints repeatedly until its output is closed.
-///
-/// # Errors
-/// When the node cannot be reached or rejects the request.
-pub async fn status(matches: &ArgMatches) -> Result<StatusOutput, OperatorError> {
-    if !matches.get_flag(WATCH_FLAG) {
-        return once(matches).await;
+pub(super) async fn run(args: &Args) -> Result<StatusOutput, OperatorError> {
+    if !args.watch {
+        return fetch(args).await;
     }
     loop {
-        let text = match once(matches).await {
+        let text = match fetch(args).await {
             Ok(output) => output.text,
             // Keep watching: the node may be restarting.
             Err(error @ OperatorError::Request(_)) => error.to_string(),
@@ -67,19 +86,20 @@ pub async fn status(matches: &ArgMatches) -> Result<StatusOutput, OperatorError>
     }
 }
 
-async fn once(matches: &ArgMatches) -> Result<StatusOutput, OperatorError> {
+async fn fetch(args: &Args) -> Result<StatusOutput, OperatorError> {
+    let client = &args.client;
     let mut path = "/v1/status?".to_owned();
-    if matches.get_flag("hash") {
+    if args.hash {
         // Sent only on request, because older nodes do not know this parameter.
         path.push_str("hash=true&");
     }
-    if let Some(namespace) = matches.get_one::<String>("namespace") {
+    if let Some(namespace) = &args.namespace {
         path.push_str("namespace=");
-        path.extend(namespace.bytes().map(escaped));
+        path.extend(namespace.bytes().map(percent_encode));
     }
-    let mut value = ask(matches, &path, None).await?;
+    let mut value = client.get(&path).await?;
     // This can fail alone: the node may require a token for it.
-    let response = ask(matches, "/v1/problems", None).await;
+    let response = client.get("/v1/problems").await;
     if let Ok(response) = &response {
         for key in ["problems", "unreached", "round_trips"] {
             if let (Some(status), Some(list)) = (value.as_object_mut(), response.get(key)) {
@@ -87,23 +107,23 @@ async fn once(matches: &ArgMatches) -> Result<StatusOutput, OperatorError> {
             }
         }
     }
-    let problems = response.and_then(|response| read::<Problems>(matches, response));
-    let exit_code = match matches.try_get_one::<bool>(CHECK_FLAG) {
-        Ok(Some(true)) => exit_code(problems.as_ref().ok()),
-        _ => 0,
+    let problems = response.and_then(|response| client.decode::<Problems>(response));
+    let exit_code = match args.check {
+        true => exit_code(problems.as_ref().ok()),
+        false => 0,
     };
-    let text = match matches.get_flag("json") {
+    let text = match args.json {
         true => format!("{value:#}"),
         false => {
-            let table = table(&read(matches, value)?);
-            format!("{}\n{table}", listed(problems.as_ref()))
+            let table = table(&client.decode(value)?);
+            format!("{}\n{table}", format_problems(problems.as_ref()))
         }
     };
     Ok(StatusOutput { text, exit_code })
 }
 
-fn table(answer: &Answer) -> String {
-    let node = &answer.node;
+fn table(response: &StatusResponse) -> String {
+    let node = &response.node;
     let mut text = format!(
         "node {} of cluster {}, version {}",
         node.node_id, node.cluster_id, node.version
@@ -117,7 +137,7 @@ fn table(answer: &Answer) -> String {
         (None, false) => text.push_str(", not ready"),
     }
     nodes(&mut text, node);
-    round_trips(&mut text, node, &answer.round_trips);
+    round_trips(&mut text, node, &response.round_trips);
     gateways(&mut text, &node.gateways);
     groups(&mut text, &node.groups);
     settings(&mut text, &node.settings);
@@ -133,7 +153,7 @@ fn table(answer: &Answer) -> String {
             ),
         );
     }
-    if let Some(namespace) = &answer.namespace {
+    if let Some(namespace) = &response.namespace {
         push(
             &mut text,
             format_args!(
@@ -235,8 +255,8 @@ fn groups(text: &mut String, groups: &[GroupReport]) {
 /// Lists the settings that were changed or that differ from this node's configuration. `--json`
 /// shows all settings.
 fn settings(text: &mut String, settings: &[SettingInForce]) {
-    let told = |setting: &&SettingInForce| setting.node.is_some() || setting.here.is_some();
-    for setting in settings.iter().filter(told) {
+    let is_shown = |setting: &&SettingInForce| setting.node.is_some() || setting.here.is_some();
+    for setting in settings.iter().filter(is_shown) {
         push(
             text,
             format_args!("\nsetting {} is {}", setting.key, setting.value),
@@ -261,7 +281,7 @@ mod tests {
 
     #[test]
     fn a_status_is_a_table_for_people() {
-        let answer = json!({
+        let response = json!({
             "node_id": 2, "cluster_id": "c1", "version": "0.1.0", "zone": "z", "ready": false,
             "reason": "no quorum",
             "nodes": [
@@ -291,7 +311,7 @@ mod tests {
             "namespace": { "name": "/", "group": 0, "leader": null },
         });
         assert_eq!(
-            table(&serde_json::from_value(answer).unwrap()),
+            table(&serde_json::from_value(response).unwrap()),
             "node 2 of cluster c1, version 0.1.0, zone z, not ready: no quorum\n\
              node  address         last contact\n   \
                 1  a.example:5001  32.1 s ago, unreachable: Connection refused\n   \
@@ -311,7 +331,7 @@ mod tests {
 
     #[test]
     fn a_hash_that_nobody_asked_for_is_no_column() {
-        let answer = json!({
+        let response = json!({
             "node_id": 2, "cluster_id": "c1", "version": "0.1.0", "zone": null, "ready": true,
             "reason": null,
             "groups": [{
@@ -320,7 +340,7 @@ mod tests {
             }],
         });
         assert_eq!(
-            table(&serde_json::from_value(answer).unwrap()),
+            table(&serde_json::from_value(response).unwrap()),
             "node 2 of cluster c1, version 0.1.0, ready\n\
              group  leader  term  applied  first  connected  recoverable\n    \
                  0       2     3       12      1          2            1"

@@ -20,11 +20,11 @@ use roomcast_base::process::PARENT_VARIABLE;
 use roomcast_core::ids::NodeId;
 
 /// How long a child may take to exit after SIGTERM.
-const END_TIMEOUT: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// A child that exits on its own within this time has failed to start.
-const QUICK: Duration = Duration::from_secs(10);
+const STARTUP_WINDOW: Duration = Duration::from_secs(10);
 /// After this many consecutive failed starts, the child is not restarted.
-const QUICK_ENDS_MAX: u32 = 3;
+const FAILED_STARTS_MAX: u32 = 3;
 /// The bytes that are read from the end of a log.
 const TAIL_BYTES: u64 = 4 << 10;
 /// The lines that are shown from the end of a log.
@@ -38,14 +38,14 @@ pub(crate) enum ChildEvent {
     /// The process could not be spawned.
     NotStarted(io::Error),
     /// The process exited unexpectedly.
-    Ended {
+    Exited {
         pid: u32,
         /// The exit status, as text.
         how: String,
         /// The last lines of the log. Empty if a signal killed the process.
         tail: String,
         /// The delay before the restart, if there will be one.
-        again: Option<Duration>,
+        restart_in: Option<Duration>,
     },
 }
 
@@ -53,14 +53,14 @@ pub(crate) enum ChildEvent {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Stop {
     /// Children get SIGTERM and time to drain.
-    pub(crate) gently: CancellationToken,
+    pub(crate) graceful: CancellationToken,
     /// Children are killed.
     pub(crate) now: CancellationToken,
 }
 
 /// Keeps one node running.
 #[derive(Debug)]
-pub(crate) struct Keeper {
+pub(crate) struct Supervisor {
     /// The path of this executable.
     pub(crate) program: PathBuf,
     pub(crate) plan: NodePlan,
@@ -71,45 +71,49 @@ pub(crate) struct Keeper {
     pub(crate) stop: Stop,
 }
 
-impl Keeper {
+impl Supervisor {
     /// Runs the node until shutdown, or until it is no longer restarted.
-    pub(crate) async fn keep(self) {
-        let mut quick_ends = 0;
-        while !self.stop.gently.is_cancelled() {
+    pub(crate) async fn run(self) {
+        let mut failed_starts = 0;
+        while !self.stop.graceful.is_cancelled() {
             let started = Instant::now();
             let mut child = match self.start() {
                 Ok(child) => child,
-                Err(error) => return self.tell(ChildEvent::NotStarted(error)).await,
+                Err(error) => return self.notify(ChildEvent::NotStarted(error)).await,
             };
             let pid = child.id().expect("the child has not been waited for");
             // `wait` would close the pipe, and the child would conclude that its parent had exited.
             let _pipe = child.stdin.take();
-            self.tell(ChildEvent::Started(pid)).await;
+            self.notify(ChildEvent::Started(pid)).await;
             let status = tokio::select! {
                 biased;
                 status = child.wait() => status,
-                () = self.stop.gently.cancelled() => return self.end(child, pid).await,
+                () = self.stop.graceful.cancelled() => return self.end(child, pid).await,
             };
-            let (how, by_itself) = words(&status);
-            let quick = by_itself && started.elapsed() < QUICK;
-            quick_ends = if quick { quick_ends + 1 } else { 0 };
-            let again = self.restart.filter(|_| quick_ends < QUICK_ENDS_MAX);
-            let tail = if by_itself {
+            let (how, is_own_exit) = describe_exit(&status);
+            let is_failed_start = is_own_exit && started.elapsed() < STARTUP_WINDOW;
+            failed_starts = if is_failed_start {
+                failed_starts + 1
+            } else {
+                0
+            };
+            let restart_in = self.restart.filter(|_| failed_starts < FAILED_STARTS_MAX);
+            let tail = if is_own_exit {
                 tail(&self.plan.log)
             } else {
                 String::new()
             };
-            self.tell(ChildEvent::Ended {
+            self.notify(ChildEvent::Exited {
                 pid,
                 how,
                 tail,
-                again,
+                restart_in,
             })
             .await;
-            let Some(pause) = again else { return };
+            let Some(pause) = restart_in else { return };
             tokio::select! {
                 biased;
-                () = self.stop.gently.cancelled() => return,
+                () = self.stop.graceful.cancelled() => return,
                 () = tokio::time::sleep(pause) => {}
             }
         }
@@ -141,18 +145,18 @@ impl Keeper {
         signal(pid, Signal::SIGTERM);
         tokio::select! {
             biased;
-            status = child.wait() => return report(self.plan.id, &status),
+            status = child.wait() => return log_exit(self.plan.id, &status),
             () = self.stop.now.cancelled() => {}
-            () = tokio::time::sleep(END_TIMEOUT) => {
+            () = tokio::time::sleep(STOP_TIMEOUT) => {
                 tracing::warn!(node = self.plan.id, pid,
                     "the node did not stop in time; killing it");
             }
         }
         signal(pid, Signal::SIGKILL);
-        report(self.plan.id, &child.wait().await);
+        log_exit(self.plan.id, &child.wait().await);
     }
 
-    async fn tell(&self, event: ChildEvent) {
+    async fn notify(&self, event: ChildEvent) {
         if self.events.send((self.plan.id, event)).await.is_err() {
             tracing::debug!(
                 node = self.plan.id,
@@ -169,13 +173,13 @@ fn signal(pid: u32, signal: Signal) {
     }
 }
 
-fn report(node: NodeId, status: &io::Result<ExitStatus>) {
-    let (how, _) = words(status);
+fn log_exit(node: NodeId, status: &io::Result<ExitStatus>) {
+    let (how, _) = describe_exit(status);
     tracing::debug!(node, how, "a node exited");
 }
 
 /// Describes an exit status. The flag is false if a signal killed the process.
-fn words(status: &io::Result<ExitStatus>) -> (String, bool) {
+fn describe_exit(status: &io::Result<ExitStatus>) -> (String, bool) {
     match status {
         Ok(status) => match status.signal() {
             Some(number) => {

@@ -1,7 +1,7 @@
 //! The first part of `roomcast status`: the problems of the cluster, and the exit code they give.
 
-use super::OperatorError;
-use super::words::push;
+use crate::cli::error::OperatorError;
+use crate::cli::text::push;
 use crate::diagnostics::{Level, Problem, Problems};
 
 /// Exit codes of `status --check`. Code 2 is a usage error.
@@ -23,7 +23,7 @@ pub(super) fn exit_code(all: Option<&Problems>) -> u8 {
 }
 
 /// Each root cause with its advice, and its consequences indented under it.
-pub(super) fn listed(all: Result<&Problems, &OperatorError>) -> String {
+pub(super) fn format_problems(all: Result<&Problems, &OperatorError>) -> String {
     let all = match all {
         Ok(all) => all,
         Err(error) => return format!("WARNING  the cluster's problems are unknown: {error}\n"),
@@ -89,7 +89,7 @@ mod tests {
     /// The text and the exit code for a response of `/v1/problems`.
     fn shown(response: Value) -> (String, u8) {
         let all: Problems = serde_json::from_value(response).unwrap();
-        (listed(Ok(&all)), exit_code(Some(&all)))
+        (format_problems(Ok(&all)), exit_code(Some(&all)))
     }
 
     #[test]
@@ -127,7 +127,7 @@ mod tests {
             ("WARNING  node 9 does not answer\n".into(), 3)
         );
         let (status, message) = (401, "no token".to_owned());
-        let text = listed(Err(&OperatorError::Refused { status, message }));
+        let text = format_problems(Err(&OperatorError::Refused { status, message }));
         assert!(text.starts_with("WARNING  the cluster's problems are unknown"));
         assert_eq!(exit_code(None), 1);
     }

@@ -9,11 +9,11 @@ use std::time::Duration;
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
-use crate::api::http::Trust;
-use crate::cli::client::{self, Asked, RequestError};
+use crate::cli::client::{self, ApiRequest, RequestError};
+use roomcast_base::tls::Trust;
 
 /// The directory in which Kubernetes mounts the service account's credentials.
-const ACCOUNT_DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+const SERVICE_ACCOUNT_DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
 /// Time for all attempts to read the StatefulSet. A stopping pod waits this long for an API server
 /// that it cannot reach.
@@ -103,7 +103,10 @@ pub(crate) struct Pod {
 impl Pod {
     /// The pod that this process runs in. Its token expires, so do not keep the result.
     pub(crate) fn current() -> Result<Self, PodError> {
-        Self::own(&|name| std::env::var_os(name), Path::new(ACCOUNT_DIR))
+        Self::own(
+            &|name| std::env::var_os(name),
+            Path::new(SERVICE_ACCOUNT_DIR),
+        )
     }
 
     /// The pod's name is `POD_NAME`, or else the host name.
@@ -174,12 +177,13 @@ impl Pod {
     async fn request_size(&self, timeout: Duration) -> Result<Size, PodError> {
         let (namespace, set) = (&self.namespace, &self.set);
         let path = format!("/apis/apps/v1/namespaces/{namespace}/statefulsets/{set}");
-        let asked = Asked {
+        let request = ApiRequest {
             token: Some(&self.token),
-            ..Asked::get(&path)
+            ..ApiRequest::get(&path)
         };
         let trust = self.trust.as_ref();
-        let (status, body) = client::request_trusting(&self.server, trust, asked, timeout).await?;
+        let (status, body) =
+            client::request_trusting(&self.server, trust, request, timeout).await?;
         // The Helm release is being uninstalled. Its disks remain, and so does the cluster.
         if status == http::StatusCode::NOT_FOUND {
             return Ok(Size(0..0));
@@ -212,7 +216,7 @@ mod tests {
 
     /// A fake Kubernetes API server with one StatefulSet.
     async fn kubernetes(status: StatusCode, spec: serde_json::Value) -> String {
-        let answer = move |headers: HeaderMap| async move {
+        let response = move |headers: HeaderMap| async move {
             let may = headers.get(header::AUTHORIZATION);
             match may.is_some_and(|may| may == "Bearer secret") {
                 true => (
@@ -223,7 +227,7 @@ mod tests {
             }
         };
         let path = "/apis/apps/v1/namespaces/rooms/statefulsets/chat-roomcast";
-        serve(Router::new().route(path, get(answer))).await
+        serve(Router::new().route(path, get(response))).await
     }
 
     async fn serve(router: Router) -> String {
@@ -264,8 +268,8 @@ mod tests {
             (json!({ "replicas": 0 }), 0, false),
         ] {
             let server = kubernetes(StatusCode::OK, spec.clone()).await;
-            let answer = pod(server, ordinal).size().await.unwrap().excludes(ordinal);
-            assert_eq!(answer, expected, "{spec} and {ordinal}");
+            let response = pod(server, ordinal).size().await.unwrap().excludes(ordinal);
+            assert_eq!(response, expected, "{spec} and {ordinal}");
         }
     }
 
@@ -280,13 +284,13 @@ mod tests {
         for (first, is_retried) in [(401, false), (403, false), (429, true), (503, true)] {
             // Fails once, then succeeds.
             let has_failed = Arc::new(AtomicBool::new(false));
-            let answer = move || async move {
+            let response = move || async move {
                 match has_failed.swap(true, Ordering::Relaxed) {
                     false => (StatusCode::from_u16(first).unwrap(), "{}"),
                     true => (StatusCode::OK, r#"{"spec":{"replicas":3}}"#),
                 }
             };
-            let pod = pod(serve(Router::new().fallback(answer)).await, 0);
+            let pod = pod(serve(Router::new().fallback(response)).await, 0);
             let size = pod.size_within(Duration::from_secs(60)).await;
             assert_eq!(size.is_ok(), is_retried, "{first}: {size:?}");
         }

@@ -1,0 +1,79 @@
+//! The error of the commands that call a node's API port.
+
+use super::client::RequestError;
+use super::client::kubernetes::PodError;
+use crate::config::parse;
+
+/// Why a command that calls the API port failed.
+#[derive(Debug, thiserror::Error)]
+pub enum OperatorError {
+    /// `--api` is not a valid address.
+    #[error("flag --api {wrong}; expected: {right}")]
+    Address {
+        /// The problem.
+        wrong: String,
+        /// The expected value.
+        right: String,
+    },
+    /// The argument of `add-node` is invalid.
+    #[error("{wrong}; expected: HOST:PORT, or ID=HOST:PORT")]
+    Node {
+        /// The problem.
+        wrong: String,
+    },
+    /// `--token-file` is not a valid token file.
+    #[error("flag --token-file {wrong}; expected: {right}")]
+    Token {
+        /// The problem.
+        wrong: String,
+        /// The expected value.
+        right: String,
+    },
+    /// No trusted CA could be loaded.
+    #[error("flag --ca-file {wrong}; expected: a PEM file with the CA of the API port")]
+    Ca {
+        /// The problem.
+        wrong: String,
+    },
+    /// `--delay` is not a valid duration.
+    #[error("flag --delay {wrong}; expected: {}", parse::DURATION_FORM)]
+    Delay {
+        /// The problem.
+        wrong: String,
+    },
+    /// The pod's StatefulSet could not be read.
+    #[error(transparent)]
+    Pod(#[from] PodError),
+    /// The node did not respond.
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    /// The node responded with an error.
+    #[error("the request failed with status {status}: {message}")]
+    Refused {
+        /// HTTP status.
+        status: u16,
+        /// The node's error message.
+        message: String,
+    },
+    /// The response did not come from a Roomcast API port.
+    #[error("unexpected response from {address}; check that it is a Roomcast API port")]
+    Foreign {
+        /// The address that was called.
+        address: String,
+        /// The parse error.
+        source: serde_json::Error,
+    },
+}
+
+impl OperatorError {
+    /// Whether the node rejected the API token, so that a retry cannot succeed.
+    pub(super) fn is_unauthorized(&self) -> bool {
+        matches!(
+            self,
+            Self::Refused {
+                status: 401 | 403,
+                ..
+            }
+        )
+    }
+}

@@ -1,0 +1,94 @@
+//! Generates flags from the configuration keys, for the commands that read a node's settings.
+
+use clap::{Arg, ArgMatches, FromArgMatches};
+
+use crate::config::Sources;
+use crate::config::keys::{FILE_KEY, KEYS, Key};
+
+/// The flag of `roomcast dev` that stands for `--restart off`.
+pub(super) const NO_RESTART: &str = "no-restart";
+
+pub(super) const SOURCES_HELP: &str = "Every setting can be given as a flag, as a ROOMCAST_ \
+    environment variable or as a key in the configuration file. Flags override variables, and \
+    variables override the file. An empty variable counts as unset. ROOMCAST_LOG sets the log \
+    filter, for example info,roomcast::raft=debug.";
+
+/// The name and text of each setting that was given on the command line.
+#[derive(Debug, Clone)]
+pub(super) struct SettingFlags(Vec<(&'static str, String)>);
+
+impl SettingFlags {
+    fn new(matches: &ArgMatches) -> Self {
+        let text = |flag: &str| matches.try_get_one::<String>(flag).ok().flatten().cloned();
+        let keys = KEYS.iter().chain([&FILE_KEY]);
+        let mut flags: Vec<_> = keys
+            .filter_map(|key| Some((key.flag, text(key.flag)?)))
+            .collect();
+        if matches.try_get_one::<bool>(NO_RESTART).ok().flatten() == Some(&true) {
+            flags.push(("restart", "off".to_owned()));
+        }
+        Self(flags)
+    }
+
+    /// Merges these flags with the current environment and configuration file.
+    pub(super) fn sources(&self) -> Sources {
+        Sources::collect(&self.0, &|name| std::env::var_os(name))
+    }
+}
+
+impl FromArgMatches for SettingFlags {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Ok(Self::new(matches))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::new(matches);
+        Ok(())
+    }
+}
+
+// This declares no flags, because each command accepts different settings. A command declares its
+// own with `#[command(args = ...)]`.
+impl clap::Args for SettingFlags {
+    fn augment_args(command: clap::Command) -> clap::Command {
+        command
+    }
+
+    fn augment_args_for_update(command: clap::Command) -> clap::Command {
+        command
+    }
+}
+
+/// Collects the settings from a command's flags, the environment and the configuration file.
+#[must_use]
+pub fn sources(matches: &ArgMatches) -> Sources {
+    SettingFlags::new(matches).sources()
+}
+
+/// `--config`, followed by the flags of the named settings.
+pub(super) fn flags(names: &[&str]) -> Vec<Arg> {
+    let keys = names.iter().map(|name| key(name));
+    [&FILE_KEY].into_iter().chain(keys).map(flag).collect()
+}
+
+/// The flag of a setting. Its help also names the default, the variable and the file key.
+pub(super) fn flag(key: &Key) -> Arg {
+    let mut help = key.help.to_owned();
+    if let Some(default) = key.default {
+        help.push_str(&format!(" [default: {default}]"));
+    }
+    help.push_str(&format!(" [env: {}]", key.variable()));
+    if key.flag != FILE_KEY.flag {
+        help.push_str(&format!(" [file: {}]", key.path()));
+    }
+    Arg::new(key.flag)
+        .long(key.flag)
+        .value_name(key.value)
+        .help_heading(key.section.heading())
+        .allow_hyphen_values(true)
+        .help(help)
+}
+
+pub(super) fn key(flag: &str) -> &'static Key {
+    Key::find(flag).expect("the flag is in the key table")
+}
