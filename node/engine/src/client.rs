@@ -18,9 +18,9 @@ use roomcast_proto::socketio::Limits;
 use super::handler::Handshake;
 
 /// Allowed clock skew for a client that uses its clock as the `t` parameter.
-const CLOCK_SLACK: Duration = Duration::from_secs(3600);
+const CLOCK_SKEW_MAX: Duration = Duration::from_secs(3600);
 /// The query parameter with which a client opts in to offsets and Roomcast's close codes.
-const KNOWS: (&str, &str) = ("roomcast", "1");
+const OPT_IN: (&str, &str) = ("roomcast", "1");
 /// The order in which `tungstenite` writes these headers. .NET 7 and later swap the last two.
 static BARE_ORDER: [HeaderName; 3] = [HOST, SEC_WEBSOCKET_VERSION, SEC_WEBSOCKET_KEY];
 
@@ -112,6 +112,7 @@ impl ClientKind {
     }
 
     /// Maximum number of attachments that the client is expected to accept in one packet.
+    #[doc(hidden)]
     pub const fn attachments_max(self) -> usize {
         match self {
             Self::Roomcast | Self::Bare => Limits::CLIENT.attachments_max,
@@ -122,7 +123,7 @@ impl ClientKind {
 
     /// Refines the kind of a client whose first packet is a PONG. rust_socketio does this. It looks
     /// like [`ClientKind::Bare`] but loses binary events that carry an offset.
-    pub(super) const fn beginning_with_pong(self) -> Self {
+    pub(super) const fn after_initial_pong(self) -> Self {
         match self {
             Self::Bare => Self::Other,
             kind => kind,
@@ -149,11 +150,12 @@ impl ClientKind {
     }
 
     /// Detects the kind from a handshake request. `query` is the raw query string.
-    pub fn judge(query: &str, headers: &HeaderMap, transport: Transport, now: SystemTime) -> Self {
+    #[doc(hidden)]
+    pub fn detect(query: &str, headers: &HeaderMap, transport: Transport, now: SystemTime) -> Self {
         let agent = text(headers, USER_AGENT).unwrap_or_default();
         if query
             .split('&')
-            .any(|pair| pair.split_once('=') == Some(KNOWS))
+            .any(|pair| pair.split_once('=') == Some(OPT_IN))
         {
             return Self::Roomcast;
         }
@@ -177,8 +179,8 @@ pub struct Newcomer {
 /// Skips detection and only honours `roomcast=1`.
 impl From<Handshake> for Newcomer {
     fn from(handshake: Handshake) -> Self {
-        let kind = match handshake.query(KNOWS.0) {
-            Some(value) if value == KNOWS.1 => ClientKind::Roomcast,
+        let kind = match handshake.query(OPT_IN.0) {
+            Some(value) if value == OPT_IN.1 => ClientKind::Roomcast,
             _ => ClientKind::Unjudged,
         };
         Self { handshake, kind }
@@ -192,7 +194,7 @@ fn text(headers: &HeaderMap, name: http::HeaderName) -> Option<&str> {
 /// Whether the `User-Agent` starts with the name of a known library. Case is ignored: aiohttp sends
 /// `Python/`, and requests sends `python-requests/`.
 fn is_library(agent: &str) -> bool {
-    const BEGINNINGS: [&str; 8] = [
+    const PREFIXES: [&str; 8] = [
         "python",
         "dart/",
         "websocket++",
@@ -202,24 +204,24 @@ fn is_library(agent: &str) -> bool {
         "elephant.io",
         "k6/",
     ];
-    let begins = |with: &&str| {
-        let start = agent.get(..with.len());
-        start.is_some_and(|start| start.eq_ignore_ascii_case(with))
+    let has_prefix = |prefix: &&str| {
+        let start = agent.get(..prefix.len());
+        start.is_some_and(|start| start.eq_ignore_ascii_case(prefix))
     };
-    BEGINNINGS.iter().any(begins)
+    PREFIXES.iter().any(has_prefix)
 }
 
 fn polling(query: &str, agent: &str, now: SystemTime) -> ClientKind {
-    let Some(stamp) = behind(query, "EIO=4&transport=polling&t=") else {
+    let Some(stamp) = value_after(query, "EIO=4&transport=polling&t=") else {
         return ClientKind::OtherPolling;
     };
-    let is_script = ["Mozilla/", "okhttp/", "node-XMLHttpRequest"]
+    let is_javascript = ["Mozilla/", "okhttp/", "node-XMLHttpRequest"]
         .iter()
         .any(|name| agent.starts_with(name));
     let has_digits_only = stamp.bytes().all(|byte| byte.is_ascii_digit());
     if is_random(stamp, now) {
         ClientKind::ScriptPolling
-    } else if has_digits_only && is_script && !stamp.is_empty() {
+    } else if has_digits_only && is_javascript && !stamp.is_empty() {
         ClientKind::ScriptPollingDigits
     } else {
         ClientKind::OtherPolling
@@ -227,9 +229,9 @@ fn polling(query: &str, agent: &str, now: SystemTime) -> ClientKind {
 }
 
 fn websocket(query: &str, agent: &str, headers: &HeaderMap, now: SystemTime) -> ClientKind {
-    let in_order = behind(query, "EIO=4&transport=websocket").is_some();
+    let in_order = value_after(query, "EIO=4&transport=websocket").is_some();
     // With `timestampRequests`, JavaScript adds `t` to this request as it does when polling.
-    let stamp = behind(query, "EIO=4&transport=websocket&t=");
+    let stamp = value_after(query, "EIO=4&transport=websocket&t=");
     if !in_order || stamp.is_some_and(|stamp| !is_random(stamp, now)) {
         return ClientKind::Other;
     }
@@ -250,7 +252,7 @@ fn websocket(query: &str, agent: &str, headers: &HeaderMap, now: SystemTime) -> 
 }
 
 /// Returns the text between `parameters` and the next `&`.
-fn behind<'a>(query: &'a str, parameters: &str) -> Option<&'a str> {
+fn value_after<'a>(query: &'a str, parameters: &str) -> Option<&'a str> {
     let starts = query.match_indices(parameters).map(|(at, _)| at);
     let mut starts = starts.filter(|&at| at == 0 || query.as_bytes()[at - 1] == b'&');
     let rest = &query[starts.next()? + parameters.len()..];
@@ -270,7 +272,7 @@ fn is_clock(stamp: &str, now: SystemTime) -> bool {
         return false;
     };
     let now = now.duration_since(UNIX_EPOCH).unwrap_or_default();
-    now.abs_diff(Duration::from_millis(millis)) <= CLOCK_SLACK
+    now.abs_diff(Duration::from_millis(millis)) <= CLOCK_SKEW_MAX
 }
 
 /// Whether the request has the default offer of the `ws` package. OkHttp omits the window bits.

@@ -155,7 +155,7 @@ impl CloseReason {
 
     /// Whether the connection can still carry a close frame.
     #[must_use]
-    pub(crate) const fn says_goodbye(self) -> bool {
+    pub(crate) const fn can_notify_client(self) -> bool {
         !matches!(
             self,
             Self::TransportClosed | Self::TransportError | Self::Moved

@@ -100,14 +100,17 @@ impl Counters {
         self.outbox_full.fetch_add(1, Relaxed);
     }
 
+    #[doc(hidden)]
     pub fn handshake_refused(&self) {
         self.refused.fetch_add(1, Relaxed);
     }
 
+    #[doc(hidden)]
     pub fn handshake_bad(&self) {
         self.bad_handshakes.fetch_add(1, Relaxed);
     }
 
+    #[doc(hidden)]
     pub fn connection_refused(&self) {
         self.connections_refused.fetch_add(1, Relaxed);
     }

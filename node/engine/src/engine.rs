@@ -13,8 +13,8 @@ use super::counters::Counters;
 use super::frames::Frames;
 use super::handler::{Acceptor, Handler};
 use super::heartbeat::Heartbeat;
-use super::intake::Intake;
-use super::polling::{Link, Polling, PollingSink, PollingSource, RequestError};
+use super::polling::{Polling, PollingLink, PollingSink, PollingSource, RequestError};
+use super::rate_limit::RateLimiter;
 use super::registry::Registry;
 use super::session::{EngineConfig, SessionHandle};
 use super::session_task::SessionTask;
@@ -35,7 +35,7 @@ pub struct Engine {
     /// The upper layer.
     acceptor: Arc<dyn Acceptor>,
     /// The common origin of all heartbeat steps.
-    began: Instant,
+    heartbeat_origin: Instant,
 }
 
 /// A connection that has been upgraded to WebSocket.
@@ -65,7 +65,7 @@ impl Engine {
             registry: Arc::new(Registry::new()),
             counters: Arc::new(Counters::default()),
             acceptor,
-            began: Instant::now(),
+            heartbeat_origin: Instant::now(),
         }
     }
 
@@ -103,6 +103,7 @@ impl Engine {
     }
 
     /// Like [`Self::serve_websocket`], but the returned future holds no handshake state.
+    #[doc(hidden)]
     pub fn open_websocket<R, W>(
         &self,
         connection: WebSocketConnection<R, W>,
@@ -133,7 +134,7 @@ impl Engine {
             source: WebSocketSource::new(read, max_payload, &received),
             sink,
             handler,
-            intake: Intake::within(self.config.intake),
+            rate_limiter: RateLimiter::with_limits(self.config.intake),
             registry: Arc::clone(&self.registry),
         };
         task.run(self.heartbeat())
@@ -152,7 +153,7 @@ impl Engine {
             sink: PollingSink::new(handle.clone(), self.max_payload()),
             handle,
             handler,
-            intake: Intake::within(self.config.intake),
+            rate_limiter: RateLimiter::with_limits(self.config.intake),
             registry: Arc::clone(&self.registry),
         };
         (polling, task.run(self.heartbeat()))
@@ -191,7 +192,8 @@ impl Engine {
     }
 
     /// Sets the node ID. The node accepts no sessions before it has one.
-    pub fn is_of(&self, node: NodeId) {
+    #[doc(hidden)]
+    pub fn set_node(&self, node: NodeId) {
         self.node.store(node, Ordering::Relaxed);
     }
 
@@ -203,7 +205,7 @@ impl Engine {
 
     /// Creates the heartbeat for a session that opens now.
     pub(super) fn heartbeat(&self) -> Heartbeat {
-        Heartbeat::new(self.began, Instant::now(), &self.config)
+        Heartbeat::new(self.heartbeat_origin, Instant::now(), &self.config)
     }
 
     pub(crate) fn config(&self) -> &EngineConfig {
@@ -214,7 +216,7 @@ impl Engine {
         let Newcomer { handshake, kind } = client;
         let sid = Sid::generate(self.node(), &self.entropy);
         let link = match transport {
-            Transport::Polling => Some(Link::default()),
+            Transport::Polling => Some(PollingLink::default()),
             Transport::WebSocket => None,
         };
         let counters = Arc::clone(&self.counters);

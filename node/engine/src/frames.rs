@@ -80,8 +80,8 @@ impl Frames {
     }
 
     /// A WebSocket close frame with a code and a reason (RFC 6455, 5.5.1).
-    pub(crate) fn websocket_close(code: u16, word: &str) -> Arc<Self> {
-        Arc::new(Self::raw(&code.to_be_bytes(), CLOSE, word.as_bytes()))
+    pub(crate) fn websocket_close(code: u16, reason: &str) -> Arc<Self> {
+        Arc::new(Self::raw(&code.to_be_bytes(), CLOSE, reason.as_bytes()))
     }
 
     /// The complete WebSocket frames.

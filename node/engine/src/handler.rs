@@ -12,7 +12,7 @@ use http::HeaderMap;
 
 use super::close::CloseReason;
 pub use super::headers::HEADERS_KEPT;
-use super::headers::kept;
+use super::headers::select_headers;
 use super::moving::{Adopted, Departed};
 use super::session::SessionHandle;
 
@@ -174,12 +174,13 @@ pub struct Handshake {
 
 impl Handshake {
     /// Creates a handshake that keeps only the headers that describe the client.
+    #[doc(hidden)]
     pub fn new(mut query: Vec<(String, String)>, headers: &HeaderMap, remote: SocketAddr) -> Self {
         // The query lives as long as the connection.
         query.shrink_to_fit();
         Self {
             query,
-            headers: kept(headers),
+            headers: select_headers(headers),
             remote,
         }
     }

@@ -28,11 +28,11 @@ pub const HEADERS_KEPT: [HeaderName; 10] = [
     HeaderName::from_static("x-real-ip"),
 ];
 
-static FIRST: [HeaderName; 10] = HEADERS_KEPT;
+static PRIORITY: [HeaderName; 10] = HEADERS_KEPT;
 
 /// Connection-level and proxy headers, which are dropped. Headers listed in `Connection` are kept:
 /// otherwise a client could remove a header that a proxy added.
-static OF_CONNECTION: [HeaderName; 13] = [
+static CONNECTION_LEVEL: [HeaderName; 13] = [
     CONNECTION,
     UPGRADE,
     TE,
@@ -53,22 +53,22 @@ const HEADER_OVERHEAD_BYTES: usize = 32;
 
 /// Returns the headers that a handshake keeps. The values are copied into one new allocation,
 /// because any original value would pin the request's whole buffer.
-pub(super) fn kept(headers: &HeaderMap) -> HeaderMap {
-    let is_first = |name: &HeaderName| FIRST.contains(name);
-    let first = FIRST.iter().flat_map(|name| {
+pub(super) fn select_headers(headers: &HeaderMap) -> HeaderMap {
+    let has_priority = |name: &HeaderName| PRIORITY.contains(name);
+    let first = PRIORITY.iter().flat_map(|name| {
         let values = headers.get_all(name).into_iter();
         values.map(move |value| (name, value))
     });
     let others = headers
         .iter()
-        .filter(|(name, _)| !is_first(name) && !OF_CONNECTION.contains(name));
-    let (mut room, mut left_out) = (limits::HANDSHAKE_HEADER_BYTES_MAX, 0);
+        .filter(|(name, _)| !has_priority(name) && !CONNECTION_LEVEL.contains(name));
+    let (mut budget, mut left_out) = (limits::HANDSHAKE_HEADER_BYTES_MAX, 0);
     let mut chosen = Vec::with_capacity(headers.len());
     for (name, value) in first.chain(others) {
         let bytes = name.as_str().len() + value.len() + HEADER_OVERHEAD_BYTES;
-        match room.checked_sub(bytes) {
+        match budget.checked_sub(bytes) {
             Some(rest) => {
-                room = rest;
+                budget = rest;
                 chosen.push((name, value));
             }
             None => left_out += 1,
@@ -85,7 +85,7 @@ pub(super) fn kept(headers: &HeaderMap) -> HeaderMap {
         let mut own = HeaderValue::from_maybe_shared(own)
             .expect("the bytes were copied from a valid header value");
         // An unknown header may hold a credential.
-        let is_secret = !is_first(name) || *name == AUTHORIZATION || *name == COOKIE;
+        let is_secret = !has_priority(name) || *name == AUTHORIZATION || *name == COOKIE;
         own.set_sensitive(is_secret);
         kept.append(name, own);
     }

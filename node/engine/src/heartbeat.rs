@@ -16,7 +16,7 @@ const STEPS: u32 = 1000;
 
 /// The next action that the heartbeat requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Beat {
+pub(crate) enum Action {
     /// Nothing is due before this moment.
     Sleep(Instant),
     /// A PING is due now.
@@ -30,7 +30,7 @@ enum Phase {
     /// The next PING goes out at this moment.
     Idle(Instant),
     /// A PONG is due by this moment.
-    Pinged(Instant),
+    AwaitingPong(Instant),
     /// The PONG is late, but the handler is busy, so the PONG may be waiting unread. The ping
     /// timeout restarts when the session resumes reading.
     Overdue,
@@ -56,11 +56,11 @@ pub(crate) struct Heartbeat {
     ping_timeout: Duration,
     phase: Phase,
     /// Deadline for connecting to a namespace. `None` after the client has connected to one.
-    connect_by: Option<Instant>,
+    connect_deadline: Option<Instant>,
     /// Whether the handler is running, which pauses reading.
-    busy: bool,
+    is_reading_paused: bool,
     /// Whether a deadline changed since the session's timer was set.
-    moved: bool,
+    deadline_changed: bool,
     /// Number of messages written before the outstanding PING. Its PONG proves that they arrived.
     /// `None` if no PING is outstanding or another node sent it.
     written_before_ping: Option<u64>,
@@ -74,19 +74,19 @@ impl Heartbeat {
             ping_interval: config.ping_interval,
             ping_timeout: config.ping_timeout,
             phase: Phase::idle(origin, now, config.ping_interval),
-            connect_by: Some(now + config.connect_timeout),
-            busy: false,
-            moved: false,
+            connect_deadline: Some(now + config.connect_timeout),
+            is_reading_paused: false,
+            deadline_changed: false,
             written_before_ping: None,
         }
     }
 
     /// Continues the heartbeat of a session that moved here. An outstanding PONG proves no
     /// delivery, because this node does not know what was written before its PING.
-    pub(crate) fn moved(self, now: Instant, due: Due) -> Self {
+    pub(crate) fn after_move(self, now: Instant, due: Due) -> Self {
         let phase = match due {
             Due::Ping(after) => Phase::Idle(now + after.min(self.ping_interval)),
-            Due::Pong(within) => Phase::Pinged(now + within.min(self.ping_timeout)),
+            Due::Pong(within) => Phase::AwaitingPong(now + within.min(self.ping_timeout)),
         };
         Self { phase, ..self }
     }
@@ -95,18 +95,18 @@ impl Heartbeat {
     pub(crate) fn due(&self, now: Instant) -> Due {
         match self.phase {
             Phase::Idle(at) => Due::Ping(at.saturating_duration_since(now)),
-            Phase::Pinged(at) => Due::Pong(at.saturating_duration_since(now)),
+            Phase::AwaitingPong(at) => Due::Pong(at.saturating_duration_since(now)),
             Phase::Overdue => Due::Pong(self.ping_timeout),
         }
     }
 
     /// Advances the heartbeat to `now` and returns the next action.
-    pub(crate) fn next(&mut self, now: Instant, in_namespace: bool) -> Beat {
+    pub(crate) fn next(&mut self, now: Instant, in_namespace: bool) -> Action {
         if in_namespace {
-            self.connect_by = None;
+            self.connect_deadline = None;
         }
-        if self.connect_by.is_some_and(|at| now >= at) {
-            return Beat::Close(CloseReason::ConnectTimeout);
+        if self.connect_deadline.is_some_and(|at| now >= at) {
+            return Action::Close(CloseReason::ConnectTimeout);
         }
         let due = match self.phase {
             Phase::Idle(at) if now >= at => {
@@ -115,59 +115,59 @@ impl Heartbeat {
                 let from = now
                     .checked_sub(limits::TIMER_SLACK)
                     .map_or(at, |t| at.max(t));
-                self.phase = Phase::Pinged(from + self.ping_timeout);
-                return Beat::Ping;
+                self.phase = Phase::AwaitingPong(from + self.ping_timeout);
+                return Action::Ping;
             }
-            Phase::Pinged(at) if now >= at => {
-                if !self.busy {
-                    return Beat::Close(CloseReason::PingTimeout);
+            Phase::AwaitingPong(at) if now >= at => {
+                if !self.is_reading_paused {
+                    return Action::Close(CloseReason::PingTimeout);
                 }
                 self.phase = Phase::Overdue;
                 now + self.ping_timeout
             }
-            Phase::Idle(at) | Phase::Pinged(at) => at,
+            Phase::Idle(at) | Phase::AwaitingPong(at) => at,
             Phase::Overdue => now + self.ping_timeout,
         };
-        Beat::Sleep(self.connect_by.map_or(due, |by| due.min(by)))
+        Action::Sleep(self.connect_deadline.map_or(due, |by| due.min(by)))
     }
 
     /// Records how many messages were written before the PING that is being sent.
-    pub(crate) fn pinged(&mut self, written: u64) {
+    pub(crate) fn on_ping_sent(&mut self, written: u64) {
         self.written_before_ping = Some(written);
     }
 
     /// Records a PONG and returns the number of messages that it proves to have arrived, or `None`
     /// if this node did not send the PING. An unsolicited PONG changes no deadline.
-    pub(crate) fn ponged(&mut self, now: Instant) -> Option<u64> {
+    pub(crate) fn on_pong(&mut self, now: Instant) -> Option<u64> {
         if matches!(self.phase, Phase::Idle(_)) {
             return None;
         }
         self.phase = Phase::idle(self.origin, now, self.ping_interval);
-        self.moved = true;
+        self.deadline_changed = true;
         self.written_before_ping.take()
     }
 
     /// Records that reading is paused while the handler runs.
-    pub(crate) fn handler_entered(&mut self) {
-        self.busy = true;
+    pub(crate) fn pause_reading(&mut self) {
+        self.is_reading_paused = true;
     }
 
     /// Records that reading resumes. Returns true if the PONG became overdue meanwhile, in which
-    /// case the caller must call [`Heartbeat::judge_again`].
-    pub(crate) fn handler_left(&mut self) -> bool {
-        self.busy = false;
+    /// case the caller must call [`Heartbeat::restart_ping_timeout`].
+    pub(crate) fn resume_reading(&mut self) -> bool {
+        self.is_reading_paused = false;
         self.phase == Phase::Overdue
     }
 
     /// Restarts the ping timeout from `now`.
-    pub(crate) fn judge_again(&mut self, now: Instant) {
-        self.phase = Phase::Pinged(now + self.ping_timeout);
-        self.moved = true;
+    pub(crate) fn restart_ping_timeout(&mut self, now: Instant) {
+        self.phase = Phase::AwaitingPong(now + self.ping_timeout);
+        self.deadline_changed = true;
     }
 
     /// Whether a deadline changed since the last call.
-    pub(crate) fn take_moved(&mut self) -> bool {
-        std::mem::take(&mut self.moved)
+    pub(crate) fn take_deadline_changed(&mut self) -> bool {
+        std::mem::take(&mut self.deadline_changed)
     }
 }
 
@@ -187,16 +187,22 @@ mod tests {
     fn ping_follows_the_last_pong_by_one_interval() {
         let start = Instant::now();
         let mut beat = heartbeat(start);
-        assert_eq!(beat.next(start, true), Beat::Sleep(start + 25 * S));
-        assert_eq!(beat.next(start + 25 * S, true), Beat::Ping);
-        beat.pinged(7);
-        assert_eq!(beat.next(start + 25 * S, true), Beat::Sleep(start + 45 * S));
-        assert_eq!(beat.ponged(start + 40 * S), Some(7));
-        assert_eq!(beat.next(start + 45 * S, true), Beat::Sleep(start + 65 * S));
-        assert_eq!(beat.next(start + 65 * S, true), Beat::Ping);
+        assert_eq!(beat.next(start, true), Action::Sleep(start + 25 * S));
+        assert_eq!(beat.next(start + 25 * S, true), Action::Ping);
+        beat.on_ping_sent(7);
+        assert_eq!(
+            beat.next(start + 25 * S, true),
+            Action::Sleep(start + 45 * S)
+        );
+        assert_eq!(beat.on_pong(start + 40 * S), Some(7));
+        assert_eq!(
+            beat.next(start + 45 * S, true),
+            Action::Sleep(start + 65 * S)
+        );
+        assert_eq!(beat.next(start + 65 * S, true), Action::Ping);
         assert_eq!(
             beat.next(start + 85 * S, true),
-            Beat::Close(CloseReason::PingTimeout)
+            Action::Close(CloseReason::PingTimeout)
         );
     }
 
@@ -206,10 +212,13 @@ mod tests {
         let at = |ms| start + Duration::from_millis(ms);
         for (opened, due) in [(1, 25_000), (24, 25_000), (25, 25_025), (49, 25_025)] {
             let mut beat = Heartbeat::new(start, at(opened), &CONFIG);
-            assert_eq!(beat.next(at(opened), true), Beat::Sleep(at(due)));
-            assert_eq!(beat.next(at(due), true), Beat::Ping);
-            beat.ponged(at(due + 7));
-            assert_eq!(beat.next(at(due + 7), true), Beat::Sleep(at(due + 25_000)));
+            assert_eq!(beat.next(at(opened), true), Action::Sleep(at(due)));
+            assert_eq!(beat.next(at(due), true), Action::Ping);
+            beat.on_pong(at(due + 7));
+            assert_eq!(
+                beat.next(at(due + 7), true),
+                Action::Sleep(at(due + 25_000))
+            );
         }
     }
 
@@ -217,24 +226,30 @@ mod tests {
     fn a_pong_without_a_ping_moves_nothing() {
         let start = Instant::now();
         let mut beat = heartbeat(start);
-        assert_eq!(beat.ponged(start + 20 * S), None);
-        assert_eq!(beat.next(start + 25 * S, true), Beat::Ping);
+        assert_eq!(beat.on_pong(start + 20 * S), None);
+        assert_eq!(beat.next(start + 25 * S, true), Action::Ping);
     }
 
     #[test]
     fn a_busy_handler_postpones_the_verdict_but_does_not_cancel_it() {
         let start = Instant::now();
         let mut beat = heartbeat(start);
-        assert_eq!(beat.next(start + 25 * S, true), Beat::Ping);
-        beat.handler_entered();
-        assert_eq!(beat.next(start + 45 * S, true), Beat::Sleep(start + 65 * S));
-        assert!(beat.handler_left());
-        beat.judge_again(start + 50 * S);
-        assert!(beat.take_moved() && !beat.take_moved());
-        assert_eq!(beat.next(start + 50 * S, true), Beat::Sleep(start + 70 * S));
+        assert_eq!(beat.next(start + 25 * S, true), Action::Ping);
+        beat.pause_reading();
+        assert_eq!(
+            beat.next(start + 45 * S, true),
+            Action::Sleep(start + 65 * S)
+        );
+        assert!(beat.resume_reading());
+        beat.restart_ping_timeout(start + 50 * S);
+        assert!(beat.take_deadline_changed() && !beat.take_deadline_changed());
+        assert_eq!(
+            beat.next(start + 50 * S, true),
+            Action::Sleep(start + 70 * S)
+        );
         assert_eq!(
             beat.next(start + 70 * S, true),
-            Beat::Close(CloseReason::PingTimeout)
+            Action::Close(CloseReason::PingTimeout)
         );
     }
 
@@ -242,22 +257,25 @@ mod tests {
     fn a_session_ends_without_a_namespace_unless_it_has_had_one() {
         let start = Instant::now();
         let mut beat = heartbeat(start);
-        assert_eq!(beat.next(start + 25 * S, false), Beat::Ping);
-        beat.pinged(0);
-        assert_eq!(beat.ponged(start + 26 * S), Some(0));
+        assert_eq!(beat.next(start + 25 * S, false), Action::Ping);
+        beat.on_ping_sent(0);
+        assert_eq!(beat.on_pong(start + 26 * S), Some(0));
         assert_eq!(
             beat.next(start + 26 * S, false),
-            Beat::Sleep(start + 45 * S)
+            Action::Sleep(start + 45 * S)
         );
         assert_eq!(
             beat.next(start + 45 * S, false),
-            Beat::Close(CloseReason::ConnectTimeout)
+            Action::Close(CloseReason::ConnectTimeout)
         );
         let mut beat = heartbeat(start);
-        assert_eq!(beat.next(start + 10 * S, true), Beat::Sleep(start + 25 * S));
+        assert_eq!(
+            beat.next(start + 10 * S, true),
+            Action::Sleep(start + 25 * S)
+        );
         assert_eq!(
             beat.next(start + 46 * S, false),
-            Beat::Ping,
+            Action::Ping,
             "it has had one"
         );
     }
@@ -267,15 +285,15 @@ mod tests {
         let start = Instant::now();
         let mut beat = heartbeat(start);
         assert_eq!(beat.due(start + 20 * S), Due::Ping(5 * S));
-        let mut idle = heartbeat(start).moved(start, Due::Ping(5 * S));
-        assert_eq!(idle.next(start, true), Beat::Sleep(start + 5 * S));
-        assert_eq!(beat.next(start + 25 * S, true), Beat::Ping);
+        let mut idle = heartbeat(start).after_move(start, Due::Ping(5 * S));
+        assert_eq!(idle.next(start, true), Action::Sleep(start + 5 * S));
+        assert_eq!(beat.next(start + 25 * S, true), Action::Ping);
         assert_eq!(beat.due(start + 30 * S), Due::Pong(15 * S));
-        let mut pinged = heartbeat(start).moved(start, Due::Pong(15 * S));
-        assert_eq!(pinged.next(start, true), Beat::Sleep(start + 15 * S));
-        assert_eq!(pinged.ponged(start + S), None, "not this node's PING");
-        assert_eq!(pinged.next(start + S, true), Beat::Sleep(start + 26 * S));
-        let mut forged = heartbeat(start).moved(start, Due::Pong(1000 * S));
-        assert_eq!(forged.next(start, true), Beat::Sleep(start + 20 * S));
+        let mut pinged = heartbeat(start).after_move(start, Due::Pong(15 * S));
+        assert_eq!(pinged.next(start, true), Action::Sleep(start + 15 * S));
+        assert_eq!(pinged.on_pong(start + S), None, "not this node's PING");
+        assert_eq!(pinged.next(start + S, true), Action::Sleep(start + 26 * S));
+        let mut forged = heartbeat(start).after_move(start, Due::Pong(1000 * S));
+        assert_eq!(forged.next(start, true), Action::Sleep(start + 20 * S));
     }
 }

@@ -7,8 +7,8 @@
 //! - `session`: the shared session handle.
 //! - `frames`: encoded outgoing packets.
 //! - `outbox`: the bounded send queue.
-//! - `courier`: batched writes to idle connections.
-//! - `intake`: per-session rate limits.
+//! - `batch_writer`: batched writes to idle connections.
+//! - `rate_limit`: per-session rate limits.
 //! - `session_task`: the task that reads, writes and runs the heartbeat.
 //! - `close`: close reasons and their codes.
 //! - `heartbeat`: ping and connect deadlines.
@@ -35,8 +35,8 @@ pub mod session;
 pub mod frames;
 pub mod outbox;
 
-mod courier;
-mod intake;
+mod batch_writer;
+mod rate_limit;
 mod session_task;
 
 pub mod close;
@@ -63,17 +63,19 @@ pub mod open {
 #[cfg(test)]
 mod tests;
 
+#[doc(hidden)]
+pub use batch_writer::WriteScope;
 pub use client::{ClientKind, Newcomer};
 pub use close::CloseReason;
 pub use counters::{CounterValues, Counters};
-pub use courier::Gathering;
 pub use engine::{Engine, WebSocketConnection};
 pub use frames::Frames;
 pub use handler::{Acceptor, Denied, Forbidden, Handler, Handshake, Message, Refused};
+#[doc(hidden)]
 pub use headers::header_text;
-pub use intake::IntakeLimits;
 pub use outbox::{Closed, OutboxLimits, PushError};
 pub use polling::{Forwarded, Owners, Polling, RequestError, Upload};
+pub use rate_limit::IntakeLimits;
 pub use registry::{DrainPace, Registry};
 pub use session::{EngineConfig, SessionHandle};
 pub use sid::Sid;

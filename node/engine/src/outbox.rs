@@ -31,25 +31,25 @@ const LENT_FRAMES_MAX: usize = limits::VOLATILE_BEHIND_MAX / 4;
 const LENT_BYTES_MAX: usize = 64 * 1024;
 
 /// A connection that a batch writer can write to from outside the session task.
-pub(crate) trait Wire: Send + Sync {
+pub(crate) trait SharedWriter: Send + Sync {
     /// Writes as much as possible without blocking and removes completed frames from `queue`.
-    fn write_now(&self, queue: &mut Batch) -> (Written, Left);
+    fn write_now(&self, queue: &mut Batch) -> (Written, Leftover);
 }
 
-impl fmt::Debug for dyn Wire {
+impl fmt::Debug for dyn SharedWriter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Wire")
+        f.write_str("SharedWriter")
     }
 }
 
 /// The work that a batch writer leaves to the session task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Left {
+pub(crate) enum Leftover {
     Nothing,
     /// Whole frames, bytes in the connection's own buffer, or an error.
     Work,
     /// The rest of the first frame, and any frames after it.
-    HalfFrame,
+    PartialFrame,
 }
 
 /// Size limits of one session's outbox.
@@ -63,9 +63,9 @@ pub struct OutboxLimits {
 
 /// What the outbox can currently be written to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Carrier {
+pub(crate) enum Output {
     /// Nothing: the session is on polling and no GET is pending.
-    Nobody,
+    None,
     /// A pending GET, which accepts one payload.
     Get,
     /// A WebSocket connection, which accepts frames continuously.
@@ -90,6 +90,7 @@ pub struct Closed;
 
 /// The send queue of one session.
 #[derive(Debug)]
+#[doc(hidden)]
 pub struct Outbox {
     state: Mutex<State>,
     /// Wakes the session task: see [`Outbox::wake_task`].
@@ -118,12 +119,12 @@ struct State {
     /// which bounds the cost of a ping flood.
     pong: Option<Arc<Frames>>,
     /// The connection, lent to batch writers while the session task has nothing to write.
-    lent: Option<Arc<dyn Wire>>,
+    lent: Option<Arc<dyn SharedWriter>>,
     /// Work that a batch writer left for the session task.
-    left: Left,
+    leftover: Leftover,
     /// Whether a caller started waiting for space since the last notification.
     waiting: bool,
-    carrier: Carrier,
+    output: Output,
     /// Whether the connection is blocked because the client does not keep up.
     blocked: bool,
     /// Once set, all pushes are rejected.
@@ -141,9 +142,9 @@ impl Outbox {
             ping: None,
             pong: None,
             lent: None,
-            left: Left::Nothing,
+            leftover: Leftover::Nothing,
             waiting: false,
-            carrier: Carrier::Connection,
+            output: Output::Connection,
             blocked: false,
             closed: false,
         };
@@ -160,10 +161,10 @@ impl Outbox {
     /// task.
     pub(crate) fn try_push(&self, frames: &Arc<Frames>) -> Result<bool, PushError> {
         let mut state = self.state.lock();
-        let is_first = state.admit(frames, self.limits)?;
+        let is_first = state.push(frames, self.limits)?;
         if state.lent.is_some() {
-            let is_much = state.frames > LENT_FRAMES_MAX || state.bytes > LENT_BYTES_MAX;
-            if !is_much && state.is_low(self.limits) {
+            let is_backlog = state.frames > LENT_FRAMES_MAX || state.bytes > LENT_BYTES_MAX;
+            if !is_backlog && state.is_low(self.limits) {
                 return Ok(is_first);
             }
             state.lent = None;
@@ -179,16 +180,16 @@ impl Outbox {
     pub(crate) fn write_lent(&self) -> Option<Written> {
         let mut guard = self.state.lock();
         let state = &mut *guard;
-        let wire = state.lent.as_ref().filter(|_| !state.queue.is_empty())?;
-        let (written, left) = wire.write_now(&mut state.queue);
-        if left == Left::Nothing {
+        let shared_writer = state.lent.as_ref().filter(|_| !state.queue.is_empty())?;
+        let (written, leftover) = shared_writer.write_now(&mut state.queue);
+        if leftover == Leftover::Nothing {
             shrink_idle(&mut state.queue);
         } else {
-            (state.lent, state.left) = (None, left);
+            (state.lent, state.leftover) = (None, leftover);
         }
         let has_space = state.account(written, self.limits);
         drop(guard);
-        if left != Left::Nothing {
+        if leftover != Leftover::Nothing {
             self.task.wake();
         }
         if has_space {
@@ -238,19 +239,17 @@ impl Outbox {
     /// just written may still be counted, so `blocked` is checked instead of the count.
     pub(crate) fn is_writable(&self) -> bool {
         let state = self.state.lock();
-        let takes = match state.carrier {
-            Carrier::Nobody => false,
-            Carrier::Get => state.frames == 0,
-            Carrier::Connection => {
-                !state.blocked && state.queue.len() < limits::VOLATILE_BEHIND_MAX
-            }
+        let takes = match state.output {
+            Output::None => false,
+            Output::Get => state.frames == 0,
+            Output::Connection => !state.blocked && state.queue.len() < limits::VOLATILE_BEHIND_MAX,
         };
         takes && !state.closed
     }
 
     /// Records the current carrier, for [`Outbox::is_writable`].
-    pub(crate) fn set_carrier(&self, carrier: Carrier) {
-        self.state.lock().carrier = carrier;
+    pub(crate) fn set_output(&self, output: Output) {
+        self.state.lock().output = output;
     }
 
     /// Records whether the connection is blocked.
@@ -290,21 +289,23 @@ impl Outbox {
     }
 
     /// Waits for frames and moves them into the empty `batch`. Also returns when a batch writer has
-    /// left bytes to flush. Lends `wire` to batch writers while it waits.
+    /// left bytes to flush. Lends `shared_writer` to batch writers while it waits.
     pub(crate) fn take(
         &self,
         batch: &mut Batch,
-        wire: Option<&Arc<dyn Wire>>,
+        shared_writer: Option<&Arc<dyn SharedWriter>>,
     ) -> impl Future<Output = ()> {
         poll_fn(move |cx| {
             self.register_task(cx);
             let mut state = self.state.lock();
-            let has_work = state.left != Left::Nothing;
+            let has_work = state.leftover != Leftover::Nothing;
             if state.take(batch, 0) || has_work {
                 return Poll::Ready(());
             }
-            if let Some(wire) = wire.filter(|_| state.lent.is_none() && !state.closed) {
-                state.lent = Some(Arc::clone(wire));
+            if let Some(shared_writer) =
+                shared_writer.filter(|_| state.lent.is_none() && !state.closed)
+            {
+                state.lent = Some(Arc::clone(shared_writer));
             }
             Poll::Pending
         })
@@ -325,12 +326,12 @@ impl Outbox {
     }
 
     /// Queues a message that the session's previous node had accepted, ignoring the limits.
-    pub(crate) fn admit_moved(&self, frames: &Arc<Frames>) {
+    pub(crate) fn push_moved(&self, frames: &Arc<Frames>) {
         let unlimited = OutboxLimits {
             bytes_max: usize::MAX,
             frames_max: usize::MAX,
         };
-        if self.state.lock().admit(frames, unlimited) == Ok(true) {
+        if self.state.lock().push(frames, unlimited) == Ok(true) {
             self.task.wake();
         }
     }
@@ -370,7 +371,7 @@ fn shrink_idle(queue: &mut Batch) {
 
 impl State {
     /// Queues a message. Returns true if the queue was empty, so that a writer must be woken.
-    fn admit(&mut self, frames: &Arc<Frames>, limits: OutboxLimits) -> Result<bool, PushError> {
+    fn push(&mut self, frames: &Arc<Frames>, limits: OutboxLimits) -> Result<bool, PushError> {
         if self.closed {
             return Err(PushError::Closed);
         }
@@ -389,7 +390,9 @@ impl State {
     fn take(&mut self, batch: &mut Batch, mut at: usize) -> bool {
         if batch.is_empty() {
             std::mem::swap(&mut self.queue, batch);
-            at = usize::from(std::mem::replace(&mut self.left, Left::Nothing) == Left::HalfFrame);
+            at = usize::from(
+                std::mem::replace(&mut self.leftover, Leftover::Nothing) == Leftover::PartialFrame,
+            );
             if batch.is_empty() {
                 shrink_idle(batch);
                 shrink_idle(&mut self.queue);

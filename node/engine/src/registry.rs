@@ -79,24 +79,24 @@ impl Registry {
         let start = Instant::now();
         let per_second = u128::from(pace.sessions_per_second.max(1));
         let mut asked: u128 = 0;
-        let mut parting = VecDeque::new();
+        let mut draining = VecDeque::new();
         while self.count() > 0 {
             for session in self.sessions() {
-                if session.is_closed() || session.is_parting() {
+                if session.is_closed() || session.is_draining() {
                     continue;
                 }
                 while asked > start.elapsed().as_millis() * per_second / 1000 {
-                    close_late(&mut parting, reason);
+                    close_overdue(&mut draining, reason);
                     tokio::time::sleep(limits::DRAIN_STEP).await;
                 }
                 asked += 1;
-                if reason == CloseReason::Draining && session.part() {
-                    parting.push_back((Instant::now(), session));
+                if reason == CloseReason::Draining && session.request_drain() {
+                    draining.push_back((Instant::now(), session));
                 } else {
                     session.close(reason);
                 }
             }
-            close_late(&mut parting, reason);
+            close_overdue(&mut draining, reason);
             tokio::time::sleep(limits::DRAIN_STEP).await;
         }
     }
@@ -140,12 +140,12 @@ impl Registry {
 
 /// Closes draining sessions that are past their deadline, so that a stuck handler cannot keep its
 /// session open.
-fn close_late(parting: &mut VecDeque<(Instant, SessionHandle)>, reason: CloseReason) {
-    while let Some((asked, session)) = parting.front()
+fn close_overdue(draining: &mut VecDeque<(Instant, SessionHandle)>, reason: CloseReason) {
+    while let Some((asked, session)) = draining.front()
         && asked.elapsed() > limits::PARTING_DEADLINE
     {
         session.close(reason);
-        parting.pop_front();
+        draining.pop_front();
     }
 }
 

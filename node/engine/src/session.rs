@@ -14,15 +14,15 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
+use super::batch_writer;
 use super::client::ClientKind;
 use super::close::CloseReason;
 use super::counters::Counters;
-use super::courier;
 use super::frames::Frames;
-use super::intake::IntakeLimits;
 use super::moving::Departure;
-use super::outbox::{Carrier, Closed, Outbox, OutboxLimits, PushError};
-use super::polling::Link;
+use super::outbox::{Closed, Outbox, OutboxLimits, Output, PushError};
+use super::polling::PollingLink;
+use super::rate_limit::IntakeLimits;
 use super::sid::Sid;
 use roomcast_core::limits;
 
@@ -70,14 +70,14 @@ struct Shared {
     /// The send queue, which also holds the session task's waker.
     outbox: Outbox,
     /// State shared with polling requests. `None` if the session started on WebSocket.
-    link: Option<Box<Link>>,
-    end: Mutex<End>,
+    link: Option<Box<PollingLink>>,
+    lifecycle: Mutex<Lifecycle>,
     /// Notified when the session is fully closed.
-    ended: Notify,
+    on_closed: Notify,
     /// Whether the client has connected to a namespace, which cancels the connect timeout.
     in_namespace: AtomicBool,
     /// Set when the node drains. The session closes as soon as the client loses nothing by it.
-    parting: AtomicBool,
+    draining: AtomicBool,
     /// The discriminant of the session's [`ClientKind`].
     client: AtomicU8,
     counters: Arc<Counters>,
@@ -85,7 +85,7 @@ struct Shared {
 
 /// The lifecycle state of a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum End {
+enum Lifecycle {
     Open,
     /// The server or the client has started to close the session.
     Closing(CloseReason),
@@ -94,24 +94,25 @@ enum End {
 }
 
 impl SessionHandle {
+    #[doc(hidden)]
     pub fn new(
         sid: Sid,
         limits: OutboxLimits,
         counters: Arc<Counters>,
-        link: Option<Link>,
+        link: Option<PollingLink>,
     ) -> Self {
         let outbox = Outbox::new(limits);
         if link.is_some() {
-            outbox.set_carrier(Carrier::Nobody);
+            outbox.set_output(Output::None);
         }
         Self(Arc::new(Shared {
             sid,
             outbox,
             link: link.map(Box::new),
-            end: Mutex::new(End::Open),
-            ended: Notify::new(),
+            lifecycle: Mutex::new(Lifecycle::Open),
+            on_closed: Notify::new(),
             in_namespace: AtomicBool::new(false),
-            parting: AtomicBool::new(false),
+            draining: AtomicBool::new(false),
             client: AtomicU8::new(ClientKind::Unjudged as u8),
             counters,
         }))
@@ -131,7 +132,7 @@ impl SessionHandle {
     pub fn try_push(&self, frames: &Arc<Frames>) -> Result<(), PushError> {
         let pushed = self.0.outbox.try_push(frames);
         match pushed {
-            Ok(true) => courier::call(self),
+            Ok(true) => batch_writer::schedule(self),
             Err(PushError::Full) => self.0.counters.outbox_full(),
             Ok(false) | Err(PushError::Closed) => {}
         }
@@ -185,6 +186,7 @@ impl SessionHandle {
     }
 
     /// Sets the client kind, as detected from the handshake or from a later packet.
+    #[doc(hidden)]
     pub fn set_client(&self, kind: ClientKind) {
         self.0.client.store(kind as u8, Relaxed);
     }
@@ -197,39 +199,40 @@ impl SessionHandle {
 
     /// Asks the session to close as soon as its client has no acknowledgement outstanding, because
     /// the node is draining. Returns false if this was already requested.
-    pub(crate) fn part(&self) -> bool {
-        let is_new = !self.0.parting.swap(true, Relaxed);
+    pub(crate) fn request_drain(&self) -> bool {
+        let is_new = !self.0.draining.swap(true, Relaxed);
         self.0.outbox.wake_task();
         is_new
     }
 
-    pub(crate) fn is_parting(&self) -> bool {
-        self.0.parting.load(Relaxed)
+    pub(crate) fn is_draining(&self) -> bool {
+        self.0.draining.load(Relaxed)
     }
 
     /// Whether the session is closing or closed.
     #[must_use]
     pub fn is_closed(&self) -> bool {
-        *self.0.end.lock() != End::Open
+        *self.0.lifecycle.lock() != Lifecycle::Open
     }
 
     /// Waits until the transport is closed and the handler has been notified.
     pub async fn closed(&self) -> CloseReason {
         loop {
-            let mut notified = pin!(self.0.ended.notified());
+            let mut notified = pin!(self.0.on_closed.notified());
             notified.as_mut().enable();
-            let end = *self.0.end.lock();
-            match end {
-                End::Closed(reason) => return reason,
-                End::Open | End::Closing(_) => notified.await,
+            let lifecycle = *self.0.lifecycle.lock();
+            match lifecycle {
+                Lifecycle::Closed(reason) => return reason,
+                Lifecycle::Open | Lifecycle::Closing(_) => notified.await,
             }
         }
     }
 
-    pub(crate) fn link(&self) -> Option<&Link> {
+    pub(crate) fn link(&self) -> Option<&PollingLink> {
         self.0.link.as_deref()
     }
 
+    #[doc(hidden)]
     pub fn outbox(&self) -> &Outbox {
         &self.0.outbox
     }
@@ -238,6 +241,7 @@ impl SessionHandle {
         &self.0.counters
     }
 
+    #[doc(hidden)]
     pub fn is_in_namespace(&self) -> bool {
         self.0.in_namespace.load(Relaxed)
     }
@@ -245,13 +249,13 @@ impl SessionHandle {
     /// Starts closing the session and returns the first reason that was given.
     pub(crate) fn begin_close(&self, reason: CloseReason) -> CloseReason {
         let winner = {
-            let mut end = self.0.end.lock();
-            match *end {
-                End::Open => {
-                    *end = End::Closing(reason);
+            let mut lifecycle = self.0.lifecycle.lock();
+            match *lifecycle {
+                Lifecycle::Open => {
+                    *lifecycle = Lifecycle::Closing(reason);
                     reason
                 }
-                End::Closing(first) | End::Closed(first) => first,
+                Lifecycle::Closing(first) | Lifecycle::Closed(first) => first,
             }
         };
         self.0.outbox.close();
@@ -259,12 +263,13 @@ impl SessionHandle {
     }
 
     /// Waits until the session starts closing. Only the session task may poll this.
+    #[doc(hidden)]
     pub async fn closing(&self) -> CloseReason {
         poll_fn(|cx| {
             self.0.outbox.register_task(cx);
-            match *self.0.end.lock() {
-                End::Open => Poll::Pending,
-                End::Closing(reason) | End::Closed(reason) => Poll::Ready(reason),
+            match *self.0.lifecycle.lock() {
+                Lifecycle::Open => Poll::Pending,
+                Lifecycle::Closing(reason) | Lifecycle::Closed(reason) => Poll::Ready(reason),
             }
         })
         .await
@@ -275,8 +280,8 @@ impl SessionHandle {
     pub(crate) async fn departing(&self) -> oneshot::Sender<Departure> {
         poll_fn(|cx| {
             self.0.outbox.register_task(cx);
-            let wished = self.link().and_then(Link::take_departing);
-            wished.map_or(Poll::Pending, Poll::Ready)
+            let requested = self.link().and_then(PollingLink::take_departing);
+            requested.map_or(Poll::Pending, Poll::Ready)
         })
         .await
     }
@@ -284,8 +289,8 @@ impl SessionHandle {
     /// Marks the session as closed and returns the first reason that was given.
     pub(crate) fn finish_close(&self, reason: CloseReason) -> CloseReason {
         let reason = self.begin_close(reason);
-        *self.0.end.lock() = End::Closed(reason);
-        self.0.ended.notify_waiters();
+        *self.0.lifecycle.lock() = Lifecycle::Closed(reason);
+        self.0.on_closed.notify_waiters();
         reason
     }
 }
@@ -294,7 +299,7 @@ impl fmt::Debug for SessionHandle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SessionHandle")
             .field("sid", &self.0.sid)
-            .field("end", &*self.0.end.lock())
+            .field("end", &*self.0.lifecycle.lock())
             .finish_non_exhaustive()
     }
 }

@@ -18,10 +18,10 @@ use tracing::debug;
 use super::close::CloseReason;
 use super::frames::Frames;
 use super::handler::{Handler, Message};
-use super::heartbeat::{Beat, Heartbeat};
-use super::intake::Intake;
+use super::heartbeat::{Action, Heartbeat};
 use super::moving::depart;
 use super::outbox::{Batch, Outbox};
+use super::rate_limit::RateLimiter;
 use super::registry::Registry;
 use super::session::SessionHandle;
 use super::transport::{FrameSink, PacketSource, TransportError};
@@ -39,7 +39,7 @@ pub(crate) struct SessionTask<S, K> {
     pub(crate) sink: K,
     pub(crate) handler: Box<dyn Handler>,
     /// The rate limiter, if any limits are set.
-    pub(crate) intake: Option<Box<Intake>>,
+    pub(crate) rate_limiter: Option<Box<RateLimiter>>,
     pub(crate) registry: Arc<Registry>,
 }
 
@@ -50,23 +50,23 @@ impl<S: PacketSource, K: FrameSink> SessionTask<S, K> {
     /// arguments twice. Steps that run once per session are boxed.
     pub(crate) fn run(mut self, heartbeat: Heartbeat) -> impl Future<Output = ()> {
         let heartbeat = Mutex::new(heartbeat);
-        async move { self.live(&heartbeat).await }
+        async move { self.run_until_closed(&heartbeat).await }
     }
 
-    async fn live(&mut self, heartbeat: &Mutex<Heartbeat>) {
-        let _leave = Leave {
+    async fn run_until_closed(&mut self, heartbeat: &Mutex<Heartbeat>) {
+        let _deregister = DeregisterGuard {
             handle: self.handle.clone(),
             registry: Arc::clone(&self.registry),
         };
         let mut batch = Batch::new();
         loop {
-            let mut reading = Reading {
+            let mut reader = Reader {
                 handle: &self.handle,
                 source: &mut self.source,
                 handler: &mut *self.handler,
-                intake: self.intake.as_deref_mut(),
+                rate_limiter: self.rate_limiter.as_deref_mut(),
                 heartbeat,
-                has_spoken: false,
+                has_received_packet: false,
             };
             // Biased: a requested close comes first, then the cheap branches. Reading comes last
             // and yields cooperatively, so a flooding client starves nothing. A PING is written in
@@ -83,18 +83,18 @@ impl<S: PacketSource, K: FrameSink> SessionTask<S, K> {
                     handle.begin_close(CloseReason::Moved);
                     return;
                 }
-                reason = beat(&self.handle, heartbeat) => reason,
+                reason = run_heartbeat(&self.handle, heartbeat) => reason,
                 Err(error) = write(&self.handle, &mut self.sink, &mut batch) => {
                     debug!(sid = ?self.handle.sid(), %error, "write to client failed");
                     CloseReason::TransportError
                 }
-                reason = read(&mut reading) => reason,
+                reason = read(&mut reader) => reason,
             };
-            return Box::pin(self.end(reason, batch)).await;
+            return Box::pin(self.close(reason, batch)).await;
         }
     }
 
-    async fn end(&mut self, reason: CloseReason, mut batch: Batch) {
+    async fn close(&mut self, reason: CloseReason, mut batch: Batch) {
         let reason = self.handle.begin_close(reason);
         debug!(sid = ?self.handle.sid(), reason = reason.label(), "closing session");
         let (outbox, counters) = (self.handle.outbox(), self.handle.counters());
@@ -108,17 +108,17 @@ impl<S: PacketSource, K: FrameSink> SessionTask<S, K> {
         let deadline = self.sink.close_deadline();
         let (source, sink) = (&mut self.source, &mut self.sink);
         let transport = async {
-            if !reason.says_goodbye() {
+            if !reason.can_notify_client() {
                 return;
             }
-            let goodbye = async {
+            let flush_and_close = async {
                 while !batch.is_empty() || outbox.try_take(&mut batch, 0) {
                     let written = sink.write(&mut batch).await?;
                     counters.written(written.frames, written.bytes);
                 }
                 sink.close(reason, client).await
             };
-            if let Ok(Ok(())) = timeout(deadline, goodbye).await {
+            if let Ok(Ok(())) = timeout(deadline, flush_and_close).await {
                 // A timeout here is as good as the client's end of stream.
                 timeout(limits::CLOSE_LINGER_DEADLINE, source.linger())
                     .await
@@ -130,12 +130,12 @@ impl<S: PacketSource, K: FrameSink> SessionTask<S, K> {
 }
 
 /// A guard that deregisters the session when its task ends, even if the handler panics.
-struct Leave {
+struct DeregisterGuard {
     handle: SessionHandle,
     registry: Arc<Registry>,
 }
 
-impl Drop for Leave {
+impl Drop for DeregisterGuard {
     fn drop(&mut self) {
         self.registry.remove(&self.handle.sid());
         let reason = self.handle.finish_close(CloseReason::TransportError);
@@ -145,23 +145,23 @@ impl Drop for Leave {
 }
 
 /// Sends PINGs and ends the session when a deadline passes.
-async fn beat(handle: &SessionHandle, heartbeat: &Mutex<Heartbeat>) -> CloseReason {
+async fn run_heartbeat(handle: &SessionHandle, heartbeat: &Mutex<Heartbeat>) -> CloseReason {
     let mut timer = pin!(sleep_until(Instant::now()));
     loop {
         let due = heartbeat
             .lock()
             .next(Instant::now(), handle.is_in_namespace());
         match due {
-            Beat::Close(reason) => return reason,
-            Beat::Ping => {
+            Action::Close(reason) => return reason,
+            Action::Ping => {
                 let written = handle.outbox().push_ping(Arc::clone(&PING));
-                heartbeat.lock().pinged(written);
+                heartbeat.lock().on_ping_sent(written);
             }
-            Beat::Sleep(until) => {
+            Action::Sleep(until) => {
                 timer.as_mut().reset(until);
                 poll_fn(|cx| {
                     handle.outbox().register_task(cx);
-                    if heartbeat.lock().take_moved() {
+                    if heartbeat.lock().take_deadline_changed() {
                         return Poll::Ready(());
                     }
                     timer.as_mut().poll(cx)
@@ -182,15 +182,15 @@ async fn write(
     loop {
         sink.ready().await;
         if batch.is_empty() && !outbox.try_take(batch, 0) {
-            blocking(outbox, sink.flush()).await?;
-            outbox.take(batch, sink.wire()).await;
+            track_blocked(outbox, sink.flush()).await?;
+            outbox.take(batch, sink.shared_writer()).await;
             if batch.is_empty() {
                 continue;
             }
         } else {
             outbox.try_take(batch, sink.boundary());
         }
-        let written = blocking(outbox, sink.write(batch)).await?;
+        let written = track_blocked(outbox, sink.write(batch)).await?;
         outbox.set_blocked(false);
         outbox.written(written);
         handle.counters().written(written.frames, written.bytes);
@@ -198,7 +198,7 @@ async fn write(
 }
 
 /// Awaits a write and marks the outbox as blocked while the write is pending.
-async fn blocking<T>(
+async fn track_blocked<T>(
     outbox: &Outbox,
     writing: impl Future<Output = io::Result<T>>,
 ) -> io::Result<T> {
@@ -215,30 +215,32 @@ async fn blocking<T>(
 }
 
 /// The parts of a session that the read loop borrows.
-struct Reading<'a, S> {
+struct Reader<'a, S> {
     handle: &'a SessionHandle,
     source: &'a mut S,
     handler: &'a mut dyn Handler,
-    intake: Option<&'a mut Intake>,
+    rate_limiter: Option<&'a mut RateLimiter>,
     heartbeat: &'a Mutex<Heartbeat>,
     /// Whether the client has sent any packet.
-    has_spoken: bool,
+    has_received_packet: bool,
 }
 
 /// Reads packets and passes messages to the handler, one at a time.
-async fn read<S: PacketSource>(reading: &mut Reading<'_, S>) -> CloseReason {
-    let handle = reading.handle;
+async fn read<S: PacketSource>(reader: &mut Reader<'_, S>) -> CloseReason {
+    let handle = reader.handle;
     // A failed attempt to move the session may have cancelled a read pause.
-    read_on(handle, reading.heartbeat);
+    resume_reading(handle, reader.heartbeat);
     loop {
         let packet = tokio::select! {
             biased;
-            packet = reading.source.next(handle.outbox()) => packet,
+            packet = reader.source.next(handle.outbox()) => packet,
             // Setting the flag wakes the task. Boxed to keep every session's future small.
-            () = poll_fn(|_| when(handle.is_parting())) => return Box::pin(part(reading)).await,
+            () = poll_fn(|_| ready_if(handle.is_draining())) => {
+                return Box::pin(drain(reader)).await;
+            }
         };
         // Also boxed, because most sessions are idle.
-        if let Err(reason) = Box::pin(reading.take(packet)).await {
+        if let Err(reason) = Box::pin(reader.handle_packet(packet)).await {
             return reason;
         }
         // Yield, so that many messages from one read do not starve other futures and tasks.
@@ -246,8 +248,8 @@ async fn read<S: PacketSource>(reading: &mut Reading<'_, S>) -> CloseReason {
     }
 }
 
-fn when(is_so: bool) -> Poll<()> {
-    match is_so {
+fn ready_if(condition: bool) -> Poll<()> {
+    match condition {
         true => Poll::Ready(()),
         false => Poll::Pending,
     }
@@ -256,59 +258,61 @@ fn when(is_so: bool) -> Poll<()> {
 /// Drains the session: keeps reading until no input is pending and the client has no
 /// acknowledgement outstanding. If the client never becomes idle, stops reading after a while and
 /// waits for the last acknowledgements.
-async fn part<S: PacketSource>(reading: &mut Reading<'_, S>) -> CloseReason {
+async fn drain<S: PacketSource>(reader: &mut Reader<'_, S>) -> CloseReason {
     let began = Instant::now();
-    let mut enough = pin!(sleep_until(began + limits::PARTING_READS));
+    let mut read_deadline = pin!(sleep_until(began + limits::PARTING_READS));
     loop {
         let packet = tokio::select! {
             biased;
-            () = enough.as_mut() => break,
-            packet = reading.source.next(reading.handle.outbox()) => packet,
-            () = quiet(&mut *reading.handler) => return CloseReason::Draining,
+            () = read_deadline.as_mut() => break,
+            packet = reader.source.next(reader.handle.outbox()) => packet,
+            () = wait_until_quiet(&mut *reader.handler) => return CloseReason::Draining,
         };
-        if let Err(reason) = reading.take(packet).await {
+        if let Err(reason) = reader.handle_packet(packet).await {
             return reason;
         }
     }
-    let answered = quiet(&mut *reading.handler);
+    let answered = wait_until_quiet(&mut *reader.handler);
     if timeout_at(began + limits::PARTING_DEADLINE, answered)
         .await
         .is_err()
     {
-        debug!(sid = ?reading.handle.sid(),
-            "drain deadline passed; closing a session with work in flight");
+        debug!(sid = ?reader.handle.sid(), "drain deadline passed with work in flight");
     }
     CloseReason::Draining
 }
 
-async fn quiet(handler: &mut dyn Handler) {
+async fn wait_until_quiet(handler: &mut dyn Handler) {
     while !handler.is_quiet() {
         sleep(limits::PARTING_STEP).await;
     }
 }
 
-impl<S> Reading<'_, S> {
+impl<S> Reader<'_, S> {
     /// Handles one packet. An error closes the session.
-    async fn take(&mut self, packet: Result<Packet, TransportError>) -> Result<(), CloseReason> {
+    async fn handle_packet(
+        &mut self,
+        packet: Result<Packet, TransportError>,
+    ) -> Result<(), CloseReason> {
         let Self {
             handle,
             handler,
-            intake,
+            rate_limiter,
             heartbeat,
-            has_spoken,
+            has_received_packet,
             ..
         } = self;
         let packet = packet.map_err(|error| {
             debug!(sid = ?handle.sid(), %error, "stopped reading from client");
-            if let Some(kind) = error.fault() {
+            if let Some(kind) = error.error_label() {
                 metrics::protocol_errors(kind).increment(1);
             }
             error.close_reason()
         })?;
-        if !*has_spoken && matches!(packet, Packet::Pong(_)) {
-            handle.set_client(handle.client().beginning_with_pong());
+        if !*has_received_packet && matches!(packet, Packet::Pong(_)) {
+            handle.set_client(handle.client().after_initial_pong());
         }
-        *has_spoken = true;
+        *has_received_packet = true;
         let bytes = match &packet {
             Packet::Message(bytes) | Packet::Binary(bytes) => bytes.len(),
             _ => 0,
@@ -320,7 +324,7 @@ impl<S> Reading<'_, S> {
             Packet::Binary(bytes) => {
                 deliver(handle, &mut **handler, heartbeat, Message::Binary(bytes)).await?;
             }
-            Packet::Pong(_) => ponged(handle, &mut **handler, heartbeat).await?,
+            Packet::Pong(_) => handle_pong(handle, &mut **handler, heartbeat).await?,
             // OPEN and UPGRADE have no meaning here. The Node.js server also ignores them.
             Packet::Noop | Packet::Open(_) | Packet::Upgrade => {}
             Packet::Close => return Err(CloseReason::ClientClosed),
@@ -330,13 +334,13 @@ impl<S> Reading<'_, S> {
                 return Err(CloseReason::ParseError);
             }
         }
-        if let Some(intake) = intake
-            && let Some(pause) = intake.take(bytes)?
+        if let Some(rate_limiter) = rate_limiter
+            && let Some(pause) = rate_limiter.charge(bytes)?
         {
-            heartbeat.lock().handler_entered();
+            heartbeat.lock().pause_reading();
             // Boxed, because few sessions pause but all would reserve space for the timer.
             Box::pin(sleep(pause)).await;
-            read_on(handle, heartbeat);
+            resume_reading(handle, heartbeat);
         }
         Ok(())
     }
@@ -349,28 +353,28 @@ async fn deliver(
     message: Message,
 ) -> Result<(), CloseReason> {
     handle.counters().message_received(message.len());
-    heartbeat.lock().handler_entered();
+    heartbeat.lock().pause_reading();
     let handled = handler.on_message(message).await;
-    read_on(handle, heartbeat);
+    resume_reading(handle, heartbeat);
     handled
 }
 
 /// Resumes reading. Restarts an expired ping timeout, because the PONG may be waiting unread.
-fn read_on(handle: &SessionHandle, heartbeat: &Mutex<Heartbeat>) {
-    let mut beat = heartbeat.lock();
-    if beat.handler_left() {
-        beat.judge_again(Instant::now());
-        drop(beat);
+fn resume_reading(handle: &SessionHandle, heartbeat: &Mutex<Heartbeat>) {
+    let mut heartbeat = heartbeat.lock();
+    if heartbeat.resume_reading() {
+        heartbeat.restart_ping_timeout(Instant::now());
+        drop(heartbeat);
         handle.outbox().wake_task();
     }
 }
 
-async fn ponged(
+async fn handle_pong(
     handle: &SessionHandle,
     handler: &mut dyn Handler,
     heartbeat: &Mutex<Heartbeat>,
 ) -> Result<(), CloseReason> {
-    let arrived = heartbeat.lock().ponged(Instant::now());
+    let arrived = heartbeat.lock().on_pong(Instant::now());
     handle.outbox().wake_task();
     match arrived {
         Some(arrived) => handler.on_arrived(arrived).await,

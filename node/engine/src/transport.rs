@@ -13,7 +13,7 @@ use roomcast_proto::websocket::FrameError;
 
 use super::client::ClientKind;
 use super::close::CloseReason;
-use super::outbox::{Batch, Outbox, Wire, Written};
+use super::outbox::{Batch, Outbox, SharedWriter, Written};
 use roomcast_core::limits;
 
 /// Why a transport yields no more packets.
@@ -53,7 +53,7 @@ impl From<FrameError> for TransportError {
 
 impl TransportError {
     /// The label for the protocol error metric, if the client is at fault.
-    pub(crate) const fn fault(&self) -> Option<&'static str> {
+    pub(crate) const fn error_label(&self) -> Option<&'static str> {
         match self {
             Self::Protocol(_) | Self::NotUtf8 => Some("websocket"),
             Self::Packet(_) => Some("engineio"),
@@ -105,7 +105,7 @@ pub(crate) trait FrameSink: Send {
     fn flush(&mut self) -> impl Future<Output = io::Result<()>> + Send;
 
     /// The connection's handle for batch writers, if it can be shared.
-    fn wire(&self) -> Option<&Arc<dyn Wire>>;
+    fn shared_writer(&self) -> Option<&Arc<dyn SharedWriter>>;
 
     /// The first batch index at which a frame may be inserted: 1 while the first frame is partly
     /// written, otherwise 0.

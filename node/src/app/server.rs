@@ -244,7 +244,7 @@ impl ServerBuilder {
         let adapter = Adapter::start_seen(start, outside).await?;
         // A node that joined through seeds learns its ID only now.
         config.node_id = adapter.consensus().node_id();
-        client_side.port.engine().is_of(config.node_id);
+        client_side.port.engine().set_node(config.node_id);
         observing::trace(&config, &tasks)?;
         adapter.keep_settings(own_settings(&config), remembered);
         node.joined_cluster(&adapter);

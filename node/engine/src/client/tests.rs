@@ -5,14 +5,14 @@ use super::*;
 /// The clock of these tests.
 const NOW_MS: u64 = 1_790_000_000_000;
 
-fn judge(query: &str, headers: &HeaderMap) -> ClientKind {
+fn detect(query: &str, headers: &HeaderMap) -> ClientKind {
     let transport = if query.contains("transport=polling") {
         Transport::Polling
     } else {
         Transport::WebSocket
     };
     let now = UNIX_EPOCH + Duration::from_millis(NOW_MS);
-    ClientKind::judge(query, headers, transport, now)
+    ClientKind::detect(query, headers, transport, now)
 }
 
 #[test]
@@ -29,7 +29,7 @@ fn each_library_is_known_by_its_handshake() {
             let name = HeaderName::from_bytes(name.as_bytes()).unwrap();
             (name, HeaderValue::from_str(value).unwrap())
         });
-        assert_eq!(judge(query, &headers.collect()).label(), kind, "{line}");
+        assert_eq!(detect(query, &headers.collect()).label(), kind, "{line}");
     }
 }
 
@@ -44,7 +44,7 @@ fn a_clock_in_base_36_may_be_off_by_an_hour() {
     ] {
         let stamp = in_base_36(NOW_MS + off_ms);
         let query = format!("EIO=4&transport=polling&t={stamp}");
-        assert_eq!(judge(&query, &headers), kind, "{stamp}");
+        assert_eq!(detect(&query, &headers), kind, "{stamp}");
     }
 }
 

@@ -9,8 +9,8 @@ use tokio::time::{Instant, timeout};
 use tracing::debug;
 
 use super::super::close::CloseReason;
-use super::super::intake::Intake;
-use super::super::polling::{Begun, Probe};
+use super::super::polling::{FirstPacket, Probe};
+use super::super::rate_limit::RateLimiter;
 use super::super::session::SessionHandle;
 use super::super::sid::Sid;
 use super::{Adopted, Carried, MovingSession, OwnerLost, RemoteSession, Taken};
@@ -89,12 +89,12 @@ impl Engine {
         let counters = Arc::clone(self.counters());
         let handle = SessionHandle::new(sid, self.config().outbox, counters, None);
         for frames in &session.unwritten {
-            handle.outbox().admit_moved(frames);
+            handle.outbox().push_moved(frames);
         }
         if session.joined {
             handle.mark_in_namespace();
         }
-        let heartbeat = self.heartbeat().moved(Instant::now(), session.due);
+        let heartbeat = self.heartbeat().after_move(Instant::now(), session.due);
         let Some(Adopted { handler, in_place }) =
             self.acceptor().adopt(session.state, handle.clone())
         else {
@@ -111,21 +111,21 @@ impl Engine {
             source,
             sink: sink.shared(),
             handler,
-            intake: Intake::within(self.config().intake),
+            rate_limiter: RateLimiter::with_limits(self.config().intake),
             registry: Arc::clone(self.registry()),
         };
         // Start reading only after the move is complete, so that packets find their sockets.
-        let placed = in_place.await;
-        if !placed {
+        let is_established = in_place.await;
+        if !is_established {
             // The client reconnects and recovers from its last offset.
             handle.close(CloseReason::NoQuorum);
         }
-        let told = async move {
-            if placed {
+        let notify_owner = async move {
+            if is_established {
                 owner.in_place().await;
             }
         };
-        Some(Box::pin(join(task.run(heartbeat), told).map(drop)))
+        Some(Box::pin(join(task.run(heartbeat), notify_owner).map(drop)))
     }
 }
 
@@ -139,13 +139,13 @@ where
     W: AsyncWrite + Unpin + Send,
 {
     let lost = |_| OwnerLost;
-    let begun = probe.begun().await.map_err(lost)?;
-    if begun == Begun::Abandoned {
+    let first_packet = probe.first_packet().await.map_err(lost)?;
+    if first_packet == FirstPacket::Other {
         return Err(OwnerLost);
     }
     // The owner releases the pending GET.
     owner.probed().await?;
-    if begun == Begun::Probed && !probe.confirmed().await.map_err(lost)? {
+    if first_packet == FirstPacket::Probe && !probe.confirmed().await.map_err(lost)? {
         return Err(OwnerLost);
     }
     owner.confirmed().await

@@ -15,7 +15,7 @@ use tracing::debug;
 use super::super::handler::Handler;
 use super::super::heartbeat::Heartbeat;
 use super::super::outbox::Batch;
-use super::super::polling::{Polling, RequestError, Upgrading, release};
+use super::super::polling::{Polling, RequestError, UpgradeGuard, keep_releasing_gets};
 use super::super::session::SessionHandle;
 use super::super::sid::Sid;
 use super::{Departed, Due, Left, MovingSession};
@@ -33,7 +33,7 @@ pub(crate) struct Departure {
 /// on polling.
 pub struct RemoteProbe {
     engine: Arc<Engine>,
-    upgrading: Upgrading,
+    upgrading: UpgradeGuard,
 }
 
 /// The outcome of an upgrade that the client confirmed on another node.
@@ -63,7 +63,7 @@ impl Engine {
 impl RemoteProbe {
     /// Repeatedly releases the pending GET. Run this after the probe has been answered.
     pub async fn release(&self) -> Infallible {
-        release(self.polling()).await
+        keep_releasing_gets(self.polling()).await
     }
 
     /// Waits until the session is closed.
@@ -98,7 +98,7 @@ impl RemoteProbe {
             received,
         };
         let max_payload = self.engine.max_payload();
-        self.upgrading.carry(connection, max_payload).await;
+        self.upgrading.tunnel(connection, max_payload).await;
     }
 
     fn polling(&self) -> &Polling {

@@ -57,7 +57,7 @@ fn a_connection_takes_volatile_events_until_it_is_blocked() {
     assert_eq!(outbox.depth().0, 1 + limits::VOLATILE_BEHIND_MAX);
     // A GET takes one payload, and later frames wait for the next GET.
     outbox.try_take(&mut Batch::new(), 0);
-    outbox.set_carrier(Carrier::Get);
+    outbox.set_output(Output::Get);
     assert!(!outbox.is_writable());
 }
 

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::request::RequestError;
 use crate::moving::Departure;
-use crate::outbox::{self, Outbox};
+use crate::outbox::{Outbox, Output};
 use crate::websocket::{WebSocketSink, WebSocketSource};
 
 /// The read half of the WebSocket to which a session was upgraded, over any stream type.
@@ -24,20 +24,20 @@ pub(super) const NOOP: Bytes = Bytes::from_static(b"6");
 pub(super) const CLOSE: Bytes = Bytes::from_static(b"1");
 
 /// Completes a pending GET with a payload or an error. Dropping it reports an unknown session.
-pub(super) type Waiting = oneshot::Sender<Result<Bytes, RequestError>>;
+pub(super) type PendingGet = oneshot::Sender<Result<Bytes, RequestError>>;
 
 /// Connects a session's task with its HTTP requests.
 #[derive(Default)]
 #[allow(missing_debug_implementations, reason = "it holds a connection")]
-pub struct Link(Mutex<State>);
+pub struct PollingLink(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    get: Option<Waiting>,
+    get: Option<PendingGet>,
     /// The `t` parameter of the last GET, or empty if it had none.
     stamp: String,
     post: Post,
-    carrier: Carrier,
+    transport: ActiveTransport,
 }
 
 /// The state of the current POST.
@@ -50,23 +50,23 @@ enum Post {
     /// The packets wait for the session task. Using or dropping the sender completes the POST.
     Queued(Bytes, oneshot::Sender<()>),
     /// The session task is handling the packets.
-    Handled(oneshot::Sender<()>),
+    Handling(oneshot::Sender<()>),
 }
 
 /// The session's transport, including the stages of an upgrade.
 #[derive(Default)]
-enum Carrier {
+enum ActiveTransport {
     #[default]
     Polling,
     /// Polling, while a WebSocket probes.
     Probed,
     /// The client confirmed an upgrade on another node. The session task takes the sender and uses
     /// it to hand the session over.
-    Leaving(Option<oneshot::Sender<Departure>>),
+    Moving(Option<oneshot::Sender<Departure>>),
     /// Upgraded. Each half is stored here until the session task takes it.
     WebSocket(Option<UpgradedSource>, Option<UpgradedSink>),
     /// The session is closed.
-    Over,
+    Closed,
 }
 
 /// The next input for the session task.
@@ -85,7 +85,7 @@ pub(super) enum Writable {
     WebSocket(UpgradedSink),
 }
 
-impl Link {
+impl PollingLink {
     // --- The HTTP side ---
 
     /// Registers a pending GET. A GET with the same `t` as the previous one is a retry: the
@@ -110,7 +110,7 @@ impl Link {
         state.stamp = stamp;
         let (answer, answered) = oneshot::channel();
         state.get = Some(answer);
-        outbox.set_carrier(outbox::Carrier::Get);
+        outbox.set_output(Output::Get);
         drop(state);
         outbox.wake_task();
         Ok(answered)
@@ -144,7 +144,7 @@ impl Link {
     }
 
     /// Cancels the current POST without closing the session.
-    pub(super) fn forget_post(&self) {
+    pub(super) fn cancel_post(&self) {
         let mut state = self.0.lock();
         if matches!(state.post, Post::Receiving) {
             state.post = Post::None;
@@ -152,7 +152,7 @@ impl Link {
     }
 
     /// Handles a request that was aborted. Returns whether the session must close.
-    pub(super) fn cut(&self, outbox: &Outbox) -> bool {
+    pub(super) fn abort_request(&self, outbox: &Outbox) -> bool {
         let mut state = self.0.lock();
         let ends = state.on_polling().is_ok();
         if ends {
@@ -166,9 +166,9 @@ impl Link {
     /// Starts a probe. Returns false if another WebSocket is probing or has upgraded the session.
     pub(super) fn begin_probe(&self) -> bool {
         let mut state = self.0.lock();
-        let free = matches!(state.carrier, Carrier::Polling);
+        let free = matches!(state.transport, ActiveTransport::Polling);
         if free {
-            state.carrier = Carrier::Probed;
+            state.transport = ActiveTransport::Probed;
         }
         free
     }
@@ -176,8 +176,8 @@ impl Link {
     /// Ends a failed probe. The session stays on polling.
     pub(super) fn end_probe(&self) {
         let mut state = self.0.lock();
-        if matches!(state.carrier, Carrier::Probed) {
-            state.carrier = Carrier::Polling;
+        if matches!(state.transport, ActiveTransport::Probed) {
+            state.transport = ActiveTransport::Polling;
         }
     }
 
@@ -197,12 +197,12 @@ impl Link {
         outbox: &Outbox,
     ) -> Result<(), UpgradedSink> {
         let mut state = self.0.lock();
-        if !matches!(state.carrier, Carrier::Probed) {
+        if !matches!(state.transport, ActiveTransport::Probed) {
             return Err(sink);
         }
         state.refuse_late_get();
-        state.carrier = Carrier::WebSocket(Some(source), Some(sink));
-        outbox.set_carrier(outbox::Carrier::Connection);
+        state.transport = ActiveTransport::WebSocket(Some(source), Some(sink));
+        outbox.set_output(Output::Connection);
         drop(state);
         outbox.wake_task();
         Ok(())
@@ -212,12 +212,15 @@ impl Link {
     /// Returns `None` if a POST is in flight or the session is closed.
     pub(super) fn begin_departure(&self, outbox: &Outbox) -> Option<oneshot::Receiver<Departure>> {
         let mut state = self.0.lock();
-        if !matches!((&state.carrier, &state.post), (Carrier::Probed, Post::None)) {
+        if !matches!(
+            (&state.transport, &state.post),
+            (ActiveTransport::Probed, Post::None)
+        ) {
             return None;
         }
         state.refuse_late_get();
         let (to, departing) = oneshot::channel();
-        state.carrier = Carrier::Leaving(Some(to));
+        state.transport = ActiveTransport::Moving(Some(to));
         drop(state);
         outbox.wake_task();
         Some(departing)
@@ -226,8 +229,8 @@ impl Link {
     /// Cancels the move. The session stays here and waits for the tunnelled WebSocket.
     pub(super) fn end_departure(&self) {
         let mut state = self.0.lock();
-        if matches!(state.carrier, Carrier::Leaving(_)) {
-            state.carrier = Carrier::Probed;
+        if matches!(state.transport, ActiveTransport::Moving(_)) {
+            state.transport = ActiveTransport::Probed;
         }
     }
 
@@ -235,8 +238,8 @@ impl Link {
 
     /// Takes the pending request to hand the session over, if any.
     pub(crate) fn take_departing(&self) -> Option<oneshot::Sender<Departure>> {
-        match &mut self.0.lock().carrier {
-            Carrier::Leaving(to) => to.take(),
+        match &mut self.0.lock().transport {
+            ActiveTransport::Moving(to) => to.take(),
             _ => None,
         }
     }
@@ -246,13 +249,13 @@ impl Link {
         let mut state = self.0.lock();
         match std::mem::take(&mut state.post) {
             Post::Queued(body, done) => {
-                state.post = Post::Handled(done);
+                state.post = Post::Handling(done);
                 return Some(Readable::Payload(body));
             }
             other => state.post = other,
         }
-        match &mut state.carrier {
-            Carrier::WebSocket(source, _) => source.take().map(Readable::WebSocket),
+        match &mut state.transport {
+            ActiveTransport::WebSocket(source, _) => source.take().map(Readable::WebSocket),
             _ => None,
         }
     }
@@ -262,7 +265,7 @@ impl Link {
         let mut state = self.0.lock();
         match std::mem::take(&mut state.post) {
             // If the client has disconnected, the next GET detects that.
-            Post::Handled(done) => drop(done.send(())),
+            Post::Handling(done) => drop(done.send(())),
             other => state.post = other,
         }
     }
@@ -270,18 +273,18 @@ impl Link {
     /// Returns the available output, if any.
     pub(super) fn writable(&self) -> Option<Writable> {
         let mut state = self.0.lock();
-        if let Carrier::WebSocket(_, sink) = &mut state.carrier {
+        if let ActiveTransport::WebSocket(_, sink) = &mut state.transport {
             return sink.take().map(Writable::WebSocket);
         }
         state.get.is_some().then_some(Writable::Get)
     }
 
     /// Takes the pending GET, which the caller must complete.
-    pub(super) fn take_get(&self, outbox: &Outbox) -> Option<Waiting> {
+    pub(super) fn take_get(&self, outbox: &Outbox) -> Option<PendingGet> {
         let mut state = self.0.lock();
         let get = state.get.take();
-        if get.is_some() && !matches!(state.carrier, Carrier::WebSocket(..)) {
-            outbox.set_carrier(outbox::Carrier::Nobody);
+        if get.is_some() && !matches!(state.transport, ActiveTransport::WebSocket(..)) {
+            outbox.set_output(Output::None);
         }
         get
     }
@@ -300,13 +303,13 @@ impl Link {
         if let Some(get) = state.get.take() {
             get.send(last).ok();
         }
-        if !matches!(state.carrier, Carrier::WebSocket(..)) {
+        if !matches!(state.transport, ActiveTransport::WebSocket(..)) {
             state.end(outbox);
         }
     }
 
     /// Drops all pending requests after the session task has ended.
-    pub(super) fn over(&self, outbox: &Outbox) {
+    pub(super) fn shut_down(&self, outbox: &Outbox) {
         self.0.lock().end(outbox);
         self.stop_posts();
     }
@@ -314,10 +317,12 @@ impl Link {
 
 impl State {
     fn on_polling(&self) -> Result<(), RequestError> {
-        match self.carrier {
-            Carrier::Polling | Carrier::Probed => Ok(()),
-            Carrier::WebSocket(..) | Carrier::Leaving(_) => Err(RequestError::Upgraded),
-            Carrier::Over => Err(RequestError::Unknown),
+        match self.transport {
+            ActiveTransport::Polling | ActiveTransport::Probed => Ok(()),
+            ActiveTransport::WebSocket(..) | ActiveTransport::Moving(_) => {
+                Err(RequestError::Upgraded)
+            }
+            ActiveTransport::Closed => Err(RequestError::Unknown),
         }
     }
 
@@ -332,7 +337,7 @@ impl State {
     /// Closes the link. A pending GET fails with [`RequestError::Unknown`].
     fn end(&mut self, outbox: &Outbox) {
         self.get = None;
-        self.carrier = Carrier::Over;
-        outbox.set_carrier(outbox::Carrier::Nobody);
+        self.transport = ActiveTransport::Closed;
+        outbox.set_output(Output::None);
     }
 }

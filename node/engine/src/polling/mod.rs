@@ -22,8 +22,8 @@ mod upgrade;
 mod forward;
 
 pub use forward::{Forwarded, Owners};
-pub(crate) use link::Link;
+pub(crate) use link::PollingLink;
 pub use request::{Polling, RequestError, Upload};
 pub(crate) use sink::PollingSink;
 pub(crate) use source::PollingSource;
-pub(crate) use upgrade::{Begun, Probe, Upgrading, release};
+pub(crate) use upgrade::{FirstPacket, Probe, UpgradeGuard, keep_releasing_gets};

@@ -5,7 +5,7 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use super::link::Link;
+use super::link::PollingLink;
 use crate::close::CloseReason;
 use crate::session::SessionHandle;
 
@@ -52,7 +52,7 @@ impl Polling {
         &self.session
     }
 
-    pub(super) fn link(&self) -> &Link {
+    pub(super) fn link(&self) -> &PollingLink {
         self.session.link().expect("a polling session has a link")
     }
 
@@ -66,10 +66,10 @@ impl Polling {
     /// [`RequestError`].
     pub async fn get(&self, stamp: String) -> Result<Bytes, RequestError> {
         let begun = self.link().begin_get(self.session.outbox(), stamp);
-        let answered = self.judge(begun)?;
-        let mut cut = Cut::armed(self);
+        let answered = self.close_on_violation(begun)?;
+        let mut guard = AbortGuard::armed(self);
         let answer = answered.await;
-        cut.armed = false;
+        guard.armed = false;
         answer.unwrap_or(Err(RequestError::Unknown))
     }
 
@@ -78,13 +78,13 @@ impl Polling {
     /// # Errors
     /// [`RequestError`].
     pub fn post(&self) -> Result<Upload<'_>, RequestError> {
-        self.judge(self.link().begin_post(self.session.outbox()))?;
+        self.close_on_violation(self.link().begin_post(self.session.outbox()))?;
         Ok(Upload {
-            cut: Cut::armed(self),
+            guard: AbortGuard::armed(self),
         })
     }
 
-    fn judge<T>(&self, begun: Result<T, RequestError>) -> Result<T, RequestError> {
+    fn close_on_violation<T>(&self, begun: Result<T, RequestError>) -> Result<T, RequestError> {
         if matches!(begun, Err(RequestError::Overlap | RequestError::Repeated)) {
             self.session.close(CloseReason::TransportError);
         }
@@ -101,7 +101,7 @@ impl fmt::Debug for Polling {
 /// A POST whose body is being received. Dropping it closes the session with a transport error.
 #[derive(Debug)]
 pub struct Upload<'a> {
-    cut: Cut<'a>,
+    guard: AbortGuard<'a>,
 }
 
 impl Upload<'_> {
@@ -111,11 +111,11 @@ impl Upload<'_> {
     /// # Errors
     /// [`RequestError`].
     pub async fn handle(mut self, body: Bytes) -> Result<(), RequestError> {
-        let polling = self.cut.polling;
-        self.cut.armed = false;
+        let polling = self.guard.polling;
+        self.guard.armed = false;
         if polling.session.is_closed() {
             // The session is closing, so the body is ignored. The client learns that from a GET.
-            polling.link().forget_post();
+            polling.link().cancel_post();
             return Ok(());
         }
         let handled = polling.link().queue_post(body, polling.session.outbox())?;
@@ -126,34 +126,34 @@ impl Upload<'_> {
 
     /// Rejects the body without closing the session.
     pub fn refuse(mut self) {
-        self.cut.armed = false;
-        self.cut.polling.link().forget_post();
+        self.guard.armed = false;
+        self.guard.polling.link().cancel_post();
     }
 
     /// Waits until the session is closed, so that the caller can stop receiving the body.
     pub async fn session_over(&self) {
-        self.cut.polling.session.closed().await;
+        self.guard.polling.session.closed().await;
     }
 }
 
 /// A guard that closes the session if a request is dropped before it completes.
 #[derive(Debug)]
-struct Cut<'a> {
+struct AbortGuard<'a> {
     polling: &'a Polling,
     armed: bool,
 }
 
-impl<'a> Cut<'a> {
+impl<'a> AbortGuard<'a> {
     fn armed(polling: &'a Polling) -> Self {
         let armed = true;
         Self { polling, armed }
     }
 }
 
-impl Drop for Cut<'_> {
+impl Drop for AbortGuard<'_> {
     fn drop(&mut self) {
         let session = &self.polling.session;
-        if self.armed && self.polling.link().cut(session.outbox()) {
+        if self.armed && self.polling.link().abort_request(session.outbox()) {
             session.close(CloseReason::TransportError);
         }
     }

@@ -11,12 +11,12 @@ use bytes::{BufMut, Bytes, BytesMut};
 use roomcast_proto::engineio::{base64, payload};
 use tracing::debug;
 
-use super::link::{CLOSE, Link, NOOP, UpgradedSink, Writable};
+use super::link::{CLOSE, NOOP, PollingLink, UpgradedSink, Writable};
 use super::request::RequestError;
 use crate::client::ClientKind;
 use crate::close::CloseReason;
 use crate::frames::Frames;
-use crate::outbox::{Batch, Wire, Written};
+use crate::outbox::{Batch, SharedWriter, Written};
 use crate::session::SessionHandle;
 use crate::transport::FrameSink;
 use roomcast_core::limits;
@@ -40,7 +40,7 @@ impl PollingSink {
         }
     }
 
-    fn link(&self) -> &Link {
+    fn link(&self) -> &PollingLink {
         self.session.link().expect("a polling session has a link")
     }
 
@@ -147,8 +147,8 @@ impl FrameSink for PollingSink {
         }
     }
 
-    fn wire(&self) -> Option<&Arc<dyn Wire>> {
-        self.websocket.as_ref()?.wire()
+    fn shared_writer(&self) -> Option<&Arc<dyn SharedWriter>> {
+        self.websocket.as_ref()?.shared_writer()
     }
 
     fn boundary(&self) -> usize {
@@ -180,7 +180,7 @@ impl FrameSink for PollingSink {
             }
             // A later GET receives the same error.
             reason if reason.passes() => self.end_with(Err(RequestError::Unknown)),
-            reason if is_peers_fault(reason) => self.end_with(Ok(CLOSE)),
+            reason if is_protocol_violation(reason) => self.end_with(Ok(CLOSE)),
             // Send CLOSE in its own payload, after the last events. A client that receives both
             // together delivers those events and then recovers from an offset before them.
             _ => {
@@ -195,7 +195,7 @@ impl FrameSink for PollingSink {
     }
 
     fn flushes(&self, reason: CloseReason) -> bool {
-        reason.flushes() && (self.websocket.is_some() || !is_peers_fault(reason))
+        reason.flushes() && (self.websocket.is_some() || !is_protocol_violation(reason))
     }
 
     fn close_deadline(&self) -> Duration {
@@ -207,7 +207,7 @@ impl FrameSink for PollingSink {
 }
 
 /// Whether the client violated the protocol, in which case it gets no time to fetch more packets.
-const fn is_peers_fault(reason: CloseReason) -> bool {
+const fn is_protocol_violation(reason: CloseReason) -> bool {
     matches!(
         reason,
         CloseReason::ParseError | CloseReason::Violation | CloseReason::TooLarge

@@ -7,7 +7,7 @@ use std::task::Poll;
 use bytes::Bytes;
 use roomcast_proto::engineio::{Packet, payload};
 
-use super::link::{Link, Readable, UpgradedSource};
+use super::link::{PollingLink, Readable, UpgradedSource};
 use crate::outbox::Outbox;
 use crate::session::SessionHandle;
 use crate::transport::{PacketSource, TransportError};
@@ -31,7 +31,7 @@ impl PollingSource {
         }
     }
 
-    fn link(&self) -> &Link {
+    fn link(&self) -> &PollingLink {
         self.session.link().expect("a polling session has a link")
     }
 
@@ -82,6 +82,6 @@ impl PacketSource for PollingSource {
 
 impl Drop for PollingSource {
     fn drop(&mut self) {
-        self.link().over(self.session.outbox());
+        self.link().shut_down(self.session.outbox());
     }
 }

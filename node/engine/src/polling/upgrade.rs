@@ -64,9 +64,9 @@ impl Polling {
 
     /// Reserves the session for one upgrade. Returns `None` if another WebSocket is probing or has
     /// upgraded it.
-    pub(crate) fn begin_upgrade(&self) -> Option<Upgrading> {
-        // Construct lazily: dropping an unused `Upgrading` would end the other WebSocket's probe.
-        self.link().begin_probe().then(|| Upgrading {
+    pub(crate) fn begin_upgrade(&self) -> Option<UpgradeGuard> {
+        // Construct lazily: dropping an unused guard would end the other WebSocket's probe.
+        self.link().begin_probe().then(|| UpgradeGuard {
             polling: self.clone(),
         })
     }
@@ -90,18 +90,21 @@ impl Polling {
 
 /// A guard for an upgrade in progress. Dropping it lets another WebSocket probe.
 #[derive(Debug)]
-pub(crate) struct Upgrading {
+pub(crate) struct UpgradeGuard {
     polling: Polling,
 }
 
-impl Upgrading {
+impl UpgradeGuard {
     pub(crate) fn polling(&self) -> &Polling {
         &self.polling
     }
 
     /// Completes the upgrade with a tunnel to the node on which the client confirmed.
-    pub(crate) async fn carry<R, W>(self, connection: WebSocketConnection<R, W>, max_payload: usize)
-    where
+    pub(crate) async fn tunnel<R, W>(
+        self,
+        connection: WebSocketConnection<R, W>,
+        max_payload: usize,
+    ) where
         R: AsyncRead + Unpin + Send + 'static,
         W: AsyncWrite + Unpin + Send + 'static,
     {
@@ -121,7 +124,7 @@ impl Upgrading {
     }
 }
 
-impl Drop for Upgrading {
+impl Drop for UpgradeGuard {
     fn drop(&mut self) {
         self.polling.link().end_probe();
     }
@@ -129,13 +132,13 @@ impl Drop for Upgrading {
 
 /// The client's first packet on a WebSocket that is upgrading a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Begun {
+pub(crate) enum FirstPacket {
     /// A probe. The confirmation follows.
-    Probed,
+    Probe,
     /// A confirmation without a probe.
-    Confirmed,
+    Upgrade,
     /// Any other packet, which aborts the upgrade.
-    Abandoned,
+    Other,
 }
 
 /// A WebSocket whose upgrade the client has not confirmed yet.
@@ -164,27 +167,29 @@ impl<R: AsyncRead + Unpin + Send, W: AsyncWrite + Unpin + Send> Probe<R, W> {
     /// The confirmation is polled before the release. A client that confirms right after its probe
     /// has no GET to release, and its later polling requests are rejected as late.
     async fn run(&mut self, polling: &Polling) -> io::Result<bool> {
-        match self.begun().await? {
-            Begun::Probed => {}
-            Begun::Confirmed => {
+        match self.first_packet().await? {
+            FirstPacket::Probe => {}
+            FirstPacket::Upgrade => {
                 polling.release_get();
                 return Ok(true);
             }
-            Begun::Abandoned => return Ok(false),
+            FirstPacket::Other => return Ok(false),
         }
         tokio::select! {
             biased;
             confirmed = self.confirmed() => confirmed,
-            never = release(polling) => match never {},
+            never = keep_releasing_gets(polling) => match never {},
         }
     }
 
     /// Reads the client's first packet and replies if it is a probe.
-    pub(crate) async fn begun(&mut self) -> io::Result<Begun> {
+    pub(crate) async fn first_packet(&mut self) -> io::Result<FirstPacket> {
         match self.source.next(&self.scratch).await {
-            Ok(packet) if is_probe(&packet) => self.answer().await.map(|()| Begun::Probed),
-            Ok(Packet::Upgrade) => Ok(Begun::Confirmed),
-            _ => Ok(Begun::Abandoned),
+            Ok(packet) if is_probe(&packet) => {
+                self.reply_to_probe().await.map(|()| FirstPacket::Probe)
+            }
+            Ok(Packet::Upgrade) => Ok(FirstPacket::Upgrade),
+            _ => Ok(FirstPacket::Other),
         }
     }
 
@@ -193,13 +198,13 @@ impl<R: AsyncRead + Unpin + Send, W: AsyncWrite + Unpin + Send> Probe<R, W> {
         loop {
             match self.source.next(&self.scratch).await {
                 Ok(Packet::Upgrade) => return Ok(true),
-                Ok(packet) if is_probe(&packet) => self.answer().await?,
+                Ok(packet) if is_probe(&packet) => self.reply_to_probe().await?,
                 _ => return Ok(false),
             }
         }
     }
 
-    async fn answer(&mut self) -> io::Result<()> {
+    async fn reply_to_probe(&mut self) -> io::Result<()> {
         let mut batch = Batch::from([Frames::heartbeat(b"3probe")]);
         while !batch.is_empty() {
             self.sink.write(&mut batch).await?;
@@ -228,7 +233,7 @@ impl<R: AsyncRead + Unpin + Send, W: AsyncWrite + Unpin + Send> Probe<R, W> {
 
 /// Repeatedly releases the pending GET between the probe and the confirmation. A client may send
 /// another GET before it has paused polling.
-pub(crate) async fn release(polling: &Polling) -> Infallible {
+pub(crate) async fn keep_releasing_gets(polling: &Polling) -> Infallible {
     let mut release = interval(limits::PROBE_RELEASE_EVERY);
     release.reset_after(limits::PROBE_RELEASE_AFTER);
     loop {
@@ -254,8 +259,8 @@ where
 }
 
 async fn close<W: AsyncWrite + Unpin + Send>(sink: &mut WebSocketSink<W>) {
-    let goodbye = sink.close(CloseReason::ClientClosed, ClientKind::default());
-    if let Ok(Err(error)) = timeout(limits::CLOSE_FLUSH_DEADLINE, goodbye).await {
+    let closing = sink.close(CloseReason::ClientClosed, ClientKind::default());
+    if let Ok(Err(error)) = timeout(limits::CLOSE_FLUSH_DEADLINE, closing).await {
         debug!(%error, "failed to close a WebSocket that has no session");
     }
 }

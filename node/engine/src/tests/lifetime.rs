@@ -304,7 +304,7 @@ async fn a_session_parts_when_its_client_waits_for_no_answer() {
     rig.session.mark_in_namespace();
     rig.send_text("4ask").await;
     assert_eq!(rig.seen.recv().await, Some(Seen::Text("ask".into())));
-    assert!(rig.session.part() && !rig.session.part());
+    assert!(rig.session.request_drain() && !rig.session.request_drain());
     rig.send_text("4more").await;
     assert_eq!(
         rig.seen.recv().await,
@@ -323,7 +323,7 @@ async fn a_client_that_always_waits_for_an_answer_parts_in_the_end() {
     rig.send_text("4ask").await;
     assert_eq!(rig.seen.recv().await, Some(Seen::Text("ask".into())));
     let start = Instant::now();
-    rig.session.part();
+    rig.session.request_drain();
     rig.expect_close(4001, "draining").await;
     assert_eq!(start.elapsed().as_secs(), 2);
 }

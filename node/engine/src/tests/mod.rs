@@ -1,7 +1,7 @@
 //! Helpers that test sessions with raw bytes over an in-memory connection, with paused time.
 
+mod batch_writers;
 mod costs;
-mod couriers;
 #[path = "../../../../proto/tests/frames/mod.rs"]
 mod frames;
 mod hostile;

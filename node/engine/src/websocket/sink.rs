@@ -12,14 +12,14 @@ use tokio::io::AsyncWrite;
 use crate::client::ClientKind;
 use crate::close::CloseReason;
 use crate::frames::Frames;
-use crate::outbox::{Batch, Left, Wire, Written};
+use crate::outbox::{Batch, Leftover, SharedWriter, Written};
 use crate::transport::FrameSink;
 use roomcast_core::limits;
 
 pub(crate) struct WebSocketSink<W> {
     writer: Arc<Mutex<Writer<W>>>,
     /// The same writer as a trait object, if batch writers may use it.
-    wire: Option<Arc<dyn Wire>>,
+    shared_writer: Option<Arc<dyn SharedWriter>>,
 }
 
 struct Writer<W> {
@@ -35,7 +35,10 @@ impl<W: AsyncWrite + Unpin + Send> WebSocketSink<W> {
             io,
             front_written: 0,
         }));
-        Self { writer, wire: None }
+        Self {
+            writer,
+            shared_writer: None,
+        }
     }
 
     /// Allows batch writers to write to this sink too.
@@ -43,9 +46,9 @@ impl<W: AsyncWrite + Unpin + Send> WebSocketSink<W> {
     where
         W: 'static,
     {
-        let wire: Arc<dyn Wire> = Arc::<Mutex<Writer<W>>>::clone(&self.writer);
+        let shared_writer: Arc<dyn SharedWriter> = Arc::<Mutex<Writer<W>>>::clone(&self.writer);
         Self {
-            wire: Some(wire),
+            shared_writer: Some(shared_writer),
             ..self
         }
     }
@@ -108,22 +111,22 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
     }
 }
 
-impl<W: AsyncWrite + Unpin + Send> Wire for Mutex<Writer<W>> {
-    fn write_now(&self, queue: &mut Batch) -> (Written, Left) {
+impl<W: AsyncWrite + Unpin + Send> SharedWriter for Mutex<Writer<W>> {
+    fn write_now(&self, queue: &mut Batch) -> (Written, Leftover) {
         // Never wait here. The session task retries the write and sees any error.
         let cx = &mut Context::from_waker(Waker::noop());
         let mut writer = self.lock();
         let Poll::Ready(Ok(written)) = writer.poll_write(cx, queue) else {
-            return (Written::default(), Left::Work);
+            return (Written::default(), Leftover::Work);
         };
-        let left = if writer.front_written > 0 {
-            Left::HalfFrame
+        let leftover = if writer.front_written > 0 {
+            Leftover::PartialFrame
         } else if queue.is_empty() && matches!(writer.poll_flush(cx), Poll::Ready(Ok(()))) {
-            Left::Nothing
+            Leftover::Nothing
         } else {
-            Left::Work
+            Leftover::Work
         };
-        (written, left)
+        (written, leftover)
     }
 }
 
@@ -136,8 +139,8 @@ impl<W: AsyncWrite + Unpin + Send> FrameSink for WebSocketSink<W> {
         poll_fn(|cx| self.writer.lock().poll_flush(cx))
     }
 
-    fn wire(&self) -> Option<&Arc<dyn Wire>> {
-        self.wire.as_ref()
+    fn shared_writer(&self) -> Option<&Arc<dyn SharedWriter>> {
+        self.shared_writer.as_ref()
     }
 
     fn boundary(&self) -> usize {
@@ -145,12 +148,12 @@ impl<W: AsyncWrite + Unpin + Send> FrameSink for WebSocketSink<W> {
     }
 
     async fn close(&mut self, reason: CloseReason, client: ClientKind) -> io::Result<()> {
-        let tells = client.takes_codes() || !reason.passes();
-        if tells && self.boundary() == 0 {
-            let (code, word) = reason.websocket();
-            let mut goodbye = Batch::from([Frames::websocket_close(code, word)]);
-            while !goodbye.is_empty() {
-                self.write(&mut goodbye).await?;
+        let sends_close_frame = client.takes_codes() || !reason.passes();
+        if sends_close_frame && self.boundary() == 0 {
+            let (code, text) = reason.websocket();
+            let mut close_frame = Batch::from([Frames::websocket_close(code, text)]);
+            while !close_frame.is_empty() {
+                self.write(&mut close_frame).await?;
             }
         }
         poll_fn(|cx| Pin::new(&mut self.writer.lock().io).poll_shutdown(cx)).await

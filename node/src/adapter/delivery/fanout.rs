@@ -27,7 +27,7 @@ use crate::adapter::maintenance::acknowledge::OwnedSockets;
 use crate::adapter::maintenance::expiries::Expiries;
 use crate::adapter::nodes::requests::Requests;
 use roomcast_core::ids::{GroupId, Incarnation, Position, SocketId};
-use roomcast_engine::{CloseReason, Gathering};
+use roomcast_engine::{CloseReason, WriteScope};
 use roomcast_proto::socketio::Parser;
 use roomcast_state::{Effect, Event, OpResult};
 
@@ -126,7 +126,7 @@ impl<S: SocketHooks> Fanout<S> {
         work: fn(&mut Self, T),
     ) -> usize {
         let (began, mut extra) = (Instant::now(), 0);
-        let _gathering = Gathering::begin();
+        let _write_scope = WriteScope::begin();
         work(self, first);
         while extra < BATCH_EXTRA_MAX
             && began.elapsed() < BATCH_TIME_MAX

@@ -12,7 +12,7 @@ use super::{PIPE_BYTES, Rig, masked, message_frame, opened, rig, rig_with, small
 use crate::outbox::{Batch, Outbox};
 use crate::transport::FrameSink;
 use crate::websocket::WebSocketSink;
-use crate::{CloseReason, EngineConfig, Gathering, SessionHandle};
+use crate::{CloseReason, EngineConfig, SessionHandle, WriteScope};
 use roomcast_core::limits;
 
 /// Runs all tasks until they are idle.
@@ -22,7 +22,7 @@ async fn settle() {
 
 /// Pushes messages as a fan-out does.
 fn gather(session: &SessionHandle, texts: &[&str]) {
-    let _gathering = Gathering::begin();
+    let _write_scope = WriteScope::begin();
     for text in texts {
         session.try_push(&message_frame(text)).unwrap();
     }
@@ -128,14 +128,14 @@ async fn a_long_queue_does_not_wait_for_the_end_of_its_gathering() {
     for (config, count) in [(small(), limits::VOLATILE_BEHIND_MAX / 2), (narrow, 9)] {
         let mut rig = opened(rig_with(config, b"").await).await;
         settle().await;
-        let gathering = Gathering::begin();
+        let write_scope = WriteScope::begin();
         for _ in 0..count {
             rig.session.try_push(&message_frame("a")).unwrap();
         }
         settle().await;
         assert_eq!(rig.session.outbox_depth(), (0, 0));
         expect(&mut rig, "a").await;
-        drop(gathering);
+        drop(write_scope);
     }
 }
 
@@ -146,7 +146,7 @@ async fn bytes_that_stay_in_a_connections_buffer_are_left_to_the_task() {
     let mut sink = WebSocketSink::new(BufWriter::new(server)).shared();
     let (outbox, mut batch) = (Outbox::new(EngineConfig::standard().outbox), Batch::new());
     let frames = message_frame("buffered");
-    let mut waits = Box::pin(outbox.take(&mut batch, sink.wire()));
+    let mut waits = Box::pin(outbox.take(&mut batch, sink.shared_writer()));
     assert!(futures_util::poll!(&mut waits).is_pending());
     assert_eq!(outbox.try_push(&frames), Ok(true));
     assert_eq!(outbox.write_lent().unwrap().frames, 1);

@@ -6,8 +6,8 @@
 //! writes to several sessions in a row. Anything that a connection does not accept immediately is
 //! left to the session task.
 //!
-//! Batch writers start when the [`Gathering`] is dropped, so each connection receives all frames of
-//! that scope in one write.
+//! Batch writers start when the [`WriteScope`] is dropped, so each connection receives all frames
+//! of that scope in one write.
 
 use std::cell::RefCell;
 use std::marker::PhantomData;
@@ -16,41 +16,41 @@ use super::session::SessionHandle;
 
 /// Maximum sessions per batch writer. Each writer is a task, so the writes for a large room spread
 /// over all threads and other tasks can run in between.
-const COURIER_SESSIONS_MAX: usize = 16;
+const SESSIONS_PER_WRITER_MAX: usize = 16;
 
 thread_local! {
-    /// Sessions that wait for a batch writer. `None` outside a [`Gathering`].
-    static GATHERED: RefCell<Option<Vec<SessionHandle>>> = const { RefCell::new(None) };
+    /// Sessions that wait for a batch writer. `None` outside a [`WriteScope`].
+    static PENDING: RefCell<Option<Vec<SessionHandle>>> = const { RefCell::new(None) };
 }
 
 /// A guard that defers this thread's writes to idle connections until it is dropped. It is not
 /// `Send`, so a task cannot hold it across an await.
 #[derive(Debug)]
-pub struct Gathering(PhantomData<*const ()>);
+pub struct WriteScope(PhantomData<*const ()>);
 
-impl Gathering {
+impl WriteScope {
     /// Opens a scope. Must be called on the runtime that runs the sessions.
     pub fn begin() -> Self {
-        GATHERED.with_borrow_mut(|gathered| {
-            gathered.get_or_insert_default();
+        PENDING.with_borrow_mut(|pending| {
+            pending.get_or_insert_default();
         });
         Self(PhantomData)
     }
 }
 
-impl Drop for Gathering {
+impl Drop for WriteScope {
     fn drop(&mut self) {
-        let mut sessions = GATHERED.take().unwrap_or_default().into_iter();
+        let mut sessions = PENDING.take().unwrap_or_default().into_iter();
         while sessions.len() > 0 {
-            let round: Vec<_> = sessions.by_ref().take(COURIER_SESSIONS_MAX).collect();
-            tokio::spawn(async move { round.iter().for_each(write) });
+            let chunk: Vec<_> = sessions.by_ref().take(SESSIONS_PER_WRITER_MAX).collect();
+            tokio::spawn(async move { chunk.iter().for_each(write) });
         }
     }
 }
 
-/// Schedules a write to an idle connection. Outside a [`Gathering`], wakes the session task.
-pub(super) fn call(session: &SessionHandle) {
-    GATHERED.with_borrow_mut(|gathered| match gathered {
+/// Schedules a write to an idle connection. Outside a [`WriteScope`], wakes the session task.
+pub(super) fn schedule(session: &SessionHandle) {
+    PENDING.with_borrow_mut(|pending| match pending {
         Some(sessions) => sessions.push(session.clone()),
         None => session.outbox().wake_task(),
     });

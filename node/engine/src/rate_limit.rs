@@ -31,7 +31,7 @@ impl IntakeLimits {
 
 /// The rate limiter of one session.
 #[derive(Debug)]
-pub(crate) struct Intake {
+pub(crate) struct RateLimiter {
     limits: IntakeLimits,
     events: Bucket,
     bytes: Bucket,
@@ -39,7 +39,7 @@ pub(crate) struct Intake {
     above_since: Option<Instant>,
 }
 
-impl Intake {
+impl RateLimiter {
     fn new(limits: IntakeLimits) -> Self {
         Self {
             limits,
@@ -50,7 +50,7 @@ impl Intake {
     }
 
     /// Creates a limiter, or returns `None` if there are no limits.
-    pub(crate) fn within(limits: IntakeLimits) -> Option<Box<Self>> {
+    pub(crate) fn with_limits(limits: IntakeLimits) -> Option<Box<Self>> {
         (limits != IntakeLimits::NONE).then(|| Box::new(Self::new(limits)))
     }
 
@@ -58,7 +58,7 @@ impl Intake {
     ///
     /// # Errors
     /// The session has been above a limit for too long.
-    pub(crate) fn take(&mut self, bytes: usize) -> Result<Option<Duration>, CloseReason> {
+    pub(crate) fn charge(&mut self, bytes: usize) -> Result<Option<Duration>, CloseReason> {
         let IntakeLimits {
             events: events_max,
             bytes: bytes_max,
@@ -97,8 +97,8 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn intake(events: Option<u64>, bytes: Option<u64>) -> Intake {
-        Intake::new(IntakeLimits {
+    fn rate_limiter(events: Option<u64>, bytes: Option<u64>) -> RateLimiter {
+        RateLimiter::new(IntakeLimits {
             events: events.map(Rate::per_second),
             bytes: bytes.map(Rate::per_second),
         })
@@ -106,11 +106,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_client_above_its_rate_pauses_and_one_that_does_not_stop_is_closed() {
-        let mut flooding = intake(Some(10), None);
+        let mut flooding = rate_limiter(Some(10), None);
         let start = Instant::now();
         let mut count = 0;
         let reason = loop {
-            match flooding.take(1) {
+            match flooding.charge(1) {
                 Ok(pause) => tokio::time::sleep(pause.unwrap_or_default()).await,
                 Err(reason) => break reason,
             }
@@ -125,10 +125,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn bursts_with_rest_between_them_may_go_on_for_ever() {
-        let mut bursting = intake(Some(10), Some(1000));
+        let mut bursting = rate_limiter(Some(10), Some(1000));
         for _ in 0..100 {
             for _ in 0..110 {
-                let pause = bursting.take(10).unwrap().unwrap_or_default();
+                let pause = bursting.charge(10).unwrap().unwrap_or_default();
                 tokio::time::sleep(pause).await;
             }
             tokio::time::sleep(10 * SECOND).await;
@@ -137,7 +137,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_message_larger_than_any_burst_passes_and_is_waited_for() {
-        let mut large = intake(None, Some(100));
-        assert_eq!(large.take(2_000), Ok(Some(10 * SECOND)));
+        let mut large = rate_limiter(None, Some(100));
+        assert_eq!(large.charge(2_000), Ok(Some(10 * SECOND)));
     }
 }
