@@ -47,7 +47,7 @@ impl Addresses {
     /// # Errors
     /// The address is at its connection limit.
     pub(super) fn connection(&self, remote: IpAddr) -> Result<Option<Place>, Full> {
-        match (&self.connections, self.counted(remote)) {
+        match (&self.connections, self.limit_key(remote)) {
             (Some(connections), Some(address)) => {
                 let place = connections.take(address).ok_or(Full);
                 place.map(Some).inspect_err(|_| count(SESSIONS, remote))
@@ -61,7 +61,7 @@ impl Addresses {
     /// # Errors
     /// The address is at its session limit or exceeds its handshake rate.
     pub(super) fn session(&self, remote: IpAddr) -> Result<Option<Place>, Refused> {
-        let Some(address) = self.counted(remote) else {
+        let Some(address) = self.limit_key(remote) else {
             return Ok(None);
         };
         if let Some(handshakes) = &self.handshakes
@@ -82,7 +82,7 @@ impl Addresses {
 
     /// Returns the key under which an address is counted, or `None` if it is exempt. IPv6 addresses
     /// are counted by their /64 prefix, because one household or server controls all of it.
-    fn counted(&self, address: IpAddr) -> Option<IpAddr> {
+    fn limit_key(&self, address: IpAddr) -> Option<IpAddr> {
         let address = address.to_canonical();
         if !self.counts_private && !is_public(address) {
             return None;
@@ -161,9 +161,9 @@ mod tests {
             ("2001:db8::1", true),
         ] {
             let address: IpAddr = address.parse().unwrap();
-            let counted = addresses(false).counted(address);
-            assert_eq!(counted.is_some(), is_counted, "{address}");
-            assert!(addresses(true).counted(address).is_some());
+            let limit_key = addresses(false).limit_key(address);
+            assert_eq!(limit_key.is_some(), is_counted, "{address}");
+            assert!(addresses(true).limit_key(address).is_some());
         }
     }
 

@@ -57,18 +57,18 @@ impl ClientBundle {
     }
 
     /// Builds the response to a GET or HEAD for the named file.
-    pub(super) fn answer(&self, name: &str, request: &HeaderMap) -> Option<Response<Body>> {
+    pub(super) fn serve(&self, name: &str, request: &HeaderMap) -> Option<Response<Body>> {
         let file = self.0.iter().find(|file| file.name == name)?;
         let mut response = Response::new(Body::empty());
         let headers = response.headers_mut();
         headers.insert(ETAG, file.etag.clone());
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("public, max-age=0"));
         headers.insert(VARY, HeaderValue::from_name(http::header::ACCEPT_ENCODING));
-        if is_known(request, &file.etag) {
+        if is_cached(request, &file.etag) {
             *response.status_mut() = StatusCode::NOT_MODIFIED;
             return Some(response);
         }
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind(name)));
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type(name)));
         let gzip = Coding::accepted(request) == Some(Coding::Gzip);
         if gzip {
             headers.insert(
@@ -84,7 +84,7 @@ impl ClientBundle {
 
 /// Handles a request for a bundle file, or returns `None` for any other request. Responds with 404
 /// if no bundle is configured.
-pub(super) fn answer<B>(
+pub(super) fn serve<B>(
     http: &HttpSettings,
     rest: &str,
     request: &Request<B>,
@@ -107,7 +107,7 @@ pub(super) fn answer<B>(
     let file = http
         .bundle
         .as_ref()
-        .and_then(|bundle| bundle.answer(name, headers));
+        .and_then(|bundle| bundle.serve(name, headers));
     let mut response = file.unwrap_or_else(respond::not_found);
     let origin = headers.get(ORIGIN).cloned();
     http.cors.allow(origin, response.headers_mut());
@@ -115,7 +115,7 @@ pub(super) fn answer<B>(
 }
 
 /// Whether the client has this version of a file (RFC 9110, section 13.1.2).
-fn is_known(request: &HeaderMap, etag: &HeaderValue) -> bool {
+fn is_cached(request: &HeaderMap, etag: &HeaderValue) -> bool {
     let values = request.get_all(IF_NONE_MATCH).iter();
     let mut tags = values
         .filter_map(|value| value.to_str().ok())
@@ -124,7 +124,7 @@ fn is_known(request: &HeaderMap, etag: &HeaderValue) -> bool {
     tags.any(|tag| tag == "*" || tag.strip_prefix("W/").unwrap_or(tag).as_bytes() == etag)
 }
 
-fn kind(name: &str) -> &'static str {
+fn content_type(name: &str) -> &'static str {
     match name.ends_with(".map") {
         true => "application/json; charset=utf-8",
         false => "application/javascript; charset=utf-8",
@@ -139,8 +139,8 @@ impl File {
             .take(bytes_max + 1)
             .read_to_end(&mut plain)?;
         if plain.len() as u64 > bytes_max {
-            let words = format!("larger than {bytes_max} bytes");
-            return Err(io::Error::new(io::ErrorKind::FileTooLarge, words));
+            let message = format!("larger than {bytes_max} bytes");
+            return Err(io::Error::new(io::ErrorKind::FileTooLarge, message));
         }
         let etag = format!("\"{:032x}\"", xxh3_128(&plain));
         let mut encoder = Encoder::new(Coding::Gzip);

@@ -34,22 +34,24 @@ impl Coding {
     pub(super) fn accepted(headers: &HeaderMap) -> Option<Self> {
         let values = headers.get_all(ACCEPT_ENCODING).iter();
         let texts: Vec<&str> = values.filter_map(|value| value.to_str().ok()).collect();
-        let wishes = || {
+        let accepted_codings = || {
             let items = texts.iter().flat_map(|text| text.split(','));
             items
                 .enumerate()
-                .filter_map(|(place, item)| Wish::parse(place, item))
+                .filter_map(|(index, item)| AcceptedCoding::parse(index, item))
         };
         let codings = [Self::Gzip, Self::Deflate]
             .into_iter()
             .filter_map(|coding| {
                 // An explicit name takes precedence over `*`.
-                let by_name = wishes().find(|wish| wish.name.eq_ignore_ascii_case(coding.name()));
-                let wish = by_name.or_else(|| wishes().find(|wish| wish.name == "*"))?;
-                (wish.quality > 0.0).then_some((coding, wish))
+                let by_name =
+                    accepted_codings().find(|entry| entry.name.eq_ignore_ascii_case(coding.name()));
+                let entry =
+                    by_name.or_else(|| accepted_codings().find(|entry| entry.name == "*"))?;
+                (entry.quality > 0.0).then_some((coding, entry))
             });
         // Ties go to the coding that the client lists first, then to the server's preference.
-        let wanted = codings.reduce(|best, other| match other.1.is_before(&best.1) {
+        let wanted = codings.reduce(|best, other| match other.1.is_preferred_over(&best.1) {
             true => other,
             false => best,
         });
@@ -66,38 +68,38 @@ impl Coding {
 }
 
 /// One item of an `Accept-Encoding` header.
-struct Wish<'a> {
+struct AcceptedCoding<'a> {
     /// The item's index in the header.
-    place: usize,
+    index: usize,
     /// A coding, or `*`.
     name: &'a str,
     /// The `q` value. 0 means not acceptable.
     quality: f32,
 }
 
-impl<'a> Wish<'a> {
-    fn parse(place: usize, item: &'a str) -> Option<Self> {
+impl<'a> AcceptedCoding<'a> {
+    fn parse(index: usize, item: &'a str) -> Option<Self> {
         let mut parts = item.split(';').map(str::trim);
         let name = parts.next().filter(|name| !name.is_empty())?;
         let quality = parts.find_map(|part| part.strip_prefix("q="));
         // As in the Node.js server, a `q` that is not a number counts as 0.
         let quality = quality.map_or(1.0, |text| text.parse().unwrap_or(0.0));
         Some(Self {
-            place,
+            index,
             name,
             quality,
         })
     }
 
-    fn is_before(&self, other: &Self) -> bool {
-        let by_name = |wish: &Self| wish.name != "*";
+    fn is_preferred_over(&self, other: &Self) -> bool {
+        let by_name = |entry: &Self| entry.name != "*";
         if self.quality != other.quality {
             return self.quality > other.quality;
         }
         match (by_name(self), by_name(other)) {
             (true, false) => true,
             (false, true) => false,
-            _ => self.place < other.place,
+            _ => self.index < other.index,
         }
     }
 }

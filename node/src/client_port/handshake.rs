@@ -23,10 +23,10 @@ use tokio_tungstenite::tungstenite::handshake::server::create_response_with_body
 use tracing::debug;
 
 use super::compression::Coding;
-use super::lost::Cut;
-use super::pace::Paced;
+use super::head_timer::TimedStream;
 use super::polling::Owner;
 use super::port::{SessionPermit, Shared};
+use super::unknown_sids::DropConnection;
 use super::{polling, respond};
 use roomcast_core::limits;
 use roomcast_engine::WebSocketConnection;
@@ -40,18 +40,18 @@ const ENABLED: [Transport; 2] = [Transport::Polling, Transport::WebSocket];
 const WEBSOCKET_VERSION: &str = "13";
 
 /// Why a request to the Engine.IO path is rejected.
-pub(super) enum Rejection {
+pub(super) enum RequestRejection {
     /// A permanent error, with the Node.js server's error code.
-    Bad(HandshakeError),
+    Permanent(HandshakeError),
     /// A temporary failure: 503.
-    Later(Refused),
+    Temporary(Refused),
     /// A per-IP limit: 429, so that load balancers do not retry on another node.
-    TooMany(Refused),
+    AddressLimit(Refused),
 }
 
-impl From<HandshakeError> for Rejection {
+impl From<HandshakeError> for RequestRejection {
     fn from(error: HandshakeError) -> Self {
-        Self::Bad(error)
+        Self::Permanent(error)
     }
 }
 
@@ -69,23 +69,23 @@ pub(super) async fn handle(
     let version = request.headers().get(SEC_WEBSOCKET_VERSION);
     let knows_version = version.is_none_or(|version| version == WEBSOCKET_VERSION);
     let uri = request.uri().clone();
-    let mut response = match answer(shared, remote, request).await {
+    let mut response = match dispatch(shared, remote, request).await {
         Ok(response) => response,
-        Err(Rejection::Bad(error)) => {
+        Err(RequestRejection::Permanent(error)) => {
             counters.handshake_bad();
             debug!(%remote, code = error.code(), %error, "rejected an invalid Engine.IO request");
             let mut response = respond::bad_handshake(&error);
-            if error == HandshakeError::UnknownSid && is_asked_in_vain(shared, &uri) {
-                response.extensions_mut().insert(Cut);
+            if error == HandshakeError::UnknownSid && keeps_polling_unknown_sid(shared, &uri) {
+                response.extensions_mut().insert(DropConnection);
             }
             response
         }
-        Err(Rejection::Later(refused)) => {
+        Err(RequestRejection::Temporary(refused)) => {
             counters.handshake_refused();
             debug!(%remote, reason = %refused.reason, "rejected a handshake temporarily");
             respond::refused(StatusCode::SERVICE_UNAVAILABLE, &refused)
         }
-        Err(Rejection::TooMany(refused)) => {
+        Err(RequestRejection::AddressLimit(refused)) => {
             counters.handshake_refused();
             debug!(%remote, reason = %refused.reason,
                 "rejected a handshake at a per-address limit");
@@ -106,22 +106,22 @@ pub(super) async fn handle(
 }
 
 /// Counts a request for an unknown session. Returns true if its client keeps ignoring the error.
-fn is_asked_in_vain(shared: &Shared, uri: &Uri) -> bool {
+fn keeps_polling_unknown_sid(shared: &Shared, uri: &Uri) -> bool {
     let query = Query::parse(uri.query().unwrap_or_default());
     let sid = query.ok().and_then(|query| Sid::parse(&query.sid?));
-    sid.is_some_and(|sid| shared.lost.asked(sid))
+    sid.is_some_and(|sid| shared.unknown_sids.record_request(sid))
 }
 
-async fn answer(
+async fn dispatch(
     shared: &Arc<Shared>,
     remote: SocketAddr,
     request: Request<Incoming>,
-) -> Result<Response<Body>, Rejection> {
+) -> Result<Response<Body>, RequestRejection> {
     let query = Query::parse(request.uri().query().unwrap_or(""))?;
     if is_jsonp(&query) {
         return Err(HandshakeError::BadRequest.into());
     }
-    let kind = kind(&request);
+    let kind = request_kind(&request);
     match query.verify(kind, &ENABLED)? {
         Target::New { transport } => {
             let kind = client_kind(shared, &request, transport);
@@ -130,7 +130,7 @@ async fn answer(
             let client = Newcomer { handshake, kind };
             let mut response = match transport {
                 Transport::WebSocket => {
-                    let session = Wanted::New(client, permit);
+                    let session = Purpose::New(client, permit);
                     upgrade(shared, request, session)?
                 }
                 Transport::Polling => {
@@ -151,14 +151,14 @@ async fn answer(
             };
             match (transport, kind) {
                 (Transport::WebSocket, RequestKind::Upgrade) => match owner {
-                    Owner::Here(polling) => upgrade(shared, request, Wanted::Upgrade(polling)),
+                    Owner::Here(polling) => upgrade(shared, request, Purpose::Upgrade(polling)),
                     Owner::Other(owners, sid) => {
                         let permit = admit_session(shared, remote)?;
                         let owner = owners.upgrade(sid).await.map_err(polling::rejection)?;
                         upgrade(
                             shared,
                             request,
-                            Wanted::UpgradeElsewhere(sid, owner, permit),
+                            Purpose::UpgradeElsewhere(sid, owner, permit),
                         )
                     }
                 },
@@ -175,7 +175,7 @@ async fn answer(
 /// Detects the client library from a handshake request.
 fn client_kind<B>(shared: &Shared, request: &Request<B>, transport: Transport) -> ClientKind {
     let query = request.uri().query().unwrap_or_default();
-    let kind = ClientKind::judge(query, request.headers(), transport, SystemTime::now());
+    let kind = ClientKind::detect(query, request.headers(), transport, SystemTime::now());
     if shared.http.offsets_to_all && !kind.takes_codes() {
         return ClientKind::Unjudged;
     }
@@ -185,9 +185,13 @@ fn client_kind<B>(shared: &Shared, request: &Request<B>, transport: Transport) -
 /// Returns the `t` parameter if it is unique for each GET, or else an empty string. A numeric `t`
 /// is a clock reading, which may repeat for a second, or for a 16 ms tick on Windows.
 fn stamp(query: &Query) -> String {
-    let tells =
+    let is_unique =
         |stamp: &&str| stamp.len() <= limits::STAMP_BYTES_MAX && stamp.parse::<f64>().is_err();
-    query.get("t").filter(tells).unwrap_or_default().to_owned()
+    query
+        .get("t")
+        .filter(is_unique)
+        .unwrap_or_default()
+        .to_owned()
 }
 
 /// Whether the request asks for JSONP polling, a feature of Engine.IO v3. Such a client could not
@@ -200,25 +204,25 @@ fn is_jsonp(query: &Query) -> bool {
 async fn admit(
     shared: &Shared,
     handshake: &Handshake,
-) -> Result<(SessionPermit, HeaderMap), Rejection> {
+) -> Result<(SessionPermit, HeaderMap), RequestRejection> {
     let permit = admit_session(shared, handshake.remote)?;
     match shared.engine.acceptor().allow(handshake).await {
         Ok(headers) => Ok((permit, headers)),
         Err(Denied::Forbidden(forbidden)) => {
             Err(HandshakeError::Forbidden(forbidden.message.into()).into())
         }
-        Err(Denied::Refused(refused)) => Err(Rejection::Later(refused)),
+        Err(Denied::Refused(refused)) => Err(RequestRejection::Temporary(refused)),
     }
 }
 
 /// Acquires a session permit. Per-IP limits are checked first, so that a client over its limit
 /// receives a 429 from every node and is not sent on to the next one.
-fn admit_session(shared: &Shared, remote: SocketAddr) -> Result<SessionPermit, Rejection> {
+fn admit_session(shared: &Shared, remote: SocketAddr) -> Result<SessionPermit, RequestRejection> {
     let address = shared.http.addresses.session(remote.ip());
-    let address = address.map_err(Rejection::TooMany)?;
-    shared.admit().map_err(Rejection::Later)?;
+    let address = address.map_err(RequestRejection::AddressLimit)?;
+    shared.admit().map_err(RequestRejection::Temporary)?;
     shared.session_permit(address).ok_or_else(|| {
-        Rejection::Later(Refused {
+        RequestRejection::Temporary(Refused {
             retry_after_s: limits::RETRY_AFTER_S,
             reason: "too many sessions".to_owned(),
         })
@@ -226,7 +230,7 @@ fn admit_session(shared: &Shared, remote: SocketAddr) -> Result<SessionPermit, R
 }
 
 /// The purpose of a WebSocket connection.
-enum Wanted {
+enum Purpose {
     /// Open a new session, which holds the permit.
     New(Newcomer, SessionPermit),
     /// Upgrade a local polling session.
@@ -238,8 +242,8 @@ enum Wanted {
 fn upgrade(
     shared: &Arc<Shared>,
     mut request: Request<Incoming>,
-    wanted: Wanted,
-) -> Result<Response<Body>, Rejection> {
+    purpose: Purpose,
+) -> Result<Response<Body>, RequestRejection> {
     let mut response =
         create_response_with_body(&request, Body::empty).map_err(|_| HandshakeError::BadRequest)?;
     if let Some(protocol) = first_protocol(request.headers()) {
@@ -249,11 +253,11 @@ fn upgrade(
     }
     let on_upgrade = hyper::upgrade::on(&mut request);
     let owner = Arc::clone(shared);
-    shared.tasks.spawn(serve(owner, on_upgrade, wanted));
+    shared.tasks.spawn(serve(owner, on_upgrade, purpose));
     Ok(response)
 }
 
-fn kind<B>(request: &Request<B>) -> RequestKind {
+fn request_kind<B>(request: &Request<B>) -> RequestKind {
     let asks_for_websocket = request
         .headers()
         .get(UPGRADE)
@@ -278,7 +282,7 @@ fn first_protocol(headers: &HeaderMap) -> Option<HeaderValue> {
 }
 
 /// Waits for the HTTP upgrade to complete and passes the connection to the engine.
-async fn serve(shared: Arc<Shared>, on_upgrade: OnUpgrade, wanted: Wanted) {
+async fn serve(shared: Arc<Shared>, on_upgrade: OnUpgrade, purpose: Purpose) {
     let upgraded = match tokio::time::timeout(limits::UPGRADE_DEADLINE, on_upgrade).await {
         Ok(Ok(upgraded)) => upgraded,
         Ok(Err(error)) => return debug!(%error, "client left during the upgrade"),
@@ -292,7 +296,7 @@ async fn serve(shared: Arc<Shared>, on_upgrade: OnUpgrade, wanted: Wanted) {
                 write,
                 received,
             };
-            run(&shared, connection, wanted);
+            run(&shared, connection, purpose);
         }
         Err(upgraded) => {
             let secured = take_stream::<Box<TlsStream<TcpStream>>>(upgraded);
@@ -303,27 +307,27 @@ async fn serve(shared: Arc<Shared>, on_upgrade: OnUpgrade, wanted: Wanted) {
                 write,
                 received,
             };
-            run(&shared, connection, wanted);
+            run(&shared, connection, purpose);
         }
     }
 }
 
 /// Spawns a separate task, so that it is only as large as this kind of connection needs.
-fn run<R, W>(shared: &Shared, connection: WebSocketConnection<R, W>, wanted: Wanted)
+fn run<R, W>(shared: &Shared, connection: WebSocketConnection<R, W>, purpose: Purpose)
 where
     R: AsyncRead + Unpin + Send + 'static,
     W: AsyncWrite + Unpin + Send + 'static,
 {
     let engine = Arc::clone(&shared.engine);
-    match wanted {
-        Wanted::New(client, permit) => {
+    match purpose {
+        Purpose::New(client, permit) => {
             shared.run_session(engine.open_websocket(connection, client), permit);
         }
-        Wanted::Upgrade(polling) => {
+        Purpose::Upgrade(polling) => {
             let upgrade = async move { engine.upgrade_polling(&polling, connection).await };
             shared.tasks.spawn(upgrade);
         }
-        Wanted::UpgradeElsewhere(sid, owner, permit) => {
+        Purpose::UpgradeElsewhere(sid, owner, permit) => {
             let session = async move { engine.upgrade_elsewhere(sid, connection, owner).await };
             shared.run_session(session, permit);
         }
@@ -336,7 +340,7 @@ fn take_stream<S>(upgraded: Upgraded) -> Result<(S, Bytes), Upgraded>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let parts = upgraded.downcast::<TokioIo<Paced<S>>>()?;
+    let parts = upgraded.downcast::<TokioIo<TimedStream<S>>>()?;
     // Copy the few bytes that followed the handshake. Otherwise the session would keep hyper's 8
     // KiB buffer for its whole life.
     let received = Bytes::copy_from_slice(&parts.read_buf);

@@ -40,7 +40,7 @@ impl ConnectionLimit {
     }
 
     /// Acquires a permit for the connection, unless it is over a limit.
-    fn place(&self, stream: &TcpStream) -> Option<OwnedSemaphorePermit> {
+    fn try_acquire(&self, stream: &TcpStream) -> Option<OwnedSemaphorePermit> {
         let has_file = stream.as_raw_fd() < self.files_max;
         let permit = Arc::clone(&self.served).try_acquire_owned().ok();
         permit.filter(|_| has_file)
@@ -74,7 +74,7 @@ pub(super) async fn accept_loop<S, F>(
             () = tasks.stopping() => return,
             accepted = accept(&listener) => accepted,
         };
-        match limit.place(&stream) {
+        match limit.try_acquire(&stream) {
             Some(permit) => {
                 tasks.spawn(serve(Accepted {
                     stream,
@@ -97,7 +97,7 @@ fn refuse(mut stream: TcpStream, limit: &ConnectionLimit, tasks: &Tasks) {
     };
     tasks.spawn(async move {
         let _permit = permit;
-        let tell = async {
+        let send_503 = async {
             stream.write_all(respond::OVER_LIMIT).await?;
             stream.shutdown().await?;
             // Read and discard the request. Closing with unread bytes would send a TCP reset, which
@@ -106,7 +106,8 @@ fn refuse(mut stream: TcpStream, limit: &ConnectionLimit, tasks: &Tasks) {
             while stream.read(&mut rest).await? > 0 {}
             io::Result::Ok(())
         };
-        if let Ok(Err(error)) = tokio::time::timeout(limits::CLOSE_LINGER_DEADLINE, tell).await {
+        if let Ok(Err(error)) = tokio::time::timeout(limits::CLOSE_LINGER_DEADLINE, send_503).await
+        {
             debug!(%error, "failed to send 503 to a connection over the limit");
         }
     });

@@ -4,14 +4,14 @@
 //! - `port`: starts, routes, drains and stops the port.
 //! - `settings`: the port's HTTP settings.
 //! - `listener`: the accept loop and the connection limit.
-//! - `entrance`: the steps before HTTP on a new connection.
+//! - `preamble`: the steps before HTTP on a new connection.
 //! - `proxy_header`: the PROXY protocol.
 //! - `remote`: the client's address behind trusted proxies.
 //! - `addresses`: per-IP limits.
-//! - `pace`: the timeout for request headers.
+//! - `head_timer`: the timeout for request headers.
 //! - `handshake`: requests to the Engine.IO path, and WebSocket upgrades.
 //! - `polling`: polling GETs and POSTs.
-//! - `lost`: clients that keep polling an unknown session.
+//! - `unknown_sids`: clients that keep polling an unknown session.
 //! - `respond`: plain-text and error responses.
 //! - `compression`: compressed polling responses.
 //! - `cors`: CORS headers and preflight requests.
@@ -22,19 +22,19 @@ mod settings;
 
 pub mod listener;
 
-mod entrance;
+mod preamble;
 mod proxy_header;
 
 mod remote;
 
 mod addresses;
-mod pace;
+mod head_timer;
 
 mod handshake;
 
 mod polling;
 
-mod lost;
+mod unknown_sids;
 
 mod respond;
 

@@ -14,7 +14,7 @@ use roomcast_proto::engineio::HandshakeError;
 use tokio::time::timeout;
 
 use super::compression::{Coding, compress};
-use super::handshake::Rejection;
+use super::handshake::RequestRejection;
 use super::port::{SessionPermit, Shared};
 use roomcast_base::metrics;
 use roomcast_core::limits;
@@ -26,7 +26,7 @@ pub(super) async fn open(
     client: Newcomer,
     permit: SessionPermit,
     accepted: Option<Coding>,
-) -> Result<Response<Body>, Rejection> {
+) -> Result<Response<Body>, RequestRejection> {
     let (polling, session) = shared.engine.open_polling(client);
     shared.run_session(session, permit);
     let cookie = shared.http.cookie(&polling.session().sid());
@@ -51,7 +51,7 @@ pub(super) async fn handle(
     owner: &Owner,
     stamp: String,
     request: Request<Incoming>,
-) -> Result<Response<Body>, Rejection> {
+) -> Result<Response<Body>, RequestRejection> {
     match *request.method() {
         Method::GET => get(shared, owner, stamp, Coding::accepted(request.headers())).await,
         Method::POST => post(shared, owner, request).await,
@@ -64,23 +64,23 @@ async fn get(
     owner: &Owner,
     stamp: String,
     accepted: Option<Coding>,
-) -> Result<Response<Body>, Rejection> {
+) -> Result<Response<Body>, RequestRejection> {
     let payload = match owner {
         Owner::Here(polling) => polling.get(stamp).await,
         Owner::Other(owners, sid) => owners.forward(*sid, Forwarded::Get(stamp)).await,
     };
     match payload {
-        Ok(payload) => Ok(answer_get(shared, payload, accepted).await),
+        Ok(payload) => Ok(get_response(shared, payload, accepted).await),
         Err(error) => refuse(error),
     }
 }
 
-async fn answer_get(shared: &Shared, payload: Bytes, accepted: Option<Coding>) -> Response<Body> {
+async fn get_response(shared: &Shared, payload: Bytes, accepted: Option<Coding>) -> Response<Body> {
     const KIND: &str = "text/plain; charset=UTF-8";
     let Some(coding) = shared.http.compression.coding(accepted, payload.len()) else {
-        return answer(payload, KIND);
+        return ok_response(payload, KIND);
     };
-    let mut response = answer(compress(coding, &payload).await, KIND);
+    let mut response = ok_response(compress(coding, &payload).await, KIND);
     let headers = response.headers_mut();
     headers.insert(CONTENT_ENCODING, HeaderValue::from_static(coding.name()));
     response
@@ -90,7 +90,7 @@ async fn post(
     shared: &Shared,
     owner: &Owner,
     request: Request<Incoming>,
-) -> Result<Response<Body>, Rejection> {
+) -> Result<Response<Body>, RequestRejection> {
     let polling = match owner {
         Owner::Here(polling) => polling,
         Owner::Other(owners, sid) => return forward(shared, &**owners, *sid, request).await,
@@ -117,7 +117,7 @@ async fn post(
             Ok(empty(StatusCode::PAYLOAD_TOO_LARGE))
         }
         // The connection is gone, so this response is never read.
-        Err(ReceiveError::Cut) => Ok(empty(StatusCode::BAD_REQUEST)),
+        Err(ReceiveError::Aborted) => Ok(empty(StatusCode::BAD_REQUEST)),
     }
 }
 
@@ -127,14 +127,14 @@ async fn forward(
     owners: &dyn Owners,
     sid: Sid,
     request: Request<Incoming>,
-) -> Result<Response<Body>, Rejection> {
+) -> Result<Response<Body>, RequestRejection> {
     let received = if is_binary(&request) {
         metrics::protocol_errors("content_type").increment(1);
-        Err(ReceiveError::Cut)
+        Err(ReceiveError::Aborted)
     } else {
         let receiving = receive(request, shared.engine.max_payload());
         let received = timeout(limits::FORWARD_RECEIVE_DEADLINE, receiving).await;
-        received.unwrap_or(Err(ReceiveError::Cut))
+        received.unwrap_or(Err(ReceiveError::Aborted))
     };
     match received {
         Ok(body) => {
@@ -145,7 +145,7 @@ async fn forward(
             metrics::protocol_errors("too_large").increment(1);
             Ok(empty(StatusCode::PAYLOAD_TOO_LARGE))
         }
-        Err(ReceiveError::Cut) => match owners.forward(sid, Forwarded::BrokenPost).await {
+        Err(ReceiveError::Aborted) => match owners.forward(sid, Forwarded::BrokenPost).await {
             Ok(_) => Ok(empty(StatusCode::BAD_REQUEST)),
             Err(error) => refuse(error),
         },
@@ -157,9 +157,9 @@ fn is_binary<B>(request: &Request<B>) -> bool {
     content_type.is_some_and(|value| value == "application/octet-stream")
 }
 
-fn handled(outcome: Result<(), RequestError>) -> Result<Response<Body>, Rejection> {
+fn handled(outcome: Result<(), RequestError>) -> Result<Response<Body>, RequestRejection> {
     match outcome {
-        Ok(()) => Ok(answer(Bytes::from_static(b"ok"), "text/html")),
+        Ok(()) => Ok(ok_response(Bytes::from_static(b"ok"), "text/html")),
         Err(error) => refuse(error),
     }
 }
@@ -169,16 +169,16 @@ enum ReceiveError {
     /// The body exceeds the maximum payload size.
     TooLarge,
     /// The connection ended or failed.
-    Cut,
+    Aborted,
 }
 
 async fn receive(request: Request<Incoming>, bytes_max: usize) -> Result<Bytes, ReceiveError> {
-    let waits = request.headers().contains_key(EXPECT);
+    let expects_continue = request.headers().contains_key(EXPECT);
     let mut body = request.into_body();
     let announced = body.size_hint().lower();
     if announced > bytes_max as u64 {
         // A client that waits for `100 Continue` has not sent the body yet.
-        if !waits {
+        if !expects_continue {
             discard(body).await;
         }
         return Err(ReceiveError::TooLarge);
@@ -186,7 +186,7 @@ async fn receive(request: Request<Incoming>, bytes_max: usize) -> Result<Bytes, 
     let reserved = usize::try_from(announced).unwrap_or(bytes_max);
     let mut received = BytesMut::with_capacity(reserved.min(limits::READ_RESERVE_BYTES_MAX));
     while let Some(frame) = body.frame().await {
-        let Ok(data) = frame.map_err(|_| ReceiveError::Cut)?.into_data() else {
+        let Ok(data) = frame.map_err(|_| ReceiveError::Aborted)?.into_data() else {
             continue;
         };
         if received.len() + data.len() > bytes_max {
@@ -214,7 +214,7 @@ async fn discard(mut body: Incoming) {
     timeout(limits::CLOSE_LINGER_DEADLINE, reading).await.ok();
 }
 
-fn refuse(error: RequestError) -> Result<Response<Body>, Rejection> {
+fn refuse(error: RequestError) -> Result<Response<Body>, RequestRejection> {
     match error {
         RequestError::Overlap => {
             metrics::protocol_errors("overlap").increment(1);
@@ -226,19 +226,19 @@ fn refuse(error: RequestError) -> Result<Response<Body>, Rejection> {
 
 /// Maps a polling error to its HTTP rejection. An overlap here is between two upgrades and does not
 /// close the session.
-pub(super) fn rejection(error: RequestError) -> Rejection {
+pub(super) fn rejection(error: RequestError) -> RequestRejection {
     match error {
         RequestError::Unknown | RequestError::Repeated => HandshakeError::UnknownSid.into(),
         RequestError::Upgraded | RequestError::Overlap => HandshakeError::BadRequest.into(),
         // A load balancer may retry a 503 on another node.
-        RequestError::Overloaded => Rejection::Later(Refused {
+        RequestError::Overloaded => RequestRejection::Temporary(Refused {
             retry_after_s: limits::RETRY_AFTER_S,
             reason: error.to_string(),
         }),
     }
 }
 
-fn answer(body: Bytes, content_type: &'static str) -> Response<Body> {
+fn ok_response(body: Bytes, content_type: &'static str) -> Response<Body> {
     let mut response = Response::new(Body::from(body));
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));

@@ -24,14 +24,14 @@ use tower::ServiceExt;
 use tracing::debug;
 
 use super::bundle;
-use super::entrance;
 use super::handshake;
+use super::head_timer::HeadTimer;
 use super::listener::{Accepted, ConnectionLimit, accept_loop};
-use super::lost::{Cut, Lost};
-use super::pace::Pace;
+use super::preamble;
 use super::remote;
 use super::respond;
 use super::settings::HttpSettings;
+use super::unknown_sids::{DropConnection, UnknownSids};
 use roomcast_base::rates::Place;
 use roomcast_base::shutdown::Tasks;
 use roomcast_base::tls::Link;
@@ -90,7 +90,7 @@ pub(super) struct Shared {
     sessions: Arc<Semaphore>,
     /// Once set, the port rejects new sessions and reports that it is not ready.
     draining: AtomicBool,
-    pub(super) lost: Lost,
+    pub(super) unknown_sids: UnknownSids,
 }
 
 impl ClientPort {
@@ -112,7 +112,7 @@ impl ClientPort {
                 parts.sessions_max.min(Semaphore::MAX_PERMITS),
             )),
             draining: AtomicBool::new(false),
-            lost: Lost::default(),
+            unknown_sids: UnknownSids::default(),
         });
         let counters = Arc::clone(shared.engine.counters());
         let owner = Arc::clone(&shared);
@@ -234,12 +234,12 @@ async fn serve_connection(shared: Arc<Shared>, accepted: Accepted) {
         shared.engine.counters().connection_refused();
         return debug!(%remote, "too many connections from this address");
     };
-    let entered = tokio::select! {
+    let negotiated = tokio::select! {
         biased;
         () = shared.tasks.stopping() => return,
-        entered = entrance::enter(&shared.http, stream, remote) => entered,
+        negotiated = preamble::negotiate(&shared.http, stream, remote) => negotiated,
     };
-    match entered {
+    match negotiated {
         Ok((Link::Plain(stream), remote)) => serve_http(shared, stream, remote).await,
         Ok((Link::Secured(stream), remote)) => serve_http(shared, stream, remote).await,
         Err(error) => debug!(%remote, %error, "connection ended before its first request"),
@@ -252,15 +252,17 @@ where
 {
     let tasks = shared.tasks.clone();
     let idle_timeout = shared.http.idle_timeout;
-    let pace = Pace::new();
-    let stream = TokioIo::new(pace.watch(stream));
-    let serving = pace.clone();
+    let head_timer = HeadTimer::new();
+    let stream = TokioIo::new(head_timer.watch(stream));
+    let serving = head_timer.clone();
     let service = service_fn(move |request| {
-        let (shared, pace) = (Arc::clone(&shared), serving.clone());
+        let (shared, head_timer) = (Arc::clone(&shared), serving.clone());
         async move {
-            let response = pace.serving(pin!(route(&shared, remote, request))).await;
-            match response.extensions().get::<Cut>() {
-                Some(cut) => Err(*cut),
+            let response = head_timer
+                .serving(pin!(route(&shared, remote, request)))
+                .await;
+            match response.extensions().get::<DropConnection>() {
+                Some(marker) => Err(*marker),
                 None => Ok(response),
             }
         }
@@ -288,7 +290,7 @@ where
         ended = serving => if let Err(error) = ended {
             debug!(%remote, %error, "http connection failed");
         },
-        () = pace.overdue() => debug!(%remote, "timed out reading request headers"),
+        () = head_timer.overdue() => debug!(%remote, "timed out reading request headers"),
     }
 }
 
@@ -308,7 +310,7 @@ async fn route(
         "/healthz" if is_read(&request) => respond::text(StatusCode::OK, "ok\n"),
         "/readyz" if is_read(&request) => shared.ready(),
         path => match (shared.http.rest(path), &shared.extra) {
-            (Some(rest), _) => match bundle::answer(&shared.http, rest, &request) {
+            (Some(rest), _) => match bundle::serve(&shared.http, rest, &request) {
                 Some(response) => response,
                 None => handshake::handle(shared, remote, request).await,
             },

@@ -17,15 +17,15 @@ const HEAD_BYTES: usize = 16;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Sender {
     Trusted,
-    Stranger,
+    Untrusted,
 }
 
 /// The client address that a header reports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Said {
+enum Reported {
     Client(SocketAddr),
     /// No address: the connection is a health check, or the proxy does not know the address.
-    Nothing,
+    Unknown,
 }
 
 /// Consumes a PROXY header, if the connection starts with one, and returns the client's address.
@@ -34,48 +34,50 @@ enum Said {
 /// # Errors
 /// The header is invalid or its sender is not trusted.
 pub(super) async fn take(stream: &mut TcpStream, sender: Sender) -> io::Result<Option<SocketAddr>> {
-    if !begins(stream).await? {
+    if !has_signature(stream).await? {
         return Ok(None);
     }
-    if sender == Sender::Stranger {
-        return Err(wrong("the sender's address is not in trusted-proxies"));
+    if sender == Sender::Untrusted {
+        return Err(invalid_header(
+            "the sender's address is not in trusted-proxies",
+        ));
     }
     let mut head = [0; HEAD_BYTES];
     stream.read_exact(&mut head).await?;
     if !head.starts_with(SIGNATURE) {
-        return Err(wrong("the signature is invalid"));
+        return Err(invalid_header("the signature is invalid"));
     }
     let length = usize::from(u16::from_be_bytes([head[14], head[15]]));
     if length > limits::PROXY_HEADER_BYTES_MAX {
-        return Err(wrong("the header is too long"));
+        return Err(invalid_header("the header is too long"));
     }
     let mut rest = vec![0; length];
     stream.read_exact(&mut rest).await?;
-    match read([head[12], head[13]], &rest).map_err(wrong)? {
-        Said::Client(address) => Ok(Some(address)),
-        Said::Nothing => Ok(None),
+    match read([head[12], head[13]], &rest).map_err(invalid_header)? {
+        Reported::Client(address) => Ok(Some(address)),
+        Reported::Unknown => Ok(None),
     }
 }
 
 /// Peeks for the signature without consuming bytes that belong to HTTP or TLS. Even a single byte
 /// is enough to decide.
-async fn begins(stream: &TcpStream) -> io::Result<bool> {
+async fn has_signature(stream: &TcpStream) -> io::Result<bool> {
     let mut seen = [0; SIGNATURE.len()];
     let count = stream.peek(&mut seen).await?;
     Ok(count > 0 && SIGNATURE.starts_with(&seen[..count]))
 }
 
 /// Parses the two bytes after the signature and the address block.
-fn read([version, family]: [u8; 2], rest: &[u8]) -> Result<Said, &'static str> {
+fn read([version, family]: [u8; 2], rest: &[u8]) -> Result<Reported, &'static str> {
     match version {
-        0x20 => return Ok(Said::Nothing),
+        0x20 => return Ok(Reported::Unknown),
         0x21 => {}
         _ => return Err("the version or command is unknown"),
     }
     let port = |at: usize| Some(u16::from_be_bytes([*rest.get(at)?, *rest.get(at + 1)?]));
     let client = match family {
         // Unspecified, or a Unix socket on the proxy's machine.
-        0x00 | 0x31 => return Ok(Said::Nothing),
+        0x00 | 0x31 => return Ok(Reported::Unknown),
         0x11 => rest
             .first_chunk::<4>()
             .zip(port(8).filter(|_| rest.len() >= 12))
@@ -86,10 +88,12 @@ fn read([version, family]: [u8; 2], rest: &[u8]) -> Result<Said, &'static str> {
             .map(|(address, port)| (Ipv6Addr::from(*address), port).into()),
         _ => return Err("the address family is not TCP over IPv4 or IPv6"),
     };
-    client.map(Said::Client).ok_or("the address is truncated")
+    client
+        .map(Reported::Client)
+        .ok_or("the address is truncated")
 }
 
-fn wrong(what: &'static str) -> io::Error {
+fn invalid_header(what: &'static str) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
         format!("invalid PROXY header: {what}"),
@@ -108,18 +112,18 @@ mod tests {
 
     #[test]
     fn a_header_tells_the_client_or_nothing_or_is_refused() {
-        let ipv4 = Said::Client("1.2.3.4:4660".parse().unwrap());
-        let ipv6 = Said::Client("[2001:db8::7]:4660".parse().unwrap());
+        let ipv4 = Reported::Client("1.2.3.4:4660".parse().unwrap());
+        let ipv6 = Reported::Client("[2001:db8::7]:4660".parse().unwrap());
         // Further fields may follow the addresses.
         let longer = [IPV4, &[4, 0, 1, 0]].concat();
-        for (kind, rest, said) in [
+        for (kind, rest, reported) in [
             ([0x21, 0x11], IPV4, Ok(ipv4)),
             ([0x21, 0x11], &longer[..], Ok(ipv4)),
             ([0x21, 0x21], IPV6, Ok(ipv6)),
-            ([0x20, 0x00], &[], Ok(Said::Nothing)),
-            ([0x20, 0x11], IPV4, Ok(Said::Nothing)),
-            ([0x21, 0x00], &[], Ok(Said::Nothing)),
-            ([0x21, 0x31], &[0; 216], Ok(Said::Nothing)),
+            ([0x20, 0x00], &[], Ok(Reported::Unknown)),
+            ([0x20, 0x11], IPV4, Ok(Reported::Unknown)),
+            ([0x21, 0x00], &[], Ok(Reported::Unknown)),
+            ([0x21, 0x31], &[0; 216], Ok(Reported::Unknown)),
             ([0x21, 0x11], &IPV4[..11], Err("the address is truncated")),
             ([0x21, 0x21], IPV4, Err("the address is truncated")),
             (
@@ -130,7 +134,7 @@ mod tests {
             ([0x22, 0x11], IPV4, Err("the version or command is unknown")),
             ([0x11, 0x11], IPV4, Err("the version or command is unknown")),
         ] {
-            assert_eq!(read(kind, rest), said, "{kind:x?}");
+            assert_eq!(read(kind, rest), reported, "{kind:x?}");
         }
     }
 }

@@ -27,7 +27,7 @@ pub(super) fn client(
             false => (FORWARDED, forwarded),
         };
     let mut nearest = remote;
-    for hop in from_the_right(headers, &name) {
+    for hop in items_in_reverse(headers, &name) {
         // Hops before an unreadable one were not reported by a trusted proxy.
         let Some(address) = hop.and_then(read) else {
             return nearest;
@@ -41,7 +41,7 @@ pub(super) fn client(
 }
 
 /// Iterates over a header's list items from last to first. Yields `None` for a non-text value.
-fn from_the_right<'a>(
+fn items_in_reverse<'a>(
     headers: &'a HeaderMap,
     name: &HeaderName,
 ) -> impl Iterator<Item = Option<&'a str>> {

@@ -16,7 +16,7 @@ use roomcast_core::limits;
 ///
 /// # Errors
 /// The PROXY header or the TLS handshake is invalid or times out.
-pub(super) async fn enter(
+pub(super) async fn negotiate(
     http: &HttpSettings,
     mut stream: TcpStream,
     mut remote: SocketAddr,
@@ -24,7 +24,7 @@ pub(super) async fn enter(
     if !http.trusted_proxies.is_empty() {
         let sender = match http.trusted_proxies.contains(remote.ip()) {
             true => Sender::Trusted,
-            false => Sender::Stranger,
+            false => Sender::Untrusted,
         };
         let taking = proxy_header::take(&mut stream, sender);
         let client = timeout(limits::TLS_HANDSHAKE_TIMEOUT, taking).await??;

@@ -28,18 +28,18 @@ enum Phase {
 
 /// The request head timer of one HTTP connection. Only the connection's task uses it.
 #[derive(Debug, Clone)]
-pub(super) struct Pace(Arc<Mutex<Phase>>);
+pub(super) struct HeadTimer(Arc<Mutex<Phase>>);
 
-impl Pace {
+impl HeadTimer {
     /// Creates the timer for a new connection. It starts immediately for the first request.
     pub(super) fn new() -> Self {
         Self(Arc::new(Mutex::new(Phase::due())))
     }
 
     /// Wraps the stream, so that the first byte of each request starts the timer.
-    pub(super) fn watch<S>(&self, stream: S) -> Paced<S> {
-        let pace = self.clone();
-        Paced { stream, pace }
+    pub(super) fn watch<S>(&self, stream: S) -> TimedStream<S> {
+        let head_timer = self.clone();
+        TimedStream { stream, head_timer }
     }
 
     /// Runs a request handler with the timer stopped.
@@ -82,19 +82,19 @@ impl Phase {
 
 /// A stream whose reads start the request head timer.
 #[derive(Debug)]
-pub(super) struct Paced<S> {
+pub(super) struct TimedStream<S> {
     stream: S,
-    pace: Pace,
+    head_timer: HeadTimer,
 }
 
-impl<S> Paced<S> {
+impl<S> TimedStream<S> {
     /// Unwraps the stream after a WebSocket upgrade.
     pub(super) fn into_inner(self) -> S {
         self.stream
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Paced<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for TimedStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -103,13 +103,13 @@ impl<S: AsyncRead + Unpin> AsyncRead for Paced<S> {
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
         if buffer.filled().len() > before {
-            self.pace.read();
+            self.head_timer.read();
         }
         read
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Paced<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for TimedStream<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,

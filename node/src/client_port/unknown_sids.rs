@@ -13,24 +13,24 @@ use roomcast_engine::Sid;
 /// A response extension that closes the connection instead of sending the response.
 #[derive(Debug, Clone, Copy, thiserror::Error)]
 #[error("client keeps polling an unknown session")]
-pub(super) struct Cut;
+pub(super) struct DropConnection;
 
 /// The most recently requested unknown sids, with their request counts.
 #[derive(Debug, Default)]
-pub(super) struct Lost(Mutex<VecDeque<(Sid, u32)>>);
+pub(super) struct UnknownSids(Mutex<VecDeque<(Sid, u32)>>);
 
-impl Lost {
+impl UnknownSids {
     /// Counts a request for an unknown sid. Returns true if the client keeps ignoring the error.
-    pub(super) fn asked(&self, sid: Sid) -> bool {
-        let mut lost = self.0.lock();
-        if let Some((_, asked)) = lost.iter_mut().find(|(known, _)| *known == sid) {
-            *asked += 1;
-            return *asked > limits::UNKNOWN_SID_ANSWERS_MAX;
+    pub(super) fn record_request(&self, sid: Sid) -> bool {
+        let mut sids = self.0.lock();
+        if let Some((_, count)) = sids.iter_mut().find(|(known, _)| *known == sid) {
+            *count += 1;
+            return *count > limits::UNKNOWN_SID_ANSWERS_MAX;
         }
-        if lost.len() == limits::UNKNOWN_SIDS_MAX {
-            lost.pop_front();
+        if sids.len() == limits::UNKNOWN_SIDS_MAX {
+            sids.pop_front();
         }
-        lost.push_back((sid, 1));
+        sids.push_back((sid, 1));
         false
     }
 }
