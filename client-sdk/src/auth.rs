@@ -37,14 +37,14 @@ pub struct Auth(pub(crate) Source);
 pub(crate) enum Source {
     Fixed(Value),
     /// Called for each connect.
-    Fresh(Provider),
+    Provider(Provider),
 }
 
 impl Auth {
     /// Sends the same `{"token": …}` with every connect. After the token expires, the server
     /// rejects the next connect, so use [`Auth::fresh_token`] for tokens that expire.
     pub fn token(token: impl Into<String>) -> Self {
-        Self(Source::Fixed(token_member(token.into())))
+        Self(Source::Fixed(token_payload(token.into())))
     }
 
     /// Calls `provider` for each connect and sends its result as `{"token": …}`.
@@ -57,9 +57,9 @@ impl Auth {
         F: Future<Output = Result<String, E>> + Send + 'static,
         E: fmt::Display,
     {
-        Self::asking(move || {
-            let answer = provider();
-            async move { answer.await.map(token_member) }
+        Self::from_provider(move || {
+            let result = provider();
+            async move { result.await.map(token_payload) }
         })
     }
 
@@ -70,18 +70,18 @@ impl Auth {
         F: Future<Output = Result<Value, E>> + Send + 'static,
         E: fmt::Display,
     {
-        Self::asking(provider)
+        Self::from_provider(provider)
     }
 
-    fn asking<P, F, E>(provider: P) -> Self
+    fn from_provider<P, F, E>(provider: P) -> Self
     where
         P: Fn() -> F + Send + Sync + 'static,
         F: Future<Output = Result<Value, E>> + Send + 'static,
         E: fmt::Display,
     {
-        Self(Source::Fresh(Arc::new(move || {
-            let answer = provider();
-            async move { answer.await.map_err(|error| error.to_string()) }.boxed()
+        Self(Source::Provider(Arc::new(move || {
+            let result = provider();
+            async move { result.await.map_err(|error| error.to_string()) }.boxed()
         })))
     }
 }
@@ -97,60 +97,68 @@ impl fmt::Debug for Auth {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self.0 {
             Source::Fixed(_) => "Auth::Fixed",
-            Source::Fresh(_) => "Auth::Fresh",
+            Source::Provider(_) => "Auth::Fresh",
         })
     }
 }
 
-fn token_member(token: String) -> Value {
+fn token_payload(token: String) -> Value {
     let members = [("token".to_owned(), Value::String(token))];
     Value::Object(Map::from_iter(members))
 }
 
 /// The timeout and the backoff for calls to an auth provider.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Patience {
+pub(crate) struct RetryPolicy {
     pub(crate) timeout: Duration,
     pub(crate) backoff: BackoffOptions,
 }
 
 /// The state of fetching credentials for the next CONNECT.
 #[derive(Default)]
-pub(crate) enum Fresh {
+pub(crate) enum Credentials {
     /// The provider has not been called since the last connect.
     #[default]
-    Unasked,
+    NotRequested,
     /// A call is in progress.
-    Asked(Question),
+    Fetching(FetchTask),
     /// The provider has returned credentials.
-    Given(Map<String, Value>),
+    Ready(Map<String, Value>),
 }
 
 /// A task that calls the provider until it succeeds. Dropping this aborts the task.
-pub(crate) struct Question(AbortHandle);
+pub(crate) struct FetchTask(AbortHandle);
 
-impl Question {
+impl FetchTask {
     /// Starts fetching credentials for the next CONNECT of `socket`.
-    pub(crate) fn start(provider: Provider, socket: Weak<SocketCore>, patience: Patience) -> Self {
-        Self(tokio::spawn(ask(provider, socket, patience)).abort_handle())
+    pub(crate) fn start(
+        provider: Provider,
+        socket: Weak<SocketCore>,
+        retry_policy: RetryPolicy,
+    ) -> Self {
+        Self(tokio::spawn(fetch_with_retries(provider, socket, retry_policy)).abort_handle())
     }
 }
 
-impl Drop for Question {
+impl Drop for FetchTask {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
-async fn ask(provider: Provider, socket: Weak<SocketCore>, patience: Patience) {
-    let mut backoff = Backoff::new(patience.backoff);
+async fn fetch_with_retries(
+    provider: Provider,
+    socket: Weak<SocketCore>,
+    retry_policy: RetryPolicy,
+) {
+    let mut backoff = Backoff::new(retry_policy.backoff);
     loop {
-        let answer = answer(&provider, patience.timeout).await;
+        let result = call_provider(&provider, retry_policy.timeout).await;
         // The client may have been dropped meanwhile.
         let Some(socket) = socket.upgrade() else {
             return;
         };
-        match answer {
+        match result {
             Ok(auth) => return socket.on_auth(auth),
             Err(error) => socket.on_auth_failure(error),
         }
@@ -160,15 +168,18 @@ async fn ask(provider: Provider, socket: Weak<SocketCore>, patience: Patience) {
 }
 
 /// Calls the provider once. Catches panics, which would leave the socket waiting forever.
-async fn answer(provider: &Provider, patience: Duration) -> Result<Map<String, Value>, String> {
-    let asked = AssertUnwindSafe(async { provider().await }).catch_unwind();
-    match timeout(patience, asked).await {
+async fn call_provider(
+    provider: &Provider,
+    deadline: Duration,
+) -> Result<Map<String, Value>, String> {
+    let call = AssertUnwindSafe(async { provider().await }).catch_unwind();
+    match timeout(deadline, call).await {
         Ok(Ok(Ok(Value::Object(auth)))) => Ok(auth),
         Ok(Ok(Ok(_))) => Err("the auth provider did not return a JSON object".to_owned()),
         Ok(Ok(Err(error))) => Err(error),
         Ok(Err(_panic)) => Err("the auth provider panicked".to_owned()),
         Err(_elapsed) => Err(format!(
-            "the auth provider did not return within {patience:?}"
+            "the auth provider did not return within {deadline:?}"
         )),
     }
 }

@@ -8,7 +8,7 @@ use roomcast_proto::socketio::Namespace;
 use serde_json::{Map, Value};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::auth::{Auth, Patience, Source};
+use crate::auth::{Auth, RetryPolicy, Source};
 use crate::connection::{Action, Command, Connection, Shared};
 use crate::endpoint::{Endpoint, EndpointList};
 use crate::error::ClientError;
@@ -39,7 +39,7 @@ pub(crate) struct ClientHandle {
     commands: mpsc::Sender<Command>,
     /// Shared with the task.
     shared: Arc<Shared>,
-    patience: Patience,
+    retry_policy: RetryPolicy,
 }
 
 impl Client {
@@ -78,7 +78,7 @@ impl Client {
             ..Shared::default()
         });
         let connector = WebSocketConnector::new(&options, shared.headers.clone(), tls);
-        let patience = Patience {
+        let retry_policy = RetryPolicy {
             timeout: options.connect_timeout,
             backoff: options.backoff,
         };
@@ -88,7 +88,7 @@ impl Client {
         let handle = Arc::new(ClientHandle {
             commands,
             shared,
-            patience,
+            retry_policy,
         });
         Ok(Self { handle })
     }
@@ -137,7 +137,7 @@ impl Client {
                 None
             }
             Source::Fixed(_) => return Err(ClientError::AuthNotObject),
-            Source::Fresh(provider) => Some(provider),
+            Source::Provider(provider) => Some(provider),
         };
         let shared = &self.handle.shared;
         let mut sockets = shared.sockets.lock();
@@ -151,7 +151,7 @@ impl Client {
             namespace,
             auth: fixed,
             provider,
-            patience: self.handle.patience,
+            retry_policy: self.handle.retry_policy,
             options,
             wake: shared.wake.clone(),
             max_payload: shared.max_payload.clone(),

@@ -32,7 +32,7 @@ pub(crate) enum OutgoingKind {
     /// An emit that expects an acknowledgement with this id. It also waits.
     Request(u64),
     /// An acknowledgement of a server event. It is dropped, being useless on another connection.
-    Answer,
+    Ack,
 }
 
 impl Outgoing {
@@ -93,15 +93,15 @@ impl SendQueue {
     }
 
     /// Removes the emit with this ack `id`. Returns false if it was already sent.
-    pub(crate) fn take_back(&mut self, id: u64) -> bool {
+    pub(crate) fn cancel_unsent(&mut self, id: u64) -> bool {
         let count = self.packets.len();
         self.retain(|kind| kind != OutgoingKind::Request(id));
         self.packets.len() < count
     }
 
     /// Drops queued acknowledgements, which belong to the lost connection.
-    pub(crate) fn drop_answers(&mut self) {
-        self.retain(|kind| kind != OutgoingKind::Answer);
+    pub(crate) fn drop_acks(&mut self) {
+        self.retain(|kind| kind != OutgoingKind::Ack);
     }
 
     /// Drops all packets after a final disconnect.
@@ -176,7 +176,7 @@ impl PendingAcks {
 
     /// Fails all sent emits with an unknown outcome after a connection loss. Unsent ones keep
     /// waiting.
-    pub(crate) fn cut(&mut self) {
+    pub(crate) fn fail_sent(&mut self) {
         let sent: Vec<u64> = self
             .pending
             .iter()
@@ -189,7 +189,7 @@ impl PendingAcks {
 
     /// Fails all pending acknowledgements after a final disconnect.
     pub(crate) fn close(&mut self) {
-        self.cut();
+        self.fail_sent();
         for (_, pending) in self.pending.drain() {
             drop(pending.reply.send(Err(AckError::Closed)));
         }
@@ -232,17 +232,17 @@ mod tests {
         queue.push(packet(OutgoingKind::Request(1), 10)).unwrap();
         queue.push(packet(OutgoingKind::Request(2), 10)).unwrap();
         queue.pop().unwrap();
-        assert!(!queue.take_back(1));
-        assert!(queue.take_back(2));
+        assert!(!queue.cancel_unsent(1));
+        assert!(queue.cancel_unsent(2));
         assert_eq!((queue.packets.len(), queue.bytes), (0, 0));
     }
 
     #[test]
     fn answers_do_not_survive_their_connection_and_emits_do() {
         let mut queue = SendQueue::new(9, 100);
-        queue.push(packet(OutgoingKind::Answer, 10)).unwrap();
+        queue.push(packet(OutgoingKind::Ack, 10)).unwrap();
         queue.push(packet(OutgoingKind::Emit, 10)).unwrap();
-        queue.drop_answers();
+        queue.drop_acks();
         assert_eq!(queue.pop().unwrap().kind, OutgoingKind::Emit);
         assert_eq!(queue.bytes, 0);
     }
@@ -253,7 +253,7 @@ mod tests {
         let (sent, mut sent_answer) = acks.register();
         let (unsent, mut unsent_answer) = acks.register();
         acks.sent(sent);
-        acks.cut();
+        acks.fail_sent();
         let answer = sent_answer.try_recv().unwrap();
         assert_eq!(answer, Err(AckError::UnknownOutcome));
         assert!(unsent_answer.try_recv().is_err());

@@ -16,7 +16,7 @@ use crate::options::Acknowledgement;
 pub(crate) type SessionNumber = u64;
 
 /// The resume state of one socket. It has no `Debug`, because the pid must not be logged.
-pub(crate) struct Progress {
+pub(crate) struct ResumeState {
     /// The session's private id; `None` before the first CONNECT and without recovery.
     pid: Option<String>,
     /// Incremented whenever a session ends or is not recovered.
@@ -31,7 +31,7 @@ pub(crate) struct Progress {
     is_subscriber: bool,
 }
 
-impl Progress {
+impl ResumeState {
     /// Starts from the token of an earlier process, if there is one.
     pub(crate) fn new(
         token: Option<ResumeToken>,
@@ -150,63 +150,63 @@ mod tests {
             .into_iter()
     }
 
-    fn connected(acknowledgement: Acknowledgement) -> Progress {
-        let mut progress = Progress::new(None, acknowledgement, false);
-        assert!(!progress.connected(Some("p"), None));
-        progress
+    fn connected(acknowledgement: Acknowledgement) -> ResumeState {
+        let mut resume = ResumeState::new(None, acknowledgement, false);
+        assert!(!resume.connected(Some("p"), None));
+        resume
     }
 
     #[test]
     fn an_event_in_the_inbox_does_not_move_the_offset_and_is_not_taken_twice() {
-        let mut progress = connected(Acknowledgement::OnHandOver);
-        progress.handed_over(1, &"e.1.0".into());
-        let request = progress.request(arcs(&["e.2.0", "e.3.0"]));
+        let mut resume = connected(Acknowledgement::OnHandOver);
+        resume.handed_over(1, &"e.1.0".into());
+        let request = resume.request(arcs(&["e.2.0", "e.3.0"]));
         assert_eq!(request, (Some("p"), Some("e.1.0")));
-        assert!(progress.connected(Some("p"), None));
-        assert!(!progress.is_new("e.2.0"));
-        assert!(!progress.is_new("e.3.0"));
-        assert!(progress.is_new("e.4.0"));
+        assert!(resume.connected(Some("p"), None));
+        assert!(!resume.is_new("e.2.0"));
+        assert!(!resume.is_new("e.3.0"));
+        assert!(resume.is_new("e.4.0"));
     }
 
     #[test]
     fn the_first_new_event_ends_the_comparison() {
-        let mut progress = connected(Acknowledgement::OnHandOver);
-        progress.request(arcs(&["e.2.0"]));
-        progress.connected(Some("p"), None);
-        assert!(progress.is_new("e.5.0"));
-        assert!(progress.is_new("e.2.0"));
+        let mut resume = connected(Acknowledgement::OnHandOver);
+        resume.request(arcs(&["e.2.0"]));
+        resume.connected(Some("p"), None);
+        assert!(resume.is_new("e.5.0"));
+        assert!(resume.is_new("e.2.0"));
     }
 
     #[test]
     fn a_fresh_session_forgets_the_offset_and_late_hand_overs_of_the_old_one() {
-        let mut progress = connected(Acknowledgement::OnHandOver);
-        progress.handed_over(1, &"e.1.0".into());
-        progress.request(arcs(&["e.2.0"]));
-        assert!(!progress.connected(Some("q"), None));
-        progress.handed_over(1, &"e.2.0".into());
-        assert!(progress.is_new("e.2.0"));
-        assert_eq!(progress.request(arcs(&[])), (Some("q"), None));
+        let mut resume = connected(Acknowledgement::OnHandOver);
+        resume.handed_over(1, &"e.1.0".into());
+        resume.request(arcs(&["e.2.0"]));
+        assert!(!resume.connected(Some("q"), None));
+        resume.handed_over(1, &"e.2.0".into());
+        assert!(resume.is_new("e.2.0"));
+        assert_eq!(resume.request(arcs(&[])), (Some("q"), None));
     }
 
     #[test]
     fn manual_acknowledgement_resumes_behind_what_was_acknowledged_only() {
-        let mut progress = connected(Acknowledgement::Manual);
-        progress.handed_over(1, &"e.1.0".into());
-        assert_eq!(progress.request(arcs(&["e.2.0"])), (Some("p"), None));
-        progress.connected(Some("p"), None);
-        assert!(progress.is_new("e.2.0"));
-        progress.acknowledge("e.1.0");
-        assert_eq!(progress.token().unwrap().offset.as_deref(), Some("e.1.0"));
+        let mut resume = connected(Acknowledgement::Manual);
+        resume.handed_over(1, &"e.1.0".into());
+        assert_eq!(resume.request(arcs(&["e.2.0"])), (Some("p"), None));
+        resume.connected(Some("p"), None);
+        assert!(resume.is_new("e.2.0"));
+        resume.acknowledge("e.1.0");
+        assert_eq!(resume.token().unwrap().offset.as_deref(), Some("e.1.0"));
     }
 
     #[test]
     fn a_subscriber_keeps_its_offset_in_a_new_session() {
-        let mut progress = Progress::new(None, Acknowledgement::Manual, true);
-        progress.connected(Some("p"), None);
-        progress.acknowledge("e.7.0");
-        progress.end();
-        assert_eq!(progress.request(arcs(&[])), (None, Some("e.7.0")));
-        assert!(progress.connected(Some("q"), Some(true)));
+        let mut resume = ResumeState::new(None, Acknowledgement::Manual, true);
+        resume.connected(Some("p"), None);
+        resume.acknowledge("e.7.0");
+        resume.end();
+        assert_eq!(resume.request(arcs(&[])), (None, Some("e.7.0")));
+        assert!(resume.connected(Some("q"), Some(true)));
     }
 
     #[test]

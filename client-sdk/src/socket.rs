@@ -148,7 +148,7 @@ impl Socket {
     /// Connects again after a rejection, a server-side disconnect or [`Socket::disconnect`]. Does
     /// nothing otherwise.
     pub fn connect(&self) {
-        self.core.want();
+        self.core.request_connect();
     }
 
     /// Leaves the namespace and ends the session. Queued packets are sent before the DISCONNECT.
@@ -229,7 +229,9 @@ impl AckPending {
         match timeout_at(self.deadline, &mut self.answer).await {
             Ok(Ok(result)) => result,
             Ok(Err(_dropped)) => Err(AckError::UnknownOutcome),
-            Err(_elapsed) if self.core.take_back(self.id) => Err(AckError::NotSent(self.timeout)),
+            Err(_elapsed) if self.core.cancel_unsent(self.id) => {
+                Err(AckError::NotSent(self.timeout))
+            }
             Err(_elapsed) => Err(AckError::Timeout(self.timeout)),
         }
     }
@@ -268,6 +270,6 @@ impl Responder {
     /// the same as for an emit.
     pub fn send(&self, args: impl Into<Args>) -> Result<(), EmitError> {
         let core = self.core.upgrade().ok_or(EmitError::StaleAck)?;
-        core.answer(self.connection, self.id, args.into())
+        core.send_ack(self.connection, self.id, args.into())
     }
 }

@@ -34,7 +34,7 @@ pub(crate) fn event(
     elements.extend(values);
     let id = match kind {
         OutgoingKind::Request(id) => Some(id),
-        OutgoingKind::Emit | OutgoingKind::Answer => None,
+        OutgoingKind::Emit | OutgoingKind::Ack => None,
     };
     let json = Value::Array(elements).to_string();
     Ok(Outgoing {
@@ -45,13 +45,13 @@ pub(crate) fn event(
 }
 
 /// Encodes the ACK for the server's event `id`.
-pub(crate) fn answer(namespace: &Namespace, id: u64, args: Args) -> Outgoing {
+pub(crate) fn ack(namespace: &Namespace, id: u64, args: Args) -> Outgoing {
     let (values, attachments) = args.into_parts();
     let json = Value::Array(values).to_string();
     Outgoing {
         text: encode::ack(namespace, id, json.as_bytes(), attachments.len()),
         attachments,
-        kind: OutgoingKind::Answer,
+        kind: OutgoingKind::Ack,
     }
 }
 
@@ -140,7 +140,7 @@ mod tests {
             text(&event),
             r#"451-/n,7["e","a",{"_placeholder":true,"num":0}]"#
         );
-        let answer = answer(&Namespace::ROOT, 3, json!("ok").into());
+        let answer = ack(&Namespace::ROOT, 3, json!("ok").into());
         assert_eq!(text(&answer), r#"433["ok"]"#);
     }
 

@@ -9,25 +9,25 @@ use tokio::time::Instant;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Heartbeat {
     /// Ping interval + ping timeout, as the server announced them.
-    patience: Duration,
+    timeout: Duration,
     deadline: Instant,
 }
 
 impl Heartbeat {
     /// Starts the deadline when the server's open packet arrives.
     pub(crate) fn new(open: &OpenPacket, now: Instant) -> Self {
-        let patience_ms = open.ping_interval_ms.saturating_add(open.ping_timeout_ms);
+        let timeout_ms = open.ping_interval_ms.saturating_add(open.ping_timeout_ms);
         // Cap at one day, so that a hostile open packet cannot overflow the deadline.
-        let patience = Duration::from_millis(patience_ms).min(Duration::from_secs(86_400));
+        let timeout = Duration::from_millis(timeout_ms).min(Duration::from_secs(86_400));
         Self {
-            patience,
-            deadline: now + patience,
+            timeout,
+            deadline: now + timeout,
         }
     }
 
     /// Records a ping and extends the deadline.
     pub(crate) fn ping(&mut self, now: Instant) {
-        self.deadline = now + self.patience;
+        self.deadline = now + self.timeout;
     }
 
     /// The time after which the server is considered unreachable.

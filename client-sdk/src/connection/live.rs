@@ -7,16 +7,16 @@ use roomcast_proto::socketio::{self, Assembled, Assembler, Limits, Packet};
 use tokio::time::Instant;
 
 use crate::connection::heartbeat::Heartbeat;
-use crate::connection::writing::{Sockets, Writing};
+use crate::connection::write_half::{Sockets, WriteHalf};
 use crate::event::DisconnectReason;
 use crate::options::ClientOptions;
 use crate::transport::{Message, Reader, TransportError, Writer};
 use crate::wire;
 
 /// An open transport with its protocol state.
-pub(crate) struct Live {
+pub(crate) struct OpenTransport {
     pub(crate) reader: Reader,
-    pub(crate) writing: Writing,
+    pub(crate) write_half: WriteHalf,
     pub(crate) heartbeat: Heartbeat,
     /// Set by `Client::stall`: the transport is neither read nor written.
     pub(crate) is_stalled: bool,
@@ -29,7 +29,7 @@ pub(crate) struct Live {
     limits: Limits,
 }
 
-impl Live {
+impl OpenTransport {
     /// Wraps a transport whose open packet has been read.
     pub(crate) fn new(
         transport: (Reader, Writer),
@@ -40,7 +40,7 @@ impl Live {
         let event_bytes_max = options.message_bytes_max.saturating_mul(2);
         Self {
             reader: transport.0,
-            writing: Writing::new(transport.1),
+            write_half: WriteHalf::new(transport.1),
             heartbeat: Heartbeat::new(open, Instant::now()),
             is_stalled: false,
             endpoint,
@@ -54,37 +54,37 @@ impl Live {
     pub(crate) fn connect_wanted(&mut self, sockets: &Sockets) {
         for socket in sockets {
             if let Some(connect) = socket.take_connect() {
-                self.writing.push(connect);
+                self.write_half.push(connect);
             }
         }
     }
 
     /// Writes all queued packets.
     pub(crate) async fn flush(&mut self, sockets: &Sockets) -> Result<(), TransportError> {
-        self.writing.flush(sockets).await
+        self.write_half.flush(sockets).await
     }
 
     /// Sends a close frame and waits for the server's. Closing a TCP connection with unread bytes
     /// would reset it, and the server might lose the last packets.
     pub(crate) async fn close(&mut self) -> Result<(), TransportError> {
-        self.writing.close().await?;
+        self.write_half.close().await?;
         while let Some(Ok(_)) = self.reader.next().await {}
         Ok(())
     }
 
     /// Writes queued packets while waiting for the next message, a failure or the ping timeout.
     pub(crate) async fn next(&mut self, sockets: &Sockets) -> Incoming {
-        let is_behind = self.writing.is_behind();
+        let has_backlog = self.write_half.has_backlog();
         let is_inbox_full = sockets.iter().any(|core| core.is_inbox_full());
-        let may_read = !self.is_stalled && !is_behind && !is_inbox_full;
+        let may_read = !self.is_stalled && !has_backlog && !is_inbox_full;
         let may_write = !self.is_stalled;
         // While reading is paused, a ping may be waiting unread, so the timeout does not apply. A
         // stalled transport is the exception, because its purpose is to time out.
         let may_expire = may_read || self.is_stalled;
         let deadline = self.heartbeat.deadline();
         let write = async {
-            match self.writing.flush(sockets).await {
-                Ok(()) if is_behind => Incoming::Written,
+            match self.write_half.flush(sockets).await {
+                Ok(()) if has_backlog => Incoming::Written,
                 Ok(()) => std::future::pending().await,
                 Err(error) => Incoming::Failed(error),
             }
@@ -96,7 +96,7 @@ impl Live {
                 Some(Err(error)) => Incoming::Failed(error),
                 None => Incoming::Failed(TransportError::end()),
             },
-            () = tokio::time::sleep_until(deadline), if may_expire => Incoming::Silence,
+            () = tokio::time::sleep_until(deadline), if may_expire => Incoming::PingTimeout,
         }
     }
 
@@ -117,7 +117,7 @@ impl Live {
                     engineio::Packet::Ping(data) => {
                         self.heartbeat.ping(Instant::now());
                         let pong = engineio::Packet::Pong(data).encode_text();
-                        self.writing.push(pong);
+                        self.write_half.push(pong);
                         None
                     }
                     engineio::Packet::Noop => None,
@@ -191,7 +191,7 @@ pub(crate) enum Incoming {
     /// The transport ended.
     Failed(TransportError),
     /// No ping arrived in time.
-    Silence,
+    PingTimeout,
 }
 
 /// Converts a protocol violation by the server into a disconnect reason.

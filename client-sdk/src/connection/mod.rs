@@ -3,7 +3,7 @@
 //!
 //! - [`run`]: the reconnect loop and the application's commands.
 //! - [`live`]: one open transport.
-//! - [`writing`]: the transport's write half.
+//! - [`write_half`]: the transport's write half.
 //! - [`heartbeat`]: the ping deadline.
 //!
 //! The task never waits for the application. A full inbox only pauses reading.
@@ -11,6 +11,6 @@
 mod heartbeat;
 mod live;
 mod run;
-mod writing;
+mod write_half;
 
 pub(crate) use run::{Action, Command, Connection, Shared};

@@ -14,8 +14,8 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
 use crate::backoff::Backoff;
-use crate::connection::live::{Incoming, Live};
-use crate::connection::writing::{Sockets, Writing};
+use crate::connection::live::{Incoming, OpenTransport};
+use crate::connection::write_half::{Sockets, WriteHalf};
 use crate::endpoint::{Endpoint, EndpointList};
 use crate::event::DisconnectReason;
 use crate::options::ClientOptions;
@@ -23,7 +23,7 @@ use crate::socket_core::SocketCore;
 use crate::transport::{Connector, Message, Reader, TransportError, Writer};
 
 /// How long a closing client keeps writing queued packets.
-const FAREWELL: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of abandoned transports kept open. The oldest is dropped first.
 const ABANDONED_MAX: usize = 64;
 
@@ -66,7 +66,7 @@ pub(crate) enum Action {
 
 /// Why the task ends.
 #[derive(Debug)]
-enum Farewell {
+enum Shutdown {
     /// `Client::close`: sessions were ended.
     Closed(oneshot::Sender<()>),
     /// All handles were dropped: sessions stay and can be resumed.
@@ -83,7 +83,7 @@ enum Ended {
     /// No socket needs the transport any more.
     Unused,
     /// The connection task is ending.
-    Farewell(Farewell),
+    Shutdown(Shutdown),
 }
 
 /// The connection task's state, which outlives each transport.
@@ -100,7 +100,7 @@ pub(crate) struct Connection<C> {
     /// The `Retry-After` of the last rejected attempt.
     retry_after: Option<Duration>,
     /// Half-open transports.
-    abandoned: VecDeque<(Reader, Writing)>,
+    abandoned: VecDeque<(Reader, WriteHalf)>,
 }
 
 impl<C: Connector> Connection<C> {
@@ -126,35 +126,35 @@ impl<C: Connector> Connection<C> {
 
     /// Runs until the client is closed or dropped.
     pub(crate) async fn run(mut self) {
-        let farewell = loop {
-            if let Err(farewell) = self.wait_until_wanted().await {
-                break farewell;
+        let shutdown = loop {
+            if let Err(shutdown) = self.wait_until_wanted().await {
+                break shutdown;
             }
             let mut live = match self.establish().await {
                 Ok(Some(live)) => live,
                 Ok(None) => continue,
-                Err(farewell) => break farewell,
+                Err(shutdown) => break shutdown,
             };
             match self.serve(&mut live).await {
-                Ended::Lost(reason) => self.lose(&reason),
+                Ended::Lost(reason) => self.on_lost(&reason),
                 Ended::Abandoned => {
-                    self.lose(&DisconnectReason::Cut);
+                    self.on_lost(&DisconnectReason::Cut);
                     self.keep_abandoned(live);
                 }
-                Ended::Unused => self.say_goodbye(live).await,
-                Ended::Farewell(farewell) => {
-                    self.say_goodbye(live).await;
-                    break farewell;
+                Ended::Unused => self.close_gracefully(live).await,
+                Ended::Shutdown(shutdown) => {
+                    self.close_gracefully(live).await;
+                    break shutdown;
                 }
             }
         };
         for socket in self.sockets() {
-            if matches!(farewell, Farewell::Closed(_)) {
+            if matches!(shutdown, Shutdown::Closed(_)) {
                 socket.leave();
             }
             socket.end();
         }
-        if let Farewell::Closed(done) = farewell {
+        if let Shutdown::Closed(done) = shutdown {
             // The caller may have stopped waiting.
             done.send(()).ok();
         }
@@ -164,21 +164,21 @@ impl<C: Connector> Connection<C> {
         self.shared.sockets.lock().clone()
     }
 
-    async fn wait_until_wanted(&mut self) -> Result<(), Farewell> {
+    async fn wait_until_wanted(&mut self) -> Result<(), Shutdown> {
         let shared = self.shared.clone();
         loop {
             if is_wanted(&self.sockets()) {
                 return Ok(());
             }
             tokio::select! { biased;
-                command = self.commands.recv() => { self.obey(command)?; }
+                command = self.commands.recv() => { self.apply_command(command)?; }
                 () = shared.wake.notified() => {}
             }
         }
     }
 
     /// Tries the next endpoint. Returns `None` if it does not respond with an open packet.
-    async fn establish(&mut self) -> Result<Option<Live>, Farewell> {
+    async fn establish(&mut self) -> Result<Option<OpenTransport>, Shutdown> {
         self.wait_before_attempt().await?;
         self.is_delayed = true;
         let endpoint = self.endpoints.next_endpoint(rand::random());
@@ -195,11 +195,16 @@ impl<C: Connector> Connection<C> {
             .store(max_payload, Ordering::Relaxed);
         tracing::debug!(%endpoint, "transport opened");
         let endpoint = endpoint.to_string();
-        Ok(Some(Live::new(transport, &open, endpoint, &self.options)))
+        Ok(Some(OpenTransport::new(
+            transport,
+            &open,
+            endpoint,
+            &self.options,
+        )))
     }
 
     /// Makes one connection attempt, which a command from the application can abort.
-    async fn attempt(&mut self, endpoint: &Endpoint) -> Result<Opened, Farewell> {
+    async fn attempt(&mut self, endpoint: &Endpoint) -> Result<Opened, Shutdown> {
         let opening = timeout(
             self.options.connect_timeout,
             open(&self.connector, endpoint),
@@ -208,11 +213,11 @@ impl<C: Connector> Connection<C> {
         loop {
             tokio::select! { biased;
                 command = self.commands.recv() => {
-                    match obey(&mut self.endpoints, command)? {
-                        Some(Step::Lose | Step::Keep) => {
+                    match apply_command(&mut self.endpoints, command)? {
+                        Some(TransportAction::Drop | TransportAction::Abandon) => {
                             return Ok(Err(TransportError::Failed("cut".to_owned())));
                         }
-                        Some(Step::Stall) | None => {}
+                        Some(TransportAction::Stall) | None => {}
                     }
                 }
                 outcome = &mut opening => {
@@ -232,7 +237,7 @@ impl<C: Connector> Connection<C> {
     }
 
     /// Waits for the backoff. `Retry-After` is honoured only if there is no other endpoint.
-    async fn wait_before_attempt(&mut self) -> Result<(), Farewell> {
+    async fn wait_before_attempt(&mut self) -> Result<(), Shutdown> {
         let retry_after = self.retry_after.take();
         if !self.is_delayed {
             return Ok(());
@@ -245,14 +250,14 @@ impl<C: Connector> Connection<C> {
         tokio::pin!(pause);
         loop {
             tokio::select! { biased;
-                command = self.commands.recv() => { self.obey(command)?; }
+                command = self.commands.recv() => { self.apply_command(command)?; }
                 () = &mut pause => return Ok(()),
             }
         }
     }
 
     /// Serves one transport until it ends.
-    async fn serve(&mut self, live: &mut Live) -> Ended {
+    async fn serve(&mut self, live: &mut OpenTransport) -> Ended {
         let shared = self.shared.clone();
         loop {
             let sockets = self.sockets();
@@ -261,12 +266,12 @@ impl<C: Connector> Connection<C> {
             }
             live.connect_wanted(&sockets);
             let incoming = tokio::select! { biased;
-                command = self.commands.recv() => match self.obey(command) {
+                command = self.commands.recv() => match self.apply_command(command) {
                     Ok(None) => continue,
-                    Ok(Some(Step::Stall)) => { live.is_stalled = true; continue; }
-                    Ok(Some(Step::Lose)) => return Ended::Lost(DisconnectReason::Cut),
-                    Ok(Some(Step::Keep)) => return Ended::Abandoned,
-                    Err(farewell) => return Ended::Farewell(farewell),
+                    Ok(Some(TransportAction::Stall)) => { live.is_stalled = true; continue; }
+                    Ok(Some(TransportAction::Drop)) => return Ended::Lost(DisconnectReason::Cut),
+                    Ok(Some(TransportAction::Abandon)) => return Ended::Abandoned,
+                    Err(shutdown) => return Ended::Shutdown(shutdown),
                 },
                 incoming = live.next(&sockets) => incoming,
                 () = shared.wake.notified() => continue,
@@ -275,7 +280,7 @@ impl<C: Connector> Connection<C> {
                 Incoming::Message(message) => live.receive(message, &sockets),
                 Incoming::Written => Ok(()),
                 Incoming::Failed(error) => Err(error.into()),
-                Incoming::Silence => Err(DisconnectReason::PingTimeout),
+                Incoming::PingTimeout => Err(DisconnectReason::PingTimeout),
             };
             if live.has_connected {
                 self.backoff.reset();
@@ -286,29 +291,29 @@ impl<C: Connector> Connection<C> {
         }
     }
 
-    fn lose(&mut self, reason: &DisconnectReason) {
+    fn on_lost(&mut self, reason: &DisconnectReason) {
         tracing::debug!(%reason, "transport lost");
         for socket in self.sockets() {
-            socket.on_cut(reason);
+            socket.on_transport_lost(reason);
         }
     }
 
-    fn keep_abandoned(&mut self, live: Live) {
+    fn keep_abandoned(&mut self, live: OpenTransport) {
         if self.abandoned.len() == ABANDONED_MAX {
             self.abandoned.pop_front();
         }
-        self.abandoned.push_back((live.reader, live.writing));
+        self.abandoned.push_back((live.reader, live.write_half));
     }
 
     /// Writes what is queued and closes the transport, within a bounded time.
-    async fn say_goodbye(&mut self, mut live: Live) {
+    async fn close_gracefully(&mut self, mut live: OpenTransport) {
         let sockets = self.sockets();
         if !live.is_stalled {
-            let goodbye = async {
+            let closing = async {
                 live.flush(&sockets).await?;
                 live.close().await
             };
-            match timeout(FAREWELL, goodbye).await {
+            match timeout(CLOSE_TIMEOUT, closing).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => tracing::debug!(%error, "close handshake failed"),
                 Err(_elapsed) => tracing::debug!("closed before all queued packets were written"),
@@ -316,14 +321,17 @@ impl<C: Connector> Connection<C> {
         }
         self.is_delayed = false;
         for socket in sockets {
-            socket.on_cut(&DisconnectReason::ClientDisconnect);
+            socket.on_transport_lost(&DisconnectReason::ClientDisconnect);
         }
     }
 
-    fn obey(&mut self, command: Option<Command>) -> Result<Option<Step>, Farewell> {
+    fn apply_command(
+        &mut self,
+        command: Option<Command>,
+    ) -> Result<Option<TransportAction>, Shutdown> {
         let shared = self.shared.clone();
-        let step = obey(&mut self.endpoints, command);
-        if let Err(Farewell::Closed(_)) = step {
+        let step = apply_command(&mut self.endpoints, command);
+        if let Err(Shutdown::Closed(_)) = step {
             for socket in shared.sockets.lock().iter() {
                 socket.leave();
             }
@@ -339,30 +347,33 @@ fn is_wanted(sockets: &Sockets) -> bool {
 
 /// The effect of a command on the open transport.
 #[derive(Debug, PartialEq, Eq)]
-enum Step {
+enum TransportAction {
     /// The transport is dropped.
-    Lose,
+    Drop,
     /// The transport stays open, and nothing is read or written.
     Stall,
     /// The transport is abandoned but stays open.
-    Keep,
+    Abandon,
 }
 
 /// Applies a command and returns its effect on the transport. The caller ignores that effect if no
 /// transport is open.
-fn obey(endpoints: &mut EndpointList, command: Option<Command>) -> Result<Option<Step>, Farewell> {
+fn apply_command(
+    endpoints: &mut EndpointList,
+    command: Option<Command>,
+) -> Result<Option<TransportAction>, Shutdown> {
     let Some(Command { action, done }) = command else {
-        return Err(Farewell::Dropped);
+        return Err(Shutdown::Dropped);
     };
     let step = match action {
-        Action::Cut => Some(Step::Lose),
-        Action::Stall => Some(Step::Stall),
-        Action::Abandon => Some(Step::Keep),
+        Action::Cut => Some(TransportAction::Drop),
+        Action::Stall => Some(TransportAction::Stall),
+        Action::Abandon => Some(TransportAction::Abandon),
         Action::ConnectNext(endpoint) => {
             endpoints.force(endpoint);
             None
         }
-        Action::Close => return Err(Farewell::Closed(done)),
+        Action::Close => return Err(Shutdown::Closed(done)),
     };
     // The caller may have stopped waiting.
     done.send(()).ok();

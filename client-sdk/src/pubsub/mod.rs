@@ -1,13 +1,13 @@
 //! The client for the server's built-in `pubsub` handler, which provides rooms without a backend.
 //!
 //! - [`operations`]: the requests.
-//! - [`answer`]: the responses.
+//! - [`response`]: the responses.
 //! - [`error`]: the errors and their codes.
 
-mod answer;
 mod error;
 mod operations;
+mod response;
 
-pub use answer::{History, LoggedEvent, Member, Members, Published};
 pub use error::{ErrorCode, PubsubError};
 pub use operations::{HistoryQuery, MembersQuery, Publish, Pubsub};
+pub use response::{History, LoggedEvent, Member, Members, Published};

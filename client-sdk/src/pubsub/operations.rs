@@ -5,8 +5,8 @@ use std::time::Duration;
 use serde_json::{Map, Value, json};
 
 use crate::event::Args;
-use crate::pubsub::answer::{Answer, History, Members, Published};
 use crate::pubsub::error::PubsubError;
+use crate::pubsub::response::{History, Members, Published, Response};
 use crate::socket::{AckPending, Socket};
 
 /// Longer than the 5 s that a server waits for a leader before it rejects a request.
@@ -40,7 +40,7 @@ impl Pubsub {
     /// # Errors
     /// [`PubsubError`], like all operations here.
     pub async fn join(&self, room: &str) -> Result<String, PubsubError> {
-        self.ask("join", Args::from(room)).await?.offset()
+        self.request("join", Args::from(room)).await?.offset()
     }
 
     /// Leaves a room and returns the offset of the leave. The socket receives none of the room's
@@ -49,7 +49,7 @@ impl Pubsub {
     /// # Errors
     /// See [`Pubsub::join`].
     pub async fn leave(&self, room: &str) -> Result<String, PubsubError> {
-        self.ask("leave", Args::from(room)).await?.offset()
+        self.request("leave", Args::from(room)).await?.offset()
     }
 
     /// Publishes an event to a room or to a [`Publish`] target. When this returns, the event is
@@ -63,8 +63,8 @@ impl Pubsub {
         event: &str,
         args: impl Into<Args>,
     ) -> Result<Published, PubsubError> {
-        let answer = self.start_publish(target, event, args)?.wait().await?;
-        Ok(Answer::read(answer)?.published())
+        let response = self.start_publish(target, event, args)?.wait().await?;
+        Ok(Response::read(response)?.published())
     }
 
     /// Like [`Pubsub::publish`], but returns as soon as the event is queued, so that many can be in
@@ -90,7 +90,7 @@ impl Pubsub {
     /// # Errors
     /// See [`Pubsub::publish`].
     pub async fn published(&self, pending: AckPending) -> Result<Published, PubsubError> {
-        Ok(Answer::read(pending.wait().await?)?.published())
+        Ok(Response::read(pending.wait().await?)?.published())
     }
 
     /// The members of a room, a page at a time.
@@ -99,7 +99,7 @@ impl Pubsub {
     /// See [`Pubsub::join`].
     pub async fn members(&self, room: &str, query: MembersQuery) -> Result<Members, PubsubError> {
         let args = Args::from([room.into(), query.into_json()]);
-        self.ask("members", args).await?.members()
+        self.request("members", args).await?.members()
     }
 
     /// The events of a room, a page at a time.
@@ -108,7 +108,7 @@ impl Pubsub {
     /// See [`Pubsub::join`].
     pub async fn history(&self, room: &str, query: HistoryQuery) -> Result<History, PubsubError> {
         let args = Args::from([room.into(), query.into_json()]);
-        self.ask("history", args).await?.history()
+        self.request("history", args).await?.history()
     }
 
     /// Tells the server that everything up to `offset` was handled: it moves the session's
@@ -117,13 +117,13 @@ impl Pubsub {
     /// # Errors
     /// See [`Pubsub::join`].
     pub async fn ack(&self, offset: &str) -> Result<(), PubsubError> {
-        self.ask("ack", Args::from(offset)).await?;
+        self.request("ack", Args::from(offset)).await?;
         Ok(())
     }
 
-    async fn ask(&self, event: &str, args: Args) -> Result<Answer, PubsubError> {
-        let answer = self.socket.emit_with_ack(event, args, self.timeout).await?;
-        Answer::read(answer)
+    async fn request(&self, event: &str, args: Args) -> Result<Response, PubsubError> {
+        let response = self.socket.emit_with_ack(event, args, self.timeout).await?;
+        Response::read(response)
     }
 }
 

@@ -21,11 +21,11 @@ impl SocketCore {
     }
 
     pub(crate) fn resume_token(&self) -> Option<ResumeToken> {
-        self.lock().progress.token()
+        self.lock().resume.token()
     }
 
     pub(crate) fn acknowledge(&self, offset: &str) {
-        self.lock().progress.acknowledge(offset);
+        self.lock().resume.acknowledge(offset);
     }
 
     /// Replaces the application's fields of the CONNECT payload for later connects.
@@ -44,9 +44,9 @@ impl SocketCore {
     }
 
     /// Requests a new connect to the namespace.
-    pub(crate) fn want(&self) {
+    pub(crate) fn request_connect(&self) {
         let mut state = self.lock();
-        state.has_asked_again = false;
+        state.has_retried_token = false;
         match state.phase {
             Phase::Idle => state.phase = Phase::Wanted,
             Phase::Leaving { .. } => state.phase = Phase::Leaving { then_connect: true },
@@ -59,7 +59,7 @@ impl SocketCore {
     /// Leaves the namespace and ends the session.
     pub(crate) fn leave(&self) {
         let mut state = self.lock();
-        state.progress.end();
+        state.resume.end();
         match state.phase {
             Phase::Connected => {
                 state.phase = Phase::Leaving {
@@ -123,8 +123,8 @@ impl SocketCore {
     }
 
     /// Queues the acknowledgement of an event that arrived on connection number `connection`.
-    pub(crate) fn answer(&self, connection: u64, id: u64, args: Args) -> Result<(), EmitError> {
-        let packet = wire::answer(&self.namespace, id, args);
+    pub(crate) fn send_ack(&self, connection: u64, id: u64, args: Args) -> Result<(), EmitError> {
+        let packet = wire::ack(&self.namespace, id, args);
         self.check_size(&packet)?;
         let mut state = self.lock();
         if state.connection != connection || state.phase != Phase::Connected {
@@ -142,8 +142,8 @@ impl SocketCore {
     }
 
     /// Removes a timed-out emit from the queue. Returns false if it was already sent.
-    pub(crate) fn take_back(&self, id: u64) -> bool {
-        self.lock().outgoing.take_back(id)
+    pub(crate) fn cancel_unsent(&self, id: u64) -> bool {
+        self.lock().outgoing.cancel_unsent(id)
     }
 
     /// Takes the next notice. Returns `Ok(None)` if the inbox is empty and `Err` if it has ended.
@@ -158,7 +158,7 @@ impl SocketCore {
             };
         };
         if let Some((session, offset)) = &entry.mark {
-            state.progress.handed_over(*session, offset);
+            state.resume.handed_over(*session, offset);
         }
         drop(state);
         if was_full {
@@ -177,7 +177,7 @@ impl SocketCore {
         let mut state = self.lock();
         for entry in state.inbox.close() {
             if let Some((session, offset)) = &entry.mark {
-                state.progress.handed_over(*session, offset);
+                state.resume.handed_over(*session, offset);
             }
         }
         drop(state);

@@ -9,13 +9,13 @@ use roomcast_proto::socketio::Namespace;
 use serde_json::{Map, Value};
 use tokio::sync::Notify;
 
-use crate::auth::{Fresh, Patience, Provider};
+use crate::auth::{Credentials, Provider, RetryPolicy};
 use crate::error::EmitError;
 use crate::event::{DisconnectReason, Notice};
 use crate::inbox::InboxQueue;
 use crate::options::{Acknowledgement, SocketOptions};
 use crate::outgoing::{Outgoing, PendingAcks, SendQueue};
-use crate::resume::Progress;
+use crate::resume::ResumeState;
 
 /// A socket's connection phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub(crate) struct SocketCore {
     pub(super) wake: Arc<Notify>,
     /// The server's `maxPayload`, or 0 while it is unknown. Shared by all sockets of a client.
     pub(super) max_payload: Arc<AtomicUsize>,
-    pub(super) patience: Patience,
+    pub(super) retry_policy: RetryPolicy,
 }
 
 /// The arguments of [`SocketCore::new`].
@@ -53,7 +53,7 @@ pub(crate) struct SocketParts {
     pub(crate) auth: Map<String, Value>,
     /// Supplies the other fields for each connect.
     pub(crate) provider: Option<Provider>,
-    pub(crate) patience: Patience,
+    pub(crate) retry_policy: RetryPolicy,
     /// The application's options, whose `auth` has been moved to the field above.
     pub(crate) options: SocketOptions,
     pub(crate) wake: Arc<Notify>,
@@ -61,7 +61,7 @@ pub(crate) struct SocketParts {
 }
 
 /// CONNECT payload fields that come from the options and survive a change of auth.
-const OPTION_MEMBERS: [&str; 3] = ["recovery", "ack", "subscriber"];
+const OPTION_FIELDS: [&str; 3] = ["recovery", "ack", "subscriber"];
 
 /// The mutable state of a socket.
 pub(super) struct State {
@@ -73,9 +73,9 @@ pub(super) struct State {
     /// Supplies credentials for each connect.
     pub(super) provider: Option<Provider>,
     /// The provider's credentials for the next connect.
-    pub(super) fresh: Fresh,
+    pub(super) credentials: Credentials,
     /// Whether the provider was already retried because the server reported an expired token.
-    pub(super) has_asked_again: bool,
+    pub(super) has_retried_token: bool,
     /// Counts connections, to detect an acknowledgement that belongs to an earlier one.
     pub(super) connection: u64,
     /// Whether a DISCONNECT was sent on the current transport.
@@ -87,7 +87,7 @@ pub(super) struct State {
     /// What the application has not taken yet.
     pub(super) inbox: InboxQueue,
     /// Pid and offset.
-    pub(super) progress: Progress,
+    pub(super) resume: ResumeState,
 }
 
 impl SocketCore {
@@ -111,14 +111,14 @@ impl SocketCore {
             id: None,
             auth,
             provider: parts.provider,
-            fresh: Fresh::Unasked,
-            has_asked_again: false,
+            credentials: Credentials::NotRequested,
+            has_retried_token: false,
             connection: 0,
             has_left: false,
             outgoing: SendQueue::new(options.emits_buffered_max, options.emit_bytes_buffered_max),
             acks: PendingAcks::default(),
             inbox: InboxQueue::new(options.inbox_events_max),
-            progress: Progress::new(options.resume, options.acknowledgement, is_subscriber),
+            resume: ResumeState::new(options.resume, options.acknowledgement, is_subscriber),
         };
         Self {
             namespace: parts.namespace,
@@ -126,7 +126,7 @@ impl SocketCore {
             readable: Notify::new(),
             wake: parts.wake,
             max_payload: parts.max_payload,
-            patience: parts.patience,
+            retry_policy: parts.retry_policy,
         }
     }
 
@@ -158,25 +158,25 @@ impl State {
     /// Replaces the application's credentials for the next CONNECT.
     pub(super) fn set_auth(&mut self, auth: Map<String, Value>) {
         self.auth
-            .retain(|key, _| OPTION_MEMBERS.contains(&key.as_str()));
+            .retain(|key, _| OPTION_FIELDS.contains(&key.as_str()));
         self.auth.extend(auth);
         self.provider = None;
-        self.fresh = Fresh::Unasked;
+        self.credentials = Credentials::NotRequested;
     }
 
     /// Handles the disconnection of a connected socket. Unsent emits stay queued.
-    pub(super) fn lose(&mut self, phase: Phase, reason: DisconnectReason) {
+    pub(super) fn on_lost(&mut self, phase: Phase, reason: DisconnectReason) {
         self.phase = phase;
         self.id = None;
-        self.acks.cut();
-        self.outgoing.drop_answers();
+        self.acks.fail_sent();
+        self.outgoing.drop_acks();
         self.inbox.push_state(Notice::Disconnected { reason });
     }
 
     /// Finishes a leave: drops queued packets and fails pending acknowledgements.
     pub(super) fn settle(&mut self, phase: Phase) {
         self.phase = phase;
-        self.fresh = Fresh::Unasked;
+        self.credentials = Credentials::NotRequested;
         self.id = None;
         self.outgoing.clear();
         self.acks.close();

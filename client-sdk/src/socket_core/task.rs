@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
-use crate::auth::{Fresh, Question};
+use crate::auth::{Credentials, FetchTask};
 use crate::error::AckError;
 use crate::event::{Args, Connected, DisconnectReason, Event, Notice};
 use crate::outgoing::{Outgoing, OutgoingKind};
@@ -34,16 +34,16 @@ impl SocketCore {
         }
         let mut auth = state.auth.clone();
         if let Some(provider) = &state.provider {
-            match std::mem::take(&mut state.fresh) {
-                Fresh::Given(fresh) => auth.extend(fresh),
-                Fresh::Asked(question) => {
-                    state.fresh = Fresh::Asked(question);
+            match std::mem::take(&mut state.credentials) {
+                Credentials::Ready(credentials) => auth.extend(credentials),
+                Credentials::Fetching(fetch_task) => {
+                    state.credentials = Credentials::Fetching(fetch_task);
                     return None;
                 }
-                Fresh::Unasked => {
+                Credentials::NotRequested => {
                     let (provider, socket) = (provider.clone(), Arc::downgrade(self));
-                    let question = Question::start(provider, socket, self.patience);
-                    state.fresh = Fresh::Asked(question);
+                    let fetch_task = FetchTask::start(provider, socket, self.retry_policy);
+                    state.credentials = Credentials::Fetching(fetch_task);
                     return None;
                 }
             }
@@ -51,16 +51,16 @@ impl SocketCore {
         state.phase = Phase::Connecting {
             after_leave: state.has_left,
         };
-        let in_inbox = state.inbox.offsets(state.progress.session());
-        let (pid, offset) = state.progress.request(in_inbox);
+        let in_inbox = state.inbox.offsets(state.resume.session());
+        let (pid, offset) = state.resume.request(in_inbox);
         Some(wire::connect(&self.namespace, &auth, pid, offset))
     }
 
     /// Stores the provider's credentials.
     pub(crate) fn on_auth(&self, auth: Map<String, Value>) {
         let mut state = self.lock();
-        if matches!(state.fresh, Fresh::Asked(_)) {
-            state.fresh = Fresh::Given(auth);
+        if matches!(state.credentials, Credentials::Fetching(_)) {
+            state.credentials = Credentials::Ready(auth);
         }
         drop(state);
         self.wake.notify_one();
@@ -105,7 +105,7 @@ impl SocketCore {
         Some(Outgoing {
             text: wire::disconnect(&self.namespace),
             attachments: Vec::new(),
-            kind: OutgoingKind::Answer,
+            kind: OutgoingKind::Ack,
         })
     }
 
@@ -117,9 +117,9 @@ impl SocketCore {
         }
         let reply = wire::connect_reply(payload).ok_or("connect without a sid")?;
         let verdict = reply.resume.as_ref().map(|resume| resume.ok);
-        let recovered = state.progress.connected(reply.pid.as_deref(), verdict);
+        let recovered = state.resume.connected(reply.pid.as_deref(), verdict);
         state.phase = Phase::Connected;
-        state.has_asked_again = false;
+        state.has_retried_token = false;
         state.id = Some(reply.sid.clone());
         state.connection += 1;
         state.inbox.push_state(Notice::Connected(Connected {
@@ -152,17 +152,17 @@ impl SocketCore {
         }
         let mut mark = None;
         if id.is_none()
-            && state.progress.has_offsets()
+            && state.resume.has_offsets()
             && let Some(offset) = args.pop_if(|last| last.is_string())
         {
             let offset: Arc<str> = offset.as_str().unwrap_or_default().into();
-            if !state.progress.is_new(&offset) {
+            if !state.resume.is_new(&offset) {
                 return Ok(());
             }
-            mark = Some((state.progress.session(), offset));
+            mark = Some((state.resume.session(), offset));
         }
         if let (false, Some((session, offset))) = (state.inbox.is_open(), &mark) {
-            state.progress.handed_over(*session, offset);
+            state.resume.handed_over(*session, offset);
         }
         let event = Event {
             name,
@@ -196,8 +196,8 @@ impl SocketCore {
         let mut state = self.lock();
         if matches!(state.phase, Phase::Connecting { .. }) {
             let is_expired = data["data"]["code"] == "token_expired";
-            if is_expired && state.provider.is_some() && !state.has_asked_again {
-                state.has_asked_again = true;
+            if is_expired && state.provider.is_some() && !state.has_retried_token {
+                state.has_retried_token = true;
                 state.phase = Phase::Wanted;
                 // No wake-up is needed: the task checks every socket after each message.
                 return Ok(());
@@ -217,8 +217,8 @@ impl SocketCore {
             Phase::Idle | Phase::Wanted | Phase::Connecting { after_leave: true } => {}
             Phase::Leaving { then_connect } => state.settle(after_leave(then_connect)),
             Phase::Connecting { .. } | Phase::Connected => {
-                state.progress.end();
-                state.lose(Phase::Idle, DisconnectReason::ServerDisconnect);
+                state.resume.end();
+                state.on_lost(Phase::Idle, DisconnectReason::ServerDisconnect);
             }
         }
         drop(state);
@@ -226,14 +226,14 @@ impl SocketCore {
     }
 
     /// Handles the loss of the transport.
-    pub(crate) fn on_cut(&self, reason: &DisconnectReason) {
+    pub(crate) fn on_transport_lost(&self, reason: &DisconnectReason) {
         let mut state = self.lock();
         state.has_left = false;
-        state.fresh = Fresh::Unasked;
+        state.credentials = Credentials::NotRequested;
         match state.phase {
             Phase::Idle | Phase::Wanted => {}
             Phase::Connecting { .. } => state.phase = Phase::Wanted,
-            Phase::Connected => state.lose(Phase::Wanted, reason.clone()),
+            Phase::Connected => state.on_lost(Phase::Wanted, reason.clone()),
             Phase::Leaving { then_connect } => state.settle(after_leave(then_connect)),
         }
         drop(state);
@@ -244,7 +244,7 @@ impl SocketCore {
     pub(crate) fn end(&self) {
         let mut state = self.lock();
         if state.phase == Phase::Connected {
-            state.lose(Phase::Idle, DisconnectReason::ClientDisconnect);
+            state.on_lost(Phase::Idle, DisconnectReason::ClientDisconnect);
         }
         state.settle(Phase::Idle);
         state.inbox.end();

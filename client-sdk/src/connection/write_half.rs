@@ -22,7 +22,7 @@ const MESSAGES_MAX: usize = 64;
 pub(crate) type Sockets = [Arc<SocketCore>];
 
 /// A transport's writer with its pending messages.
-pub(crate) struct Writing {
+pub(crate) struct WriteHalf {
     writer: Writer,
     /// Control packets and the previous packet's attachments, which precede the next socket packet.
     messages: VecDeque<Message>,
@@ -30,7 +30,7 @@ pub(crate) struct Writing {
     turn: usize,
 }
 
-impl Writing {
+impl WriteHalf {
     pub(crate) fn new(writer: Writer) -> Self {
         Self {
             writer,
@@ -45,7 +45,7 @@ impl Writing {
     }
 
     /// Whether the backlog is large enough to pause reading.
-    pub(crate) fn is_behind(&self) -> bool {
+    pub(crate) fn has_backlog(&self) -> bool {
         self.messages.len() >= MESSAGES_MAX
     }
 

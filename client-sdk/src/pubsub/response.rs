@@ -73,12 +73,12 @@ pub struct LoggedEvent {
 
 /// A successful response.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct Response {
     fields: Value,
     attachments: Vec<Bytes>,
 }
 
-impl Answer {
+impl Response {
     /// Parses an acknowledgement, and converts an error response to `Err`.
     pub(crate) fn read(args: Args) -> Result<Self, PubsubError> {
         let (values, attachments) = args.into_parts();
