@@ -17,4 +17,5 @@ mod node;
 mod policies;
 mod program;
 mod telling;
+mod webhooks;
 mod wire;

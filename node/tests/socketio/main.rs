@@ -8,8 +8,10 @@
 mod app;
 mod clients;
 mod cluster;
+mod conformance;
 mod emits;
 mod goodbyes;
+mod handler;
 mod namespaces;
 mod packets;
 mod polling;

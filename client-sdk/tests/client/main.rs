@@ -1,0 +1,11 @@
+//! Tests of the client against a scripted server.
+
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
+
+mod auth;
+mod connect;
+mod fake;
+mod pubsub;
+mod reconnect;
+mod resume;
+mod tls;

@@ -1,0 +1,71 @@
+//! Tests TLS with the test certificates.
+
+use crate::fake::*;
+use roomcast_client::{Client, Inbox, Socket, SocketOptions, Tls};
+
+const REPLY: &str = r#"40{"sid":"s","pid":"p"}"#;
+
+fn trusting() -> Tls {
+    Tls::new().with_authorities(AUTHORITY).unwrap()
+}
+
+fn start(url: &str, tls: Tls) -> (Client, Socket, Inbox) {
+    let client = Client::with_tls([url], hasty(), tls).unwrap();
+    let (socket, inbox) = client.socket("/", SocketOptions::default()).unwrap();
+    (client, socket, inbox)
+}
+
+#[tokio::test]
+async fn events_go_both_ways_and_a_lost_connection_resumes() {
+    let server = FakeServer::start_secure(LOCAL).await;
+    let (_client, socket, mut inbox) = start(&server.url(), trusting());
+    let mut peer = server.accept_connect("40", REPLY).await;
+    let now = connected(&mut inbox).await;
+    assert!(now.endpoint.starts_with("wss://127.0.0.1:"), "{now:?}");
+    socket.emit("there", "x".repeat(50_000).as_str()).unwrap();
+    assert_eq!(peer.count_texts("3", 1).await, 0);
+    peer.send(r#"42["back","e.1.0"]"#).await;
+    assert_eq!(event(&mut inbox).await.name, "back");
+    // A connection that ends without `close_notify` is a normal transport close.
+    drop(peer);
+    let reason = disconnected(&mut inbox).await;
+    assert_eq!(reason.to_string(), "transport close");
+    server
+        .accept_connect(r#"40{"offset":"e.1.0","pid":"p"}"#, REPLY)
+        .await;
+    assert!(connected(&mut inbox).await.recovered);
+}
+
+#[tokio::test]
+async fn a_host_is_known_by_its_name_too() {
+    let server = FakeServer::start_secure(LOCAL).await;
+    let url = server.url().replace("wss://127.0.0.1", "https://localhost");
+    let (_client, _socket, mut inbox) = start(&url, trusting());
+    server.accept_connect("40", REPLY).await;
+    connected(&mut inbox).await;
+}
+
+#[tokio::test]
+async fn a_certificate_of_a_stranger_or_for_another_host_is_refused_with_the_reason() {
+    for (certificate, tls, reason) in [
+        (LOCAL, Tls::new(), "UnknownIssuer"),
+        (OTHER, trusting(), "not valid for name"),
+    ] {
+        let server = FakeServer::start_secure(certificate).await;
+        let (client, _socket, mut inbox) = start(&server.url(), tls);
+        server.expect_distrust().await;
+        // The next attempt starts after the previous error was recorded.
+        server.expect_distrust().await;
+        let error = client.last_error().unwrap();
+        assert!(error.contains(reason), "{error}");
+        expect_no_notice(&mut inbox).await;
+    }
+}
+
+#[test]
+fn what_is_no_certificate_is_refused_at_once() {
+    let broken = AUTHORITY.replace("MII", "AAA");
+    for text in ["", "hello", &broken] {
+        assert!(Tls::new().with_authorities(text).is_err(), "{text}");
+    }
+}

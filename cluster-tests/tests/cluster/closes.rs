@@ -1,0 +1,232 @@
+//! How the server ends a connection whose trouble passes by itself: never by `41` or `44`, which
+//! no stock client survives, but as one that broke: TCP ends without a close frame, except to
+//! clients that ask for a code and a word, a GET finds its session gone, and before there is a
+//! session it is 503.
+
+use std::time::Duration;
+
+use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::polling::Polling;
+use roomcast_cluster_tests::session::Session;
+use roomcast_cluster_tests::wire::{Frame, Packet, Wire, WireError, event};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+const SOON: Duration = Duration::from_secs(6);
+/// A lease is 5 s, and its holder lets go before it is over.
+const LEASE_GONE: Duration = Duration::from_secs(8);
+/// A CONNECT that nobody can commit is held for 5 s at most; the rest is the machine's.
+const HELD_WITHIN: Duration = Duration::from_millis(6_500);
+/// Nothing is waited for, and a lease would take longer; all of it is the machine's.
+const AT_ONCE: Duration = Duration::from_secs(3);
+
+async fn three() -> Cluster {
+    Cluster::start(&ClusterSpec::new(3)).await.unwrap()
+}
+
+async fn open(cluster: &Cluster, node: usize) -> Session {
+    let addr = cluster.addrs[node].client;
+    Session::open(addr, "", &json!({})).await.unwrap()
+}
+
+/// A polling session in `lobby` and its pid; its requests go to all nodes, its first to `node`.
+async fn polling_in_lobby(cluster: &Cluster, node: usize) -> (Polling, String) {
+    let mut polling = Polling::connect(cluster.clients_from(node), "")
+        .await
+        .unwrap();
+    let (connected, _) = polling.connect_namespace("/", &json!({})).await.unwrap();
+    assert_eq!(connected.kind, '0', "{connected:?}");
+    let join = event("/", Some(1), "join", &[json!("lobby")]).0;
+    polling.post(&[join]).await.unwrap();
+    let answer = polling.get(SOON).await.unwrap();
+    assert!(answer[0].starts_with("431["), "{answer:?}");
+    (polling, connected.text("/pid").unwrap().to_owned())
+}
+
+/// Takes payloads to the end: 0 to `count` in order, each once, and then a session that is gone.
+async fn take_the_rest(polling: &mut Polling, count: u64) {
+    let mut numbers = Vec::new();
+    let end = loop {
+        let payload = match polling.get(SOON).await {
+            Ok(payload) => payload,
+            Err(end) => break end,
+        };
+        for text in payload {
+            let packet = Packet::parse(&text).unwrap();
+            assert_eq!(packet.kind, '2', "{text}: neither 41 nor 44, and no close");
+            numbers.push(packet.data[1].as_u64().unwrap());
+        }
+    };
+    assert_eq!(numbers, (0..count).collect::<Vec<u64>>());
+    assert_unknown(Err(end));
+}
+
+async fn publish(writer: &mut Session, count: u64) {
+    for number in 0..count {
+        let args = [json!(number)];
+        writer.publish(json!("lobby"), "n", &args).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn on_polling_a_session_is_gone_behind_the_last_events() {
+    let cluster = three().await;
+    for node in 0..3 {
+        let mut writer = open(&cluster, (node + 1) % 3).await;
+        let (mut polling, pid) = polling_in_lobby(&cluster, node).await;
+        publish(&mut writer, 30).await;
+        // Nobody polls: the events wait at their owner when a newer socket fences them off.
+        let newer = json!({ "pid": pid });
+        let addr = cluster.addrs[(node + 2) % 3].client;
+        let newer = Session::open(addr, "", &newer).await.unwrap();
+        assert_eq!(newer.connected.data["resume"]["ok"], json!(true));
+        take_the_rest(&mut polling, 30).await;
+    }
+}
+
+#[tokio::test]
+async fn a_drain_closes_transports_and_says_so() {
+    let mut cluster = three().await;
+    let mut writer = open(&cluster, 1).await;
+    let mut sockets = Vec::new();
+    for _ in 0..10 {
+        let mut socket = open(&cluster, 0).await;
+        socket.join("lobby").await.unwrap();
+        sockets.push(socket);
+    }
+    let (mut polling, _) = polling_in_lobby(&cluster, 0).await;
+    publish(&mut writer, 20).await;
+    // What a node has not applied yet when it drains is for the resume.
+    for socket in &mut sockets {
+        socket.wait_events(20, SOON).await.unwrap();
+    }
+    cluster.nodes[0].terminate().unwrap();
+    // It takes no new connections; a balancer sends the next request to another node.
+    polling.only(cluster.addrs[1].client);
+    for socket in &mut sockets {
+        let closed = socket.wait_closed(SOON).await.unwrap();
+        assert_eq!(closed, (Some(4001), "draining".to_owned()));
+        assert_eq!(socket.events.len(), 20, "{:?}", socket.events);
+    }
+    take_the_rest(&mut polling, 20).await;
+    let status = cluster.nodes[0]
+        .wait_exit(Duration::from_secs(30))
+        .await
+        .unwrap();
+    assert!(status.unwrap().success());
+}
+
+/// Java's and .NET's clients hear nothing of a close frame, and Python's never comes back after the
+/// packet `1`.
+#[tokio::test]
+async fn a_drain_is_a_broken_connection_to_clients_that_ask_for_no_codes() {
+    let cluster = three().await;
+    let addr = cluster.addrs[0].client;
+    let mut wire = Wire::connect_as(addr, "EIO=4&transport=websocket")
+        .await
+        .unwrap();
+    wire.connect_namespace("/", &json!({})).await.unwrap();
+    let (mut polling, _) = polling_in_lobby(&cluster, 0).await;
+    polling.only(cluster.addrs[1].client);
+    let waiting = async { polling.get(SOON).await };
+    let draining = async {
+        sleep(Duration::from_millis(300)).await;
+        cluster.nodes[0].terminate().unwrap();
+    };
+    let (waited, ()) = tokio::join!(waiting, draining);
+    assert_unknown(waited);
+    let (code, word) = (None, String::new());
+    let closed = wire.next(SOON).await.unwrap();
+    assert_eq!(closed, Frame::Closed { code, word });
+}
+
+#[tokio::test]
+async fn without_a_quorum_transports_are_closed_and_newcomers_get_503() {
+    let mut cluster = three().await;
+    let mut old = open(&cluster, 0).await;
+    old.join("lobby").await.unwrap();
+    let (mut polling, _) = polling_in_lobby(&cluster, 0).await;
+    for node in [1, 2] {
+        cluster.nodes[node].kill9().unwrap();
+    }
+    // While the lease lasts, a CONNECT is held, and then its transport is closed.
+    let mut late = Wire::connect(cluster.addrs[0].client, "").await.unwrap();
+    let asked = Instant::now();
+    assert!(late.send("40".to_owned()).await);
+    let (held, closed) = (late.next(LEASE_GONE), old.wait_closed(LEASE_GONE));
+    let (held, closed) = tokio::join!(held, closed);
+    let waited = asked.elapsed();
+    let no_quorum = (Some(4004), "no quorum".to_owned());
+    assert_eq!(closed.unwrap(), no_quorum);
+    let (code, word) = no_quorum;
+    assert_eq!(held.unwrap(), Frame::Closed { code, word });
+    assert!(waited < HELD_WITHIN, "held for {waited:?}");
+    // The node is alone: requests of the session that reach others get no answer.
+    polling.only(cluster.addrs[0].client);
+    assert_unknown(polling.get(LEASE_GONE).await);
+
+    let addr = cluster.addrs[0].client;
+    wait_refused(async || Wire::connect(addr, "").await.map(|_| ())).await;
+    wait_refused(async || Polling::connect(vec![addr], "").await.map(|_| ())).await;
+    for node in [1, 2] {
+        cluster.restart(node).await.unwrap();
+    }
+    cluster.wait_ready(0).await.unwrap();
+    let mut back = open(&cluster, 0).await;
+    let answer = back.ask("join", &[json!("lobby")]).await.unwrap();
+    assert_eq!(answer.get("ok"), Some(&Value::Bool(true)), "{answer}");
+}
+
+/// The owner is in the sid, so no node has to ask around for who is gone.
+#[tokio::test]
+async fn a_dead_owners_session_is_unknown_at_once() {
+    let mut cluster = three().await;
+    let (mut polling, _) = polling_in_lobby(&cluster, 0).await;
+    polling.only(cluster.addrs[1].client);
+    let waiting = async { (polling.get(SOON).await, Instant::now()) };
+    let killing = async {
+        sleep(Duration::from_millis(300)).await;
+        cluster.nodes[0].kill9().unwrap();
+        Instant::now()
+    };
+    let ((waited, told), killed) = tokio::join!(waiting, killing);
+    assert_unknown(waited);
+    assert!(told - killed < AT_ONCE, "{:?}", told - killed);
+    for node in [1, 2] {
+        polling.only(cluster.addrs[node].client);
+        let asked = Instant::now();
+        assert_unknown(polling.get(SOON).await);
+        assert!(asked.elapsed() < AT_ONCE, "{:?}", asked.elapsed());
+    }
+}
+
+fn assert_unknown(answer: Result<Vec<String>, WireError>) {
+    let Err(WireError::Status { status, body, .. }) = answer else {
+        panic!("{answer:?}")
+    };
+    let body: Value = serde_json::from_str(&body).unwrap();
+    let unknown = json!({ "code": 1, "message": "Session ID unknown" });
+    assert_eq!((status, body), (400, unknown));
+}
+
+/// 503 with `Retry-After`, as soon as the lease of the last group is gone as well.
+async fn wait_refused(handshake: impl AsyncFn() -> Result<(), WireError>) {
+    let deadline = Instant::now() + SOON;
+    let refused = loop {
+        match handshake().await {
+            Ok(()) if Instant::now() < deadline => sleep(Duration::from_millis(50)).await,
+            outcome => break outcome,
+        }
+    };
+    let Err(WireError::Status {
+        status,
+        retry_after,
+        ..
+    }) = refused
+    else {
+        panic!("{refused:?}")
+    };
+    assert_eq!(status, 503);
+    let seconds: u64 = retry_after.unwrap().parse().unwrap();
+    assert!((1..=60).contains(&seconds), "{seconds}");
+}

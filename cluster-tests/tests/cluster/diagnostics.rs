@@ -1,0 +1,200 @@
+//! `roomcast status` and `roomcast explain` name the cause of a failure, and do not report an
+//! unknown or unsafe state as success.
+
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use roomcast_client::{Client, ClientOptions, Inbox, Notice, Socket, SocketOptions};
+use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::http;
+use roomcast_cluster_tests::process::roomcast_binary;
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::process::Command;
+use tokio::time::{sleep, timeout};
+
+/// Longest wait for anything; far more than any of it takes.
+const LIMIT: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(200);
+
+/// The output and the exit code of a command.
+async fn run(api: SocketAddr, args: &[&str]) -> (String, i32) {
+    let mut command = Command::new(roomcast_binary().unwrap());
+    command.args(args).args(["--api", &api.to_string()]);
+    let output = command.output().await.unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    (text, output.status.code().unwrap())
+}
+
+/// Repeats a command until its output and exit code are as expected.
+async fn until(api: SocketAddr, args: &[&str], is_expected: impl Fn(&str, i32) -> bool) -> String {
+    let start = Instant::now();
+    loop {
+        let (text, code) = run(api, args).await;
+        if is_expected(&text, code) {
+            println!("{text}");
+            return text;
+        }
+        assert!(start.elapsed() < LIMIT, "{args:?} exits {code}:\n{text}");
+        sleep(POLL).await;
+    }
+}
+
+/// Waits until `status --check` begins with `first` and exits with `code`.
+async fn status_begins(api: SocketAddr, first: &str, code: i32) -> String {
+    let is_expected = |text: &str, exit| text.starts_with(first) && exit == code;
+    until(api, &["status", "--check"], is_expected).await
+}
+
+/// Waits until the Raft log of the node has this many gateways.
+async fn registered(api: SocketAddr, count: usize) {
+    let has_count = |text: &str, _| {
+        let status: Value = serde_json::from_str(text).unwrap();
+        status["gateways"].as_array().unwrap().len() == count
+    };
+    until(api, &["status", "--json"], has_count).await;
+}
+
+async fn connect(address: SocketAddr, identity: &str) -> (Client, Socket, Inbox) {
+    let client = Client::new([format!("ws://{address}")], ClientOptions::default()).unwrap();
+    let options = SocketOptions {
+        auth: json!({ "identity": identity }),
+        ..SocketOptions::default()
+    };
+    let (socket, mut inbox) = client.socket("/", options).unwrap();
+    let connected = async { while !matches!(inbox.recv().await.unwrap(), Notice::Connected(_)) {} };
+    timeout(LIMIT, connected).await.unwrap();
+    (client, socket, inbox)
+}
+
+/// Publishes an event to the whole namespace, and returns its offset.
+async fn publish(api: SocketAddr) -> String {
+    let event = json!({ "event": "line", "args": [] }).to_string();
+    let response = http::post(api, "/v1/publish", &event).await.unwrap();
+    assert_eq!(response.status, 200, "{}", response.body);
+    let published: Value = serde_json::from_str(&response.body).unwrap();
+    published["offset"].as_str().unwrap().to_owned()
+}
+
+/// A proxy that delays every response of `upstream`.
+async fn delayed(upstream: SocketAddr, delay: Duration) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let carry = move |client: TcpStream| async move {
+        let (mut requests, mut to_client) = client.into_split();
+        let (mut responses, mut to_node) = TcpStream::connect(upstream).await?.into_split();
+        tokio::spawn(async move { tokio::io::copy(&mut requests, &mut to_node).await });
+        let mut buffer = vec![0; 64 * 1024];
+        while let count @ 1.. = responses.read(&mut buffer).await? {
+            sleep(delay).await;
+            to_client.write_all(&buffer[..count]).await?;
+        }
+        std::io::Result::Ok(())
+    };
+    tokio::spawn(async move {
+        while let Ok((client, _)) = listener.accept().await {
+            tokio::spawn(carry(client));
+        }
+    });
+    address
+}
+
+#[tokio::test]
+async fn two_voters_are_a_warning_and_a_dead_one_is_the_cause_of_the_rest() {
+    let mut cluster = Cluster::start(&ClusterSpec::new(2)).await.unwrap();
+    let apis = cluster.apis();
+    for api in &apis {
+        status_begins(*api, "WARNING  the cluster has two voters", 3).await;
+    }
+    cluster.nodes[1].kill9().unwrap();
+    let has_all = |text: &str, _| text.contains("- consequence: node 1 is not ready");
+    let text = until(apis[0], &["status"], has_all).await;
+    assert!(
+        text.starts_with("ERROR    node 2 does not respond"),
+        "{text}"
+    );
+    assert_eq!(text.matches("ERROR").count(), 1, "{text}");
+    assert_eq!(run(apis[0], &["status"]).await.1, 0);
+    assert_eq!(run(apis[0], &["status", "--check"]).await.1, 1);
+    assert_eq!(run(apis[0], &["status", "--check", "--json"]).await.1, 1);
+}
+
+#[tokio::test]
+async fn a_hung_gateway_is_reported_after_its_lease_and_one_that_shut_down_is_not() {
+    let mut cluster = Cluster::start(&ClusterSpec::new(1).gateways(2))
+        .await
+        .unwrap();
+    let apis = cluster.apis();
+    status_begins(apis[0], "all is well", 0).await;
+
+    cluster.nodes[2].pause().unwrap();
+    registered(apis[0], 1).await;
+    for api in &apis[..2] {
+        let text = status_begins(*api, "WARNING  a gateway does not respond", 3).await;
+        let named = format!("at {} lost its lease", cluster.addrs[2].peer);
+        assert!(text.contains(&named), "{text}");
+    }
+    cluster.nodes[2].wake().unwrap();
+    status_begins(apis[0], "all is well", 0).await;
+
+    cluster.nodes[2].kill9().unwrap();
+    registered(apis[0], 1).await;
+    status_begins(apis[0], "WARNING  a gateway does not respond", 3).await;
+    cluster.restart(2).await.unwrap();
+    status_begins(apis[0], "all is well", 0).await;
+
+    cluster.nodes[2].terminate().unwrap();
+    cluster.nodes[2].wait_exit(LIMIT).await.unwrap().unwrap();
+    registered(apis[0], 1).await;
+    for api in &apis[..2] {
+        status_begins(*api, "all is well", 0).await;
+    }
+}
+
+#[tokio::test]
+async fn explain_names_the_node_that_did_not_respond() {
+    // The gateway must keep its sessions while it hangs.
+    let spec = ClusterSpec::new(1).gateways(1).flag("--lease", "60s");
+    let cluster = Cluster::start(&spec).await.unwrap();
+    let api = cluster.addrs[0].api;
+    let gateway = cluster.status(1).await.unwrap().node_id;
+    let mut clients = vec![connect(cluster.addrs[1].client, "ada").await];
+    for index in 0..11 {
+        clients.push(connect(cluster.addrs[0].client, &format!("user-{index}")).await);
+    }
+    let verdict =
+        |start: String| move |text: &str, _: i32| text.lines().last().unwrap().starts_with(&start);
+    let offset = publish(api).await;
+    let all = verdict("the event was sent to all of 12 sockets".to_owned());
+    until(api, &["explain", "--offset", &offset], all).await;
+
+    cluster.nodes[1].pause().unwrap();
+    let offset = publish(api).await;
+    let why = format!("node {gateway} does not respond");
+    let most = format!("the event was sent to 11 of 12 sockets; unknown for 1: {why}");
+    until(api, &["explain", "--offset", &offset], verdict(most)).await;
+    let unknown = format!("it is unknown whether anything is missing: {why}");
+    until(api, &["explain", "--identity", "ada"], verdict(unknown)).await;
+    status_begins(api, "WARNING  a gateway does not respond", 3).await;
+}
+
+#[tokio::test]
+async fn round_trips_are_shown_and_those_above_the_setting_are_a_warning() {
+    let spec = ClusterSpec::new(3).flag("--peer-round-trip", "10ms");
+    let mut cluster = Cluster::prepare(&spec).unwrap();
+    cluster.addrs[2].known = delayed(cluster.addrs[2].peer, Duration::from_millis(20)).await;
+    cluster.run(&spec).await.unwrap();
+    let is_expected = |text: &str, code| {
+        let parts = [
+            "WARNING  round trips between nodes exceed the peer-round-trip setting",
+            "node 1 to node 3: ",
+            "\nround trips from node 1: ",
+            "\nround trips from node 3: ",
+            " ms to node 3 (peer-round-trip is 10 ms)",
+        ];
+        code == 3 && parts.iter().all(|part| text.contains(part))
+    };
+    // Node 3 reaches the others directly, and learns of the delay from them.
+    until(cluster.addrs[2].api, &["status", "--check"], is_expected).await;
+}

@@ -1,0 +1,462 @@
+//! Disks that are full or hang, and too few open files: nothing that was acknowledged is lost, no
+//! node ends, clients go where the events are, and everything goes on when the cause is gone.
+
+use std::fs::File;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use nix::fcntl::{FallocateFlags, fallocate};
+use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::disk::{Disk, free_bytes};
+use roomcast_cluster_tests::http::{self, Answer, metric};
+use roomcast_cluster_tests::payload::Body;
+use roomcast_cluster_tests::process::roomcast_binary;
+use roomcast_cluster_tests::publisher::PublishSpec;
+use roomcast_cluster_tests::stage::Stage;
+use serde_json::json;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::process::Command;
+use tokio::time::{sleep, timeout};
+
+const LATER: Duration = Duration::from_secs(30);
+const GIB: u64 = 1 << 30;
+const LOW: &str = "roomcast_log_space_low";
+const WRITTEN: &str = "roomcast_log_written_bytes_total";
+
+async fn wait_low(cluster: &Cluster, node: usize, wanted: bool) {
+    let deadline = Instant::now() + 2 * LATER;
+    loop {
+        let low = metric(&cluster.metrics(node).await, LOW, &[]) > 0.0;
+        if low == wanted {
+            return;
+        }
+        assert!(Instant::now() < deadline, "node {node} is low: {low}");
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// Waits until a node says that it is not ready, for this reason.
+async fn wait_not_ready(cluster: &Cluster, node: usize, why: &str) {
+    let deadline = Instant::now() + LATER;
+    loop {
+        let answer = http::get(cluster.addrs[node].client, "/readyz").await;
+        if matches!(&answer, Ok(a) if a.status == 503 && a.body.contains(why)) {
+            return;
+        }
+        assert!(!cluster.nodes[node].has_ended(), "node {node} has ended");
+        assert!(
+            Instant::now() < deadline,
+            "node {node}: {answer:?} and not {why}"
+        );
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+async fn publish(cluster: &Cluster, node: usize, text: &str) -> Answer {
+    let body = json!({"namespace": "/", "rooms": ["lobby"], "event": "chat", "args": [text]});
+    let api = cluster.addrs[node].api;
+    http::post(api, "/v1/publish", &body.to_string())
+        .await
+        .unwrap()
+}
+
+async fn history(cluster: &Cluster, node: usize) -> Answer {
+    let path = "/v1/history?namespace=/&room=lobby&last=5";
+    http::get(cluster.addrs[node].api, path).await.unwrap()
+}
+
+async fn wait_history(cluster: &Cluster, node: usize) {
+    let deadline = Instant::now() + LATER;
+    while history(cluster, node).await.status != 200 {
+        assert!(Instant::now() < deadline, "node {node} serves no history");
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// Fills a node's disk, what its log gives back too, until the node takes no entries any more: what
+/// it knows is old then, and it does not answer.
+async fn wait_no_history(cluster: &Cluster, node: usize, disk: &Disk, left: u64) {
+    let deadline = Instant::now() + LATER;
+    while history(cluster, node).await.status != 503 {
+        assert!(Instant::now() < deadline, "node {node} goes on answering");
+        disk.fill(left).unwrap();
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// Publishes that go on tell of their own group alone.
+async fn wait_first_leads_nothing(cluster: &Cluster) {
+    let deadline = Instant::now() + LATER;
+    for group in 0..4 {
+        while cluster.leader(group).await.unwrap() == 0 {
+            assert!(Instant::now() < deadline, "it still leads group {group}");
+            sleep(Duration::from_millis(100)).await;
+        }
+    }
+}
+
+/// Who is asked may have ceased to lead a moment ago.
+async fn let_first_lead(cluster: &Cluster, group: u32) {
+    let deadline = Instant::now() + LATER;
+    let body = json!({"group": group, "to": 1}).to_string();
+    loop {
+        let leader = cluster.leader(group).await.unwrap();
+        if leader == 0 {
+            return;
+        }
+        let api = cluster.addrs[leader].api;
+        let answer = http::post(api, "/v1/transfer-leader", &body).await.unwrap();
+        if answer.status == 200 {
+            return;
+        }
+        assert!(
+            answer.status == 503 && Instant::now() < deadline,
+            "{answer:?}"
+        );
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+fn may_not_mount() {
+    println!("skipped: this user may not mount a file system");
+}
+
+/// A reserve that the disk of all tests has, and bytes that take it away. Both leave room for what
+/// other tests write and delete meanwhile.
+fn reserve_and_hog_bytes() -> Option<(String, i64)> {
+    let free = free_bytes(&std::env::temp_dir()).unwrap();
+    if free < 4 * GIB {
+        println!("skipped: the disk of the tests has {free} bytes free, less than 4 GiB");
+        return None;
+    }
+    let margin = (free / 4).min(3 * GIB);
+    Some(((free - margin).to_string(), (2 * margin).cast_signed()))
+}
+
+/// The disk fills beside the nodes and is freed again.
+#[tokio::test]
+async fn a_full_disk_refuses_publishes_until_there_is_space() {
+    let Some((reserve, bytes)) = reserve_and_hog_bytes() else {
+        return;
+    };
+    let spec = ClusterSpec::new(3).flag("--disk-reserve-bytes", &reserve);
+    let mut stage = Stage::open(&spec).await.unwrap();
+    stage.seat_everywhere(&["lobby"]).await.unwrap();
+    stage.publish_everywhere(&PublishSpec::new("lobby"));
+    stage.wait_acked(100, LATER).await;
+
+    let hog = stage.cluster.folder().join("hog");
+    let file = File::create(&hog).unwrap();
+    fallocate(&file, FallocateFlags::empty(), 0, bytes).unwrap();
+    for node in 0..3 {
+        wait_low(&stage.cluster, node, true).await;
+    }
+    // A leader's refusal reaches the other nodes with their next renewal.
+    let deadline = Instant::now() + LATER;
+    loop {
+        let answer = publish(&stage.cluster, 0, "refused").await;
+        if answer.body.contains("disk-reserve-bytes") {
+            break;
+        }
+        assert!(Instant::now() < deadline, "{answer:?}");
+        sleep(Duration::from_millis(100)).await;
+    }
+    let client = stage.raw(0);
+    client
+        .wait_for("connected", LATER, |state| state.connected)
+        .await;
+    let args = vec![json!("lobby"), json!("refused"), json!(1)];
+    let answer = client.ask("publish", args, LATER).await;
+    let answer = format!("{answer:?}");
+    assert!(answer.contains("unavailable"), "{answer}");
+
+    drop(file);
+    std::fs::remove_file(&hog).unwrap();
+    for node in 0..3 {
+        wait_low(&stage.cluster, node, false).await;
+    }
+    stage.wait_acked(100, LATER).await;
+    stage.finish("a disk that was full").await;
+}
+
+/// What a node only forwards needs no room on its disk but for its copy: its clients go on, and new
+/// ones are sent elsewhere.
+#[tokio::test]
+async fn a_node_that_is_low_on_space_does_not_lead_and_its_clients_go_on() {
+    let Some((reserve, bytes)) = reserve_and_hog_bytes() else {
+        return;
+    };
+    let spec = ClusterSpec::new(3).node_flag(0, "--disk-reserve-bytes", &reserve);
+    let mut stage = Stage::open(&spec).await.unwrap();
+    stage.seat_everywhere(&["lobby"]).await.unwrap();
+    let hog = stage.cluster.folder().join("hog");
+    let file = File::create(&hog).unwrap();
+    fallocate(&file, FallocateFlags::empty(), 0, bytes).unwrap();
+    wait_not_ready(&stage.cluster, 0, "disk-reserve-bytes").await;
+    stage.publish_everywhere(&PublishSpec::new("lobby"));
+    stage.wait_acked(300, LATER).await;
+    let answer = publish(&stage.cluster, 0, "through the node that is low").await;
+    assert_eq!(answer.status, 200, "{answer:?}");
+    wait_first_leads_nothing(&stage.cluster).await;
+    std::fs::remove_file(&hog).unwrap();
+    stage.finish("one disk is low").await;
+}
+
+/// More is written than the disk of the nodes holds, long before a snapshot would be due: they
+/// refuse, drop what retention does not want any more, and go on, by themselves.
+#[tokio::test]
+async fn a_small_disk_that_fills_is_survived() {
+    // Above the reserve there is room for one file of each log and not for two. Nothing is dropped
+    // that early, so the disk fills however slowly this machine writes.
+    let Some(disk) = Disk::in_memory("460m").unwrap() else {
+        return may_not_mount();
+    };
+    let mut spec = ClusterSpec::new(3)
+        .flag("--groups", "1")
+        .flag("--retention", "12s")
+        .flag("--retention-min", "1s")
+        .flag("--disk-reserve-bytes", "256MiB");
+    spec.within = Some(disk.path());
+    let mut stage = Stage::open(&spec).await.unwrap();
+    stage.seat_everywhere(&["lobby"]).await.unwrap();
+    stage.publish_everywhere(&PublishSpec {
+        bodies: vec![Body::Text(100_000)],
+        pace: Some(Duration::from_millis(60)),
+        ..PublishSpec::new("lobby")
+    });
+    stage.wait_acked(300, 4 * LATER).await;
+    wait_low(&stage.cluster, 0, true).await;
+    wait_low(&stage.cluster, 0, false).await;
+    stage.wait_acked(10, LATER).await;
+    let written = metric(&stage.cluster.metrics(0).await, WRITTEN, &[]);
+    println!("{:.0} MB written on each node", written / 1e6);
+    stage.finish("a small disk").await;
+}
+
+/// Everything takes the last room, the node's own output too.
+#[tokio::test]
+async fn a_full_disk_ends_no_node_and_it_starts_again_there() {
+    let Some(disk) = Disk::in_memory("150m").unwrap() else {
+        return may_not_mount();
+    };
+    let mut spec = ClusterSpec::new(1).flag("--disk-reserve-bytes", "30MiB");
+    spec.within = Some(disk.path());
+    let mut cluster = Cluster::start(&spec).await.unwrap();
+    let answer = publish(&cluster, 0, "before").await;
+    assert_eq!(answer.status, 200, "{answer:?}");
+    for restart in [false, true] {
+        disk.fill(0).unwrap();
+        if restart {
+            cluster.nodes[0].kill9().unwrap();
+            disk.fill(0).unwrap();
+            cluster.nodes[0].restart().unwrap();
+        }
+        wait_not_ready(&cluster, 0, "this node's disk").await;
+        // A sole voter that restarts listens for other members before it leads.
+        wait_history(&cluster, 0).await;
+        // What the log gave back.
+        disk.fill(0).unwrap();
+        let snapshot = http::post(cluster.addrs[0].api, "/v1/snapshot", "{}").await;
+        let snapshot = snapshot.unwrap();
+        assert!(snapshot.body.contains("no room"), "{snapshot:?}");
+        let refused = publish(&cluster, 0, "while it is full").await;
+        let says_why = refused.body.contains("unavailable") && refused.body.contains("disk");
+        assert!(says_why, "{refused:?}");
+        let read = history(&cluster, 0).await;
+        assert!(read.body.contains("before"), "{read:?}");
+    }
+    disk.empty().unwrap();
+    cluster.wait_ready(0).await.unwrap();
+    let answer = publish(&cluster, 0, "after").await;
+    assert_eq!(answer.status, 200, "{answer:?}");
+    let read = history(&cluster, 0).await;
+    let right = ["before", "after"].map(|text| read.body.contains(text));
+    assert!(
+        right == [true; 2] && !read.body.contains("full"),
+        "{read:?}"
+    );
+}
+
+/// It hears its leader and gets no entries: what it knows is old.
+#[tokio::test]
+async fn a_follower_with_a_full_disk_sends_its_clients_away() {
+    let Some(disk) = Disk::in_memory("260m").unwrap() else {
+        return may_not_mount();
+    };
+    let mut spec = ClusterSpec::new(3).node_flag(2, "--disk-reserve-bytes", "60MiB");
+    spec.node_within.insert(2, disk.path());
+    let mut stage = Stage::open(&spec).await.unwrap();
+    stage.seat_everywhere(&["lobby"]).await.unwrap();
+    stage.publish_everywhere(&PublishSpec::new("lobby"));
+    stage.wait_acked(100, LATER).await;
+    disk.fill(20 << 20).unwrap();
+    wait_not_ready(&stage.cluster, 2, "this node's disk has").await;
+    wait_no_history(&stage.cluster, 2, &disk, 20 << 20).await;
+    let refused = publish(&stage.cluster, 2, "nobody would know").await;
+    assert!(refused.body.contains("disk-reserve-bytes"), "{refused:?}");
+    // The last seats are at that node and nowhere else.
+    let client = &stage.seats.last().unwrap().client;
+    client
+        .wait_for("sent away", LATER, |state| !state.connected)
+        .await;
+    stage.wait_acked(300, LATER).await;
+    disk.empty().unwrap();
+    stage.cluster.wait_ready(2).await.unwrap();
+    stage.finish("a follower with a full disk").await;
+}
+
+/// The followers fall below half of the reserve first, so an event that they have rejected stands
+/// in the leader's log before the new setting.
+#[tokio::test]
+async fn a_shorter_retention_rescues_a_cluster_whose_disks_are_all_below_half_the_reserve() {
+    const LEFT: u64 = 24 << 20;
+    let disks = (0..3).map(|_| Disk::in_memory("300m").unwrap());
+    let Some(disks) = disks.collect::<Option<Vec<Disk>>>() else {
+        return may_not_mount();
+    };
+    let folder = tempfile::tempdir().unwrap();
+    let config = folder.path().join("node.toml");
+    let retain = |time: &str| {
+        let text = format!("[cluster]\nretention = \"{time}\"\nretention_min = \"{time}\"\n");
+        std::fs::write(&config, text).unwrap();
+    };
+    retain("10m");
+    let mut spec = ClusterSpec::new(3)
+        .flag("--groups", "1")
+        .flag("--disk-reserve-bytes", "64MiB")
+        .flag("--config", config.to_str().unwrap());
+    spec.node_within = disks.iter().map(Disk::path).enumerate().collect();
+    let cluster = Cluster::start(&spec).await.unwrap();
+    let text = "x".repeat(900_000);
+    for _ in 0..120 {
+        wait_published(&cluster, 0, &text).await;
+    }
+
+    let leader = cluster.leader(0).await.unwrap();
+    let follower = (leader + 1) % 3;
+    for node in [follower, (leader + 2) % 3] {
+        disks[node].fill(LEFT).unwrap();
+        wait_no_history(&cluster, node, &disks[node], LEFT).await;
+    }
+    let body = json!({"rooms": ["lobby"], "event": "chat", "args": []}).to_string();
+    let stuck = http::post(cluster.addrs[leader].api, "/v1/publish", &body).await;
+    assert!(!stuck.is_ok_and(|answer| answer.status == 200));
+    disks[leader].fill(LEFT).unwrap();
+    wait_not_ready(&cluster, leader, "this node's disk has").await;
+    wait_backed_up(&cluster, follower, &folder.path().join("backup")).await;
+
+    retain("1s");
+    cluster.nodes[follower].hang_up().unwrap();
+    for node in 0..3 {
+        wait_low(&cluster, node, false).await;
+        wait_published(&cluster, node, "after").await;
+    }
+}
+
+async fn wait_published(cluster: &Cluster, node: usize, text: &str) {
+    let deadline = Instant::now() + LATER;
+    loop {
+        let answer = publish(cluster, node, text).await;
+        if answer.status == 200 {
+            return;
+        }
+        assert!(Instant::now() < deadline, "{answer:?}");
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+async fn wait_backed_up(cluster: &Cluster, node: usize, file: &Path) {
+    let deadline = Instant::now() + 2 * LATER;
+    let api = cluster.addrs[node].api.to_string();
+    loop {
+        let mut backup = Command::new(roomcast_binary().unwrap());
+        backup.args(["backup", "--api", &api, "--to"]).arg(file);
+        let output = backup.output().await.unwrap();
+        if output.status.success() {
+            return;
+        }
+        assert!(Instant::now() < deadline, "{output:?}");
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// Its memory must not take what the disk does not.
+#[tokio::test]
+async fn a_leader_whose_disk_hangs_is_relieved() {
+    let Some(mut disk) = Disk::that_freezes(GIB / 2).unwrap() else {
+        return may_not_mount();
+    };
+    let mut spec = ClusterSpec::new(3).node_flag(0, "--disk-reserve-bytes", "16MiB");
+    spec.node_within.insert(0, disk.path());
+    let mut stage = Stage::open(&spec).await.unwrap();
+    for group in 0..4 {
+        let_first_lead(&stage.cluster, group).await;
+    }
+    stage.seat_everywhere(&["lobby"]).await.unwrap();
+    stage.publish_everywhere(&PublishSpec::new("lobby"));
+    stage.wait_acked(100, LATER).await;
+    if !disk.freeze() {
+        println!("skipped: this file system cannot be frozen");
+        return;
+    }
+    wait_not_ready(&stage.cluster, 0, "this node's disk has not finished").await;
+    stage.wait_acked(300, LATER).await;
+    wait_first_leads_nothing(&stage.cluster).await;
+    assert!(disk.thaw());
+    stage.cluster.wait_ready(0).await.unwrap();
+    stage.finish("a disk that hung").await;
+}
+
+/// A WebSocket's request on a connection of its own, which stays if it is taken; how the answer
+/// begins.
+async fn knock(client: SocketAddr) -> (Option<TcpStream>, String) {
+    let Ok(mut stream) = TcpStream::connect(client).await else {
+        return (None, String::new());
+    };
+    let request = "GET /socket.io/?EIO=4&transport=websocket HTTP/1.1\r\nHost: x\r\n\
+        Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
+        Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
+    let mut answer = [0; 12];
+    let asked = async {
+        stream.write_all(request.as_bytes()).await?;
+        stream.read_exact(&mut answer).await
+    };
+    let answered = timeout(LATER, asked).await.is_ok_and(|read| read.is_ok());
+    let answer = String::from_utf8_lossy(&answer).into_owned();
+    let stays = answer.ends_with("101");
+    let answer = if answered { answer } else { String::new() };
+    (stays.then_some(stream), answer)
+}
+
+/// The log's next file needs one of them, too.
+#[tokio::test]
+async fn clients_do_not_take_the_files_that_the_log_needs() {
+    let mut spec = ClusterSpec::new(1);
+    spec.open_files = Some(300);
+    let cluster = Cluster::start(&spec).await.unwrap();
+    let mut crowd = Vec::new();
+    for _ in 0..400 {
+        crowd.push(knock(cluster.addrs[0].client).await);
+    }
+    let count = |start: &str| {
+        crowd
+            .iter()
+            .filter(|(_, line)| line.starts_with(start))
+            .count()
+    };
+    let (inside, refused) = (count("HTTP/1.1 101"), count("HTTP/1.1 503"));
+    assert!(
+        inside >= 50 && refused >= 100,
+        "{inside} inside, {refused} refused"
+    );
+
+    // One segment and a bit.
+    let text = "x".repeat(900_000);
+    for _ in 0..40 {
+        let answer = publish(&cluster, 0, &text).await;
+        assert_eq!(answer.status, 200, "{answer:?}");
+    }
+    assert!(!cluster.nodes[0].has_ended());
+}

@@ -1,0 +1,93 @@
+//! How long publishers wait for a new leader after `kill -9` of the old one.
+
+use std::time::{Duration, Instant};
+
+use roomcast_cluster_tests::client::Client;
+use roomcast_cluster_tests::publisher::PublishSpec;
+use roomcast_cluster_tests::stage::Stage;
+use serde_json::json;
+use tokio::task::JoinSet;
+use tokio::time::{interval, sleep, timeout};
+
+/// How often the leader is killed.
+const KILLS: usize = 7;
+/// A busy machine may exceed the target of 3 s; this one may never be.
+const WORST: Duration = Duration::from_secs(5);
+/// Between two probes after a kill.
+const PROBE_EVERY: Duration = Duration::from_millis(20);
+/// A publish that is not answered by then is not waited for.
+const PROBE_WAIT: Duration = Duration::from_secs(6);
+
+/// Time from `killed` until the first publish sent after it is acknowledged.
+async fn first_ack(clients: &[Client], killed: Instant) -> Duration {
+    let mut probes = JoinSet::new();
+    let mut pace = interval(PROBE_EVERY);
+    let probing = async {
+        for number in 0usize.. {
+            tokio::select! {
+                _ = pace.tick() => {
+                    let client = clients[number % clients.len()].clone();
+                    let args = vec![json!("nobody"), json!("probe"), json!(number)];
+                    probes.spawn(async move { client.ask("publish", args, PROBE_WAIT).await });
+                }
+                Some(answer) = probes.join_next() => {
+                    if answer.unwrap().is_ok() {
+                        return;
+                    }
+                }
+            }
+        }
+    };
+    timeout(Duration::from_secs(30), probing)
+        .await
+        .expect("no publish is acknowledged again");
+    killed.elapsed()
+}
+
+#[tokio::test]
+async fn the_first_publish_after_a_leaders_death_is_acknowledged_soon() {
+    let mut stage = Stage::three().await.unwrap();
+    let group = stage.group_of_namespace().await.unwrap();
+    stage.seat_everywhere(&["lobby"]).await.unwrap();
+    stage.publish_everywhere(&PublishSpec::new("lobby"));
+    let mut gaps = Vec::new();
+    for kill in 0..KILLS {
+        stage.wait_acked(30, Duration::from_secs(30)).await;
+        let leader = stage.cluster.leader(group).await.unwrap();
+        let survivors: Vec<Client> = (0..3)
+            .filter(|node| *node != leader)
+            .map(|node| stage.raw(node))
+            .collect();
+        for client in &survivors {
+            client
+                .wait_for("connected", Duration::from_secs(10), |state| {
+                    state.connected
+                })
+                .await;
+        }
+        let killed = Instant::now();
+        stage.cluster.nodes[leader].kill9().unwrap();
+        let gap = first_ack(&survivors, killed).await;
+        println!(
+            "kill {kill}: node {} led group {group}: {} ms",
+            leader + 1,
+            gap.as_millis()
+        );
+        gaps.push(gap);
+        for client in &survivors {
+            client.close().await;
+        }
+        stage.cluster.restart(leader).await.unwrap();
+        sleep(Duration::from_millis(300)).await;
+    }
+    gaps.sort_unstable();
+    let (median, worst) = (gaps[KILLS / 2], gaps[KILLS - 1]);
+    println!(
+        "first publish acknowledged after kill -9 of the leader, {KILLS} kills: \
+         median {} ms, worst {} ms",
+        median.as_millis(),
+        worst.as_millis()
+    );
+    stage.finish("failover").await;
+    assert!(worst <= WORST, "{gaps:?}");
+}

@@ -1,0 +1,128 @@
+//! What becomes of an identity's sessions in a cluster: tokens are revoked, and one session too
+//! many connects. The stock client shows what its user sees.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use roomcast_cluster_tests::client::{Client, State};
+use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::http;
+use roomcast_cluster_tests::stock::{StockDriver, StockSpec};
+use roomcast_cluster_tests::wire::Wire;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+const SOON: Duration = Duration::from_secs(20);
+
+/// A stock client of somebody at a node; it may not be let in.
+async fn open(driver: &Arc<StockDriver>, cluster: &Cluster, node: usize, who: &str) -> Client {
+    let auth = json!({ "identity": who });
+    let spec = StockSpec {
+        auth: auth.as_object().unwrap().clone(),
+        ..StockSpec::new(cluster.addrs[node].client)
+    };
+    Client::Stock(driver.open(spec, Arc::new(|_| {})).await)
+}
+
+async fn connected(client: &Client) -> State {
+    let is_there = |state: &State| state.connected;
+    client.wait_for("connected", SOON, is_there).await
+}
+
+async fn gave_up(client: &Client) -> State {
+    let has = |state: &State| state.gave_up.is_some();
+    client.wait_for("gave up", SOON, has).await
+}
+
+/// Waits until so many sockets of the main namespace are listed with these words.
+async fn listed(cluster: &Cluster, words: &str, count: usize) {
+    let deadline = Instant::now() + SOON;
+    loop {
+        let list = http::get(cluster.addrs[0].api, "/v1/sockets")
+            .await
+            .unwrap();
+        if list.body.matches(words).count() == count {
+            return;
+        }
+        assert!(Instant::now() < deadline, "{words}: {}", list.body);
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
+#[tokio::test]
+async fn who_is_revoked_leaves_every_node() {
+    let cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
+    let driver = StockDriver::start().unwrap();
+    let ann = open(&driver, &cluster, 0, "ann").await;
+    let bob = open(&driver, &cluster, 1, "bob").await;
+    let before = connected(&ann).await;
+    connected(&bob).await;
+    let mut away = Wire::connect(cluster.addrs[1].client, "").await.unwrap();
+    let auth = json!({ "identity": "ann" });
+    let first = away.connect_namespace("/", &auth).await.unwrap();
+    let pid = first.text("/pid").unwrap().to_owned();
+    drop(away);
+    listed(&cluster, r#""connected":false"#, 1).await;
+
+    let api = cluster.addrs[2].api;
+    let answer = http::post(api, "/v1/revoke", r#"{"identity":"ann","for":"1h"}"#).await;
+    let answer = answer.unwrap();
+    assert_eq!((answer.status, &*answer.body), (200, r#"{"ok":true}"#));
+
+    // It has no token that could be refused: it is back by itself, as somebody new.
+    let returned = |state: &State| state.connected && state.fresh == 2;
+    let after = ann.wait_for("returned", SOON, returned).await;
+    assert_eq!(after.disconnects, ["transport close"]);
+    assert_ne!(after.id, before.id);
+    let earlier = json!({ "identity": "ann", "pid": pid });
+    let mut back = Wire::connect(cluster.addrs[0].client, "").await.unwrap();
+    let anew = back.connect_namespace("/", &earlier).await.unwrap();
+    assert_eq!(anew.text("/resume/reason"), Some("unknown"), "{anew:?}");
+    let untouched = connected(&bob).await;
+    assert_eq!((untouched.connects, untouched.disconnects.len()), (1, 0));
+}
+
+#[tokio::test]
+async fn one_tab_too_many_ends_the_oldest_or_is_refused() {
+    for policy in ["oldest-out", "refuse"] {
+        let spec = ClusterSpec::new(3)
+            .flag("--sessions-per-identity-max", "2")
+            .flag("--sessions-per-identity-policy", policy);
+        let cluster = Cluster::start(&spec).await.unwrap();
+        let driver = StockDriver::start().unwrap();
+        let mut tabs = Vec::new();
+        for node in 0..3 {
+            let tab = open(&driver, &cluster, node, "ann").await;
+            if node < 2 {
+                connected(&tab).await;
+            }
+            tabs.push(tab);
+        }
+        connected(&open(&driver, &cluster, 2, "bob").await).await;
+        if policy == "refuse" {
+            let refused = gave_up(&tabs[2]).await;
+            assert!(
+                refused.connect_errors[0].contains("has 2 sessions"),
+                "{refused:?}"
+            );
+            assert!(connected(&tabs[0]).await.disconnects.is_empty());
+            // A tab that closes makes room.
+            tabs[1].close().await;
+            listed(&cluster, r#""identity":"ann""#, 1).await;
+            connected(&open(&driver, &cluster, 0, "ann").await).await;
+        } else {
+            connected(&tabs[2]).await;
+            let ended = gave_up(&tabs[0]).await;
+            assert_eq!(ended.disconnects, ["io server disconnect"]);
+            let counted = ("roomcast_sessions_crowded_out_total", &[][..]);
+            let counted = cluster.wait_metric(counted, |nodes| nodes.contains(&1.0));
+            counted.await.unwrap();
+        }
+        assert!(
+            connected(&tabs[usize::from(policy != "refuse")])
+                .await
+                .disconnects
+                .is_empty()
+        );
+    }
+}

@@ -1,0 +1,174 @@
+//! Members come and go, disks are lost, old ones come back: clients notice nothing of it.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::http;
+use roomcast_cluster_tests::process::roomcast_binary;
+use roomcast_cluster_tests::publisher::PublishSpec;
+use roomcast_cluster_tests::stage::Stage;
+use serde_json::Value;
+use tokio::time::sleep;
+
+const LATER: Duration = Duration::from_secs(40);
+
+/// The members as a node names them: address, id, and whether they vote.
+async fn members(cluster: &Cluster, node: usize) -> BTreeMap<String, (u64, bool)> {
+    let answer = http::get(cluster.addrs[node].api, "/v1/status").await;
+    let status: Value = serde_json::from_str(&answer.unwrap().body).unwrap();
+    let nodes = status["nodes"].as_array().unwrap().iter();
+    let member = |node: &Value| {
+        let address = node["address"].as_str().unwrap().to_owned();
+        let votes = node["votes"].as_bool().unwrap();
+        (address, (node["id"].as_u64().unwrap(), votes))
+    };
+    nodes.map(member).collect()
+}
+
+/// Waits until the members at these places are all that there are, and vote; their ids.
+async fn wait_voters(cluster: &Cluster, places: &[usize]) -> Vec<u64> {
+    let deadline = Instant::now() + LATER;
+    loop {
+        let members = members(cluster, places[0]).await;
+        let known = places.iter().filter_map(|place| {
+            let address = cluster.addrs[*place].peer.to_string();
+            members.get(&address).filter(|(_, votes)| *votes)
+        });
+        let ids: Vec<u64> = known.map(|(id, _)| *id).collect();
+        if ids.len() == places.len() && members.len() == places.len() {
+            return ids;
+        }
+        assert!(Instant::now() < deadline, "{places:?}: {members:?}");
+        sleep(Duration::from_millis(200)).await;
+    }
+}
+
+/// Waits until the first node has heard of a member at this place whose id is none of the `old`.
+async fn wait_new(cluster: &Cluster, place: usize, old: &[u64]) {
+    let deadline = Instant::now() + LATER;
+    let address = cluster.addrs[place].peer.to_string();
+    loop {
+        let members = members(cluster, 0).await;
+        if members
+            .get(&address)
+            .is_some_and(|(id, _)| !old.contains(id))
+        {
+            return;
+        }
+        assert!(Instant::now() < deadline, "{place}: {members:?}");
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// An operator's command at the first node: what it says.
+fn operate(cluster: &Cluster, args: &[&str]) -> String {
+    let api = cluster.addrs[0].api.to_string();
+    let mut command = Command::new(roomcast_binary().unwrap());
+    let output = command.args(args).args(["--api", &api]).output().unwrap();
+    let said = [output.stdout, output.stderr].concat();
+    let said = String::from_utf8(said).unwrap();
+    assert!(output.status.success(), "{args:?}: {said}");
+    said
+}
+
+#[tokio::test]
+async fn a_cluster_grows_and_shrinks_and_replaces_disks_under_load() {
+    let spec = ClusterSpec::new(5).founded_by(3);
+    let mut stage = Stage::open(&spec).await.unwrap();
+    assert_eq!(wait_voters(&stage.cluster, &[0, 1, 2]).await, [1, 2, 3]);
+    stage.seat_everywhere(&["lobby"]).await.unwrap();
+    stage.publish_everywhere(&PublishSpec::new("lobby"));
+    stage.wait_acked(50, LATER).await;
+
+    stage.cluster.join(&spec).await.unwrap();
+    // One has died when the next one comes.
+    stage.cluster.nodes[1].kill9().unwrap();
+    stage.cluster.join(&spec).await.unwrap();
+    stage.cluster.restart(1).await.unwrap();
+    let grown = wait_voters(&stage.cluster, &[0, 1, 2, 3, 4]).await;
+    stage.wait_acked(50, LATER).await;
+
+    // A disk is lost, and the node comes back at its address.
+    stage.cluster.nodes[1].kill9().unwrap();
+    fs::remove_dir_all(stage.cluster.data_dir(1)).unwrap();
+    stage.cluster.restart(1).await.unwrap();
+    let now = members(&stage.cluster, 1).await;
+    let (_, votes) = now[&stage.cluster.addrs[1].peer.to_string()];
+    assert!(
+        votes,
+        "it is ready without the vote that is missing: {now:?}"
+    );
+    wait_new(&stage.cluster, 1, &grown).await;
+    let replaced = wait_voters(&stage.cluster, &[0, 1, 2, 3, 4]).await;
+    assert!(replaced[1] > *grown.iter().max().unwrap(), "{replaced:?}");
+    stage.wait_acked(50, LATER).await;
+
+    for place in [4, 3] {
+        operate(
+            &stage.cluster,
+            &["remove-node", &replaced[place].to_string()],
+        );
+        let gone = stage.cluster.nodes[place].wait_exit(LATER).await.unwrap();
+        assert!(gone.expect("it ends by itself").success());
+    }
+    wait_voters(&stage.cluster, &[0, 1, 2]).await;
+    // On its old disk it is a new node, in reserve.
+    stage.cluster.restart(3).await.unwrap();
+    wait_new(&stage.cluster, 3, &replaced).await;
+    let back = members(&stage.cluster, 0).await;
+    let (id, votes) = back[&stage.cluster.addrs[3].peer.to_string()];
+    assert!(id > *replaced.iter().max().unwrap() && !votes, "{back:?}");
+    stage.wait_acked(50, LATER).await;
+    stage.finish("members that come and go").await;
+}
+
+#[tokio::test]
+async fn a_lost_disk_is_replaced_by_the_two_commands_that_the_node_names() {
+    let mut stage = Stage::three().await.unwrap();
+    stage.seat_everywhere(&["lobby"]).await.unwrap();
+    stage.publish_everywhere(&PublishSpec::new("lobby"));
+    stage.wait_acked(30, LATER).await;
+    let cluster = &mut stage.cluster;
+    cluster.nodes[2].kill9().unwrap();
+    fs::remove_dir_all(cluster.data_dir(2)).unwrap();
+    cluster.nodes[2].restart().unwrap();
+    let refused = cluster.nodes[2].wait_exit(LATER).await.unwrap();
+    assert!(!refused.expect("it must not run").success());
+    assert!(cluster.nodes[2].output().contains("roomcast remove-node"));
+
+    operate(cluster, &["remove-node", "3"]);
+    let address = cluster.addrs[2].peer.to_string();
+    let said = operate(cluster, &["add-node", &address]);
+    assert!(said.contains("--node-id 4"), "{said}");
+    cluster.restart_as(2, 4).await.unwrap();
+    assert_eq!(wait_voters(cluster, &[0, 1, 2]).await, [1, 2, 4]);
+    stage.wait_acked(30, LATER).await;
+    stage.finish("a replaced disk").await;
+}
+
+/// The file of a node whose disk was lost may be an old one.
+#[tokio::test]
+async fn the_first_seeds_found_the_cluster_and_who_comes_later_leaves_its_settings() {
+    let spec = ClusterSpec::new(3)
+        .founded_by(3)
+        .flag("--bootstrap-expect", "2")
+        .node_flag(0, "--retention", "30m")
+        .node_flag(1, "--retention", "30m")
+        .node_flag(2, "--retention", "10m");
+    let cluster = Cluster::start(&spec).await.unwrap();
+    assert_eq!(wait_voters(&cluster, &[0, 1, 2]).await.len(), 3);
+    // It is told after a node has proposed what it has to.
+    let differing = ("roomcast_settings_differing", &[][..]);
+    let told = cluster.wait_metric(differing, |sums| sums[2] > 0.0).await;
+    told.unwrap();
+    for addrs in &cluster.addrs {
+        let answer = http::get(addrs.api, "/v1/status").await.unwrap();
+        let status: Value = serde_json::from_str(&answer.body).unwrap();
+        let settings = status["settings"].as_array().unwrap();
+        let retention = settings.iter().find(|of| of["key"] == "retention");
+        assert_eq!(retention.unwrap()["value"], "30m", "{settings:?}");
+    }
+}

@@ -1,0 +1,202 @@
+//! Networks that break between nodes, in every shape: nobody loses an event, gets one twice or out
+//! of order, whoever reaches a majority goes on within seconds, and after the heal all are ready
+//! and have the same state.
+
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use roomcast_cluster_tests::cluster::ClusterSpec;
+use roomcast_cluster_tests::link::Route;
+use roomcast_cluster_tests::mesh::Mesh;
+use roomcast_cluster_tests::publisher::PublishSpec;
+use roomcast_cluster_tests::replicas;
+use roomcast_cluster_tests::seat::Seat;
+use roomcast_cluster_tests::stage::Stage;
+use tokio::time::sleep;
+
+const LATER: Duration = Duration::from_secs(30);
+/// Whoever reaches a majority publishes again within this: an election, on a busy machine.
+const GOES_ON: Duration = Duration::from_secs(8);
+/// Who is cut off notices within this; shorter than by default.
+const LEASE: Duration = Duration::from_secs(3);
+/// More than a publisher has in flight: the last of them was sent after the cut.
+const NEW: usize = 6;
+/// How often a network breaks that flaps, and from one time to the next.
+const FLAPS: u32 = 3;
+const FLAP: Duration = Duration::from_secs(1);
+
+/// Of a cluster whose leader is 0: a name, who cannot serve then, and who cannot call whom.
+type Shape<'a> = (&'a str, &'a [usize], &'a [(usize, usize)]);
+
+const OF_THREE: [Shape; 7] = [
+    ("the leader alone", &[0], &[(0, 1), (0, 2), (1, 0), (2, 0)]),
+    ("a leader that cannot call", &[0], &[(0, 1), (0, 2)]),
+    ("a leader that cannot be called", &[0], &[(1, 0), (2, 0)]),
+    ("a follower that cannot call", &[1], &[(1, 0), (1, 2)]),
+    ("a follower that cannot be called", &[1], &[(0, 1), (2, 1)]),
+    ("a follower without its leader", &[1], &[(0, 1), (1, 0)]),
+    ("followers without each other", &[], &[(1, 2), (2, 1)]),
+];
+
+/// Clients and publishers on every node, and the network between the nodes.
+struct Parted {
+    stage: Stage,
+    mesh: Mesh,
+    /// The clients' namespace lives there.
+    group: u32,
+}
+
+impl Parted {
+    async fn open(nodes: usize) -> Self {
+        let lease = format!("{}s", LEASE.as_secs());
+        let spec = ClusterSpec::new(nodes).flag("--lease", &lease);
+        let (mut stage, mesh) = Stage::meshed(&spec).await.unwrap();
+        let group = stage.group_of_namespace().await.unwrap();
+        stage.seat_everywhere(&["lobby"]).await.unwrap();
+        // Each of its requests goes to another node, which may not reach the one that it wants.
+        let polling = stage.stock_over(&["polling"]);
+        let polling = stage.seat(polling, 0, &["lobby"]).await.unwrap();
+        stage.seats[polling].link.route(Route::RoundRobin);
+        Self { stage, mesh, group }
+    }
+
+    /// Brings everybody to their own nodes, and waits until all publish.
+    async fn settle(&mut self) {
+        for (seat, home) in self.homes() {
+            seat.link.route(Route::Only(home));
+            if seat.link.upstream() != Some(home) {
+                seat.link.cut();
+            }
+        }
+        for publisher in self.stage.publishers.drain(..) {
+            publisher.finish().await;
+        }
+        for (seat, _) in self.homes() {
+            seat.wait_seated().await;
+        }
+        self.stage.publish_everywhere(&PublishSpec::new("lobby"));
+        self.wait_published(&[]).await;
+    }
+
+    /// The nodes' numbers, that of the leader first.
+    async fn leader_first(&self) -> Vec<usize> {
+        let leader = self.stage.cluster.leader(self.group).await.unwrap();
+        let count = self.stage.cluster.nodes.len();
+        (leader..leader + count).map(|node| node % count).collect()
+    }
+
+    /// The subscribers that have a node of their own, with it.
+    fn homes(&self) -> impl Iterator<Item = (&Seat, usize)> {
+        let count = 2 * self.stage.cluster.nodes.len();
+        let seats = self.stage.seats[..count].iter().enumerate();
+        seats.map(|(index, seat)| (seat, index / 2))
+    }
+
+    /// Waits until new publishes are acknowledged to every publisher, but for those that began at
+    /// `lost` nodes.
+    async fn wait_published(&self, lost: &[usize]) {
+        let acked = || {
+            let publishers = self.stage.publishers.iter();
+            publishers.map(|publisher| publisher.acked.load(Ordering::Relaxed))
+        };
+        let (before, began) = (Vec::from_iter(acked()), Instant::now());
+        let is_done =
+            |(node, now): (usize, usize)| lost.contains(&node) || now >= before[node] + NEW;
+        while !acked().enumerate().all(is_done) {
+            let now = Vec::from_iter(acked());
+            let is_late = began.elapsed() > GOES_ON;
+            assert!(!is_late, "publishes do not go on: {before:?}, {now:?}");
+            sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    /// Breaks the network, and demands that whoever can serve goes on and gets the clients of the
+    /// others; then heals it.
+    async fn survive(&mut self, (title, lost, cut): Shape<'_>) {
+        self.settle().await;
+        let nodes = self.leader_first().await;
+        let lost: Vec<usize> = lost.iter().map(|place| nodes[*place]).collect();
+        let refuge = nodes.iter().copied().find(|node| !lost.contains(node));
+        for (seat, _) in self.homes() {
+            seat.link.route(Route::Only(refuge.unwrap()));
+        }
+        let began = Instant::now();
+        for (from, to) in cut {
+            self.mesh.cut(nodes[*from], nodes[*to]);
+        }
+        self.wait_published(&lost).await;
+        let published = began.elapsed();
+        if lost.is_empty() {
+            sleep(LEASE.saturating_sub(published)).await;
+        }
+        for (seat, _) in self.homes().filter(|(_, home)| lost.contains(home)) {
+            while seat.link.upstream() != refuge {
+                let state = seat.client.state();
+                assert!(began.elapsed() < LATER, "{} stays: {state:?}", seat.name);
+                sleep(Duration::from_millis(20)).await;
+            }
+            seat.wait_seated().await;
+        }
+        self.wait_published(&lost).await;
+        let served = began.elapsed();
+        self.mesh.heal();
+        self.stage.cluster.wait_all_ready().await.unwrap();
+        self.wait_published(&[]).await;
+        let whole = began.elapsed() - served;
+        println!(
+            "{title}: publishes go on after {published:.1?}, all subscribers are served after \
+             {served:.1?}; whole {whole:.1?} after the heal"
+        );
+    }
+
+    /// Breaks the network again and again, so shortly that nobody comes to rest.
+    async fn flap(&mut self, (title, _, cut): Shape<'_>) {
+        self.settle().await;
+        for (seat, _) in self.homes() {
+            seat.link.route(Route::RoundRobin);
+        }
+        let began = Instant::now();
+        for _ in 0..FLAPS {
+            let nodes = self.leader_first().await;
+            for (from, to) in cut {
+                self.mesh.cut(nodes[*from], nodes[*to]);
+            }
+            sleep(FLAP / 2).await;
+            self.mesh.heal();
+            sleep(FLAP / 2).await;
+        }
+        self.stage.cluster.wait_all_ready().await.unwrap();
+        self.wait_published(&[]).await;
+        let whole = began.elapsed() - FLAP * FLAPS;
+        println!("{title}, {FLAPS} times: whole {whole:.1?} after that");
+    }
+
+    async fn finish(mut self, title: &str) {
+        self.stage.calm().await;
+        replicas::assert_equal(&self.stage.cluster, 1).await;
+        self.stage.finish(title).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn whatever_breaks_between_three_nodes_costs_moments_and_no_event() {
+    let mut parted = Parted::open(3).await;
+    for shape in OF_THREE {
+        parted.survive(shape).await;
+    }
+    parted.flap(OF_THREE[0]).await;
+    parted.finish("three nodes").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_of_five_nodes_that_are_cut_off_give_their_clients_to_the_others() {
+    let mut parted = Parted::open(5).await;
+    let pairs = [0, 1]
+        .into_iter()
+        .flat_map(|one| [2, 3, 4].map(|other| (one, other)));
+    let cut: Vec<_> = pairs
+        .flat_map(|(one, other)| [(one, other), (other, one)])
+        .collect();
+    parted.survive(("two of five", &[0, 1], &cut)).await;
+    parted.finish("two of five").await;
+}

@@ -1,0 +1,248 @@
+//! The HTTP API, document against document: whatever could be asked can be asked, and whatever was
+//! in an answer is in it. That a node keeps to its own document, `api_fuzz` shows.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Map, Value, json};
+
+use super::{RELEASES, expect_kept, released_text};
+
+const TODAY: &str = include_str!("../../../../node/src/api/http/json/openapi.json");
+/// Words for people, and what only forbids additions.
+const SILENT: [&str; 8] = [
+    "description",
+    "summary",
+    "title",
+    "example",
+    "examples",
+    "default",
+    "deprecated",
+    "additionalProperties",
+];
+/// Bounds of what may be sent: (name, whether it may only grow).
+const BOUNDS: [(&str, bool); 6] = [
+    ("maximum", true),
+    ("maxItems", true),
+    ("maxLength", true),
+    ("minimum", false),
+    ("minItems", false),
+    ("minLength", false),
+];
+
+/// Which way a value goes.
+#[derive(Clone, Copy, PartialEq)]
+enum Way {
+    Asked,
+    Answered,
+}
+
+struct Comparison {
+    released: Value,
+    today: Value,
+    broken: Vec<String>,
+}
+
+fn resolve<'a>(document: &'a Value, value: &'a Value) -> &'a Value {
+    match value["$ref"].as_str() {
+        Some(name) => document.pointer(&name[1..]).unwrap(),
+        None => value,
+    }
+}
+
+fn texts(value: &Value) -> BTreeSet<String> {
+    match value {
+        Value::Array(items) => items.iter().map(ToString::to_string).collect(),
+        Value::Null => BTreeSet::new(),
+        single => BTreeSet::from([single.to_string()]),
+    }
+}
+
+impl Comparison {
+    fn complain(&mut self, at: &str, what: &str) {
+        self.broken.push(format!("{at}: {what}"));
+    }
+
+    fn operation(&mut self, at: &str, old: &Value, new: &Value) {
+        for parameter in old["parameters"].as_array().into_iter().flatten() {
+            let old = resolve(&self.released, parameter).clone();
+            let at = format!("{at} parameter {}", old["name"]);
+            let same = |new: &&Value| new["name"] == old["name"] && new["in"] == old["in"];
+            let all = new["parameters"].as_array().into_iter().flatten();
+            let mut all = all.map(|new| resolve(&self.today, new));
+            match all.find(same).cloned() {
+                Some(new) if new["required"] == true && old["required"] != true => {
+                    self.complain(&at, "is required now");
+                }
+                Some(new) => self.schema(&at, &old["schema"], &new["schema"], Way::Asked),
+                None => self.complain(&at, "is not there"),
+            }
+        }
+        self.content(at, &old["requestBody"], &new["requestBody"], Way::Asked);
+        for (status, old) in old["responses"].as_object().unwrap() {
+            let new = new["responses"][status].clone();
+            // A refusal that is not given any more breaks nobody.
+            if new.is_null() && !status.starts_with('2') {
+                continue;
+            }
+            let at = format!("{at} answer {status}");
+            let old = resolve(&self.released, old).clone();
+            let new = resolve(&self.today, &new).clone();
+            self.content(&at, &old, &new, Way::Answered);
+        }
+    }
+
+    fn content(&mut self, at: &str, old: &Value, new: &Value, way: Way) {
+        for (kind, old) in old["content"].as_object().into_iter().flatten() {
+            match new["content"].get(kind) {
+                Some(new) => self.schema(at, &old["schema"], &new["schema"], way),
+                None => self.complain(at, &format!("{kind} is not there")),
+            }
+        }
+    }
+
+    fn schema(&mut self, at: &str, old: &Value, new: &Value, way: Way) {
+        let old = resolve(&self.released, old).clone();
+        let new = resolve(&self.today, new).clone();
+        let empty = Map::new();
+        for (word, old) in old.as_object().unwrap_or(&empty) {
+            let new = &new[word];
+            let bound = BOUNDS.iter().find(|(name, _)| name == word);
+            match word.as_str() {
+                word if SILENT.contains(&word) => {}
+                "properties" => {
+                    for (name, old) in old.as_object().unwrap() {
+                        let at = format!("{at} {name}");
+                        match new.get(name) {
+                            Some(new) => self.schema(&at, old, new, way),
+                            None => self.complain(&at, "is not there"),
+                        }
+                    }
+                }
+                "items" => self.schema(&format!("{at}[]"), old, new, way),
+                // A question may leave out what it could, an answer brings what it did.
+                "required" if way == Way::Answered && texts(old).is_subset(&texts(new)) => {}
+                "required" if way == Way::Asked && texts(new).is_subset(&texts(old)) => {}
+                // More may be asked with; no program has to understand more.
+                "type" | "enum" if way == Way::Asked && texts(old).is_subset(&texts(new)) => {}
+                "type" | "enum"
+                    if way == Way::Answered
+                        && !new.is_null()
+                        && texts(new).is_subset(&texts(old)) => {}
+                _ if bound.is_some() && new.is_null() => {}
+                _ if bound.is_some_and(|(_, grows)| {
+                    let (old, new) = (old.as_f64().unwrap(), new.as_f64().unwrap());
+                    way == Way::Answered || if *grows { new >= old } else { new <= old }
+                }) => {}
+                "anyOf" | "oneOf" => self.choice(at, old, new, way),
+                _ if old == new => {}
+                _ => self.complain(at, &format!("{word} was {old} and is {new}")),
+            }
+        }
+        // Whatever else is said of a question forbids some.
+        let more = new.as_object().unwrap_or(&empty).keys();
+        for word in more.filter(|word| old.get(word).is_none()) {
+            if way == Way::Asked && !SILENT.contains(&word.as_str()) {
+                self.complain(at, &format!("{word} is new: {}", new[word]));
+            }
+        }
+    }
+
+    /// Each form that could be sent, or that can come, has to be one of the other document.
+    fn choice(&mut self, at: &str, old: &Value, new: &Value, way: Way) {
+        let none = Vec::new();
+        let (old, new) = (old.as_array().unwrap(), new.as_array().unwrap_or(&none));
+        let fits = |old: &Value, new: &Value| {
+            let mut alone = Self {
+                released: self.released.clone(),
+                today: self.today.clone(),
+                broken: Vec::new(),
+            };
+            alone.schema(at, old, new, way);
+            alone.broken.is_empty()
+        };
+        let kept = match way {
+            Way::Asked => old.iter().all(|old| new.iter().any(|new| fits(old, new))),
+            Way::Answered => new.iter().all(|new| old.iter().any(|old| fits(old, new))),
+        };
+        if !kept {
+            self.complain(at, "has other forms");
+        }
+    }
+}
+
+/// What is broken in `today` for programs that were written for `released`.
+fn broken(released: Value, today: Value) -> Vec<String> {
+    let paths = released["paths"].as_object().unwrap().clone();
+    let mut comparison = Comparison {
+        released,
+        today,
+        broken: Vec::new(),
+    };
+    for (path, methods) in &paths {
+        for (method, old) in methods.as_object().unwrap() {
+            let at = format!("{method} {path}");
+            match comparison.today["paths"][path].get(method).cloned() {
+                Some(new) => comparison.operation(&at, old, &new),
+                None => comparison.complain(&at, "is not there"),
+            }
+        }
+    }
+    comparison.broken
+}
+
+fn document(release: &str) -> Value {
+    serde_json::from_str(&released_text(release, "openapi.json")).unwrap()
+}
+
+#[test]
+fn every_released_route_parameter_and_field_is_still_there() {
+    let today: Value = serde_json::from_str(TODAY).unwrap();
+    for release in RELEASES {
+        let broken = broken(document(release), today.clone());
+        expect_kept(&format!("HTTP routes of {release}"), &broken);
+    }
+}
+
+/// The comparison itself: what an honest addition is, and what would break programs.
+#[test]
+fn additions_pass_and_breaks_are_seen() {
+    let changed = |pointer: &str, value: Value| {
+        let mut today = document(RELEASES[0]);
+        let (parent, name) = pointer.rsplit_once('/').unwrap();
+        let parent = today.pointer_mut(parent).unwrap();
+        let parent = parent.as_object_mut().unwrap();
+        match value {
+            Value::Null => drop(parent.remove(name).unwrap()),
+            value => drop(parent.insert(name.to_owned(), value)),
+        }
+        broken(document(RELEASES[0]), today)
+    };
+    let publish = "/components/schemas/Publish";
+    let status = "/components/schemas/Status";
+    let text = || json!({ "type": "string" });
+    let passes = [
+        (format!("{publish}/properties/more"), text()),
+        (format!("{publish}/properties/rooms/maxItems"), json!(2000)),
+        (format!("{status}/properties/more"), text()),
+        ("/paths/~1v1~1more".to_owned(), json!({})),
+    ];
+    for (pointer, value) in passes {
+        assert_eq!(changed(&pointer, value), [""; 0], "{pointer}");
+    }
+    let breaks = [
+        (format!("{publish}/properties/key"), Value::Null),
+        (format!("{publish}/properties/rooms/maxItems"), json!(10)),
+        (format!("{publish}/required"), json!(["event", "key"])),
+        (format!("{status}/properties/zone"), Value::Null),
+        (format!("{status}/properties/node_id/type"), json!("string")),
+        (format!("{status}/required"), json!(["node_id"])),
+        ("/paths/~1v1~1rooms/get".to_owned(), Value::Null),
+        (
+            "/components/parameters/namespace/name".to_owned(),
+            json!("ns"),
+        ),
+    ];
+    for (pointer, value) in breaks {
+        assert!(!changed(&pointer, value).is_empty(), "{pointer}");
+    }
+}

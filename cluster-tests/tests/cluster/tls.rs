@@ -1,0 +1,222 @@
+//! Three nodes with certificates: stock clients by `wss`, nodes that know each other, strangers,
+//! certificates that change under load, and a running cluster that changes to TLS.
+
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use roomcast_cluster_tests::authority::Authority;
+use roomcast_cluster_tests::client::Client;
+use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::link::Route;
+use roomcast_cluster_tests::process::roomcast_binary;
+use roomcast_cluster_tests::publisher::PublishSpec;
+use roomcast_cluster_tests::stage::Stage;
+use roomcast_cluster_tests::stock::{StockDriver, StockSpec};
+use serde_json::json;
+use tempfile::TempDir;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+const SOON: Duration = Duration::from_secs(30);
+
+/// A directory with certificates of a new authority.
+fn certificates() -> (Authority, TempDir) {
+    let (authority, directory) = (Authority::new().unwrap(), tempfile::tempdir().unwrap());
+    authority.write(directory.path()).unwrap();
+    (authority, directory)
+}
+
+fn with_certificate(spec: ClusterSpec, port: &str, directory: &Path) -> ClusterSpec {
+    let file = |name: &str| directory.join(name).display().to_string();
+    spec.flag(&format!("--{port}-tls-cert-file"), &file("tls.crt"))
+        .flag(&format!("--{port}-tls-key-file"), &file("tls.key"))
+}
+
+/// A stock client that trusts this authority.
+async fn open(driver: &Arc<StockDriver>, cluster: &Cluster, node: usize, ca: &str) -> Client {
+    let mut spec = StockSpec::new(cluster.addrs[node].client);
+    spec.options.insert("ca".to_owned(), json!(ca));
+    Client::Stock(driver.open(spec, Arc::new(|_| {})).await)
+}
+
+async fn connected(client: &Client) {
+    client
+        .wait_for("connected", SOON, |state| state.connected)
+        .await;
+}
+
+/// What a connection gets that begins like this, until its end.
+async fn answer(address: std::net::SocketAddr, bytes: &[u8]) -> Vec<u8> {
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    stream.write_all(bytes).await.unwrap();
+    let mut answer = Vec::new();
+    let reading = timeout(Duration::from_secs(5), stream.read_to_end(&mut answer));
+    // An end by a reset is an end.
+    reading.await.expect("it ends at once").ok();
+    answer
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stock_clients_and_nodes_speak_tls_and_strangers_get_nothing() {
+    let (old, ports) = certificates();
+    let (_, nodes) = certificates();
+    let spec = with_certificate(ClusterSpec::new(3), "client", ports.path());
+    let spec = with_certificate(spec, "peer", nodes.path());
+    let ca = nodes.path().join("ca.crt").display().to_string();
+    let spec = spec.flag("--peer-tls-ca-file", &ca);
+    let cluster = Cluster::start(&spec).await.unwrap();
+    let driver = StockDriver::start().unwrap();
+    let mut clients = Vec::new();
+    for node in 0..3 {
+        let client = open(&driver, &cluster, node, &old.pem).await;
+        connected(&client).await;
+        client.join("lobby", SOON).await.unwrap();
+        clients.push(client);
+    }
+
+    let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+    let said = answer(cluster.addrs[0].peer, preface).await;
+    // At most an alert of TLS.
+    assert!(said.is_empty() || said[0] == 0x15, "{said:x?}");
+    let said = answer(cluster.addrs[0].client, b"GET /readyz HTTP/1.1\r\n\r\n").await;
+    assert!(said.is_empty() || said[0] == 0x15, "{said:x?}");
+
+    // The certificate changes while everybody publishes.
+    let publishing: Vec<_> = clients.iter().cloned().map(publish_steadily).collect();
+    let publishing = publishing.into_iter().map(tokio::spawn).collect::<Vec<_>>();
+    let new = Authority::new().unwrap();
+    new.write(ports.path()).unwrap();
+    let start = Instant::now();
+    let newcomer = loop {
+        let client = open(&driver, &cluster, 0, &new.pem).await;
+        let came = timeout(Duration::from_secs(2), connected(&client)).await;
+        if came.is_ok() {
+            break client;
+        }
+        client.close().await;
+        assert!(start.elapsed() < SOON, "the new certificate is not shown");
+    };
+    newcomer.join("lobby", SOON).await.unwrap();
+    let distrustful = open(&driver, &cluster, 0, &old.pem).await;
+    distrustful
+        .wait_for("refused", SOON, |state| !state.connect_errors.is_empty())
+        .await;
+    for publisher in publishing {
+        publisher.await.unwrap();
+    }
+    for client in &clients {
+        let state = client.state();
+        assert_eq!(
+            (state.connects, state.disconnects.len()),
+            (1, 0),
+            "{state:?}"
+        );
+    }
+    let failed = (
+        "roomcast_tls_handshakes_failed_total",
+        &["port=\"client\""][..],
+    );
+    cluster
+        .wait_metric(failed, |sums| sums[0] >= 1.0)
+        .await
+        .unwrap();
+    let remaining = (
+        "roomcast_certificate_remaining_seconds",
+        &["port=\"peer\""][..],
+    );
+    cluster
+        .wait_metric(remaining, |sums| sums.iter().all(|left| *left > 1e6))
+        .await
+        .unwrap();
+}
+
+async fn publish_steadily(client: Client) {
+    let start = Instant::now();
+    while start.elapsed() < Duration::from_secs(8) {
+        let arguments = vec![json!("lobby"), json!("line"), json!("x".repeat(500))];
+        client.ask("publish", arguments, SOON).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn operators_reach_a_port_with_tls() {
+    let (_, directory) = certificates();
+    let spec = with_certificate(ClusterSpec::new(1), "api", directory.path());
+    let cluster = Cluster::start(&spec).await.unwrap();
+    let port = cluster.addrs[0].api.port();
+    let status = |api: String, more: &[&str]| {
+        let mut command = Command::new(roomcast_binary().unwrap());
+        let output = command.args(["status", "--api", &api]).args(more).output();
+        let output = output.unwrap();
+        let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
+        (
+            output.status.success(),
+            text(output.stdout) + &text(output.stderr),
+        )
+    };
+    let ca = directory.path().join("ca.crt").display().to_string();
+    let (done, said) = status(format!("https://localhost:{port}"), &["--ca-file", &ca]);
+    assert!(done && said.contains("node 1 of cluster "), "{said}");
+    let (done, said) = status(format!("https://127.0.0.1:{port}/"), &["--ca-file", &ca]);
+    assert!(done, "{said}");
+    let (done, said) = status(format!("https://localhost:{port}"), &[]);
+    assert!(!done && said.contains("invalid peer certificate"), "{said}");
+    let (done, said) = status(format!("localhost:{port}"), &[]);
+    assert!(!done, "{said}");
+}
+
+/// A file for each node, which its next start reads.
+struct Files(TempDir);
+
+impl Files {
+    fn path(&self, node: usize) -> PathBuf {
+        self.0.path().join(format!("node-{node}.toml"))
+    }
+
+    fn write(&self, node: usize, certificates: &Path, rule: Option<&str>) {
+        let mut text = String::new();
+        if let Some(rule) = rule {
+            for (key, file) in [("cert", "tls.crt"), ("key", "tls.key"), ("ca", "ca.crt")] {
+                let path = certificates.join(file);
+                writeln!(text, "peer_tls_{key}_file = {path:?}").unwrap();
+            }
+            writeln!(text, "peer_tls = {rule:?}").unwrap();
+        }
+        std::fs::write(self.path(node), text).unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_cluster_changes_to_tls_and_loses_nothing() {
+    let (_, certificates) = certificates();
+    let files = Files(tempfile::tempdir().unwrap());
+    let mut spec = ClusterSpec::new(3);
+    for node in 0..3 {
+        files.write(node, certificates.path(), None);
+        spec = spec.node_flag(node, "--config", files.path(node).to_str().unwrap());
+    }
+    let mut stage = Stage::open(&spec).await.unwrap();
+    stage.seat_everywhere(&["lobby"]).await.unwrap();
+    for seat in &stage.seats {
+        seat.link.route(Route::RoundRobin);
+    }
+    stage.publish_everywhere(&PublishSpec::new("lobby"));
+    stage.wait_acked(30, SOON).await;
+    for rule in ["optional", "required"] {
+        for node in 0..3 {
+            files.write(node, certificates.path(), Some(rule));
+            stage.cluster.nodes[node].terminate().unwrap();
+            let status = stage.cluster.nodes[node].wait_exit(SOON).await.unwrap();
+            assert!(status.expect("a drained node ends").success());
+            stage.cluster.restart(node).await.unwrap();
+            stage.wait_acked(30, SOON).await;
+        }
+    }
+    let said = answer(stage.cluster.addrs[1].peer, b"PRI * HTTP/2.0\r\n\r\n").await;
+    assert!(said.is_empty() || said[0] == 0x15, "{said:x?}");
+    stage.finish("a change to TLS").await;
+}

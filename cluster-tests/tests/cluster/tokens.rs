@@ -1,0 +1,267 @@
+//! Three nodes in production mode, without a program of the user's: stock clients come with tokens,
+//! and a policy file says what they may do.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use parking_lot::Mutex;
+use ring::hmac;
+use roomcast_cluster_tests::client::{Client, Signal, Tap};
+use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::link::{Link, Route};
+use roomcast_cluster_tests::stock::{StockDriver, StockSpec};
+use roomcast_proto::engineio::base64;
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+const SOON: Duration = Duration::from_secs(20);
+const SECRET: &str = "a secret of the tests, of thirty-two bytes or more";
+const POLICY: &str = r#"
+["/"]
+lobby         = "join publish history"
+"user:{sub}"  = "joined"
+"team:{team}" = "join publish"
+"{socket}"    = "publish"
+["/".guests]
+lobby         = "join"
+"#;
+
+/// How long a token is taken after its end.
+const LEEWAY_S: i64 = 30;
+/// Of a token that ends in a test: time to connect and to join, on a machine that stalls.
+const SHORT_LIFE_S: i64 = 7;
+
+struct Production {
+    cluster: Cluster,
+    driver: Arc<StockDriver>,
+    dir: tempfile::TempDir,
+}
+
+impl Production {
+    async fn start() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let write = |name: &str, text: &str| {
+            let path = dir.path().join(name);
+            std::fs::write(&path, text).unwrap();
+            path.display().to_string()
+        };
+        let spec = ClusterSpec {
+            flags: Vec::new(),
+            ..ClusterSpec::new(3)
+        };
+        let spec = spec
+            .flag("--jwt-secret-file", &write("jwt-secret", SECRET))
+            .flag("--policy-file", &write("policy.toml", POLICY))
+            .flag("--jwt-recheck", "0s");
+        let cluster = Cluster::start(&spec).await.unwrap();
+        cluster.wait_all_ready().await.unwrap();
+        let driver = StockDriver::start().unwrap();
+        Self {
+            cluster,
+            driver,
+            dir,
+        }
+    }
+
+    /// A client of a node, and the events that it gets.
+    async fn open(&self, node: usize, auth: Value) -> (Client, Arc<Mutex<Vec<Value>>>) {
+        self.open_at(self.cluster.clients()[node], auth).await
+    }
+
+    async fn open_at(&self, addr: SocketAddr, auth: Value) -> (Client, Arc<Mutex<Vec<Value>>>) {
+        let spec = StockSpec {
+            auth: auth.as_object().unwrap().clone(),
+            ..StockSpec::new(addr)
+        };
+        let events = Arc::new(Mutex::new(Vec::new()));
+        let tap: Tap = {
+            let events = Arc::clone(&events);
+            Arc::new(move |signal| {
+                if let Signal::Event(event) = signal {
+                    let args = event.args.first().cloned();
+                    events.lock().push(args.unwrap_or_default());
+                }
+            })
+        };
+        let socket = self.driver.open(spec, tap).await;
+        (Client::Stock(socket), events)
+    }
+}
+
+/// A token that ends so many seconds from now.
+fn token(sub: &str, ends_in_s: i64, team: &str) -> String {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+    let exp = i64::try_from(now.as_secs()).unwrap() + ends_in_s;
+    let url_safe = |bytes: &[u8]| {
+        let text = base64::encode(bytes).replace('+', "-").replace('/', "_");
+        text.trim_end_matches('=').to_owned()
+    };
+    let head = url_safe(br#"{"alg":"HS256","typ":"JWT"}"#);
+    let claims = json!({ "sub": sub, "exp": exp, "team": team });
+    let signed = format!("{head}.{}", url_safe(claims.to_string().as_bytes()));
+    let key = hmac::Key::new(hmac::HMAC_SHA256, SECRET.as_bytes());
+    let signature = url_safe(hmac::sign(&key, signed.as_bytes()).as_ref());
+    format!("{signed}.{signature}")
+}
+
+fn fresh(sub: &str, team: &str) -> Value {
+    json!({ "token": token(sub, 3600, team) })
+}
+
+async fn connected(client: &Client) {
+    client
+        .wait_for("connected", SOON, |state| state.connected)
+        .await;
+}
+
+async fn ask(client: &Client, event: &str, args: Value) -> Value {
+    let args = args.as_array().unwrap().clone();
+    client.call(event, args, SOON).await.unwrap()
+}
+
+async fn until(what: &str, is: impl Fn() -> bool) {
+    let wait = async {
+        while !is() {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let waited = tokio::time::timeout(SOON, wait).await;
+    assert!(waited.is_ok(), "never: {what}");
+}
+
+#[tokio::test]
+async fn a_token_that_ends_costs_a_moment_and_no_event() {
+    let production = Production::start().await;
+    // The clients' process is up before the token's time runs.
+    let (bob, _) = production.open(1, fresh("bob", "red")).await;
+    connected(&bob).await;
+    let ends_soon = json!({ "token": token("ada", SHORT_LIFE_S - LEEWAY_S, "red") });
+    let tokens = json!({ "$each": [ends_soon, fresh("ada", "red")] });
+    let (ada, seen) = production.open(0, tokens).await;
+    for client in [&ada, &bob] {
+        connected(client).await;
+        assert_eq!(ask(client, "join", json!(["lobby"])).await["ok"], true);
+    }
+    let mut count = 0;
+    let is_back = |client: &Client| client.state().recovered > 0;
+    while !is_back(&ada) || count % 10 > 0 {
+        let answer = ask(&bob, "publish", json!(["lobby", "line", count])).await;
+        assert_eq!(answer["ok"], true, "{answer}");
+        count += 1;
+        assert!(count < 2000, "it never came back: {:?}", ada.state());
+        sleep(Duration::from_millis(20)).await;
+    }
+    until("all lines", || seen.lock().len() >= count).await;
+    let lines: Vec<Value> = (0..count).map(Value::from).collect();
+    assert_eq!(*seen.lock(), lines);
+}
+
+#[tokio::test]
+async fn each_client_may_do_what_the_policy_says() {
+    let production = Production::start().await;
+    let (ada, _) = production.open(0, fresh("ada", "red")).await;
+    let (bob, heard) = production.open(1, fresh("bob", "blue")).await;
+    let (guest, _) = production.open(2, json!({})).await;
+    for client in [&ada, &bob, &guest] {
+        connected(client).await;
+    }
+    let own = bob.state().id;
+    for (client, event, args, is_allowed) in [
+        (&ada, "join", json!(["team:red"]), true),
+        (&ada, "join", json!(["team:blue"]), false),
+        (&bob, "publish", json!(["team:blue", "e"]), true),
+        (&bob, "members", json!(["lobby"]), false),
+        (&ada, "publish", json!(["user:bob", "e"]), false),
+        (&ada, "publish", json!([own, "private", "psst"]), true),
+        (&guest, "join", json!(["lobby"]), true),
+        (&guest, "publish", json!(["lobby", "e"]), false),
+        (&guest, "publish", json!([own, "private", "spam"]), false),
+    ] {
+        let answer = ask(client, event, args.clone()).await;
+        assert_eq!(answer["ok"], is_allowed, "{event} {args}: {answer}");
+    }
+    until("a private message", || !heard.lock().is_empty()).await;
+    assert_eq!(*heard.lock(), [json!("psst")]);
+}
+
+#[tokio::test]
+async fn a_static_token_is_told_what_to_do_when_it_has_ended() {
+    let production = Production::start().await;
+    // The clients' process is up before the token's time runs.
+    let (guest, _) = production.open(0, json!({})).await;
+    connected(&guest).await;
+    let (client, _) = production
+        .open(
+            0,
+            json!({ "token": token("ada", SHORT_LIFE_S - LEEWAY_S, "red") }),
+        )
+        .await;
+    client
+        .wait_for("let in", SOON, |state| state.connects > 0)
+        .await;
+    let state = client
+        .wait_for("given up", SOON, |state| state.gave_up.is_some())
+        .await;
+    let why = state.connect_errors.last().unwrap();
+    assert!(why.contains("pass `auth` as a function"), "{why}");
+}
+
+#[tokio::test]
+async fn who_comes_back_without_a_right_gets_nothing_more_of_its_rooms() {
+    let production = Production::start().await;
+    let tokens = json!({ "$each": [fresh("ada", "red"), fresh("ada", "blue")] });
+    let nodes = production.cluster.clients();
+    let link = Link::start(nodes, Route::Only(0)).await.unwrap();
+    let (ada, seen) = production.open_at(link.addr(), tokens).await;
+    let (bob, _) = production.open(1, fresh("bob", "red")).await;
+    for client in [&ada, &bob] {
+        connected(client).await;
+        assert_eq!(ask(client, "join", json!(["team:red"])).await["ok"], true);
+        assert_eq!(ask(client, "join", json!(["lobby"])).await["ok"], true);
+    }
+    // She is away for both lines, however long they take.
+    link.route(Route::Nowhere);
+    ada.cut().await;
+    ada.wait_for("away", SOON, |state| !state.connected).await;
+    for (room, line) in [("team:red", "secret"), ("lobby", "open")] {
+        ask(&bob, "publish", json!([room, "line", line])).await;
+    }
+    link.route(Route::Only(0));
+    ada.wait_for("back", SOON, |state| state.recovered > 0)
+        .await;
+    ask(&bob, "publish", json!(["team:red", "line", "later"])).await;
+    ask(&bob, "publish", json!(["lobby", "line", "end"])).await;
+    until("the end", || seen.lock().last() == Some(&json!("end"))).await;
+    let left = json!(["team:red"]);
+    assert_eq!(*seen.lock(), [json!("open"), left, json!("end")]);
+}
+
+#[tokio::test]
+async fn a_changed_policy_reaches_all_nodes_without_a_restart() {
+    let production = Production::start().await;
+    let policy = production.dir.path().join("policy.toml");
+    let (ada, _) = production.open(2, fresh("ada", "red")).await;
+    connected(&ada).await;
+    assert_eq!(ask(&ada, "join", json!(["news"])).await["ok"], false);
+    replace(
+        &policy,
+        &format!("{POLICY}\n[\"/other\"]\nnews = \"join\"\n"),
+    );
+    replace(&policy, "[\"/\"]\nnews = \"join\"\n");
+    let joined = async {
+        while ask(&ada, "join", json!(["news"])).await["ok"] != true {
+            sleep(Duration::from_millis(100)).await;
+        }
+    };
+    let joined = tokio::time::timeout(SOON, joined).await;
+    assert!(joined.is_ok(), "the change is never in force");
+}
+
+/// As an editor or Kubernetes does it.
+fn replace(path: &Path, text: &str) {
+    let new = path.with_extension("new");
+    std::fs::write(&new, text).unwrap();
+    std::fs::rename(new, path).unwrap();
+}
