@@ -1,0 +1,142 @@
+//! The public Rust API changes only on purpose, and keeps every path of every release.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use super::surface::{Export, Surface};
+use super::{expect_none, root};
+
+/// The libraries of the workspace, with their folders.
+pub(super) const CRATES: [(&str, &str); 8] = [
+    ("roomcast", "node"),
+    ("roomcast_base", "node/base"),
+    ("roomcast_client", "client-sdk"),
+    ("roomcast_core", "node/core"),
+    ("roomcast_engine", "node/engine"),
+    ("roomcast_proto", "proto"),
+    ("roomcast_raft", "node/raft"),
+    ("roomcast_state", "node/state"),
+];
+
+/// The libraries that applications depend on.
+const PUBLIC: [&str; 3] = ["roomcast", "roomcast_client", "roomcast_proto"];
+
+/// If this variable is set, the listings are written instead of compared.
+const REWRITE: &str = "ROOMCAST_REWRITE_PAGES";
+
+fn exports(root: &Path, crates: &[&str]) -> Vec<Export> {
+    let surface = Surface::read(root, &CRATES);
+    crates
+        .iter()
+        .flat_map(|name| surface.exports(name))
+        .collect()
+}
+
+/// Each release's `api.txt`, with the paths that it lists.
+fn released() -> Vec<(PathBuf, BTreeSet<String>)> {
+    let folders = std::fs::read_dir(root().join("cluster-tests/released")).unwrap();
+    let folders = folders.map(|entry| entry.unwrap().path());
+    let releases = folders.filter(|folder| folder.join("help.txt").exists());
+    let read = |folder: PathBuf| {
+        let listing = std::fs::read_to_string(folder.join("api.txt")).unwrap();
+        (folder, listing.lines().map(str::to_owned).collect())
+    };
+    let releases: Vec<_> = releases.map(read).collect();
+    assert!(releases.len() >= 2, "the releases were not found");
+    releases
+}
+
+fn write(file: &Path, lines: &BTreeSet<String>) {
+    let text: Vec<&str> = lines.iter().map(String::as_str).chain([""]).collect();
+    std::fs::write(file, text.join("\n")).unwrap();
+}
+
+#[test]
+fn the_documented_api_matches_its_listing() {
+    let mut complaints = Vec::new();
+    for (name, file) in [
+        ("roomcast", "node/api.txt"),
+        ("roomcast_client", "client-sdk/api.txt"),
+    ] {
+        let exports = exports(&root(), &[name]);
+        let documented = exports
+            .iter()
+            .filter(|export| !export.is_hidden && !export.is_repeated);
+        let line = |export: &Export| format!("{} {}", export.path, export.signature);
+        let lines: BTreeSet<String> = documented
+            .map(|export| line(export).trim().to_owned())
+            .collect();
+        if std::env::var_os(REWRITE).is_some() {
+            write(&root().join(file), &lines);
+        }
+        let listed = std::fs::read_to_string(root().join(file)).unwrap();
+        let listed: BTreeSet<String> = listed.lines().map(str::to_owned).collect();
+        complaints.extend(
+            listed
+                .difference(&lines)
+                .map(|line| format!("{file}: - {line}")),
+        );
+        complaints.extend(
+            lines
+                .difference(&listed)
+                .map(|line| format!("{file}: + {line}")),
+        );
+    }
+    if !complaints.is_empty() {
+        complaints.push(
+            "If this change is intended, run `make generate` and update CHANGELOG.md.".to_owned(),
+        );
+    }
+    expect_none(&complaints);
+}
+
+#[test]
+fn every_released_path_still_exists() {
+    let today = exports(&root(), &PUBLIC)
+        .into_iter()
+        .map(|export| export.path);
+    let today: BTreeSet<String> = today.collect();
+    let mut complaints = Vec::new();
+    for (folder, paths) in released() {
+        let release = folder.file_name().unwrap().display();
+        assert!(paths.len() > 1000, "the listing of {release} is incomplete");
+        complaints.extend(
+            paths
+                .difference(&today)
+                .map(|path| format!("{release} had {path}")),
+        );
+    }
+    expect_none(&complaints);
+}
+
+#[test]
+fn new_documented_types_are_non_exhaustive() {
+    let released = released();
+    let is_new = |export: &&Export| {
+        !released
+            .iter()
+            .any(|(_, paths)| paths.contains(&export.path))
+    };
+    let exports = exports(&root(), &["roomcast", "roomcast_client"]);
+    let exhaustive = exports
+        .iter()
+        .filter(|export| export.is_exhaustive && !export.is_hidden);
+    let complaints = exhaustive
+        .filter(is_new)
+        .map(|export| format!("{} needs #[non_exhaustive]", export.path));
+    expect_none(&complaints.collect::<Vec<_>>());
+}
+
+/// Writes `api.txt` into the checkout that `RELEASE_SOURCE` names.
+#[test]
+#[ignore = "a step of making a release"]
+fn list_the_paths_of_a_release() {
+    let source = PathBuf::from(std::env::var_os("RELEASE_SOURCE").unwrap());
+    let exports = exports(&source, &PUBLIC)
+        .into_iter()
+        .filter(|export| !export.is_repeated);
+    write(
+        &source.join("api.txt"),
+        &exports.map(|export| export.path).collect(),
+    );
+}
