@@ -1,9 +1,8 @@
 //! Maps namespaces to buckets by hash, and buckets to groups by a table in the state
 //! (docs/design.md, "Groups").
 
-use xxhash_rust::xxh3::xxh3_64;
-
 use roomcast_core::ids::GroupId;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// The number of buckets. Part of the format; it must never change.
 pub const BUCKET_COUNT: u32 = 1024;

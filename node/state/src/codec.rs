@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use roomcast_core::ids::Position;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::snapshot::SnapshotError;
-use roomcast_core::ids::Position;
+use crate::group::SnapshotError;
 
 /// The approximate number of bytes that a digesting writer buffers.
 const DIGEST_BYTES: usize = 64 * 1024;

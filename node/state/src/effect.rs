@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-
-use super::subscribers::SubscriberLimit;
 use roomcast_core::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
+
+use crate::subscribers::SubscriberLimit;
 
 /// One consequence of an entry. An operation's effects precede its [`Effect::Op`].
 #[derive(Debug, Clone)]

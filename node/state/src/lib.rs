@@ -1,95 +1,73 @@
-//! The replicated state of one group: what Raft's log means. It is pure, and reads nothing but the
-//! log: no clock, randomness, I/O, flags, tokio, metrics or hash order (docs/design.md, "Apply is
-//! pure").
+//! The replicated state machine of one Raft group.
 //!
-//! [`GroupState::apply`] moves the state by one entry and reports [`Effect`]s in order; every
-//! replica computes the same. Reading methods answer questions about the state at its position. A
-//! clone is O(1): readers and snapshots work on clones while apply goes on.
+//! - `group`: [`GroupState`] and all its methods. Start here.
+//! - `effect`: what applying an entry reports.
+//! - `settings`, `overrides`: the replicated settings.
+//! - `bucket`: maps namespaces to groups.
+//! - `namespace`, `room`, `members`: namespaces, their rooms and their events.
+//! - `session`, `session_index`: sessions, and their index by identity and token.
+//! - `producer`: the nodes that write to the log, and their batch sequence numbers.
+//! - `cursors`: how far sessions have acknowledged events.
+//! - `subscribers`: durable subscribers.
+//! - `idempotency`: idempotency keys.
+//! - `records`: lifecycle records.
+//! - `revocations`, `allowed_rooms`: revoked tokens, and the rooms that a resume may keep.
+//! - `tombstones`, `age_map`: the last dropped positions of deleted rooms and namespaces.
+//! - `timers`: timers in log time.
+//! - `lineage`: the logs that a restored log continues.
+//! - `codec`, `encoding`: the snapshot format.
 //!
-//! In reading order: the whole, and what it reports; settings, and which group has a namespace; a
-//! namespace and what is in it; what else a group remembers; the operations; what apply does by
-//! itself; what may be read; snapshots; the state of a cluster that is founded from another one's.
+//! The state is a pure function of the log. It uses no clock, randomness, I/O, flags, tokio,
+//! metrics or hash order (docs/design.md, "Apply is pure"). [`GroupState::apply`] applies one entry
+//! and returns its [`Effect`]s in order, the same on every replica. Cloning the state is O(1), so
+//! readers and snapshots work on clones while apply continues.
+//!
+//! A session is *away* while it is disconnected but can still resume. An event is *addressed to*
+//! the sessions that were in one of its rooms at its position. It is *dropped* once it can no
+//! longer be replayed. Each socket has a *private room*, named by its id. "Part of the format"
+//! marks a value that all replicas must share, and that therefore cannot be changed freely.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-mod group;
-
-mod effect;
-
+mod age_map;
+mod allowed_rooms;
 mod bucket;
-mod overrides;
-mod settings;
-
+mod codec;
+mod cursors;
+mod effect;
+mod encoding;
+mod group;
+mod idempotency;
+mod lineage;
 mod members;
 mod namespace;
-mod room;
-mod session;
-
-mod cursors;
-mod keys;
-
+mod overrides;
 mod producer;
 mod records;
-mod timers;
-
-mod dated;
-mod forgotten;
-mod identified;
-mod limited;
-mod nodes;
 mod revocations;
-
-mod operations;
-
-mod allowed;
-mod connect;
-mod crowded;
-mod omitted;
-mod publish;
-mod resume;
-mod sockets;
-
-mod early;
-mod lifecycle;
+mod room;
+mod session;
+mod session_index;
+mod settings;
 mod subscribers;
-mod upkeep;
-
-mod fate;
-mod follow;
-mod history;
-mod owed;
-mod pages;
-mod query;
-
-mod codec;
-mod encoded_session;
-mod encoding;
-mod snapshot;
-
-mod anew;
-mod lineage;
+mod timers;
+mod tombstones;
 
 #[cfg(test)]
 mod costs;
 
 pub use bucket::{BUCKET_COUNT, bucket_of, default_table};
-pub use cursors::ACKNOWLEDGE_EXCEPT_MAX;
 pub use effect::{
     AckRequest, Effect, Event, ExpiredSession, OpResult, Refusal, ResumeRefusal, Verdict,
 };
-pub use fate::{Fate, NamespaceCounts};
-pub use follow::{FollowCursor, FollowItem, FollowPage, FollowQuery};
 pub use group::{
-    ApplyError, COMMAND_VERSION, FEATURE_LEVEL, GroupState, LEVEL_OF_BACKENDS, LEVEL_OF_GATEWAYS,
-    LEVEL_OF_RIGHTS,
+    ACKNOWLEDGE_EXCEPT_MAX, ApplyError, COMMAND_VERSION, Counts, FEATURE_LEVEL, Fate, FollowCursor,
+    FollowItem, FollowPage, FollowQuery, GivenNode, GroupState, HistoryFrom, HistoryPage,
+    LEVEL_OF_BACKENDS, LEVEL_OF_GATEWAYS, LEVEL_OF_RIGHTS, Member, MembersPage, MembersQuery,
+    NamespaceCounts, Owed, Payload, SnapshotError,
 };
-pub use history::{HistoryFrom, HistoryPage};
-pub use nodes::GivenNode;
 pub use overrides::{RetentionOverride, RetentionOverrides};
-pub use owed::Owed;
-pub use query::{Counts, Member, MembersPage, MembersQuery, Payload};
 pub use records::{LifecycleKind, LifecycleRecord};
 pub use session::{Presence, Session};
 pub use settings::{CrowdPolicy, Settings};
-pub use snapshot::SnapshotError;
 pub use subscribers::SubscriberLimit;

@@ -1,10 +1,8 @@
 //! The logs that a restored log continues, and which of their offsets are still valid in it
 //! (docs/design.md, "Backups and clusters founded from them").
 
-use super::codec::{Reader, Writer};
-use super::group::GroupState;
-use super::snapshot::SnapshotError;
-use roomcast_core::ids::Position;
+use crate::codec::{Reader, Writer};
+use crate::group::SnapshotError;
 
 /// Empty unless the log was restored. It grows by one ancestor with each restore.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -56,31 +54,5 @@ impl Lineage {
             restored_at: from.int()?,
             awaits_epoch: from.flag()?,
         })
-    }
-}
-
-impl GroupState {
-    /// Whether an offset with this epoch and entry index names a position of this log. That holds
-    /// for the log's own offsets, and for an earlier log's offsets that lie within the backup.
-    pub fn has_offset(&self, epoch: u64, index: u64) -> bool {
-        let shares = |of: &Ancestor| of.epoch == epoch && index <= of.shared_through;
-        self.epoch() == Some(epoch) || self.lineage.ancestors.iter().any(shares)
-    }
-
-    /// Whether this log was restored from a backup.
-    pub(crate) fn is_restored(&self) -> bool {
-        !self.lineage.ancestors.is_empty()
-    }
-
-    /// Where the latest restore continued this log. A reader with a discarded offset continues
-    /// here, because it has probably read the events of the backup.
-    pub fn restore_point(&self) -> Option<Position> {
-        self.is_restored()
-            .then(|| Position::new(self.lineage.restored_at, 0))
-    }
-
-    /// Whether a position came from the backup that this log was restored from.
-    pub(super) fn is_from_backup(&self, position: Position) -> bool {
-        position.index < self.lineage.restored_at
     }
 }

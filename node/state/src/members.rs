@@ -4,7 +4,6 @@
 use std::ops::Bound;
 
 use imbl::OrdSet;
-
 use roomcast_core::ids::SocketId;
 
 /// A set of sockets, ordered by id. Equal sets have the same representation.

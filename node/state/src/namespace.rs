@@ -5,15 +5,15 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use imbl::{OrdMap, Vector};
-
-use super::cursors::Cursors;
-use super::forgotten::Forgotten;
-use super::keys::Keys;
-use super::members::Members;
-use super::room::{Room, Track};
-use super::settings::{Retention, Settings};
-use super::subscribers::{Spared, Subscribers};
 use roomcast_core::ids::{Position, SocketId};
+
+use crate::cursors::Cursors;
+use crate::idempotency::Keys;
+use crate::members::Members;
+use crate::room::{Room, Track};
+use crate::settings::{Retention, Settings};
+use crate::subscribers::{Spared, Subscribers};
+use crate::tombstones::Forgotten;
 
 /// The metadata of a replayable event. The payload stays in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,7 +48,7 @@ pub(super) struct Namespace {
     /// The bytes charged for `events`.
     pub(super) bytes: u64,
     /// Events that have just left retention and are yet to be pinned or dropped. Empty between
-    /// operations; see [`super::subscribers`].
+    /// operations; see [`crate::subscribers`].
     pub(super) leaving: Vector<EventMeta>,
     /// Events that have left retention and are pinned for durable subscribers.
     pub(super) spared: OrdMap<Position, Spared>,
@@ -248,5 +248,64 @@ impl Namespace {
         {
             self.forgotten.remember(name, room.track.last_dropped);
         }
+    }
+
+    /// Drops the oldest events that are acknowledged and were published at or before `until_us`,
+    /// while `work` remains. Returns true if the next event is old enough but not acknowledged.
+    pub(super) fn drop_acknowledged(
+        &mut self,
+        acknowledged: Option<Position>,
+        until_us: u64,
+        work: &mut usize,
+    ) -> bool {
+        while let Some(event) = self.events.front()
+            && event.at_us <= until_us
+        {
+            if acknowledged.is_some_and(|acknowledged| event.position > acknowledged) {
+                return true;
+            }
+            if *work == 0 {
+                return false;
+            }
+            *work = work.saturating_sub(1 + event.rooms.len());
+            self.drop_oldest();
+        }
+        false
+    }
+
+    /// Returns the log time of the next early-drop check, or `None` if the oldest event expires
+    /// first.
+    pub(super) fn next_look_us(&self) -> Option<u64> {
+        let at_us = self.events.front()?.at_us;
+        let Retention { max_us, min_us } = self.retention;
+        let due_us = at_us.saturating_add(min_us).max(self.look_after_us);
+        (due_us < at_us + max_us).then_some(due_us)
+    }
+
+    /// Returns the cursors of either the durable subscribers or the other sessions.
+    pub(super) fn cursors_mut(&mut self, is_subscriber: bool) -> &mut Cursors {
+        if is_subscriber {
+            &mut self.subscribers.cursors
+        } else {
+            &mut self.cursors
+        }
+    }
+
+    /// Removes one pin from an event, and drops the event with its last pin. Returns the bytes
+    /// charged for it.
+    pub(super) fn unspare(&mut self, position: Position) -> u64 {
+        let Some(spared) = self.spared.get_mut(&position) else {
+            debug_assert!(false, "an event in a subscriber's list is pinned");
+            return 0;
+        };
+        let bytes = u64::from(spared.event.bytes);
+        spared.holders -= 1;
+        if spared.holders == 0
+            && let Some(spared) = self.spared.remove(&position)
+        {
+            self.spared_bytes -= bytes;
+            self.forget_event(&spared.event);
+        }
+        bytes
     }
 }

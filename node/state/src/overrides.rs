@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use roomcast_core::limits;
 use roomcast_proto::command;
 
-use super::settings::RETENTION_MS;
-use roomcast_core::limits;
+use crate::settings::RETENTION_MS;
 
 /// Retention overrides, sorted by pattern. There are none by default.
 #[derive(Debug, Clone, PartialEq, Eq)]

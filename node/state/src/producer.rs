@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet, Vector};
-
-use super::effect::OpResult;
-use super::session::Session;
 use roomcast_core::ids::{Incarnation, NodeId, Position, SocketId};
+
+use crate::effect::OpResult;
+use crate::session::Session;
 
 /// The number of batches whose results are kept for retries. A node has fewer in flight.
 const RECENT_MAX: usize = 8;
@@ -28,7 +28,7 @@ pub(super) struct Producer {
     pub(super) recent: Vector<Arc<AppliedBatch>>,
     /// Connected sessions that it owns.
     pub(super) sessions: OrdSet<SocketId>,
-    /// The sessions that follow it have received everything up to here; see [`super::cursors`].
+    /// The sessions that follow it have received everything up to here; see [`crate::cursors`].
     pub(super) cursor: Position,
     /// The connected sessions that do not follow it yet, by the position at which they are held.
     pub(super) held: OrdSet<(Position, SocketId)>,

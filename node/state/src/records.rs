@@ -15,19 +15,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use imbl::Vector;
-
-use super::codec::{Reader, Writer};
-use super::group::{GroupState, Written};
-use super::session::Session;
-use super::settings::Settings;
-use super::snapshot::SnapshotError;
 use roomcast_core::ids::{Position, SocketId};
+
+use crate::codec::{Reader, Writer};
+use crate::group::SnapshotError;
+use crate::settings::Settings;
 
 /// How many more records an entry may drop than it writes. Part of the format.
 const DROPPED_MAX: usize = 1_024;
+
 /// The most bytes of a group's records; above it, the oldest are dropped. Only the records keep the
 /// identities and data of ended sessions in memory. Part of the format.
 const BYTES_MAX: u64 = 64 << 20;
+
 /// The bytes charged per record in addition to its identity, data and room. Part of the format.
 const RECORD_BYTES: usize = 160;
 
@@ -229,7 +229,7 @@ impl Records {
 
     /// Adds a record of the current entry. Once the entry exceeds the byte limit, its records are
     /// only counted, because a burst hits all replicas at the same time.
-    fn note(&mut self, record: LifecycleRecord, settings: &Settings) {
+    pub(super) fn note(&mut self, record: LifecycleRecord, settings: &Settings) {
         if self.skipped.is_none()
             && settings.lifecycle_records > 0
             && self.fresh_bytes + record.bytes() <= BYTES_MAX
@@ -248,7 +248,7 @@ impl Records {
 
     /// Finishes an entry: appends its records in position order, and drops the records beyond the
     /// limits.
-    fn settle(&mut self, settings: &Settings, log_time_us: u64) {
+    pub(super) fn settle(&mut self, settings: &Settings, log_time_us: u64) {
         if let Some((count, through)) = self.skipped.take() {
             self.clear();
             self.dropped += count;
@@ -276,9 +276,7 @@ impl Records {
             self.push(record);
         }
     }
-}
 
-impl Records {
     /// Writes the records to a snapshot, after tables of their distinct strings and data.
     pub(super) fn write(&self, out: &mut Writer) {
         let mut texts: BTreeMap<&str, usize> = BTreeMap::new();
@@ -381,62 +379,13 @@ impl Records {
     }
 }
 
-impl GroupState {
-    /// Counts the retained lifecycle records.
-    #[must_use]
-    pub fn record_count(&self) -> usize {
-        self.records.kept.len()
-    }
+/// The leader's wall clock at an entry, in Unix milliseconds; 0 if unknown. It is for display only:
+/// snapshots omit it, and comparisons of states ignore it.
+#[derive(Debug, Clone, Copy, Default, Eq)]
+pub(super) struct Written(pub(super) u64);
 
-    /// Writes a lifecycle record for a session.
-    pub(super) fn note(&mut self, position: Position, session: &Session, kind: LifecycleKind) {
-        let record = LifecycleRecord {
-            position,
-            at_us: self.log_time_us,
-            written: self.written,
-            kind,
-            socket: session.id,
-            namespace: Arc::clone(&session.namespace),
-            identity: session.identity.clone(),
-            data: session.data.clone(),
-        };
-        self.records.note(record, &self.settings);
+impl PartialEq for Written {
+    fn eq(&self, _: &Self) -> bool {
+        true
     }
-
-    /// Writes a lifecycle record for the session with this id, if it exists.
-    pub(super) fn note_of(&mut self, position: Position, socket: &SocketId, kind: LifecycleKind) {
-        if let Some(session) = self.sessions.get(socket).cloned() {
-            self.note(position, &session, kind);
-        }
-    }
-
-    /// Writes a `Joined` record for each room except the session's private room.
-    pub(super) fn note_joined(
-        &mut self,
-        position: Position,
-        session: &Session,
-        rooms: &[Arc<str>],
-    ) {
-        for room in shared(session, rooms) {
-            self.note(position, session, LifecycleKind::Joined { room });
-        }
-    }
-
-    /// Writes a `Left` record for each room except the session's private room.
-    pub(super) fn note_left(&mut self, position: Position, session: &Session, rooms: &[Arc<str>]) {
-        for room in shared(session, rooms) {
-            self.note(position, session, LifecycleKind::Left { room });
-        }
-    }
-
-    /// Stores the current entry's records. This is the last step of applying an entry.
-    pub(super) fn settle_records(&mut self) {
-        self.records.settle(&self.settings, self.log_time_us);
-    }
-}
-
-/// Filters out the session's private room.
-fn shared(session: &Session, rooms: &[Arc<str>]) -> impl Iterator<Item = Arc<str>> {
-    let own = session.id.to_string();
-    rooms.iter().filter(move |room| ***room != *own).cloned()
 }

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use imbl::{OrdSet, Vector};
-
-use super::members::Members;
 use roomcast_core::ids::{Position, SocketId};
+
+use crate::members::Members;
 
 /// The replayable events of a room, or of a whole namespace, by position.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -14,7 +14,7 @@ pub(super) struct Track {
     /// replica keeps a private room for every session, and most of those never get an event.
     positions: Option<Arc<Vector<Position>>>,
     /// The last event that is no longer replayable; zero if there is none. Earlier events may still
-    /// be pinned; see [`super::subscribers`].
+    /// be pinned; see [`crate::subscribers`].
     pub(super) last_dropped: Position,
 }
 

@@ -4,12 +4,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-
-use super::cursors::Place;
-use super::identified::Token;
-use super::query::Member;
-use super::subscribers::Subscription;
 use roomcast_core::ids::{Incarnation, Pid, Position, SocketId};
+
+use crate::allowed_rooms::Allowed;
+use crate::cursors::Place;
+use crate::group::Member;
+use crate::namespace::{EventMeta, Namespace};
+use crate::session_index::Token;
+use crate::subscribers::{SubscriberName, Subscription};
 
 /// The most closed intervals per session. Above it, the oldest is discarded as if its events had
 /// been dropped. A client that joins and leaves endlessly thus loses its resume instead of using
@@ -42,7 +44,7 @@ pub struct Session {
     pub presence: Presence,
     /// When `presence` last changed, in Unix milliseconds of the leader's clock. For display only.
     pub since_ms: u64,
-    /// The session's own cursor. See [`super::cursors`] for the effective cursor.
+    /// The session's own cursor. See [`crate::cursors`] for the effective cursor.
     pub(super) cursor: Position,
     /// If set, the session does not follow its owner's cursor until that passes this position.
     pub(super) held: Option<Position>,
@@ -247,4 +249,48 @@ impl Session {
         self.open
             .binary_search_by(|interval| (*interval.room).cmp(room))
     }
+
+    /// Returns the session's key among its namespace's durable subscribers, if it is one.
+    pub(super) fn subscriber_name(&self) -> Option<SubscriberName> {
+        let subscription = self.subscription.as_ref()?;
+        Some(SubscriberName {
+            identity: self.identity.clone(),
+            name: Arc::clone(&subscription.name),
+        })
+    }
+
+    /// Whether an event is addressed to the session, acknowledged or not. Exclusions are ignored.
+    pub(super) fn is_owed(&self, event: &EventMeta) -> bool {
+        let at = event.position;
+        at > self.connected_at
+            && (event.rooms.is_empty() || event.rooms.iter().any(|room| self.was_in(room, at)))
+    }
+
+    /// Returns the session without the memberships that are no longer allowed, or `None` if all are
+    /// allowed.
+    pub(super) fn restricted(&self, allowed: &Allowed<'_>, namespace: &Namespace) -> Option<Self> {
+        let own_room = self.id.to_string();
+        let mut session = self.clone();
+        session.open.retain(|interval| {
+            interval.by_server || *interval.room == *own_room || allowed.contains(&interval.room)
+        });
+        session.closed.retain(|interval| {
+            // Keep an interval without replayable events: it records what was dropped.
+            let has_events = || {
+                let first = namespace.first_after(interval.from);
+                first.is_some_and(|event| event.position < interval.to)
+            };
+            interval.by_server || allowed.contains(&interval.room) || !has_events()
+        });
+        let has_lost =
+            session.open.len() < self.open.len() || session.closed.len() < self.closed.len();
+        has_lost.then_some(session)
+    }
+}
+
+/// Truncates a string to at most `bytes_max` bytes, at a character boundary.
+pub(super) fn cut(text: &str, bytes_max: usize) -> &str {
+    let fits = |end: &usize| text.is_char_boundary(*end);
+    let end = (0..=text.len().min(bytes_max)).rev().find(fits);
+    &text[..end.unwrap_or(0)]
 }

@@ -6,8 +6,8 @@ use std::ops::RangeInclusive;
 
 use roomcast_proto::command;
 
-use super::group::LEVEL_OF_RIGHTS;
-use super::overrides::RetentionOverrides;
+use crate::group::LEVEL_OF_RIGHTS;
+use crate::overrides::RetentionOverrides;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 

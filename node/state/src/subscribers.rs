@@ -16,19 +16,16 @@
 //! passes it. Beyond its retention, a namespace therefore stores at most `subscribers_max` times
 //! the per-subscriber limits.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet, Vector};
+use roomcast_core::ids::{Position, SocketId};
 
-use super::cursors::Cursors;
-use super::effect::{Effect, Refusal};
-use super::group::{GroupState, Moment};
-use super::lifecycle::Ending;
-use super::namespace::{EventMeta, Namespace};
-use super::session::Session;
-use roomcast_core::ids::{Incarnation, Position, SocketId};
-use roomcast_core::limits::SUBSCRIBER_NAME_BYTES_MAX;
+use crate::age_map::Dated;
+use crate::codec::{Reader, Writer};
+use crate::cursors::Cursors;
+use crate::group::SnapshotError;
+use crate::namespace::EventMeta;
 
 /// Identifies a durable subscriber within its namespace.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -106,267 +103,53 @@ impl Subscription {
     }
 }
 
-impl Namespace {
-    /// Returns the cursors of either the durable subscribers or the other sessions.
-    pub(super) fn cursors_mut(&mut self, is_subscriber: bool) -> &mut Cursors {
-        if is_subscriber {
-            &mut self.subscribers.cursors
-        } else {
-            &mut self.cursors
+/// The most names that [`Limited`] remembers. Part of the format.
+const LIMITED_MAX: usize = 10_000;
+
+/// The names of durable subscribers that exceeded a limit and have not reconnected, so that a
+/// resume fails with `limit` instead of `unknown`. The oldest names are evicted.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Limited(Dated<(Arc<str>, SubscriberName)>);
+
+impl Limited {
+    pub(super) fn remember(&mut self, namespace: Arc<str>, name: SubscriberName, at: Position) {
+        self.0.insert((namespace, name), at);
+        if self.0.len() > LIMITED_MAX {
+            self.0.remove_oldest();
         }
     }
 
-    /// Removes one pin from an event, and drops the event with its last pin. Returns the bytes
-    /// charged for it.
-    pub(super) fn unspare(&mut self, position: Position) -> u64 {
-        let Some(spared) = self.spared.get_mut(&position) else {
-            debug_assert!(false, "an event in a subscriber's list is pinned");
-            return 0;
-        };
-        let bytes = u64::from(spared.event.bytes);
-        spared.holders -= 1;
-        if spared.holders == 0
-            && let Some(spared) = self.spared.remove(&position)
-        {
-            self.spared_bytes -= bytes;
-            self.forget_event(&spared.event);
-        }
-        bytes
-    }
-}
-
-impl GroupState {
-    /// Returns the session of a durable subscriber.
-    pub(super) fn subscriber(&self, namespace: &str, name: &SubscriberName) -> Option<&Session> {
-        let namespace = self.namespaces.get(namespace)?;
-        let id = namespace.subscribers.by_name.get(name)?;
-        self.sessions.get(id).map(AsRef::as_ref)
+    pub(super) fn contains(&self, namespace: &Arc<str>, name: &SubscriberName) -> bool {
+        let key = (Arc::clone(namespace), name.clone());
+        self.0.get(&key).is_some()
     }
 
-    /// Rejects an invalid name, or a new subscriber beyond `subscribers_max`.
-    pub(super) fn check_subscriber(
-        &self,
-        namespace: &str,
-        name: &SubscriberName,
-    ) -> Result<(), Refusal> {
-        if name.name.is_empty() || name.name.len() > SUBSCRIBER_NAME_BYTES_MAX {
-            return Err(Refusal::Invalid);
-        }
-        let known = self.namespaces.get(namespace);
-        let is_full = known.is_some_and(|namespace| {
-            let by_name = &namespace.subscribers.by_name;
-            by_name.len() >= self.settings.subscribers_max as usize && !by_name.contains_key(name)
-        });
-        if is_full {
-            return Err(Refusal::SubscribersFull);
-        }
-        Ok(())
+    pub(super) fn take(&mut self, namespace: &Arc<str>, name: &SubscriberName) {
+        self.0.remove(&(Arc::clone(namespace), name.clone()));
     }
 
-    /// Pins or drops each event that has just left retention. It must run after every change to a
-    /// namespace that can drop events.
-    pub(super) fn spare_or_drop(&mut self, name: &str) {
-        let Some(namespace) = self.namespaces.get_mut(name) else {
-            return;
-        };
-        if namespace.leaving.is_empty() {
-            return;
+    /// Writes the names to a snapshot, oldest first.
+    pub(super) fn write(&self, out: &mut Writer) {
+        out.count(self.0.len());
+        for (at, (namespace, SubscriberName { identity, name })) in self.0.iter() {
+            out.position(*at);
+            out.text(namespace);
+            out.option(identity.as_ref(), |out, identity| out.text(identity));
+            out.text(name);
         }
-        let leaving = std::mem::take(&mut Arc::make_mut(namespace).leaving);
-        for event in leaving {
-            let owed = self.subscribers_owed(name, &event);
-            let (position, bytes) = (event.position, u64::from(event.bytes));
-            let Some(namespace) = self.namespaces.get_mut(name).map(Arc::make_mut) else {
-                return;
+    }
+
+    /// Reads what [`Self::write`] wrote.
+    pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, SnapshotError> {
+        let mut limited = Self::default();
+        for _ in 0..from.count()? {
+            let (at, namespace) = (from.position()?, from.text()?);
+            let name = SubscriberName {
+                identity: from.option(Reader::text)?,
+                name: from.text()?,
             };
-            if owed.is_empty() {
-                namespace.forget_event(&event);
-                continue;
-            }
-            namespace.spared_bytes += bytes;
-            let holders = u32::try_from(owed.len()).expect("the count is at most subscribers_max");
-            namespace.spared.insert(position, Spared { event, holders });
-            for id in owed {
-                if let Some(subscription) = &mut self.session_mut(&id).subscription {
-                    subscription.spared.push_back(position);
-                    subscription.spared_bytes += bytes;
-                }
-                self.sparing.insert(id);
-                if self.limit_passed(&id).is_some() {
-                    self.overrun.insert(id);
-                }
-            }
+            limited.remember(namespace, name, at);
         }
-    }
-
-    /// Returns the durable subscribers that an event is addressed to and that have not acknowledged
-    /// it.
-    pub(super) fn subscribers_owed(&self, name: &str, event: &EventMeta) -> BTreeSet<SocketId> {
-        let mut owed = BTreeSet::new();
-        let Some(namespace) = self.namespaces.get(name) else {
-            return owed;
-        };
-        let subscribers = &namespace.subscribers;
-        let least = subscribers.cursors.least(|owner| self.cursor_of(owner));
-        if least.is_none_or(|least| least >= event.position) {
-            return owed;
-        }
-        if event.rooms.is_empty() {
-            owed.extend(subscribers.by_name.values());
-        }
-        for room in event.rooms.iter().filter_map(|r| namespace.rooms.get(r)) {
-            owed.extend(&room.subscribers);
-        }
-        owed.extend(&subscribers.leavers);
-        owed.retain(|id| {
-            self.cursor(id) < Some(event.position)
-                && self.sessions.get(id).is_some_and(|s| s.is_owed(event))
-        });
-        owed
-    }
-
-    /// Unpins a session's events up to its cursor.
-    pub(super) fn release(&mut self, id: &SocketId) {
-        if self.sparing.contains(id)
-            && let Some(cursor) = self.cursor(id)
-        {
-            self.release_through(id, cursor);
-        }
-    }
-
-    /// Calls [`Self::release`] for all sessions that follow an incarnation whose cursor has moved.
-    pub(super) fn release_followers(&mut self, incarnation: Incarnation) {
-        let follows = |id: &&SocketId| {
-            let session = self.sessions.get(*id);
-            session.is_some_and(|session| session.follows() == Some(incarnation))
-        };
-        let followers: Vec<SocketId> = self.sparing.iter().filter(follows).copied().collect();
-        for id in &followers {
-            self.release(id);
-        }
-    }
-
-    /// Unpins a session's events up to a position.
-    pub(super) fn release_through(&mut self, id: &SocketId, through: Position) {
-        let Some(subscription) = &mut self.session_mut(id).subscription else {
-            return;
-        };
-        let mut released = Vec::new();
-        while subscription.spared.front().is_some_and(|at| *at <= through) {
-            released.extend(subscription.spared.pop_front());
-        }
-        if !released.is_empty() {
-            self.let_go(id, released);
-        }
-    }
-
-    /// Unpins events that were just removed from a session's list.
-    pub(super) fn let_go(&mut self, id: &SocketId, released: Vec<Position>) {
-        let session = &self.sessions[id];
-        let name = Arc::clone(&session.namespace);
-        let subscription = session.subscription.as_ref();
-        if subscription.is_some_and(|subscription| subscription.spared.is_empty()) {
-            self.sparing.remove(id);
-        }
-        let mut bytes = 0;
-        self.change_namespace(&name, |namespace| {
-            bytes = released.into_iter().map(|at| namespace.unspare(at)).sum();
-        });
-        if let Some(subscription) = &mut self.session_mut(id).subscription {
-            subscription.spared_bytes -= bytes;
-        }
-    }
-
-    /// Records whether a durable subscriber may have pending events in rooms that it has left.
-    pub(super) fn note_leaver(&mut self, id: &SocketId) {
-        let Some(session) = self.sessions.get(id) else {
-            return;
-        };
-        let has_left = session.subscription.is_some() && !session.closed.is_empty();
-        let name = Arc::clone(&session.namespace);
-        let Some(namespace) = self.namespaces.get_mut(&name) else {
-            return;
-        };
-        if namespace.subscribers.leavers.contains(id) == has_left {
-            return;
-        }
-        let leavers = &mut Arc::make_mut(namespace).subscribers.leavers;
-        if has_left {
-            leavers.insert(*id);
-        } else {
-            leavers.remove(id);
-        }
-    }
-
-    /// Returns the limit on pinned events that a session exceeds, if any.
-    fn limit_passed(&self, id: &SocketId) -> Option<SubscriberLimit> {
-        let subscription = self.sessions.get(id)?.subscription.as_ref()?;
-        if subscription.spared.len() as u64 > self.settings.subscriber_events {
-            return Some(SubscriberLimit::Events);
-        }
-        let is_over = subscription.spared_bytes > self.settings.subscriber_bytes;
-        is_over.then_some(SubscriberLimit::Bytes)
-    }
-
-    /// Marks the subscribers that are over their limits, so that lowered limits apply immediately.
-    pub(super) fn check_spared(&mut self) {
-        let beyond = |id: &&SocketId| self.limit_passed(id).is_some();
-        let beyond: Vec<SocketId> = self.sparing.iter().filter(beyond).copied().collect();
-        self.overrun.extend(beyond);
-    }
-
-    /// Ends the durable subscribers that exceeded their limits during this entry. It runs at the
-    /// end of the entry.
-    pub(super) fn end_overrun(&mut self, moment: Moment, effects: &mut Vec<Effect>) {
-        let position = Position::new(moment.position.index, u32::MAX);
-        for id in std::mem::take(&mut self.overrun) {
-            // The subscriber may have acknowledged enough events in the meantime.
-            if let Some(limit) = self.limit_passed(&id) {
-                self.end_at_limit(position, &id, limit, effects);
-            }
-        }
-    }
-
-    /// Frees a subscriber name by ending the session that holds it. `reason` says whether the
-    /// subscriber is replaced or ended permanently.
-    pub(super) fn end_subscriber(
-        &mut self,
-        (position, reason): (Position, &str),
-        namespace: &Arc<str>,
-        name: &SubscriberName,
-        effects: &mut Vec<Effect>,
-    ) {
-        self.limited.take(namespace, name);
-        let Some(session) = self.subscriber(namespace, name) else {
-            return;
-        };
-        let (id, owner, generation) = (session.id, session.owner, session.generation);
-        if session.is_connected() {
-            effects.push(Effect::Fenced {
-                position,
-                socket: id,
-                owner,
-                generation,
-            });
-        }
-        self.end_session(position, &id, Ending::Disconnected(reason), effects);
-    }
-}
-
-impl Session {
-    /// Returns the session's key among its namespace's durable subscribers, if it is one.
-    pub(super) fn subscriber_name(&self) -> Option<SubscriberName> {
-        let subscription = self.subscription.as_ref()?;
-        Some(SubscriberName {
-            identity: self.identity.clone(),
-            name: Arc::clone(&subscription.name),
-        })
-    }
-
-    /// Whether an event is addressed to the session, acknowledged or not. Exclusions are ignored.
-    pub(super) fn is_owed(&self, event: &EventMeta) -> bool {
-        let at = event.position;
-        at > self.connected_at
-            && (event.rooms.is_empty() || event.rooms.iter().any(|room| self.was_in(room, at)))
+        Ok(limited)
     }
 }

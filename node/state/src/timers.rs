@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use imbl::OrdSet;
-
 use roomcast_core::ids::SocketId;
 
 /// What a timer is for. Timers with equal times fire in variant order, which is part of the format.

@@ -1,5 +1,24 @@
-//! The state of one group, and how an entry moves it: log time first, then what became due, then
-//! the body of the command, then early drops.
+//! [`GroupState`] and all its methods. This file applies entries and their commands.
+//!
+//! - `connect`: the connect and resume operations.
+//! - `sessions`: how sessions go away and end, and their lifecycle records.
+//! - `rooms`: join, leave, publish, and the server's operations on many sockets.
+//! - `retention`: timers, acknowledgements, and dropping or pinning events.
+//! - `query`: reads of sessions, rooms, members and counts.
+//! - `replay`: reads of event sequences, for replays, history and stream consumers.
+//! - `snapshot`: encoding, decoding, and restoring from a backup.
+//!
+//! An entry is applied in this order: log time advances, due timers fire, the command runs,
+//! acknowledged events are dropped early, subscribers over their limits end, and the lifecycle
+//! records are stored. Each operation of a batch is applied whole or rejected whole.
+
+mod connect;
+mod query;
+mod replay;
+mod retention;
+mod rooms;
+mod sessions;
+mod snapshot;
 
 use std::sync::Arc;
 
@@ -7,38 +26,56 @@ use bytes::Bytes;
 use imbl::{OrdMap, OrdSet, Vector};
 use prost::Message;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
+use roomcast_core::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
 use roomcast_proto::command;
+use roomcast_proto::command::op::Kind;
 
-use super::bucket::{BUCKET_COUNT, default_table};
-use super::effect::Effect;
-use super::forgotten::Forgotten;
-use super::identified::Identified;
-use super::limited::Limited;
-use super::lineage::Lineage;
-use super::namespace::Namespace;
-use super::nodes::GivenNode;
-use super::producer::Producer;
-use super::records::Records;
-use super::revocations::Revocations;
-use super::session::Session;
-use super::settings::Settings;
-use super::timers::Timers;
-use roomcast_core::ids::{GroupId, Incarnation, Pid, Position, SocketId};
+use crate::bucket::{BUCKET_COUNT, default_table};
+use crate::effect::{Effect, OpResult};
+use crate::lineage::Lineage;
+use crate::namespace::Namespace;
+use crate::producer::{AppliedBatch, Gateway, Producer, Turn};
+use crate::records::{Records, Written};
+use crate::revocations::Revocations;
+use crate::session::Session;
+use crate::session_index::Identified;
+use crate::settings::Settings;
+use crate::subscribers::Limited;
+use crate::timers::Timers;
+use crate::tombstones::Forgotten;
+
+pub use query::{Counts, Fate, Member, MembersPage, MembersQuery, NamespaceCounts, Payload};
+pub use replay::{
+    FollowCursor, FollowItem, FollowPage, FollowQuery, HistoryFrom, HistoryPage, Owed,
+};
+pub use retention::ACKNOWLEDGE_EXCEPT_MAX;
+pub use snapshot::SnapshotError;
 
 /// The command format that this build writes and understands.
 pub const COMMAND_VERSION: u32 = 1;
+
 /// The highest feature level that this build understands.
 pub const FEATURE_LEVEL: u32 = 4;
+
 /// The feature level that enables removing rooms on resume, token revocation and the limit on
 /// sessions per identity. Below it, apply ignores those fields, as older builds do.
 pub const LEVEL_OF_RIGHTS: u32 = 2;
+
 /// The feature level at which gateways register their addresses and the log assigns node ids.
 pub const LEVEL_OF_GATEWAYS: u32 = 3;
+
 /// The feature level at which every node understands the backend messages of `Welcome.level` 1.
 pub const LEVEL_OF_BACKENDS: u32 = 4;
 
 /// The maximum log time (146,000 years), chosen so that adding a window cannot overflow.
 const LOG_TIME_MAX_US: u64 = 1 << 62;
+
+/// The most detached incarnations that are remembered. A late `Register` must not revive one,
+/// because its old batches would then be applied again.
+const RETIRED_MAX: usize = 1024;
+
+/// The longest address of a gateway: a host name and a port. Part of the format.
+const ADDRESS_BYTES_MAX: usize = 253 + 6;
 
 /// Why an entry cannot be applied. Every error is fatal, because a replica that skipped an entry
 /// would diverge.
@@ -128,17 +165,6 @@ pub struct GroupState {
     pub(super) looks: Timers<Arc<str>>,
 }
 
-/// The leader's wall clock at an entry, in Unix milliseconds; 0 if unknown. It is for display only:
-/// snapshots omit it, and comparisons of states ignore it.
-#[derive(Debug, Clone, Copy, Default, Eq)]
-pub(super) struct Written(pub(super) u64);
-
-impl PartialEq for Written {
-    fn eq(&self, _: &Self) -> bool {
-        true
-    }
-}
-
 /// The values that are fixed when a group is bootstrapped.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Identity {
@@ -164,6 +190,16 @@ impl Default for GroupState {
     fn default() -> Self {
         Self::new()
     }
+}
+
+/// The highest assigned node id. All lower ids count as assigned too, so that a new node is never
+/// mistaken for a former one.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct GivenNode {
+    /// The id; 0 if none was assigned since the cluster was bootstrapped.
+    pub node: NodeId,
+    /// A random number that identifies the request, because two leaders may propose the same id.
+    pub token: u64,
 }
 
 impl GroupState {
@@ -347,6 +383,169 @@ impl GroupState {
         }
         self.check_spared();
     }
+
+    /// Assigns a node id, unless the same or a higher id was already assigned.
+    fn give_node(&mut self, give: command::GiveNode) {
+        if self.feature_level >= LEVEL_OF_GATEWAYS && give.node_id > self.given.node {
+            self.given = GivenNode {
+                node: give.node_id,
+                token: give.token,
+            };
+        }
+    }
+
+    fn register(
+        &mut self,
+        moment: Moment,
+        register: &command::Register,
+        effects: &mut Vec<Effect>,
+    ) {
+        let (node, incarnation) = (register.node_id, register.incarnation);
+        if self.retired.contains(&incarnation) {
+            return;
+        }
+        if !self.producers.contains_key(&incarnation) {
+            let older: Vec<Incarnation> = self
+                .producers
+                .values()
+                .filter(|producer| producer.node == node)
+                .map(|producer| producer.incarnation)
+                .collect();
+            for older in older {
+                self.detach(moment, older, effects);
+            }
+            let mut producer = Producer::new(node, incarnation);
+            let is_known = self.feature_level >= LEVEL_OF_GATEWAYS;
+            let address = Some(register.address.as_str()).filter(|_| is_known);
+            let fits = |address: &&str| (1..=ADDRESS_BYTES_MAX).contains(&address.len());
+            producer.gateway = address
+                .filter(fits)
+                .map(|address| Gateway::at(address.into()));
+            self.producers.insert(incarnation, producer);
+        }
+        effects.push(Effect::Registered { node, incarnation });
+    }
+
+    fn detach(&mut self, moment: Moment, incarnation: Incarnation, effects: &mut Vec<Effect>) {
+        let Some(producer) = self.producers.get(&incarnation) else {
+            return;
+        };
+        let (node, sessions): (NodeId, _) = (producer.node, producer.sessions.clone());
+        self.retired.push_back(incarnation);
+        if self.retired.len() > RETIRED_MAX {
+            self.retired.pop_front();
+        }
+        for socket in &sessions {
+            self.lose_transport(moment, socket, "node lost", effects);
+        }
+        // Remove the producer last: its sessions had to copy its cursor first.
+        self.producers.remove(&incarnation);
+        effects.push(Effect::Detached {
+            position: moment.position,
+            node,
+            incarnation,
+        });
+    }
+
+    fn apply_batch(&mut self, moment: Moment, batch: command::Batch, effects: &mut Vec<Effect>) {
+        let command::Batch {
+            incarnation,
+            sequence,
+            ops,
+        } = batch;
+        let Some(producer) = self.producers.get(&incarnation) else {
+            effects.push(Effect::UnknownProducer {
+                incarnation,
+                sequence,
+            });
+            return;
+        };
+        match producer.turn(sequence) {
+            Turn::Next => {}
+            Turn::Old => return,
+            Turn::Gap { expected } => {
+                effects.push(Effect::Gap {
+                    incarnation,
+                    sequence,
+                    expected,
+                });
+                return;
+            }
+            Turn::Repeat(applied) => {
+                for (op, result) in applied.results() {
+                    let position = Position::new(applied.index, op);
+                    effects.push(Effect::Op {
+                        incarnation,
+                        sequence,
+                        op,
+                        position,
+                        result,
+                    });
+                }
+                return;
+            }
+        }
+        let index = moment.position.index;
+        let op_count = u32::try_from(ops.len()).expect("an entry is smaller than 4 GiB");
+        let mut notable = Vec::new();
+        for (op, operation) in (0..).zip(ops) {
+            let position = Position::new(index, op);
+            let moment = Moment {
+                position,
+                incarnation,
+                ..moment
+            };
+            let result = self.apply_operation(moment, operation, effects);
+            if result != OpResult::Done {
+                notable.push((op, result.clone()));
+            }
+            effects.push(Effect::Op {
+                incarnation,
+                sequence,
+                op,
+                position,
+                result,
+            });
+        }
+        if let Some(producer) = self.producers.get_mut(&incarnation) {
+            producer.applied(AppliedBatch {
+                sequence,
+                index,
+                op_count,
+                notable,
+            });
+        }
+    }
+
+    fn apply_operation(
+        &mut self,
+        moment: Moment,
+        operation: command::Op,
+        effects: &mut Vec<Effect>,
+    ) -> OpResult {
+        let result = match operation
+            .kind
+            .expect("the operation's type was checked when the batch was decoded")
+        {
+            Kind::Connect(connect) => self.connect(moment, connect, effects),
+            Kind::Resume(resume) => self.resume(moment, &resume, effects),
+            Kind::Join(join) => self.join(moment, join, effects),
+            Kind::Leave(leave) => self.leave(moment, leave, effects),
+            Kind::Publish(publish) => self.publish(moment, publish, effects),
+            Kind::Away(away) => self.away(moment, away, effects),
+            Kind::Disconnect(disconnect) => self.disconnect(moment, disconnect, effects),
+            Kind::Acknowledge(acknowledge) => self.acknowledge(moment, acknowledge),
+            Kind::AcknowledgeAll(report) => self.acknowledge_all(moment, &report),
+            Kind::SocketsJoin(join) => self.sockets_join(moment, &join, effects),
+            Kind::SocketsLeave(leave) => self.sockets_leave(moment, &leave, effects),
+            Kind::DisconnectSockets(disconnect) => {
+                self.disconnect_sockets(moment, &disconnect, effects)
+            }
+            Kind::SetData(set) => self.set_data(moment, &set),
+            Kind::Revoke(revoke) => self.revoke(moment, &revoke, effects),
+        };
+        result.unwrap_or_else(OpResult::Refused)
+    }
 }
 
 /// Decodes a batch and checks that every operation has a known type.
@@ -370,4 +569,54 @@ fn refuse_unknown_body(entry: &Bytes) -> Result<(), ApplyError> {
         skip_field(wire_type, tag, &mut rest, DecodeContext::default())?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use roomcast_proto::command::command::Body;
+    use roomcast_proto::command::{Command, Founding, GiveNode, RaiseLevel};
+
+    use super::*;
+    use super::{COMMAND_VERSION, LEVEL_OF_RIGHTS};
+
+    fn apply(state: &mut GroupState, index: u64, body: Body) {
+        let command = Command {
+            version: COMMAND_VERSION,
+            body: Some(body),
+            ..Command::default()
+        };
+        state.apply(index, &command).unwrap();
+    }
+
+    fn give(node_id: NodeId, token: u64) -> Body {
+        Body::GiveNode(GiveNode { node_id, token })
+    }
+
+    #[test]
+    fn an_id_is_given_once_and_a_snapshot_remembers_it() {
+        let mut state = GroupState::new();
+        let founding = Founding {
+            epoch: 1,
+            feature_level: LEVEL_OF_RIGHTS,
+            ..Founding::default()
+        };
+        apply(&mut state, 1, Body::Founding(founding));
+        apply(&mut state, 2, give(4, 9));
+        assert_eq!(state.given_node(), GivenNode::default(), "not understood");
+        let without = GroupState::decode(&state.encode()).unwrap();
+        assert_eq!(without, state);
+        let feature_level = LEVEL_OF_GATEWAYS;
+        apply(
+            &mut state,
+            3,
+            Body::RaiseLevel(RaiseLevel { feature_level }),
+        );
+        apply(&mut state, 4, give(4, 1));
+        for (index, later) in [(5, give(4, 2)), (6, give(3, 3))] {
+            apply(&mut state, index, later);
+            assert_eq!(state.given_node(), GivenNode { node: 4, token: 1 });
+        }
+        let restored = GroupState::decode(&state.encode()).unwrap();
+        assert_eq!((restored.given_node().node, &restored), (4, &state));
+    }
 }

@@ -1,13 +1,72 @@
-//! What a follower of a namespace has not been told: its events and what became of its sessions,
-//! merged by position, page by page.
+//! Reads sequences of events page by page: a session's pending events, a room's history, and a
+//! namespace's stream of events and lifecycle records. The pages hold positions; the payloads are
+//! in the log.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::sync::Arc;
 
-use super::group::GroupState;
-use super::namespace::{EventMeta, Namespace};
-use super::records::{LifecycleKind, LifecycleRecord};
 use roomcast_core::ids::{Position, SocketId};
+
+use super::GroupState;
+use crate::namespace::{EventMeta, Namespace};
+use crate::records::{LifecycleKind, LifecycleRecord};
+use crate::room::Track;
+use crate::session::Session;
+
+/// A page of the events that are pending for a session.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Owed {
+    /// The replayable events of the session's rooms, in ascending order, without duplicates. The
+    /// reader must apply exclusions itself; see [`GroupState::is_excepted`].
+    pub positions: Vec<Position>,
+    /// Where the next page starts. This page and earlier ones cover every pending event up to here.
+    pub through: Position,
+    /// A pending event after `after` was dropped, so a replay would have a gap. The transport must
+    /// be closed; the following resume fails with `dropped`.
+    pub lost: bool,
+}
+
+/// The part of a track that lies within one membership interval.
+#[derive(Debug)]
+struct Run<'a> {
+    track: &'a Track,
+    index: usize,
+    to: Option<Position>,
+}
+
+impl Run<'_> {
+    fn peek(&self) -> Option<Position> {
+        let position = self.track.get(self.index)?;
+        self.to.is_none_or(|to| position < to).then_some(position)
+    }
+}
+
+/// Where a history page starts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HistoryFrom {
+    /// At the oldest retained event.
+    Oldest,
+    /// At the first event after this position.
+    After(Position),
+    /// At the last `n` events, but not before the room's last dropped event. Earlier events may be
+    /// pinned for a durable subscriber, but a gap would follow them.
+    Last(usize),
+}
+
+/// A page of a room's events.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HistoryPage {
+    /// The positions of the events, oldest first.
+    pub positions: Vec<Position>,
+    /// False if and only if an event of this room after the requested start was dropped. For
+    /// `Last(n)`: if one of the last `n` events was dropped.
+    pub complete: bool,
+    /// True if the limit truncated the page.
+    pub more: bool,
+    /// Where the next page or a live subscription starts.
+    pub through: Position,
+}
 
 /// Selects what a stream consumer receives from a namespace.
 #[derive(Debug, Clone, Copy)]
@@ -78,7 +137,149 @@ impl FollowItem {
     }
 }
 
+impl Namespace {
+    /// Iterates over the events after a position: all of the namespace, or those published to one
+    /// of the query's rooms.
+    fn events_behind(
+        &self,
+        query: &FollowQuery<'_>,
+        after: Position,
+    ) -> Box<dyn Iterator<Item = &EventMeta> + '_> {
+        if query.rooms.is_empty() {
+            let found = self
+                .events
+                .binary_search_by(|event| event.position.cmp(&after));
+            let first = found.map_or_else(|index| index, |index| index + 1);
+            let count = self.events.len();
+            return Box::new((first..count).filter_map(|index| self.events.get(index)));
+        }
+        let mut positions = BTreeSet::new();
+        for room in query
+            .rooms
+            .iter()
+            .filter_map(|room| self.rooms.get(&**room))
+        {
+            let first = room.track.index_after(after);
+            let end = first.saturating_add(query.limit + 1).min(room.track.len());
+            positions.extend((first..end).filter_map(|index| room.track.get(index)));
+        }
+        Box::new(positions.into_iter().filter_map(|at| self.event(at)))
+    }
+
+    /// Looks up a replayable event.
+    fn event(&self, position: Position) -> Option<&EventMeta> {
+        let found = self
+            .events
+            .binary_search_by(|event| event.position.cmp(&position));
+        match found {
+            Ok(index) => self.events.get(index),
+            Err(_) => self.spared.get(&position).map(|spared| &spared.event),
+        }
+    }
+}
+
 impl GroupState {
+    /// Returns at most `limit` pending events of a session after `after`. Returns `None` if the
+    /// session is away or has another generation; the reader must then stop delivering.
+    #[must_use]
+    pub fn owed(
+        &self,
+        socket: &SocketId,
+        generation: u64,
+        after: Position,
+        limit: usize,
+    ) -> Option<Owed> {
+        let session = self.sessions.get(socket)?;
+        if session.generation != generation || !session.is_connected() {
+            return None;
+        }
+        let namespace = self.namespaces.get(&session.namespace)?;
+        let mut owed = merge(session, namespace, after, limit);
+        if owed.positions.len() < limit {
+            owed.through = self.position().max(after);
+        }
+        owed.lost = self.has_lost(session, namespace, after);
+        Some(owed)
+    }
+
+    /// Whether the session was in one of these rooms at the position of a replayable event.
+    #[must_use]
+    pub fn is_excepted(
+        &self,
+        socket: &SocketId,
+        except: &[impl AsRef<str>],
+        position: Position,
+    ) -> bool {
+        let Some(session) = self.sessions.get(socket) else {
+            return false;
+        };
+        except
+            .iter()
+            .any(|room| session.was_in(room.as_ref(), position))
+    }
+
+    /// Returns at most `limit` events of a room (docs/design.md, "Reads"). A room that never
+    /// existed gives an empty, complete page.
+    #[must_use]
+    pub fn room_events(
+        &self,
+        namespace: &str,
+        room: &str,
+        from: HistoryFrom,
+        limit: usize,
+    ) -> HistoryPage {
+        let found = self.namespaces.get(namespace);
+        let last_dropped = match found {
+            Some(namespace) => namespace.last_dropped(room),
+            None => self.forgotten.last_dropped(namespace),
+        };
+        let track = found
+            .and_then(|namespace| namespace.rooms.get(room))
+            .map(|room| &room.track);
+        let count = track.map_or(0, |track| track.len());
+        let after = match from {
+            HistoryFrom::Oldest => Position::ZERO,
+            HistoryFrom::After(after) => after,
+            HistoryFrom::Last(_) => last_dropped,
+        };
+        let complete = match from {
+            HistoryFrom::Last(wanted) => {
+                let later = |track: &Track| count - track.index_after(last_dropped);
+                wanted <= track.map_or(0, later) || last_dropped == Position::ZERO
+            }
+            HistoryFrom::Oldest | HistoryFrom::After(_) => last_dropped <= after,
+        };
+        let first = match from {
+            HistoryFrom::Last(wanted) => {
+                let later = track.map_or(0, |track| track.index_after(last_dropped));
+                later.max(count.saturating_sub(wanted))
+            }
+            _ => track.map_or(0, |track| track.index_after(after)),
+        };
+        let end = count.min(first.saturating_add(limit));
+        let positions: Vec<Position> = track.map_or(Vec::new(), |track| {
+            (first..end).filter_map(|i| track.get(i)).collect()
+        });
+        let more = end < count;
+        let through = if more {
+            let before = || track?.get(first.checked_sub(1)?);
+            positions
+                .last()
+                .copied()
+                .or_else(before)
+                .unwrap_or(after)
+                .max(after)
+        } else {
+            self.position().max(after)
+        };
+        HistoryPage {
+            positions,
+            complete,
+            more,
+            through,
+        }
+    }
+
     /// Returns the cursor of a stream consumer that has read everything up to a position.
     #[must_use]
     pub fn follow_cursor(&self, after: Position) -> FollowCursor {
@@ -279,43 +480,57 @@ impl GroupState {
     }
 }
 
-impl Namespace {
-    /// Iterates over the events after a position: all of the namespace, or those published to one
-    /// of the query's rooms.
-    fn events_behind(
-        &self,
-        query: &FollowQuery<'_>,
-        after: Position,
-    ) -> Box<dyn Iterator<Item = &EventMeta> + '_> {
-        if query.rooms.is_empty() {
-            let found = self
-                .events
-                .binary_search_by(|event| event.position.cmp(&after));
-            let first = found.map_or_else(|index| index, |index| index + 1);
-            let count = self.events.len();
-            return Box::new((first..count).filter_map(|index| self.events.get(index)));
+pub(super) fn merge(
+    session: &Session,
+    namespace: &Namespace,
+    after: Position,
+    limit: usize,
+) -> Owed {
+    let after = after.max(session.connected_at);
+    let mut runs: Vec<Run<'_>> = Vec::with_capacity(1 + session.open.len());
+    let mut run = |track, from: Position, to| {
+        let run = Run {
+            track,
+            index: Track::index_after(track, after.max(from)),
+            to,
+        };
+        if run.peek().is_some() {
+            runs.push(run);
         }
-        let mut positions = BTreeSet::new();
-        for room in query
-            .rooms
-            .iter()
-            .filter_map(|room| self.rooms.get(&**room))
-        {
-            let first = room.track.index_after(after);
-            let end = first.saturating_add(query.limit + 1).min(room.track.len());
-            positions.extend((first..end).filter_map(|index| room.track.get(index)));
+    };
+    run(&namespace.everyone, session.connected_at, None);
+    for interval in &session.open {
+        if let Some(room) = namespace.rooms.get(&interval.room) {
+            run(&room.track, interval.from, None);
         }
-        Box::new(positions.into_iter().filter_map(|at| self.event(at)))
     }
-
-    /// Looks up a replayable event.
-    fn event(&self, position: Position) -> Option<&EventMeta> {
-        let found = self
-            .events
-            .binary_search_by(|event| event.position.cmp(&position));
-        match found {
-            Ok(index) => self.events.get(index),
-            Err(_) => self.spared.get(&position).map(|spared| &spared.event),
+    for interval in session.closed.iter().filter(|interval| interval.to > after) {
+        if let Some(room) = namespace.rooms.get(&interval.room) {
+            run(&room.track, interval.from, Some(interval.to));
         }
+    }
+    let heads = runs.iter().enumerate();
+    let mut heap: BinaryHeap<Reverse<(Position, usize)>> = heads
+        .filter_map(|(i, run)| Some(Reverse((run.peek()?, i))))
+        .collect();
+    let mut positions: Vec<Position> = Vec::new();
+    while let Some(Reverse((position, i))) = heap.pop() {
+        // An event for several rooms is in the track of each room.
+        if positions.last() != Some(&position) {
+            if positions.len() == limit {
+                break;
+            }
+            positions.push(position);
+        }
+        runs[i].index += 1;
+        if let Some(next) = runs[i].peek() {
+            heap.push(Reverse((next, i)));
+        }
+    }
+    let through = positions.last().copied().unwrap_or(after);
+    Owed {
+        positions,
+        through,
+        lost: false,
     }
 }

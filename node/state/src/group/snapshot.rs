@@ -1,32 +1,34 @@
-//! Snapshots: the whole state as bytes, the same on every replica, and back. What follows from the
-//! rest (members of rooms, events by room, timers, lookups) is not written but rebuilt.
+//! Encodes the state as a snapshot, decodes it, and continues it as a new log after a restore.
+//!
+//! A snapshot is the same on every replica. Derived data (room members, events by room, timers and
+//! indexes) is not written but rebuilt. A restore is as deterministic as apply, so nodes that
+//! restore the same backup start with equal states.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use roomcast_core::ids::{Incarnation, Pid, Position, SocketId};
 use xxhash_rust::xxh3::Xxh3;
 
-use super::codec::{Reader, Writer};
-use super::encoded_session::{read_session, write_session};
-use super::encoding::{
-    read_event, read_forgotten, read_identity, read_key, read_producer, read_settings,
-    write_forgotten, write_identity, write_key, write_producer, write_settings,
+use super::{FEATURE_LEVEL, GivenNode, GroupState, LEVEL_OF_GATEWAYS, LEVEL_OF_RIGHTS, Moment};
+use crate::codec::{Reader, Writer};
+use crate::encoding::{
+    read_event, read_forgotten, read_identity, read_key, read_producer, read_session,
+    read_settings, write_forgotten, write_identity, write_key, write_producer, write_session,
+    write_settings,
 };
-use super::group::{FEATURE_LEVEL, GroupState, LEVEL_OF_GATEWAYS, LEVEL_OF_RIGHTS};
-use super::limited::Limited;
-use super::lineage::Lineage;
-use super::namespace::{EventMeta, Namespace};
-use super::nodes::GivenNode;
-use super::records::Records;
-use super::revocations::Revocations;
-use super::room::{Room, Track};
-use super::session::{Presence, Session};
-use super::subscribers::Spared;
-use super::timers::TimerKey;
-use roomcast_core::ids::Pid;
+use crate::lineage::{Ancestor, Lineage};
+use crate::namespace::{EventMeta, Namespace};
+use crate::records::Records;
+use crate::revocations::Revocations;
+use crate::room::{Room, Track};
+use crate::session::{Presence, Session};
+use crate::subscribers::{Limited, Spared};
+use crate::timers::TimerKey;
 
 const MAGIC: &[u8; 4] = b"RCGS";
+
 /// The latest snapshot format. All older formats can still be read:
 ///
 /// - 1 lacks `namespaces_max`.
@@ -42,8 +44,11 @@ const MAGIC: &[u8; 4] = b"RCGS";
 /// Format 8 adds the lineage, and only a restored log uses it. Every replica of such a log starts
 /// from a snapshot, so a build that would ignore the lineage never applies one of its entries.
 const VERSION: u8 = 8;
+
 const VERSION_WITHOUT_LINEAGE: u8 = 7;
+
 const VERSION_WITHOUT_GATEWAYS: u8 = 6;
+
 const VERSION_WITHOUT_RIGHTS: u8 = 5;
 
 /// Why a snapshot cannot be decoded.
@@ -317,9 +322,7 @@ impl GroupState {
             Some(_) => Err(SnapshotError::Invalid("session")),
         }
     }
-}
 
-impl GroupState {
     fn restore_subscriber(
         &mut self,
         namespace: &mut Namespace,
@@ -343,6 +346,123 @@ impl GroupState {
             None => Ok(()),
             Some(_) => Err(SnapshotError::Invalid("subscriber")),
         }
+    }
+
+    /// Turns the state of a backup into the first state of a new log. Every position stays valid.
+    /// Offsets of the old log stay valid up to entry `shared_through`. One added entry marks all
+    /// connected sessions as away.
+    ///
+    /// Nothing more is applied until a `Founding` command brings the new epoch. The first leader
+    /// chooses it at random, so two restores of one backup never share an epoch.
+    pub fn found_anew(&mut self, shared_through: u64, wall_ms: u64) {
+        if let Some(epoch) = self.epoch() {
+            self.lineage.ancestors.push_back(Ancestor {
+                epoch,
+                shared_through: shared_through.min(self.index),
+            });
+            self.lineage.restored_at = self.index + 1;
+            self.lineage.awaits_epoch = true;
+        }
+        self.index += 1;
+        let moment = Moment {
+            position: Position::new(self.index, 0),
+            incarnation: 0,
+            wall_ms,
+        };
+        // No fan-out is running yet, so the effects are discarded.
+        let mut effects = Vec::new();
+        let producers: Vec<Incarnation> = self.producers.keys().copied().collect();
+        for incarnation in producers {
+            self.detach(moment, incarnation, &mut effects);
+        }
+        self.end_overrun(moment, &mut effects);
+        self.settle_records();
+    }
+
+    /// Marks the events of entries that no log holds any more as dropped, so that no session
+    /// resumes with a gap in its events.
+    pub fn lose_entries(&mut self, entries: &BTreeSet<u64>) {
+        let names: Vec<Arc<str>> = self.namespaces.keys().cloned().collect();
+        for name in names {
+            self.lose_events(&name, entries);
+        }
+    }
+
+    fn lose_events(&mut self, name: &str, entries: &BTreeSet<u64>) {
+        let is_lost = |event: &EventMeta| entries.contains(&event.position.index);
+        let Some(namespace) = self.namespaces.get(name) else {
+            return;
+        };
+        let spared = namespace.spared.values().map(|spared| &spared.event);
+        let lost = spared
+            .chain(&namespace.events)
+            .filter(|event| is_lost(event));
+        let lost: Vec<EventMeta> = lost.cloned().collect();
+        for event in &lost {
+            // The rooms record the drop for ordinary sessions. A durable subscriber relies on its
+            // pinned events instead, so the loss is recorded in its session.
+            for id in self.subscribers_owed(name, event) {
+                let session = self.session_mut(&id);
+                session.lost_through = session.lost_through.max(event.position);
+            }
+            self.spare_no_more(event);
+        }
+        if lost.is_empty() {
+            return;
+        }
+        self.change_namespace(name, |namespace| {
+            for event in &lost {
+                let bytes = u64::from(event.bytes);
+                match namespace.spared.remove(&event.position) {
+                    Some(_) => namespace.spared_bytes -= bytes,
+                    None => namespace.bytes -= bytes,
+                }
+            }
+            namespace.events.retain(|event| !is_lost(event));
+            lost.iter().for_each(|event| namespace.forget_event(event));
+        });
+    }
+
+    /// Removes an event from the pinned list of every subscriber.
+    fn spare_no_more(&mut self, event: &EventMeta) {
+        let sparing: Vec<SocketId> = self.sparing.iter().copied().collect();
+        for id in sparing {
+            let Some(subscription) = &mut self.session_mut(&id).subscription else {
+                continue;
+            };
+            let Ok(at) = subscription.spared.binary_search(&event.position) else {
+                continue;
+            };
+            subscription.spared.remove(at);
+            subscription.spared_bytes -= u64::from(event.bytes);
+            if subscription.spared.is_empty() {
+                self.sparing.remove(&id);
+            }
+        }
+    }
+
+    /// Whether an offset with this epoch and entry index names a position of this log. That holds
+    /// for the log's own offsets, and for an earlier log's offsets that lie within the backup.
+    pub fn has_offset(&self, epoch: u64, index: u64) -> bool {
+        let shares = |of: &Ancestor| of.epoch == epoch && index <= of.shared_through;
+        self.epoch() == Some(epoch) || self.lineage.ancestors.iter().any(shares)
+    }
+
+    /// Whether this log was restored from a backup.
+    pub(crate) fn is_restored(&self) -> bool {
+        !self.lineage.ancestors.is_empty()
+    }
+
+    /// Where the latest restore continued this log. A reader with a discarded offset continues
+    /// here, because it has probably read the events of the backup.
+    pub fn restore_point(&self) -> Option<Position> {
+        self.is_restored()
+            .then(|| Position::new(self.lineage.restored_at, 0))
+    }
+
+    /// Whether a position came from the backup that this log was restored from.
+    pub(super) fn is_from_backup(&self, position: Position) -> bool {
+        position.index < self.lineage.restored_at
     }
 }
 
@@ -385,3 +505,6 @@ fn restore_position(track: &mut Track, event: &EventMeta) -> Result<(), Snapshot
         Err(SnapshotError::Invalid("event position"))
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -4,10 +4,9 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command::Publish;
 use xxhash_rust::xxh3::Xxh3;
-
-use roomcast_core::ids::{Position, SocketId};
 
 /// The publisher that a key belongs to (docs/design.md, "P12: once in the log").
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,18 +1,26 @@
-//! Questions about the state at its position: member lists, counts, what the log must keep.
+//! Read-only queries of the state: sessions, rooms, members, counts, and the entries that the log
+//! must keep.
 
-use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 
 use bytes::Bytes;
-
-use super::group::GroupState;
-use super::members::Members;
-use super::namespace::Namespace;
-use super::room::Room;
-use super::session::Session;
-use super::settings::Settings;
 use roomcast_core::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
+use roomcast_proto::command;
+use roomcast_proto::command::{Omitted, Publish};
+use roomcast_proto::omitted::omit;
+
+use super::replay::merge;
+use super::rooms::payload_bytes;
+use super::{GivenNode, GroupState};
+use crate::idempotency::body_digest;
+use crate::members::Members;
+use crate::namespace::Namespace;
+use crate::records::{KeptRecord, LifecycleRecord};
+use crate::room::Room;
+use crate::session::Session;
+use crate::settings::Settings;
 
 /// Which members to list.
 #[derive(Debug, Clone, Copy)]
@@ -85,6 +93,43 @@ pub struct Counts {
     pub subscribers: usize,
     /// Replayable events that have left retention and are pinned for durable subscribers.
     pub spared: usize,
+}
+
+/// Whether an event is addressed to a session of its namespace, and if not, why.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Fate {
+    /// The event is addressed to the session.
+    Owed {
+        /// Whether the client is known to have received it.
+        acknowledged: bool,
+    },
+    /// The session connected after the event.
+    Early,
+    /// The session was in this room, which the event excludes.
+    Excepted(Arc<str>),
+    /// The session was in none of the target rooms; it joined this one later.
+    JoinedLater(Arc<str>),
+    /// The session was in none of the target rooms; it had already left this one.
+    LeftBefore(Arc<str>),
+    /// The session was in none of the target rooms, as far as the state knows.
+    Elsewhere,
+}
+
+/// The size of one namespace.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NamespaceCounts {
+    /// The namespace's name.
+    pub name: Arc<str>,
+    /// Connected sessions.
+    pub connected: usize,
+    /// Sessions that are away and can still resume.
+    pub away: usize,
+    /// Rooms, excluding the sockets' private rooms.
+    pub rooms: usize,
+    /// Events that can be replayed.
+    pub events: usize,
+    /// The bytes that retention charges for those events.
+    pub event_bytes: u64,
 }
 
 impl GroupState {
@@ -380,7 +425,7 @@ impl GroupState {
         self.room(namespace, room).is_some()
     }
 
-    pub(super) fn member_ids(&self, namespace: &str, room: Option<&str>) -> Option<&Members> {
+    fn member_ids(&self, namespace: &str, room: Option<&str>) -> Option<&Members> {
         let namespace = self.namespaces.get(namespace)?;
         match room {
             None => Some(&namespace.sessions),
@@ -409,5 +454,278 @@ impl GroupState {
 
     fn room(&self, namespace: &str, room: &str) -> Option<&Room> {
         self.namespaces.get(namespace)?.rooms.get(room)
+    }
+
+    /// Returns a page of [`GroupState::targets`]: at most `limit` sessions after the id `after`.
+    #[must_use]
+    pub fn targets_page(
+        &self,
+        namespace: &str,
+        (rooms, except): (&[impl AsRef<str>], &[impl AsRef<str>]),
+        after: Option<SocketId>,
+        limit: usize,
+    ) -> Vec<&Session> {
+        self.search_targets(namespace, (rooms, except), "", after, limit)
+    }
+
+    /// Like [`GroupState::targets_page`], but only sessions whose id or identity contains `search`,
+    /// ignoring case.
+    #[must_use]
+    pub fn search_targets(
+        &self,
+        namespace: &str,
+        (rooms, except): (&[impl AsRef<str>], &[impl AsRef<str>]),
+        search: &str,
+        after: Option<SocketId>,
+        limit: usize,
+    ) -> Vec<&Session> {
+        let search = search.to_lowercase();
+        let meant = |id: &SocketId| {
+            let session = self.session_by_id(id)?;
+            let spared = except.iter().any(|room| session.is_in(room.as_ref()));
+            (!spared && is_found(session, &search)).then_some(session)
+        };
+        let everybody = rooms.is_empty().then_some(None);
+        let named = rooms.iter().map(|room| Some(room.as_ref()));
+        // The page is a subset of the first `limit` matches of each room.
+        let mut found: BTreeMap<SocketId, &Session> = BTreeMap::new();
+        for room in everybody.into_iter().chain(named) {
+            let ids = self.member_ids(namespace, room).into_iter();
+            let ids = ids.flat_map(|ids| ids.after(after));
+            let sessions = ids.filter_map(meant).take(limit);
+            found.extend(sessions.map(|session| (session.id, session)));
+        }
+        found.into_values().take(limit).collect()
+    }
+
+    /// Returns at most `limit` non-empty rooms after the name `after`, with their member counts,
+    /// sorted by name. The sockets' private rooms are excluded.
+    #[must_use]
+    pub fn rooms(
+        &self,
+        namespace: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Vec<(Arc<str>, usize)> {
+        self.search_rooms(namespace, "", after, limit)
+    }
+
+    /// Like [`GroupState::rooms`], but only rooms whose name contains `search`, ignoring case.
+    #[must_use]
+    pub fn search_rooms(
+        &self,
+        namespace: &str,
+        search: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Vec<(Arc<str>, usize)> {
+        let search = search.to_lowercase();
+        let Some(namespace) = self.namespaces.get(namespace) else {
+            return Vec::new();
+        };
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let rooms = namespace.rooms.range::<_, str>((start, Bound::Unbounded));
+        let shown = rooms.filter(|(_, room)| !room.private && !room.members.is_empty());
+        let found = shown.filter(|(name, _)| is_in(name, &search));
+        let counted = found.map(|(name, room)| (Arc::clone(name), room.members.len()));
+        counted.take(limit).collect()
+    }
+
+    /// Explains whether an event at `position`, sent to `rooms` and excluding `except`, is
+    /// addressed to a session.
+    #[must_use]
+    pub fn fate(
+        &self,
+        session: &Session,
+        position: Position,
+        rooms: &[Arc<str>],
+        except: &[Arc<str>],
+    ) -> Fate {
+        if position <= session.connected_at {
+            return Fate::Early;
+        }
+        let was_in = |room: &&Arc<str>| session.was_in(room, position);
+        if let Some(room) = except.iter().find(was_in) {
+            return Fate::Excepted(Arc::clone(room));
+        }
+        if rooms.is_empty() || rooms.iter().any(|room| was_in(&room)) {
+            let cursor = self.cursor(&session.id);
+            let acknowledged = cursor.is_some_and(|cursor| position <= cursor);
+            return Fate::Owed { acknowledged };
+        }
+        let memberships = session.closed.iter();
+        let left = memberships
+            .rev()
+            .find(|closed| rooms.contains(&closed.room));
+        match (rooms.iter().find(|room| session.is_in(room)), left) {
+            (_, Some(closed)) if closed.to <= position => {
+                Fate::LeftBefore(Arc::clone(&closed.room))
+            }
+            (Some(room), _) => Fate::JoinedLater(Arc::clone(room)),
+            (None, Some(closed)) => Fate::JoinedLater(Arc::clone(&closed.room)),
+            (None, None) => Fate::Elsewhere,
+        }
+    }
+
+    /// Iterates over an identity's sessions in a namespace, oldest first.
+    pub fn sessions_of_identity(
+        &self,
+        namespace: &str,
+        identity: &str,
+    ) -> impl Iterator<Item = &Session> {
+        let ids = self.identified.of_identity_in(identity, namespace);
+        ids.filter_map(|id| self.session_by_id(&id))
+    }
+
+    /// Returns the node that holds or last held a session's connection, or `None` if that
+    /// incarnation was detached.
+    #[must_use]
+    pub fn node_of(&self, session: &Session) -> Option<NodeId> {
+        let producer = self.producers.get(&session.owner)?;
+        Some(producer.node)
+    }
+
+    /// Returns the events published with an idempotency key, by any publisher, oldest first.
+    #[must_use]
+    pub fn events_of_key(&self, namespace: &str, key: &str) -> Vec<Position> {
+        let namespace = self.namespaces.get(namespace).into_iter();
+        let keys = namespace.flat_map(|namespace| namespace.keys.iter());
+        let found = keys.filter(|(name, _)| *name.key == *key);
+        found.map(|(_, record)| record.first).collect()
+    }
+
+    /// Whether an event can still be replayed.
+    #[must_use]
+    pub fn is_kept(&self, namespace: &str, position: Position) -> bool {
+        self.namespaces.get(namespace).is_some_and(|namespace| {
+            let events = &namespace.events;
+            let found = events.binary_search_by(|event| event.position.cmp(&position));
+            found.is_ok() || namespace.spared.contains_key(&position)
+        })
+    }
+
+    /// Counts, up to `limit`, the events addressed to a session after a position. Events that
+    /// exclude the session are counted too.
+    #[must_use]
+    pub fn owed_count(&self, session: &Session, after: Position, limit: usize) -> usize {
+        let namespace = self.namespaces.get(&session.namespace);
+        namespace.map_or(0, |namespace| {
+            merge(session, namespace, after, limit).positions.len()
+        })
+    }
+
+    /// Whether an unacknowledged event of a session was dropped, so that its client will have to
+    /// start a new session.
+    #[must_use]
+    pub fn is_lost(&self, session: &Session) -> bool {
+        let namespace = self.namespaces.get(&session.namespace);
+        let cursor = self.cursor(&session.id).unwrap_or_default();
+        namespace.is_some_and(|namespace| self.has_lost(session, namespace, cursor))
+    }
+
+    /// Estimates the log time at wall-clock time `now_ms`. Log time itself does not advance while
+    /// the log is idle.
+    #[must_use]
+    pub fn log_time_at(&self, now_ms: u64) -> u64 {
+        let since_ms = match self.written.0 {
+            0 => 0,
+            written => now_ms.saturating_sub(written),
+        };
+        self.log_time_us
+            .saturating_add(since_ms.saturating_mul(1000))
+    }
+
+    /// Iterates over the retained lifecycle records, in log order.
+    pub fn records(&self) -> impl DoubleEndedIterator<Item = LifecycleRecord> {
+        self.records.kept.iter().map(KeptRecord::whole)
+    }
+
+    /// Iterates over all sessions, including away ones, in order of id.
+    pub fn sessions(&self) -> impl Iterator<Item = &Session> {
+        self.sessions.values().map(AsRef::as_ref)
+    }
+
+    /// Returns the size of each namespace.
+    pub fn namespace_counts(&self) -> impl Iterator<Item = NamespaceCounts> {
+        self.namespaces.values().map(|namespace| {
+            let sessions = namespace.sessions.len();
+            let ids = namespace.sessions.iter();
+            let connected = ids.filter_map(|id| self.session_by_id(id));
+            let connected = connected.filter(|session| session.is_connected()).count();
+            NamespaceCounts {
+                name: Arc::clone(&namespace.name),
+                connected,
+                away: sessions - connected,
+                rooms: namespace.rooms.len().saturating_sub(sessions),
+                events: namespace.events.len() + namespace.spared.len(),
+                event_bytes: namespace.bytes + namespace.spared_bytes,
+            }
+        })
+    }
+
+    /// Counts the retained lifecycle records.
+    #[must_use]
+    pub fn record_count(&self) -> usize {
+        self.records.kept.len()
+    }
+
+    /// Counts the revocations in effect.
+    #[must_use]
+    pub fn revocation_count(&self) -> usize {
+        self.revocations.len()
+    }
+
+    /// Whether a token of this identity was revoked.
+    #[must_use]
+    pub fn is_revoked(&self, identity: Option<&str>, token: &command::Token) -> bool {
+        self.check_token(identity, Some(token)).is_err()
+    }
+
+    /// Returns the last assigned node id.
+    #[must_use]
+    pub fn given_node(&self) -> GivenNode {
+        self.given
+    }
+
+    /// Rewrites an entry for a gateway, omitting the payloads of events for which the gateway has
+    /// no socket. Returns `None` if the entry is to be sent unchanged.
+    ///
+    /// This state may be newer than the entry. If that omits a payload that the gateway needs, the
+    /// gateway reads it from another node. Operations smaller than `bytes_min` are not inspected.
+    #[must_use]
+    pub fn for_gateway(&self, node: NodeId, entry: &Bytes, bytes_min: usize) -> Option<Bytes> {
+        let of_node = self.producers.values().filter(|p| p.node == node);
+        let gateways: Vec<_> = of_node.filter_map(|p| p.gateway.as_ref()).collect();
+        omit(entry, bytes_min, |publish| {
+            // A broadcast with acknowledgements cannot be read from a log later.
+            let is_needed = publish.request.is_some()
+                || gateways
+                    .iter()
+                    .any(|g| g.is_in(&publish.namespace, &publish.rooms));
+            (!is_needed).then(|| omitted(publish))
+        })
+    }
+}
+
+fn is_found(session: &Session, search: &str) -> bool {
+    let by_identity = || {
+        let identity = session.identity.as_deref();
+        identity.is_some_and(|identity| is_in(identity, search))
+    };
+    search.is_empty() || by_identity() || is_in(&session.id.to_string(), search)
+}
+
+/// Whether `name` contains `search`, ignoring case. `search` must be lowercase.
+fn is_in(name: &str, search: &str) -> bool {
+    search.is_empty() || name.to_lowercase().contains(search)
+}
+
+fn omitted(publish: &Publish) -> Omitted {
+    let digest = publish.key.as_ref().map(|_| body_digest(publish));
+    Omitted {
+        bytes: u32::try_from(payload_bytes(publish)).unwrap_or(u32::MAX),
+        digest: digest.map_or(Bytes::new(), |digest| {
+            Bytes::copy_from_slice(&digest.to_be_bytes())
+        }),
     }
 }

@@ -6,8 +6,9 @@
 
 use std::sync::Arc;
 
-use super::dated::Dated;
 use roomcast_core::ids::Position;
+
+use crate::age_map::Dated;
 
 /// The most names that are remembered individually. Part of the format: every replica must evict
 /// the same names.

@@ -3,7 +3,6 @@
 use std::borrow::Borrow;
 
 use imbl::{OrdMap, OrdSet};
-
 use roomcast_core::ids::Position;
 
 /// Maps keys to positions, with a second index by position.

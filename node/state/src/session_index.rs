@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use imbl::OrdSet;
+use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command;
 
-use super::operations::cut;
-use super::session::Session;
-use roomcast_core::ids::{Position, SocketId};
+use crate::session::{Session, cut};
 
 /// The bytes of a token id that are stored and compared. Ids that share this prefix count as equal.
 /// Part of the format.

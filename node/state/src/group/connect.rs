@@ -1,0 +1,618 @@
+//! The connect and resume operations, which create a session or give it a new owner.
+//!
+//! A resume is decided during apply, at the position of its entry, so that every replica reaches
+//! the same verdict (docs/design.md, "Resume").
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use roomcast_core::ids::{Pid, Position, SocketId};
+use roomcast_core::limits::SUBSCRIBER_NAME_BYTES_MAX;
+use roomcast_proto::command;
+use roomcast_proto::command::resume::Offset;
+
+use super::rooms::distinct;
+use super::sessions::{Ending, bytes16};
+use super::{GroupState, LEVEL_OF_RIGHTS, Moment};
+use crate::allowed_rooms::Allowed;
+use crate::effect::{Effect, OpResult, Refusal, ResumeRefusal, Verdict};
+use crate::namespace::Namespace;
+use crate::records::LifecycleKind;
+use crate::session::{OpenInterval, Presence, Session};
+use crate::session_index::Token;
+use crate::settings::CrowdPolicy;
+use crate::subscribers::{SubscriberName, Subscription};
+use crate::timers::TimerKey;
+
+/// The most sessions that one connect evicts. After the limit is lowered, an identity may be far
+/// above it; later connects evict the rest. Part of the format.
+const ENDED_MAX: usize = 16;
+
+impl GroupState {
+    pub(super) fn connect(
+        &mut self,
+        moment: Moment,
+        connect: command::Connect,
+        effects: &mut Vec<Effect>,
+    ) -> Result<OpResult, Refusal> {
+        let (id, pid) = self.check_ids(&connect)?;
+        self.check_names(&connect.rooms)?;
+        let own_room = id.to_string();
+        let rooms = distinct(&connect.rooms, |room| room != own_room);
+        self.check_room_count(rooms.len())?;
+        self.check_namespace_count(&connect.namespace)?;
+        let identity = connect.identity.as_deref();
+        let token = self.check_token(identity, connect.token.as_ref())?;
+        let crowded = self.crowded_out(identity, &connect.namespace, self.replaced(&connect))?;
+        let subscriber = self.take_name(moment.position, &connect, effects)?;
+        self.crowd_out(moment.position, &crowded, effects);
+
+        let namespace = self.namespace_mut(&connect.namespace);
+        let name = Arc::clone(&namespace.name);
+        namespace.sessions.insert(id);
+        let names = std::iter::once(own_room.as_str()).chain(rooms);
+        let rooms: Vec<Arc<str>> = names.map(|room| namespace.intern(room)).collect();
+        for room in &rooms {
+            let entered = namespace.room_mut(room);
+            entered.enter(id, subscriber.is_some());
+            entered.private |= **room == *own_room;
+        }
+        if let Some(subscriber) = &subscriber {
+            let by_name = &mut namespace.subscribers.by_name;
+            by_name.insert(subscriber.clone(), id);
+        }
+        self.settle(&name);
+        let mut session = new_session(moment, &name, (id, pid), (connect, subscriber));
+        session.token = token;
+        for room in &rooms {
+            session.open(OpenInterval {
+                room: Arc::clone(room),
+                from: moment.position,
+                by_server: false,
+            });
+        }
+        self.namespace_mut(&name)
+            .cursors_mut(session.subscription.is_some())
+            .add(session.place());
+        self.note(moment.position, &session, LifecycleKind::Connected);
+        self.note_joined(moment.position, &session, &rooms);
+        self.identified.insert(&session);
+        self.sessions.insert(id, Arc::new(session));
+        if let Some(pid) = pid {
+            self.pids.insert(pid, id);
+        }
+        self.own(&id);
+        let Moment {
+            position,
+            incarnation: owner,
+            ..
+        } = moment;
+        effects.push(Effect::Joined {
+            position,
+            socket: id,
+            owner,
+            namespace: name,
+            rooms,
+        });
+        Ok(OpResult::Done)
+    }
+
+    fn check_ids(&self, connect: &command::Connect) -> Result<(SocketId, Option<Pid>), Refusal> {
+        let id = SocketId(bytes16(&connect.id)?);
+        let pid = if connect.pid.is_empty() && !connect.recoverable {
+            None
+        } else {
+            Some(Pid(bytes16(&connect.pid)?))
+        };
+        let taken =
+            self.sessions.contains_key(&id) || pid.is_some_and(|pid| self.pids.contains_key(&pid));
+        if taken || !connect.namespace.starts_with('/') {
+            return Err(Refusal::Invalid);
+        }
+        Ok((id, pid))
+    }
+
+    /// Returns the durable subscriber that this connect replaces because it uses the same name.
+    fn replaced(&self, connect: &command::Connect) -> Option<SocketId> {
+        let name = SubscriberName {
+            identity: connect.identity.as_deref().map(Arc::from),
+            name: Arc::from(connect.subscriber.as_deref()?),
+        };
+        let session = self.subscriber(&connect.namespace, &name)?;
+        Some(session.id)
+    }
+
+    /// Returns the new session's subscriber name, if it is to be a durable subscriber.
+    ///
+    /// Ends the session that held the name: either the client could not resume it, or the client
+    /// asked to end it. Changes nothing else, and nothing at all on error.
+    fn take_name(
+        &mut self,
+        position: Position,
+        connect: &command::Connect,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Option<SubscriberName>, Refusal> {
+        let Some(name) = &connect.subscriber else {
+            return Ok(None);
+        };
+        let name = SubscriberName {
+            identity: connect.identity.as_deref().map(Arc::from),
+            name: Arc::from(name.as_str()),
+        };
+        if !connect.end_subscriber {
+            self.check_subscriber(&connect.namespace, &name)?;
+        }
+        if !connect.recoverable {
+            return Err(Refusal::Invalid);
+        }
+        let namespace = Arc::from(connect.namespace.as_str());
+        let reason = match connect.end_subscriber {
+            true => "subscriber ended",
+            false => "subscriber replaced",
+        };
+        self.end_subscriber((position, reason), &namespace, &name, effects);
+        Ok(Some(name).filter(|_| !connect.end_subscriber))
+    }
+
+    /// Returns the token metadata to store with a session, or rejects a revoked token.
+    pub(super) fn check_token(
+        &self,
+        identity: Option<&str>,
+        token: Option<&command::Token>,
+    ) -> Result<Option<Box<Token>>, Refusal> {
+        let Some(token) = token.filter(|_| self.feature_level >= LEVEL_OF_RIGHTS) else {
+            return Ok(None);
+        };
+        let token = Token::new(token);
+        if self.revocations.covers(identity, &token) {
+            return Err(Refusal::TokenRevoked);
+        }
+        Ok(Some(Box::new(token)))
+    }
+
+    /// Returns the session of a durable subscriber.
+    pub(super) fn subscriber(&self, namespace: &str, name: &SubscriberName) -> Option<&Session> {
+        let namespace = self.namespaces.get(namespace)?;
+        let id = namespace.subscribers.by_name.get(name)?;
+        self.sessions.get(id).map(AsRef::as_ref)
+    }
+
+    /// Rejects an invalid name, or a new subscriber beyond `subscribers_max`.
+    fn check_subscriber(&self, namespace: &str, name: &SubscriberName) -> Result<(), Refusal> {
+        if name.name.is_empty() || name.name.len() > SUBSCRIBER_NAME_BYTES_MAX {
+            return Err(Refusal::Invalid);
+        }
+        let known = self.namespaces.get(namespace);
+        let is_full = known.is_some_and(|namespace| {
+            let by_name = &namespace.subscribers.by_name;
+            by_name.len() >= self.settings.subscribers_max as usize && !by_name.contains_key(name)
+        });
+        if is_full {
+            return Err(Refusal::SubscribersFull);
+        }
+        Ok(())
+    }
+
+    /// Frees a subscriber name by ending the session that holds it. `reason` says whether the
+    /// subscriber is replaced or ended permanently.
+    fn end_subscriber(
+        &mut self,
+        (position, reason): (Position, &str),
+        namespace: &Arc<str>,
+        name: &SubscriberName,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.limited.take(namespace, name);
+        let Some(session) = self.subscriber(namespace, name) else {
+            return;
+        };
+        let (id, owner, generation) = (session.id, session.owner, session.generation);
+        if session.is_connected() {
+            effects.push(Effect::Fenced {
+                position,
+                socket: id,
+                owner,
+                generation,
+            });
+        }
+        self.end_session(position, &id, Ending::Disconnected(reason), effects);
+    }
+
+    /// Chooses the sessions to evict so that an identity can have one more in a namespace
+    /// (docs/design.md, "Many tabs"). `replaced` ends anyway and is not counted.
+    fn crowded_out(
+        &self,
+        identity: Option<&str>,
+        namespace: &str,
+        replaced: Option<SocketId>,
+    ) -> Result<Vec<SocketId>, Refusal> {
+        let max = self.settings.sessions_per_identity_max as usize;
+        let Some(identity) = identity.filter(|_| max > 0) else {
+            return Ok(Vec::new());
+        };
+        let all = self.identified.of_identity_in(identity, namespace);
+        let all = all.filter(|id| Some(*id) != replaced);
+        // If there are more sessions than this, choosing among the oldest is enough.
+        let all: Vec<SocketId> = all.take(max + ENDED_MAX).collect();
+        let excess = (all.len() + 1).saturating_sub(max).min(ENDED_MAX);
+        let mut sessions: Vec<&Session> =
+            all.iter().filter_map(|id| self.session_by_id(id)).collect();
+        if self.settings.sessions_per_identity_policy == CrowdPolicy::Refuse {
+            // Away sessions are still evicted: a page reload leaves one behind that never resumes.
+            sessions.retain(|session| !session.is_connected() && session.subscription.is_none());
+            if sessions.len() < excess {
+                return Err(Refusal::TooManySessions);
+            }
+        }
+        sessions.sort_unstable_by_key(|session| rank(session));
+        Ok(sessions
+            .iter()
+            .take(excess)
+            .map(|session| session.id)
+            .collect())
+    }
+
+    /// Ends the given sessions and notifies their clients. A client that reconnected automatically
+    /// would evict another session, and so on without end.
+    fn crowd_out(&mut self, position: Position, sessions: &[SocketId], effects: &mut Vec<Effect>) {
+        for socket in sessions {
+            let Some(session) = self.session_by_id(socket) else {
+                continue;
+            };
+            effects.push(Effect::CrowdedOut {
+                position,
+                socket: *socket,
+                owner: session.owner,
+            });
+            let ending = Ending::Disconnected("too many sessions");
+            self.end_session(position, socket, ending, effects);
+        }
+    }
+
+    pub(super) fn resume(
+        &mut self,
+        moment: Moment,
+        resume: &command::Resume,
+        effects: &mut Vec<Effect>,
+    ) -> Result<OpResult, Refusal> {
+        let token = self.check_token(resume.identity.as_deref(), resume.token.as_ref())?;
+        Ok(OpResult::Resume(
+            match self.judge(moment.position, resume) {
+                Ok((socket, start, restricted)) => {
+                    if let Some(restricted) = restricted {
+                        self.restrict(moment.position, restricted, effects);
+                    }
+                    if !resume.moved {
+                        self.identify(&socket, token);
+                    }
+                    self.take_over(moment, socket, start, resume, effects)
+                }
+                Err(reason) => Verdict::NotRecovered(reason),
+            },
+        ))
+    }
+
+    /// Replaces a session's token with the one that its client resumed with.
+    fn identify(&mut self, socket: &SocketId, token: Option<Box<Token>>) {
+        self.identified.remove(&self.sessions[socket]);
+        self.session_mut(socket).token = token;
+        self.identified.insert(&self.sessions[socket]);
+    }
+
+    /// Finds the session to resume: a durable subscriber by name, any other session by pid.
+    fn wanted(&self, resume: &command::Resume) -> Result<&Session, ResumeRefusal> {
+        if let Some(name) = &resume.subscriber {
+            let name = SubscriberName {
+                identity: resume.identity.as_deref().map(Arc::from),
+                name: Arc::from(name.as_str()),
+            };
+            return self.subscriber(&resume.namespace, &name).ok_or_else(|| {
+                let namespace = Arc::from(resume.namespace.as_str());
+                if self.limited.contains(&namespace, &name) {
+                    ResumeRefusal::Limit
+                } else {
+                    ResumeRefusal::Unknown
+                }
+            });
+        }
+        let pid = Pid(bytes16(&resume.pid).map_err(|_| ResumeRefusal::Unknown)?);
+        let session = self.pids.get(&pid).and_then(|id| self.sessions.get(id));
+        match session {
+            Some(session) if *session.namespace == *resume.namespace => Ok(session),
+            None if self.expired_set.contains(&pid) => Err(ResumeRefusal::Expired),
+            _ => Err(ResumeRefusal::Unknown),
+        }
+    }
+
+    /// Decides a resume without changing the state. Returns the session, the start of its replay,
+    /// and its restricted copy if the client has lost access to rooms.
+    fn judge(
+        &self,
+        position: Position,
+        resume: &command::Resume,
+    ) -> Result<(SocketId, Position, Option<Session>), ResumeRefusal> {
+        let session = self.wanted(resume)?;
+        if session.identity.as_deref() != resume.identity.as_deref() {
+            return Err(ResumeRefusal::OtherIdentity);
+        }
+        let start = self.start_of(session, position, resume)?;
+        let namespace = self
+            .namespaces
+            .get(&session.namespace)
+            .ok_or(ResumeRefusal::Unknown)?;
+        // Dropped events of a room that is no longer allowed do not count as missed.
+        let restricted = self.restricted(session, resume);
+        if self.has_lost(restricted.as_ref().unwrap_or(session), namespace, start) {
+            return Err(ResumeRefusal::Dropped);
+        }
+        Ok((session.id, start, restricted))
+    }
+
+    /// Returns where the replay starts. That is the client's offset, unless the offset is missing,
+    /// belongs to another log or is older than the session. In those cases it is the start of the
+    /// client's view of the session.
+    ///
+    /// A session from a backup may have received events and changed rooms after the backup. Its
+    /// client must therefore bring an offset that this log has. Only a durable subscriber may come
+    /// without one: it asks for everything that it has not acknowledged, at least once.
+    fn start_of(
+        &self,
+        session: &Session,
+        position: Position,
+        resume: &command::Resume,
+    ) -> Result<Position, ResumeRefusal> {
+        let is_from_backup = self.is_from_backup(session.connected_at);
+        let is_by_name = resume.subscriber.is_some() && !brings_pid(session, resume);
+        match &resume.offset {
+            // `unreadable: false` means that the client sent no offset.
+            None | Some(Offset::Unreadable(false)) => {
+                if is_from_backup && session.subscription.is_none() {
+                    return Err(ResumeRefusal::Dropped);
+                }
+                Ok(self.begin_of(session, resume))
+            }
+            Some(Offset::Unreadable(true)) => Err(ResumeRefusal::Invalid),
+            Some(Offset::Known(offset)) if !self.has_offset(offset.epoch, offset.index) => {
+                // An unmodified client keeps its old offset after it is given a new session and
+                // pid. A client without that pid has not learned that its old session is gone.
+                if is_from_backup || (is_by_name && self.is_restored()) {
+                    return Err(ResumeRefusal::Dropped);
+                }
+                Ok(self.begin_of(session, resume))
+            }
+            Some(Offset::Known(offset)) => {
+                let known = Position::new(offset.index, offset.op);
+                if known > position {
+                    return Err(ResumeRefusal::Invalid);
+                }
+                // The offset belongs to an earlier subscriber with this name. An unmodified client
+                // sends such an offset together with the new pid.
+                if is_by_name && known < session.connected_at {
+                    return Err(ResumeRefusal::Dropped);
+                }
+                Ok(known.max(session.connected_at))
+            }
+        }
+    }
+
+    /// Returns where the replay starts for a client without a usable offset.
+    ///
+    /// An ordinary session starts at its connect. A durable subscriber that brings its pid starts
+    /// at `Subscription::start`. It starts at its cursor if it resumes by name alone, or if events
+    /// after `start` were dropped, which it must then have acknowledged.
+    fn begin_of(&self, session: &Session, resume: &command::Resume) -> Position {
+        let Some(subscription) = &session.subscription else {
+            return session.connected_at;
+        };
+        let namespace = self.namespaces.get(&session.namespace);
+        let is_gone = |start| namespace.is_none_or(|of| self.has_lost(session, of, start));
+        if brings_pid(session, resume) && !is_gone(subscription.start) {
+            return subscription.start;
+        }
+        self.cursor(&session.id).unwrap_or(session.cursor)
+    }
+
+    /// Whether an event addressed to the session after `start` was dropped. A durable subscriber's
+    /// unacknowledged events are pinned, so its rooms' last dropped positions do not apply to them.
+    pub(super) fn has_lost(
+        &self,
+        session: &Session,
+        namespace: &Namespace,
+        start: Position,
+    ) -> bool {
+        let is_kept = session.subscription.is_some() && self.cursor(&session.id) <= Some(start);
+        if is_kept {
+            return session.lost_through > start;
+        }
+        lost_after(session, namespace, start)
+    }
+
+    fn take_over(
+        &mut self,
+        moment: Moment,
+        socket: SocketId,
+        start: Position,
+        resume: &command::Resume,
+        effects: &mut Vec<Effect>,
+    ) -> Verdict {
+        let Moment {
+            position,
+            incarnation,
+            wall_ms,
+        } = moment;
+        let name = Arc::clone(&self.session_mut(&socket).namespace);
+        let oldest = self
+            .namespaces
+            .get(&name)
+            .and_then(|namespace| namespace.oldest());
+        let session = self.session_mut(&socket);
+        let (old_owner, old_presence) = (session.owner, session.presence);
+        let old_generation = session.generation;
+        session.since_ms = wall_ms;
+        session.prune(oldest);
+        let begins = !resume.moved && !brings_pid(session, resume);
+        if let Some(subscription) = session.subscription.as_mut().filter(|_| begins) {
+            subscription.start = start;
+        }
+        self.note_leaver(&socket);
+        self.change_session(&socket, |session| {
+            session.generation += 1;
+            session.owner = incarnation;
+            session.presence = Presence::Connected;
+            if !resume.moved {
+                session.manual = resume.manual;
+            }
+            if !resume.moved && !session.manual {
+                session.cursor = session.cursor.max(start);
+            }
+            // Events between the offset and this position count as received only after a later
+            // report.
+            session.held = Some(position);
+        });
+        let session = self.session_mut(&socket);
+        let generation = session.generation;
+        let pid = session.pid;
+        let rooms = session.rooms().cloned().collect();
+        match old_presence {
+            Presence::Away { expires_us } => {
+                self.mark_presence(&socket);
+                self.timers.cancel(expires_us, TimerKey::Session(socket));
+                self.note_of(position, &socket, LifecycleKind::Back);
+            }
+            Presence::Connected => {
+                self.disown(old_owner, &socket);
+                effects.push(Effect::Fenced {
+                    position,
+                    socket,
+                    owner: old_owner,
+                    generation: old_generation,
+                });
+            }
+        }
+        self.own(&socket);
+        Verdict::Recovered {
+            socket,
+            pid,
+            generation,
+            start,
+            rooms,
+        }
+    }
+
+    /// Returns the session without the rooms that the resuming client may no longer be in, or
+    /// `None` if it keeps all of them.
+    pub(super) fn restricted(
+        &self,
+        session: &Session,
+        resume: &command::Resume,
+    ) -> Option<Session> {
+        let allowed = resume.allowed.as_ref();
+        let allowed = allowed.filter(|_| self.feature_level >= LEVEL_OF_RIGHTS)?;
+        let namespace = self.namespaces.get(&session.namespace)?;
+        session.restricted(&Allowed::new(allowed), namespace)
+    }
+
+    /// Replaces a session with its restricted copy, with all the side effects of a leave.
+    fn restrict(&mut self, position: Position, restricted: Session, effects: &mut Vec<Effect>) {
+        let (socket, owner) = (restricted.id, restricted.owner);
+        let name = Arc::clone(&restricted.namespace);
+        let before = self.session_mut(&socket).rooms().cloned();
+        let left: Vec<Arc<str>> = before.filter(|room| !restricted.is_in(room)).collect();
+        *self.session_mut(&socket) = restricted;
+        self.release_unowed(&socket);
+        let namespace = self.namespace_mut(&name);
+        for room in &left {
+            namespace.remove_member(room, &socket);
+        }
+        self.note_leaver(&socket);
+        if left.is_empty() {
+            return;
+        }
+        let session = Arc::clone(&self.sessions[&socket]);
+        if let Some(gateway) = self.gateway_of(&session) {
+            left.iter().for_each(|room| gateway.leave(&name, room));
+        }
+        self.note_left(position, &session, &left);
+        effects.push(Effect::Left {
+            position,
+            socket,
+            owner,
+            namespace: name,
+            rooms: left,
+        });
+    }
+}
+
+fn new_session(
+    moment: Moment,
+    namespace: &Arc<str>,
+    (id, pid): (SocketId, Option<Pid>),
+    (connect, subscriber): (command::Connect, Option<SubscriberName>),
+) -> Session {
+    let subscription = subscriber.map(|of| Subscription::new(of.name, moment.position));
+    Session {
+        id,
+        pid,
+        namespace: Arc::clone(namespace),
+        identity: connect.identity.map(Arc::from),
+        // Copy the data: a slice would keep the whole entry in memory.
+        data: Bytes::copy_from_slice(&connect.data),
+        recoverable: connect.recoverable,
+        connected_at: moment.position,
+        generation: 1,
+        owner: moment.incarnation,
+        presence: Presence::Connected,
+        since_ms: moment.wall_ms,
+        cursor: moment.position,
+        held: None,
+        manual: connect.manual,
+        subscription: subscription.map(Box::new),
+        token: None,
+        // Space for its private room and at least one more, which nearly every client joins next.
+        open: Vec::with_capacity(1 + connect.rooms.len().max(1)),
+        closed: Vec::new(),
+        lost_through: Position::ZERO,
+    }
+}
+
+/// The order of eviction: away sessions before connected ones. Durable subscribers go last, because
+/// many events may be pending for them.
+fn rank(session: &Session) -> (bool, bool, Position) {
+    let is_subscriber = session.subscription.is_some();
+    (is_subscriber, session.is_connected(), session.connected_at)
+}
+
+/// Whether the client presents the session's pid, and not only its subscriber name.
+fn brings_pid(session: &Session, resume: &command::Resume) -> bool {
+    session.pid.is_some_and(|pid| pid.0[..] == resume.pid[..])
+}
+
+/// Whether an event addressed to the session after `start` was dropped, judged by each room's last
+/// dropped position within the membership intervals.
+///
+/// The state does not store exclusions, so a dropped event that excluded the session counts as
+/// lost. That can turn a recovery into a new session, but it never hides a gap.
+fn lost_after(session: &Session, namespace: &Namespace, start: Position) -> bool {
+    let start = start.max(session.connected_at);
+    if session.lost_through > start || namespace.everyone.last_dropped > start {
+        return true;
+    }
+    let lost_open = session
+        .open
+        .iter()
+        .any(|interval| namespace.last_dropped(&interval.room) > start.max(interval.from));
+    lost_open
+        || session.closed.iter().any(|interval| {
+            let Some(last_inside) = interval.last_inside else {
+                return false;
+            };
+            let last_dropped = if namespace.floor >= last_inside {
+                last_inside
+            } else {
+                // The room's last drop is at most the low-water mark, so it is not after the
+                // interval.
+                namespace.last_dropped(&interval.room)
+            };
+            last_dropped > start.max(interval.from)
+        })
+}

@@ -1,0 +1,553 @@
+//! Decides how long events stay replayable: timers, acknowledgements, early drops, and pinning for
+//! durable subscribers.
+//!
+//! An *early drop* removes an event before the retention limits would, once it is older than the
+//! minimum retention and every session of its namespace has acknowledged it (docs/design.md,
+//! "Retention"). The lowest cursor of all sessions stands in for the event's recipients, which can
+//! only keep it longer. Durable subscribers do not count, because their events are pinned.
+//!
+//! Moving a cursor triggers no check. A namespace is checked when its oldest event reaches the
+//! minimum retention. If that event is unacknowledged, the check repeats until it is acknowledged
+//! or a limit drops it. The work per entry is bounded, and the next entry continues it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use roomcast_core::ids::{Incarnation, Position, SocketId};
+use roomcast_proto::command;
+
+use super::{GroupState, Moment};
+use crate::effect::{Effect, OpResult, Refusal};
+use crate::namespace::{EventMeta, Namespace};
+use crate::session::Session;
+use crate::subscribers::{Spared, SubscriberLimit};
+use crate::timers::TimerKey;
+
+/// The most empty namespaces that are kept. Part of the format: every replica must delete the same
+/// ones.
+const DORMANT_MAX: usize = 64;
+
+/// The interval, in microseconds of log time, between checks of a namespace whose oldest event is
+/// waiting for an acknowledgement. All checks are aligned, so that an idle log needs one tick for
+/// all of them. Part of the format.
+const LOOK_EVERY_US: u64 = 5_000_000;
+
+/// The budget of one entry for early drops. Each check, each dropped event and each of its rooms
+/// costs one unit. It is twice what a batch may publish, so that drops keep up. Part of the format.
+const WORK_MAX: usize = 2_048;
+
+/// The most exceptions that one `AcknowledgeAll` may list. Part of the format.
+pub const ACKNOWLEDGE_EXCEPT_MAX: usize = 1_000;
+
+impl GroupState {
+    /// Fires all timers that are due at the current log time.
+    pub(super) fn run_timers(&mut self, moment: Moment, effects: &mut Vec<Effect>) {
+        self.revocations.expire(self.log_time_us);
+        let expiry = Position::new(moment.position.index, u32::MAX);
+        while let Some(key) = self.timers.pop_due(self.log_time_us) {
+            match key {
+                TimerKey::Session(socket) => self.expire(expiry, &socket, effects),
+                TimerKey::Retention(name) => {
+                    let now_us = self.log_time_us;
+                    self.change_namespace(&name, |namespace| {
+                        namespace.retention_due_us = None;
+                        if let Some(until) = now_us.checked_sub(namespace.retention.max_us) {
+                            namespace.drop_until(until);
+                        }
+                    });
+                }
+                TimerKey::Keys(name) => {
+                    let until = self.log_time_us.checked_sub(self.settings.key_window_us());
+                    self.change_namespace(&name, |namespace| {
+                        namespace.keys_due_us = None;
+                        if let Some(until) = until {
+                            namespace.keys.drop_until(until);
+                        }
+                    });
+                }
+            }
+        }
+    }
+
+    /// Rejects a new namespace beyond `namespaces_max`. Dormant namespaces do not count: they hold
+    /// only last dropped positions and have their own limit.
+    pub(super) fn check_namespace_count(&self, name: &str) -> Result<(), Refusal> {
+        let known = self.namespaces.get(name);
+        let exists = known.is_some_and(|namespace| namespace.dormant_at.is_none());
+        let count = self.namespaces.len() - self.dormant.len();
+        if exists || count < self.settings.namespaces_max as usize {
+            Ok(())
+        } else {
+            Err(Refusal::NamespacesFull)
+        }
+    }
+
+    /// Returns a namespace, creating it if necessary. The caller must then call [`Self::settle`],
+    /// unless the namespace existed and its sessions, events and keys are unchanged.
+    pub(super) fn namespace_mut(&mut self, name: &str) -> &mut Namespace {
+        if !self.namespaces.contains_key(name) {
+            let floor = self.forgotten.take(name);
+            let name: Arc<str> = Arc::from(name);
+            let namespace = Namespace::new(Arc::clone(&name), floor, &self.settings);
+            self.namespaces.insert(name, Arc::new(namespace));
+        }
+        let namespace = self
+            .namespaces
+            .get_mut(name)
+            .expect("a missing namespace was created above");
+        Arc::make_mut(namespace)
+    }
+
+    /// Changes a namespace, if it exists, and then calls [`Self::settle`].
+    pub(super) fn change_namespace(&mut self, name: &str, change: impl FnOnce(&mut Namespace)) {
+        if let Some(namespace) = self.namespaces.get_mut(name) {
+            change(Arc::make_mut(namespace));
+            self.settle(name);
+        }
+    }
+
+    /// Restores a namespace's invariants after a change. Pins or drops the events that left
+    /// retention, rearms the timers, and deletes the namespace or makes it dormant if it is empty.
+    pub(super) fn settle(&mut self, name: &str) {
+        self.spare_or_drop(name);
+        let Some(namespace) = self.namespaces.get(name) else {
+            return;
+        };
+        let retention = namespace.events.front();
+        let retention = retention.map(|event| event.at_us + namespace.retention.max_us);
+        let keys = namespace.keys.oldest_us();
+        let keys = keys.map(|at_us| at_us + self.settings.key_window_us());
+        let look = namespace.next_look_us();
+        let dormant = namespace.is_empty().then_some(namespace.floor);
+        let old = (
+            namespace.retention_due_us,
+            namespace.keys_due_us,
+            namespace.look_due_us,
+            namespace.dormant_at,
+        );
+        if old == (retention, keys, look, dormant) {
+            return;
+        }
+        let name = Arc::clone(&namespace.name);
+        if let Some(namespace) = self.namespaces.get_mut(&name) {
+            let namespace = Arc::make_mut(namespace);
+            namespace.retention_due_us = retention;
+            namespace.keys_due_us = keys;
+            namespace.look_due_us = look;
+            namespace.dormant_at = dormant;
+        }
+        let (timers, looks) = (&mut self.timers, &mut self.looks);
+        timers.rearm(old.0, retention, TimerKey::Retention(Arc::clone(&name)));
+        timers.rearm(old.1, keys, TimerKey::Keys(Arc::clone(&name)));
+        looks.rearm(old.2, look, Arc::clone(&name));
+        self.rest(old.3, dormant, &name);
+    }
+
+    /// Updates the set of dormant namespaces. An empty namespace that never dropped an event is
+    /// deleted immediately. Otherwise it is deleted when too many namespaces are dormant.
+    fn rest(&mut self, old: Option<Position>, new: Option<Position>, name: &Arc<str>) {
+        if let Some(old) = old {
+            self.dormant.remove(&(old, Arc::clone(name)));
+        }
+        match new {
+            None => {}
+            Some(Position::ZERO) => {
+                self.namespaces.remove(name);
+            }
+            Some(floor) => {
+                self.dormant.insert((floor, Arc::clone(name)));
+                if self.dormant.len() > DORMANT_MAX
+                    && let Some((floor, oldest)) = self.dormant.remove_min()
+                {
+                    self.namespaces.remove(&oldest);
+                    self.forgotten.remember(oldest, floor);
+                }
+            }
+        }
+    }
+
+    /// Runs the early-drop checks that are due, within the budget of one entry.
+    pub(super) fn run_looks(&mut self) {
+        let mut work = WORK_MAX;
+        while work > 0
+            && let Some(name) = self.looks.pop_due(self.log_time_us)
+        {
+            work -= 1;
+            self.look(&name, &mut work);
+        }
+    }
+
+    fn look(&mut self, name: &Arc<str>, work: &mut usize) {
+        let acknowledged = self.acknowledged(name);
+        let now_us = self.log_time_us;
+        self.change_namespace(name, |namespace| {
+            namespace.look_due_us = None;
+            if let Some(until_us) = now_us.checked_sub(namespace.retention.min_us)
+                && namespace.drop_acknowledged(acknowledged, until_us, work)
+            {
+                let looks = now_us / LOOK_EVERY_US + 1;
+                namespace.look_after_us = looks.saturating_mul(LOOK_EVERY_US);
+            }
+        });
+    }
+
+    /// Returns the lag of the slowest session, in microseconds of log time.
+    ///
+    /// The lag is the age of the oldest event that some session of its namespace has not
+    /// acknowledged, whether or not the event is addressed to that session.
+    #[must_use]
+    pub fn lag_us(&self) -> u64 {
+        let lag = |namespace: &Arc<Namespace>| {
+            let subscribers = &namespace.subscribers.cursors;
+            let all = [&namespace.cursors, subscribers].into_iter();
+            let least = all.filter_map(|all| all.least(|owner| self.cursor_of(owner)));
+            let event = namespace.first_after(least.min()?)?;
+            Some(self.log_time_us.saturating_sub(event.at_us))
+        };
+        self.namespaces
+            .values()
+            .filter_map(lag)
+            .max()
+            .unwrap_or_default()
+    }
+
+    /// Returns the position up to which a session is known to have received all its events.
+    #[must_use]
+    pub fn cursor(&self, socket: &SocketId) -> Option<Position> {
+        let session = self.sessions.get(socket)?;
+        let followed = session
+            .follows()
+            .map(|incarnation| self.cursor_of(incarnation));
+        Some(session.cursor.max(followed.unwrap_or_default()))
+    }
+
+    /// Returns the lowest cursor among the namespace's sessions, excluding durable subscribers.
+    /// Returns `None` if there is no such session.
+    #[must_use]
+    pub fn acknowledged(&self, namespace: &str) -> Option<Position> {
+        let namespace = self.namespaces.get(namespace)?;
+        namespace
+            .cursors
+            .least(|incarnation| self.cursor_of(incarnation))
+    }
+
+    pub(super) fn cursor_of(&self, incarnation: Incarnation) -> Position {
+        let producer = self.producers.get(&incarnation);
+        producer.map_or(Position::ZERO, |producer| producer.cursor)
+    }
+
+    /// Changes a session's cursor, owner, presence or hold, and updates the indexes that depend on
+    /// them. Once a session is counted in its namespace, these fields must be changed only here.
+    pub(super) fn change_session(&mut self, id: &SocketId, change: impl FnOnce(&mut Session)) {
+        let reached = self
+            .cursor(id)
+            .expect("the caller has checked that the session exists");
+        let session = self.session_mut(id);
+        let (before, held_before) = (session.place(), session.held_by());
+        change(session);
+        if session.follows() != before.0 {
+            session.cursor = session.cursor.max(reached);
+        }
+        let (after, held_after) = (session.place(), session.held_by());
+        let is_subscriber = session.subscription.is_some();
+        let name = Arc::clone(&session.namespace);
+        if before != after
+            && let Some(namespace) = self.namespaces.get_mut(&name)
+        {
+            let cursors = Arc::make_mut(namespace).cursors_mut(is_subscriber);
+            cursors.remove(before);
+            cursors.add(after);
+        }
+        if held_before != held_after {
+            self.unhold(id, held_before);
+            self.hold(id, held_after);
+        }
+        self.release(id);
+    }
+
+    /// Registers a held session with the incarnation that it will follow.
+    pub(super) fn hold(&mut self, id: &SocketId, held_by: Option<(Incarnation, Position)>) {
+        if let Some((incarnation, at)) = held_by
+            && let Some(producer) = self.producers.get_mut(&incarnation)
+        {
+            producer.held.insert((at, *id));
+        }
+    }
+
+    /// Reverses [`Self::hold`].
+    pub(super) fn unhold(&mut self, id: &SocketId, held_by: Option<(Incarnation, Position)>) {
+        if let Some((incarnation, at)) = held_by
+            && let Some(producer) = self.producers.get_mut(&incarnation)
+        {
+            producer.held.remove(&(at, *id));
+        }
+    }
+
+    pub(super) fn acknowledge(
+        &mut self,
+        moment: Moment,
+        acknowledge: command::Acknowledge,
+    ) -> Result<OpResult, Refusal> {
+        let session = self.owned(moment, acknowledge.socket.as_ref())?;
+        let offset = acknowledge.offset.ok_or(Refusal::Invalid)?;
+        let handled = Position::new(offset.index, offset.op);
+        if !self.has_offset(offset.epoch, offset.index) || handled > moment.position {
+            return Err(Refusal::Invalid);
+        }
+        let id = session.id;
+        if handled > session.cursor {
+            self.change_session(&id, |session| session.cursor = handled);
+        }
+        Ok(OpResult::Done)
+    }
+
+    /// Applies a node's report of what its sessions have received; see [`crate::cursors`].
+    /// Exceptions for sessions that the sender no longer owns are skipped.
+    pub(super) fn acknowledge_all(
+        &mut self,
+        moment: Moment,
+        report: &command::AcknowledgeAll,
+    ) -> Result<OpResult, Refusal> {
+        let through = known(moment, report.through)?;
+        if report.incarnation != moment.incarnation {
+            return Err(Refusal::Invalid);
+        }
+        if report.except.len() > ACKNOWLEDGE_EXCEPT_MAX {
+            return Err(Refusal::Limit);
+        }
+        for except in &report.except {
+            known(moment, except.cursor)?;
+        }
+        for except in &report.except {
+            let Ok(session) = self.owned(moment, except.socket.as_ref()) else {
+                continue;
+            };
+            if session.manual {
+                continue;
+            }
+            let (id, cursor) = (session.id, known(moment, except.cursor)?);
+            self.change_session(&id, |session| {
+                session.cursor = session.cursor.max(cursor);
+                session.held = session.held.max(Some(through));
+            });
+        }
+        if !report.more {
+            self.follow(moment.incarnation, through);
+        }
+        Ok(OpResult::Done)
+    }
+
+    /// Moves an incarnation's cursor, and releases the sessions held before the new position.
+    fn follow(&mut self, incarnation: Incarnation, through: Position) {
+        let Some(producer) = self.producers.get_mut(&incarnation) else {
+            return;
+        };
+        if through <= producer.cursor {
+            return;
+        }
+        producer.cursor = through;
+        while let Some(producer) = self.producers.get(&incarnation)
+            && let Some(&(at, id)) = producer.held.get_min()
+            && at < through
+        {
+            self.change_session(&id, |session| session.held = None);
+        }
+        self.release_followers(incarnation);
+    }
+
+    /// Pins or drops each event that has just left retention. It must run after every change to a
+    /// namespace that can drop events.
+    fn spare_or_drop(&mut self, name: &str) {
+        let Some(namespace) = self.namespaces.get_mut(name) else {
+            return;
+        };
+        if namespace.leaving.is_empty() {
+            return;
+        }
+        let leaving = std::mem::take(&mut Arc::make_mut(namespace).leaving);
+        for event in leaving {
+            let owed = self.subscribers_owed(name, &event);
+            let (position, bytes) = (event.position, u64::from(event.bytes));
+            let Some(namespace) = self.namespaces.get_mut(name).map(Arc::make_mut) else {
+                return;
+            };
+            if owed.is_empty() {
+                namespace.forget_event(&event);
+                continue;
+            }
+            namespace.spared_bytes += bytes;
+            let holders = u32::try_from(owed.len()).expect("the count is at most subscribers_max");
+            namespace.spared.insert(position, Spared { event, holders });
+            for id in owed {
+                if let Some(subscription) = &mut self.session_mut(&id).subscription {
+                    subscription.spared.push_back(position);
+                    subscription.spared_bytes += bytes;
+                }
+                self.sparing.insert(id);
+                if self.limit_passed(&id).is_some() {
+                    self.overrun.insert(id);
+                }
+            }
+        }
+    }
+
+    /// Returns the durable subscribers that an event is addressed to and that have not acknowledged
+    /// it.
+    pub(super) fn subscribers_owed(&self, name: &str, event: &EventMeta) -> BTreeSet<SocketId> {
+        let mut owed = BTreeSet::new();
+        let Some(namespace) = self.namespaces.get(name) else {
+            return owed;
+        };
+        let subscribers = &namespace.subscribers;
+        let least = subscribers.cursors.least(|owner| self.cursor_of(owner));
+        if least.is_none_or(|least| least >= event.position) {
+            return owed;
+        }
+        if event.rooms.is_empty() {
+            owed.extend(subscribers.by_name.values());
+        }
+        for room in event.rooms.iter().filter_map(|r| namespace.rooms.get(r)) {
+            owed.extend(&room.subscribers);
+        }
+        owed.extend(&subscribers.leavers);
+        owed.retain(|id| {
+            self.cursor(id) < Some(event.position)
+                && self.sessions.get(id).is_some_and(|s| s.is_owed(event))
+        });
+        owed
+    }
+
+    /// Unpins a session's events up to its cursor.
+    fn release(&mut self, id: &SocketId) {
+        if self.sparing.contains(id)
+            && let Some(cursor) = self.cursor(id)
+        {
+            self.release_through(id, cursor);
+        }
+    }
+
+    /// Calls [`Self::release`] for all sessions that follow an incarnation whose cursor has moved.
+    fn release_followers(&mut self, incarnation: Incarnation) {
+        let follows = |id: &&SocketId| {
+            let session = self.sessions.get(*id);
+            session.is_some_and(|session| session.follows() == Some(incarnation))
+        };
+        let followers: Vec<SocketId> = self.sparing.iter().filter(follows).copied().collect();
+        for id in &followers {
+            self.release(id);
+        }
+    }
+
+    /// Unpins a session's events up to a position.
+    pub(super) fn release_through(&mut self, id: &SocketId, through: Position) {
+        let Some(subscription) = &mut self.session_mut(id).subscription else {
+            return;
+        };
+        let mut released = Vec::new();
+        while subscription.spared.front().is_some_and(|at| *at <= through) {
+            released.extend(subscription.spared.pop_front());
+        }
+        if !released.is_empty() {
+            self.let_go(id, released);
+        }
+    }
+
+    /// Unpins events that were just removed from a session's list.
+    fn let_go(&mut self, id: &SocketId, released: Vec<Position>) {
+        let session = &self.sessions[id];
+        let name = Arc::clone(&session.namespace);
+        let subscription = session.subscription.as_ref();
+        if subscription.is_some_and(|subscription| subscription.spared.is_empty()) {
+            self.sparing.remove(id);
+        }
+        let mut bytes = 0;
+        self.change_namespace(&name, |namespace| {
+            bytes = released.into_iter().map(|at| namespace.unspare(at)).sum();
+        });
+        if let Some(subscription) = &mut self.session_mut(id).subscription {
+            subscription.spared_bytes -= bytes;
+        }
+    }
+
+    /// Records whether a durable subscriber may have pending events in rooms that it has left.
+    pub(super) fn note_leaver(&mut self, id: &SocketId) {
+        let Some(session) = self.sessions.get(id) else {
+            return;
+        };
+        let has_left = session.subscription.is_some() && !session.closed.is_empty();
+        let name = Arc::clone(&session.namespace);
+        let Some(namespace) = self.namespaces.get_mut(&name) else {
+            return;
+        };
+        if namespace.subscribers.leavers.contains(id) == has_left {
+            return;
+        }
+        let leavers = &mut Arc::make_mut(namespace).subscribers.leavers;
+        if has_left {
+            leavers.insert(*id);
+        } else {
+            leavers.remove(id);
+        }
+    }
+
+    /// Returns the limit on pinned events that a session exceeds, if any.
+    fn limit_passed(&self, id: &SocketId) -> Option<SubscriberLimit> {
+        let subscription = self.sessions.get(id)?.subscription.as_ref()?;
+        if subscription.spared.len() as u64 > self.settings.subscriber_events {
+            return Some(SubscriberLimit::Events);
+        }
+        let is_over = subscription.spared_bytes > self.settings.subscriber_bytes;
+        is_over.then_some(SubscriberLimit::Bytes)
+    }
+
+    /// Marks the subscribers that are over their limits, so that lowered limits apply immediately.
+    pub(super) fn check_spared(&mut self) {
+        let beyond = |id: &&SocketId| self.limit_passed(id).is_some();
+        let beyond: Vec<SocketId> = self.sparing.iter().filter(beyond).copied().collect();
+        self.overrun.extend(beyond);
+    }
+
+    /// Ends the durable subscribers that exceeded their limits during this entry. It runs at the
+    /// end of the entry.
+    pub(super) fn end_overrun(&mut self, moment: Moment, effects: &mut Vec<Effect>) {
+        let position = Position::new(moment.position.index, u32::MAX);
+        for id in std::mem::take(&mut self.overrun) {
+            // The subscriber may have acknowledged enough events in the meantime.
+            if let Some(limit) = self.limit_passed(&id) {
+                self.end_at_limit(position, &id, limit, effects);
+            }
+        }
+    }
+
+    /// Unpins the events that are no longer addressed to a durable subscriber.
+    pub(super) fn release_unowed(&mut self, id: &SocketId) {
+        let session = &self.sessions[id];
+        let namespace = self.namespaces.get(&session.namespace);
+        let (Some(subscription), Some(namespace)) = (&session.subscription, namespace) else {
+            return;
+        };
+        let is_owed = |position: &Position| {
+            let spared = namespace.spared.get(position);
+            spared.is_some_and(|spared| session.is_owed(&spared.event))
+        };
+        let (owed, unowed): (Vec<Position>, Vec<Position>) =
+            subscription.spared.iter().copied().partition(is_owed);
+        if unowed.is_empty() {
+            return;
+        }
+        if let Some(subscription) = &mut self.session_mut(id).subscription {
+            subscription.spared = owed.into_iter().collect();
+        }
+        self.let_go(id, unowed);
+    }
+}
+
+/// Converts a position, rejecting one that is missing or later than the operation.
+fn known(moment: Moment, position: Option<command::Position>) -> Result<Position, Refusal> {
+    let position = position.ok_or(Refusal::Invalid)?;
+    let position = Position::new(position.index, position.op);
+    if position > moment.position {
+        return Err(Refusal::Invalid);
+    }
+    Ok(position)
+}

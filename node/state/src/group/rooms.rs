@@ -1,0 +1,491 @@
+//! The operations on rooms: join, leave, publish, and the server's operations on all sockets of a
+//! selection.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use roomcast_core::ids::{Position, SocketId};
+use roomcast_proto::command;
+
+use super::sessions::{Ending, bytes16};
+use super::{GroupState, LEVEL_OF_RIGHTS, Moment};
+use crate::effect::{AckRequest, Effect, Event, OpResult, Refusal};
+use crate::idempotency::{KeyName, KeyRecord, KeyScope, body_digest};
+use crate::namespace::{EventMeta, Namespace};
+use crate::records::LifecycleKind;
+use crate::session::OpenInterval;
+
+/// The most target and excluded rooms that one publish may name. Every replica tracks each event in
+/// each of its rooms, so names cost more than payload bytes. Part of the format.
+const TARGETS_MAX: usize = 1_000;
+
+/// The bytes that retention charges per event in addition to payload and names: its metadata in the
+/// state and its framing in the log. Part of the format.
+const EVENT_BYTES: u64 = 64;
+
+/// The bytes that retention charges per target or excluded room in addition to the name: one slot
+/// in the event's list and one in the room's track. Part of the format.
+const NAME_BYTES: u64 = 32;
+
+/// The size of a publish in the log, excluding payload and names.
+const LOGGED_BYTES: u64 = 24;
+
+/// The size of the tag and length that precede a name in the log.
+const TAG_BYTES: u64 = 3;
+
+/// The longest idempotency key, in bytes. Every replica stores many keys. Part of the format.
+const KEY_BYTES_MAX: usize = 256;
+
+/// The most memberships that one operation may change, or sessions that it may end. Every replica
+/// pauses while it runs. It equals the sessions of a full node, which a detach also touches. Part
+/// of the format.
+pub(super) const TOUCHED_MAX: usize = 100_000;
+
+/// The most bytes of a session's data, which every replica stores and member lists show. Part of
+/// the format.
+const DATA_BYTES_MAX: usize = 4_096;
+
+impl EventMeta {
+    /// Estimates the size of the publish in the log. The estimate must be at least half the size of
+    /// an entry that holds only this publish; otherwise archives of such entries would be rewritten
+    /// forever.
+    pub(super) fn logged_bytes(&self, namespace: &str) -> u64 {
+        let charged = EVENT_BYTES + NAME_BYTES * self.rooms.len() as u64;
+        let bytes = u64::from(self.bytes).saturating_sub(charged);
+        let tags = TAG_BYTES * self.rooms.len() as u64;
+        bytes + LOGGED_BYTES + tags + namespace.len() as u64
+    }
+}
+
+impl GroupState {
+    pub(super) fn join(
+        &mut self,
+        moment: Moment,
+        join: command::Join,
+        effects: &mut Vec<Effect>,
+    ) -> Result<OpResult, Refusal> {
+        let session = self.owned(moment, join.socket.as_ref())?;
+        self.check_names(&join.rooms)?;
+        let new = distinct(&join.rooms, |room| !session.is_in(room));
+        if !new.is_empty() {
+            // The private room does not count.
+            self.check_room_count(session.open.len() - 1 + new.len())?;
+        }
+        let id = session.id;
+        let new: Vec<String> = new.into_iter().map(str::to_owned).collect();
+        self.enter(moment.position, &id, &new, effects);
+        if join.by_server {
+            self.keep_in(&id, &join.rooms);
+        }
+        Ok(OpResult::Done)
+    }
+
+    /// Adds a session to rooms that it is not in yet. Does nothing if `new` is empty.
+    pub(super) fn enter(
+        &mut self,
+        position: Position,
+        socket: &SocketId,
+        new: &[String],
+        effects: &mut Vec<Effect>,
+    ) {
+        if new.is_empty() {
+            return;
+        }
+        let session = self.session_mut(socket);
+        let (owner, name) = (session.owner, Arc::clone(&session.namespace));
+        let is_subscriber = session.subscription.is_some();
+        let is_connected = session.is_connected();
+        let namespace = self.namespace_mut(&name);
+        let rooms: Vec<Arc<str>> = new.iter().map(|room| namespace.intern(room)).collect();
+        for room in &rooms {
+            let room = namespace.room_mut(room);
+            room.enter(*socket, is_subscriber);
+            room.mark(*socket, is_connected);
+        }
+        let session = self.session_mut(socket);
+        for room in &rooms {
+            session.open(OpenInterval {
+                room: Arc::clone(room),
+                from: position,
+                by_server: false,
+            });
+        }
+        let session = Arc::clone(&self.sessions[socket]);
+        if let Some(gateway) = self.gateway_of(&session) {
+            rooms.iter().for_each(|room| gateway.enter(&name, room));
+        }
+        self.note_joined(position, &session, &rooms);
+        effects.push(Effect::Joined {
+            position,
+            socket: *socket,
+            owner,
+            namespace: name,
+            rooms,
+        });
+    }
+
+    /// Marks memberships as made by the server, so that no resume removes them, even if the client
+    /// joined first.
+    pub(super) fn keep_in(&mut self, socket: &SocketId, rooms: &[String]) {
+        if self.feature_level >= LEVEL_OF_RIGHTS {
+            let session = self.session_mut(socket);
+            rooms.iter().for_each(|room| session.keep_in(room));
+        }
+    }
+
+    pub(super) fn leave(
+        &mut self,
+        moment: Moment,
+        leave: command::Leave,
+        effects: &mut Vec<Effect>,
+    ) -> Result<OpResult, Refusal> {
+        let session = self.owned(moment, leave.socket.as_ref())?;
+        let id = session.id;
+        let own_room = id.to_string();
+        if leave.rooms.contains(&own_room) {
+            return Err(Refusal::Invalid);
+        }
+        let left = distinct(&leave.rooms, |room| session.is_in(room));
+        if left.is_empty() {
+            return Ok(OpResult::Done);
+        }
+        let left: Vec<String> = left.into_iter().map(str::to_owned).collect();
+        self.exit(moment.position, &id, &left, effects);
+        Ok(OpResult::Done)
+    }
+
+    /// Removes a session from rooms that it is in. Does nothing if `left` is empty.
+    fn exit(
+        &mut self,
+        position: Position,
+        socket: &SocketId,
+        left: &[String],
+        effects: &mut Vec<Effect>,
+    ) {
+        if left.is_empty() {
+            return;
+        }
+        let session = self.session_mut(socket);
+        let (owner, name) = (session.owner, Arc::clone(&session.namespace));
+        let mut rooms = Vec::with_capacity(left.len());
+        let mut last_events = Vec::with_capacity(left.len());
+        let namespace = self.namespace_mut(&name);
+        for room in left {
+            let room = namespace.intern(room);
+            last_events.push(namespace.remove_member(&room, socket));
+            rooms.push(room);
+        }
+        let (oldest, newest) = (namespace.oldest(), namespace.newest());
+        let session = self.session_mut(socket);
+        for (room, last_event) in rooms.iter().zip(last_events) {
+            session.close(room, position, last_event, newest);
+        }
+        session.prune(oldest);
+        let session = Arc::clone(&self.sessions[socket]);
+        if let Some(gateway) = self.gateway_of(&session) {
+            rooms.iter().for_each(|room| gateway.leave(&name, room));
+        }
+        self.note_left(position, &session, &rooms);
+        self.note_leaver(socket);
+        effects.push(Effect::Left {
+            position,
+            socket: *socket,
+            owner,
+            namespace: name,
+            rooms,
+        });
+    }
+
+    /// Rejects room names that are too long.
+    pub(super) fn check_names(&self, rooms: &[String]) -> Result<(), Refusal> {
+        let bytes_max = self.settings.room_name_bytes_max as usize;
+        let fits = rooms.iter().all(|room| room.len() <= bytes_max);
+        if fits { Ok(()) } else { Err(Refusal::Limit) }
+    }
+
+    pub(super) fn check_room_count(&self, count: usize) -> Result<(), Refusal> {
+        let fits = count <= self.settings.rooms_per_socket_max as usize;
+        if fits { Ok(()) } else { Err(Refusal::Limit) }
+    }
+
+    pub(super) fn publish(
+        &mut self,
+        moment: Moment,
+        publish: command::Publish,
+        effects: &mut Vec<Effect>,
+    ) -> Result<OpResult, Refusal> {
+        let scope = self.check_publisher(moment, &publish)?;
+        if payload_bytes(&publish) > u64::from(self.settings.event_bytes_max) {
+            return Err(Refusal::TooLarge);
+        }
+        self.check_targets(&publish)?;
+        self.check_namespace_count(&publish.namespace)?;
+
+        let settings = self.settings.clone();
+        let at_us = self.log_time_us;
+        let position = moment.position;
+        let namespace = self.namespace_mut(&publish.namespace);
+        if let Some(key) = &publish.key {
+            let name = KeyName {
+                scope,
+                key: Arc::from(key.as_str()),
+            };
+            let record = KeyRecord {
+                body: body_digest(&publish),
+                first: position,
+                at_us,
+            };
+            if let Some(first) = remember_key(namespace, name, record, settings.keys_max)? {
+                return Ok(OpResult::Duplicate { first });
+            }
+        }
+        let name = Arc::clone(&namespace.name);
+        let rooms = distinct(&publish.rooms, |_| true);
+        let rooms: Vec<Arc<str>> = rooms
+            .into_iter()
+            .map(|room| namespace.intern(room))
+            .collect();
+        let except = distinct(&publish.except, |_| true);
+        let except: Vec<Arc<str>> = except
+            .into_iter()
+            .map(|room| namespace.intern(room))
+            .collect();
+        if publish.request.is_none() {
+            let names = rooms.iter().chain(&except);
+            let bytes = payload_bytes(&publish) + charge(names);
+            let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+            let rooms: Arc<[Arc<str>]> = rooms.as_slice().into();
+            namespace.record(
+                EventMeta {
+                    position,
+                    at_us,
+                    bytes,
+                    rooms,
+                },
+                &settings,
+            );
+        }
+        self.settle(&name);
+        let request = publish.request.map(|number| AckRequest {
+            number,
+            incarnation: moment.incarnation,
+            expected: self.connected_members(&name, &rooms, &except).into(),
+        });
+        effects.push(Effect::Published(Arc::new(Event {
+            position,
+            namespace: name,
+            rooms,
+            except,
+            event: publish.event,
+            attachments: publish.attachments,
+            wall_ms: moment.wall_ms,
+            request,
+        })));
+        Ok(OpResult::Done)
+    }
+
+    fn check_targets(&self, publish: &command::Publish) -> Result<(), Refusal> {
+        self.check_names(&publish.rooms)?;
+        self.check_names(&publish.except)?;
+        let key_bytes = publish.key.as_ref().map_or(0, String::len);
+        let names = publish.rooms.len() + publish.except.len();
+        if key_bytes > KEY_BYTES_MAX || names > TARGETS_MAX {
+            return Err(Refusal::Limit);
+        }
+        Ok(())
+    }
+
+    /// Checks that the publisher is the server or an owned socket of the namespace, and returns the
+    /// scope of its idempotency keys.
+    fn check_publisher(
+        &self,
+        moment: Moment,
+        publish: &command::Publish,
+    ) -> Result<KeyScope, Refusal> {
+        if !publish.namespace.starts_with('/') {
+            return Err(Refusal::Invalid);
+        }
+        if publish.socket.is_none() {
+            return Ok(KeyScope::Server);
+        }
+        let session = self.owned(moment, publish.socket.as_ref())?;
+        if *session.namespace != *publish.namespace {
+            return Err(Refusal::Invalid);
+        }
+        Ok(match &session.identity {
+            Some(identity) => KeyScope::Identity(Arc::clone(identity)),
+            None => KeyScope::Session(session.id),
+        })
+    }
+
+    pub(super) fn sockets_join(
+        &mut self,
+        moment: Moment,
+        join: &command::SocketsJoin,
+        effects: &mut Vec<Effect>,
+    ) -> Result<OpResult, Refusal> {
+        let ids = self.selected(join.sockets.as_ref(), &join.rooms)?;
+        let mut entered = Vec::with_capacity(ids.len());
+        // All or nothing: if any session would exceed its room limit, no session joins.
+        for id in ids {
+            let session = self
+                .session_by_id(&id)
+                .expect("the session was just selected");
+            let new = distinct(&join.rooms, |room| !session.is_in(room));
+            if !new.is_empty() {
+                self.check_room_count(session.open.len() - 1 + new.len())?;
+            }
+            let new: Vec<String> = new.into_iter().map(str::to_owned).collect();
+            entered.push((id, new));
+        }
+        for (id, new) in entered {
+            self.enter(moment.position, &id, &new, effects);
+            self.keep_in(&id, &join.rooms);
+        }
+        Ok(OpResult::Done)
+    }
+
+    pub(super) fn sockets_leave(
+        &mut self,
+        moment: Moment,
+        leave: &command::SocketsLeave,
+        effects: &mut Vec<Effect>,
+    ) -> Result<OpResult, Refusal> {
+        let ids = self.selected(leave.sockets.as_ref(), &leave.rooms)?;
+        let own = |id: &SocketId| leave.rooms.contains(&id.to_string());
+        if ids.iter().any(own) {
+            return Err(Refusal::Invalid);
+        }
+        for id in ids {
+            let session = self
+                .session_by_id(&id)
+                .expect("the session was just selected");
+            let left = distinct(&leave.rooms, |room| session.is_in(room));
+            let left: Vec<String> = left.into_iter().map(str::to_owned).collect();
+            self.exit(moment.position, &id, &left, effects);
+        }
+        Ok(OpResult::Done)
+    }
+
+    pub(super) fn disconnect_sockets(
+        &mut self,
+        moment: Moment,
+        disconnect: &command::DisconnectSockets,
+        effects: &mut Vec<Effect>,
+    ) -> Result<OpResult, Refusal> {
+        for socket in self.selected(disconnect.sockets.as_ref(), &[])? {
+            let session = self
+                .session_by_id(&socket)
+                .expect("the session was just selected");
+            if session.is_connected() {
+                effects.push(Effect::Kicked {
+                    position: moment.position,
+                    socket,
+                    owner: session.owner,
+                    close: disconnect.close,
+                });
+            }
+            let ending = Ending::Disconnected("server namespace disconnect");
+            self.end_session(moment.position, &socket, ending, effects);
+        }
+        Ok(OpResult::Done)
+    }
+
+    pub(super) fn set_data(
+        &mut self,
+        moment: Moment,
+        set: &command::SetData,
+    ) -> Result<OpResult, Refusal> {
+        let id = SocketId(bytes16(&set.socket_id)?);
+        if set.data.len() > DATA_BYTES_MAX {
+            return Err(Refusal::Limit);
+        }
+        let session = self.session_by_id(&id).ok_or(Refusal::Stale)?;
+        if *session.namespace != *set.namespace {
+            return Err(Refusal::Stale);
+        }
+        if session.data == set.data {
+            return Ok(OpResult::Done);
+        }
+        // Copy the data: a slice would keep the whole entry in memory.
+        self.session_mut(&id).data = Bytes::copy_from_slice(&set.data);
+        self.note_of(moment.position, &id, LifecycleKind::Updated);
+        Ok(OpResult::Done)
+    }
+
+    /// Returns the sessions that a selector matches, connected or away, on any node. Rejects an
+    /// operation that names too many rooms or affects too many sessions.
+    fn selected(
+        &self,
+        selector: Option<&command::Selector>,
+        rooms: &[String],
+    ) -> Result<Vec<SocketId>, Refusal> {
+        let selector = selector.ok_or(Refusal::Invalid)?;
+        if !selector.namespace.starts_with('/') {
+            return Err(Refusal::Invalid);
+        }
+        for names in [&selector.rooms[..], &selector.except, rooms] {
+            self.check_names(names)?;
+            if names.len() > TARGETS_MAX {
+                return Err(Refusal::Limit);
+            }
+        }
+        let meant = self.targets(&selector.namespace, &selector.rooms, &selector.except);
+        if meant.len().saturating_mul(rooms.len().max(1)) > TOUCHED_MAX {
+            return Err(Refusal::Limit);
+        }
+        Ok(meant.into_iter().map(|session| session.id).collect())
+    }
+}
+
+/// Returns the names that pass a filter, without duplicates, in order of first appearance.
+pub(super) fn distinct<'a>(rooms: &'a [String], passes: impl Fn(&str) -> bool) -> Vec<&'a str> {
+    let mut seen: BTreeSet<&'a str> = BTreeSet::new();
+    let mut names: Vec<&'a str> = Vec::with_capacity(rooms.len());
+    // For a few names, a linear search is cheaper than a set.
+    let are_few = rooms.len() <= 8;
+    for room in rooms.iter().map(String::as_str) {
+        let mut is_new = || match are_few {
+            true => !names.contains(&room),
+            false => seen.insert(room),
+        };
+        if passes(room) && is_new() {
+            names.push(room);
+        }
+    }
+    names
+}
+
+/// Returns the size of the payload, which `event_bytes_max` limits.
+pub(super) fn payload_bytes(publish: &command::Publish) -> u64 {
+    if let Some(omitted) = &publish.omitted {
+        return u64::from(omitted.bytes);
+    }
+    let attachments = publish.attachments.iter().map(Bytes::len);
+    (publish.event.len() + attachments.sum::<usize>()) as u64
+}
+
+/// Returns the bytes charged for an event with these names, excluding its payload.
+fn charge<'a>(names: impl Iterator<Item = &'a Arc<str>>) -> u64 {
+    let names = names.map(|name| NAME_BYTES + name.len() as u64);
+    EVENT_BYTES + names.sum::<u64>()
+}
+
+/// Records a new idempotency key. If the key is already known with the same body, returns the
+/// position of the original publish.
+fn remember_key(
+    namespace: &mut Namespace,
+    name: KeyName,
+    record: KeyRecord,
+    keys_max: u32,
+) -> Result<Option<Position>, Refusal> {
+    match namespace.keys.get(&name) {
+        Some(known) if known.body == record.body => Ok(Some(known.first)),
+        Some(_) => Err(Refusal::KeyReused),
+        None => {
+            namespace.keys.insert(name, record, keys_max);
+            Ok(None)
+        }
+    }
+}

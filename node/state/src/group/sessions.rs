@@ -1,0 +1,460 @@
+//! Session ownership, the ways in which a session goes away or ends, and the lifecycle records of
+//! these changes.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use roomcast_core::ids::{Incarnation, Pid, Position, SocketId};
+use roomcast_proto::command;
+use roomcast_proto::command::revoke::Whose;
+
+use super::rooms::TOUCHED_MAX;
+use super::{GroupState, LEVEL_OF_RIGHTS, Moment};
+use crate::effect::{Effect, ExpiredSession, OpResult, Refusal};
+use crate::producer::Gateway;
+use crate::records::{LifecycleKind, LifecycleRecord};
+use crate::revocations::{Revocation, Revoked};
+use crate::session::{Presence, Session, cut};
+use crate::session_index::token_id;
+use crate::subscribers::SubscriberLimit;
+use crate::timers::TimerKey;
+
+/// The most pids of expired sessions that are remembered, to distinguish `expired` from `unknown`.
+const EXPIRED_MAX: usize = 10_000;
+
+/// The most bytes of a disconnect reason that are stored. Part of the format.
+const REASON_BYTES_MAX: usize = 256;
+
+/// The longest time for which a revocation is stored, in milliseconds. Part of the format.
+const KEPT_MS_MAX: u64 = 366 * 24 * 60 * 60 * 1000;
+
+/// Why a session ends.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Ending<'a> {
+    /// The session was disconnected, or it lost its transport and is not recoverable.
+    Disconnected(&'a str),
+    /// The session's resume window ran out.
+    Expired,
+    /// The session is a durable subscriber that exceeded a limit.
+    Limit(SubscriberLimit),
+}
+
+impl Ending<'_> {
+    /// Returns the lifecycle record for this ending.
+    fn kind(self) -> LifecycleKind {
+        let reason = match self {
+            Self::Disconnected(reason) => reason,
+            Self::Limit(SubscriberLimit::Events) => "subscriber limit: events",
+            Self::Limit(SubscriberLimit::Bytes) => "subscriber limit: bytes",
+            Self::Expired | Self::Limit(SubscriberLimit::Window) => {
+                return LifecycleKind::Expired;
+            }
+        };
+        let reason = reason.into();
+        LifecycleKind::Disconnected { reason }
+    }
+}
+
+impl GroupState {
+    /// Returns the session that an operation refers to, if the operation's producer and generation
+    /// currently own it.
+    pub(super) fn owned(
+        &self,
+        moment: Moment,
+        socket: Option<&command::SocketRef>,
+    ) -> Result<&Arc<Session>, Refusal> {
+        let socket = socket.ok_or(Refusal::Invalid)?;
+        let id = SocketId(bytes16(&socket.id)?);
+        let session = self.sessions.get(&id).ok_or(Refusal::Stale)?;
+        let owned = session.generation == socket.generation
+            && session.owner == moment.incarnation
+            && session.is_connected();
+        if owned {
+            Ok(session)
+        } else {
+            Err(Refusal::Stale)
+        }
+    }
+
+    /// Returns a session that is known to exist.
+    pub(super) fn session_mut(&mut self, id: &SocketId) -> &mut Session {
+        Arc::make_mut(
+            self.sessions
+                .get_mut(id)
+                .expect("the caller has checked that the session exists"),
+        )
+    }
+
+    /// Registers a connected session with its owner.
+    pub(super) fn own(&mut self, id: &SocketId) {
+        if let Some(session) = self.sessions.get(id)
+            && let Some(producer) = self.producers.get_mut(&session.owner)
+        {
+            producer.own(session);
+        }
+    }
+
+    /// Unregisters a session from its former owner.
+    pub(super) fn disown(&mut self, owner: Incarnation, id: &SocketId) {
+        if let Some(session) = self.sessions.get(id)
+            && let Some(producer) = self.producers.get_mut(&owner)
+        {
+            producer.disown(session);
+        }
+    }
+
+    /// Returns the gateway that owns a session, if any.
+    pub(super) fn gateway_of(&mut self, session: &Session) -> Option<&mut Gateway> {
+        let owner = Some(session.owner).filter(|_| session.is_connected())?;
+        self.producers.get_mut(&owner)?.gateway.as_mut()
+    }
+
+    pub(super) fn away(
+        &mut self,
+        moment: Moment,
+        away: command::Away,
+        effects: &mut Vec<Effect>,
+    ) -> Result<OpResult, Refusal> {
+        let socket = self.owned(moment, away.socket.as_ref())?.id;
+        self.go_away(moment, socket, effects);
+        Ok(OpResult::Done)
+    }
+
+    fn go_away(&mut self, moment: Moment, socket: SocketId, effects: &mut Vec<Effect>) {
+        if self.lose_transport(moment, &socket, "transport close", effects) {
+            let Moment {
+                position,
+                incarnation: owner,
+                ..
+            } = moment;
+            effects.push(Effect::WentAway {
+                position,
+                socket,
+                owner,
+            });
+        }
+    }
+
+    pub(super) fn disconnect(
+        &mut self,
+        moment: Moment,
+        disconnect: command::Disconnect,
+        effects: &mut Vec<Effect>,
+    ) -> Result<OpResult, Refusal> {
+        let session = self.owned(moment, disconnect.socket.as_ref())?;
+        let (socket, is_subscriber) = (session.id, session.subscription.is_some());
+        if disconnect.by_client && is_subscriber {
+            self.go_away(moment, socket, effects);
+        } else {
+            let ending = Ending::Disconnected(cut(&disconnect.reason, REASON_BYTES_MAX));
+            self.end_session(moment.position, &socket, ending, effects);
+        }
+        Ok(OpResult::Done)
+    }
+
+    pub(super) fn revoke(
+        &mut self,
+        moment: Moment,
+        revoke: &command::Revoke,
+        effects: &mut Vec<Effect>,
+    ) -> Result<OpResult, Refusal> {
+        let whose = revoke.whose.as_ref().ok_or(Refusal::Invalid)?;
+        if self.feature_level < LEVEL_OF_RIGHTS || revoke.kept_ms == 0 {
+            return Err(Refusal::Invalid);
+        }
+        let (revoked, ended) = self.revoked(whose, revoke.issued_s)?;
+        if ended.len() > TOUCHED_MAX {
+            return Err(Refusal::Limit);
+        }
+        let kept_us = revoke.kept_ms.min(KEPT_MS_MAX) * 1000;
+        let revocation = Revocation {
+            issued_s: revoke.issued_s,
+            until_us: self.log_time_us.saturating_add(kept_us),
+        };
+        self.revocations.add(revoked, revocation)?;
+        for socket in ended {
+            let session = self
+                .session_by_id(&socket)
+                .expect("the session was just found");
+            if session.is_connected() {
+                effects.push(Effect::Revoked {
+                    position: moment.position,
+                    socket,
+                    owner: session.owner,
+                });
+            }
+            let ending = Ending::Disconnected("token revoked");
+            self.end_session(moment.position, &socket, ending, effects);
+        }
+        Ok(OpResult::Done)
+    }
+
+    /// Returns the target of a revocation and the sessions that it ends. Revoking an identity also
+    /// ends its sessions without a token, but not those with a newer token.
+    fn revoked(&self, whose: &Whose, issued_s: u64) -> Result<(Revoked, Vec<SocketId>), Refusal> {
+        let is_older = |id: &SocketId| {
+            let session = self.session_by_id(id);
+            let token = session.and_then(|session| session.token.as_ref());
+            token.is_none_or(|token| token.issued_s <= issued_s)
+        };
+        match whose {
+            Whose::Identity(name) | Whose::TokenId(name) if name.is_empty() => {
+                Err(Refusal::Invalid)
+            }
+            Whose::Identity(identity) => {
+                let sessions = self.identified.of_identity(identity).filter(is_older);
+                let sessions = sessions.collect();
+                Ok((Revoked::Identity(identity.as_str().into()), sessions))
+            }
+            Whose::TokenId(id) => {
+                let id = token_id(id);
+                let sessions = self.identified.of_token(&id).collect();
+                Ok((Revoked::Token(id), sessions))
+            }
+        }
+    }
+
+    pub(super) fn expire(
+        &mut self,
+        position: Position,
+        socket: &SocketId,
+        effects: &mut Vec<Effect>,
+    ) {
+        let session = self.sessions.get(socket);
+        if session.is_some_and(|session| session.subscription.is_some()) {
+            return self.end_at_limit(position, socket, SubscriberLimit::Window, effects);
+        }
+        let pid = session.and_then(|session| session.pid);
+        self.end_session(position, socket, Ending::Expired, effects);
+        self.remember_expired(pid);
+    }
+
+    /// Ends a durable subscriber that exceeded a limit, and remembers its name so that the client
+    /// learns the reason.
+    pub(super) fn end_at_limit(
+        &mut self,
+        position: Position,
+        socket: &SocketId,
+        limit: SubscriberLimit,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Some(session) = self.sessions.get(socket) else {
+            return;
+        };
+        let (pid, namespace) = (session.pid, Arc::clone(&session.namespace));
+        let name = session.subscriber_name();
+        self.end_session(position, socket, Ending::Limit(limit), effects);
+        self.remember_expired(pid);
+        if let Some(name) = name {
+            self.limited.remember(namespace, name, position);
+        }
+    }
+
+    fn remember_expired(&mut self, pid: Option<Pid>) {
+        if let Some(pid) = pid
+            && self.expired_set.insert(pid).is_none()
+        {
+            self.expired.push_back(pid);
+            if self.expired.len() > EXPIRED_MAX
+                && let Some(oldest) = self.expired.pop_front()
+            {
+                self.expired_set.remove(&oldest);
+            }
+        }
+    }
+
+    /// Handles the loss of a session's transport. A recoverable session goes away, and the result
+    /// is true. Any other session ends with `reason`.
+    pub(super) fn lose_transport(
+        &mut self,
+        moment: Moment,
+        socket: &SocketId,
+        reason: &'static str,
+        effects: &mut Vec<Effect>,
+    ) -> bool {
+        let Some(session) = self.sessions.get(socket) else {
+            return false;
+        };
+        if !session.recoverable {
+            let ending = Ending::Disconnected(reason);
+            self.end_session(moment.position, socket, ending, effects);
+            return false;
+        }
+        let window_us = match session.subscription {
+            Some(_) => self.settings.subscriber_window_us(),
+            None => self.settings.resume_window_us(),
+        };
+        let expires_us = self.log_time_us.saturating_add(window_us);
+        let owner = session.owner;
+        self.change_session(socket, |session| {
+            session.presence = Presence::Away { expires_us };
+            session.since_ms = moment.wall_ms;
+            session.held = None;
+        });
+        self.mark_presence(socket);
+        self.timers.arm(expires_us, TimerKey::Session(*socket));
+        self.note_of(moment.position, socket, LifecycleKind::Away);
+        self.disown(owner, socket);
+        true
+    }
+
+    /// Updates a session's rooms with whether it is away.
+    pub(super) fn mark_presence(&mut self, socket: &SocketId) {
+        let Some(session) = self.sessions.get(socket).cloned() else {
+            return;
+        };
+        let namespace = self.namespace_mut(&session.namespace);
+        for name in session.rooms() {
+            let shared = namespace.rooms.get(name).is_some_and(|room| !room.private);
+            if let Some(room) = namespace.rooms.get_mut(name).filter(|_| shared) {
+                room.mark(*socket, session.is_connected());
+            }
+        }
+    }
+
+    /// Removes a session and every reference to it.
+    pub(super) fn end_session(
+        &mut self,
+        position: Position,
+        socket: &SocketId,
+        ending: Ending<'_>,
+        effects: &mut Vec<Effect>,
+    ) {
+        if self.sparing.contains(socket) {
+            self.release_through(socket, Position::new(u64::MAX, u32::MAX));
+        }
+        let Some(session) = self.sessions.remove(socket) else {
+            return;
+        };
+        self.identified.remove(&session);
+        if let Some(pid) = session.pid {
+            self.pids.remove(&pid);
+        }
+        if let Presence::Away { expires_us } = session.presence {
+            self.timers.cancel(expires_us, TimerKey::Session(*socket));
+        }
+        if let Some(producer) = self.producers.get_mut(&session.owner) {
+            producer.disown(&session);
+        }
+        self.unhold(socket, session.held_by());
+        let name = Arc::clone(&session.namespace);
+        let rooms: Vec<Arc<str>> = session.rooms().cloned().collect();
+        self.change_namespace(&name, |namespace| {
+            namespace.sessions.remove(socket);
+            namespace
+                .cursors_mut(session.subscription.is_some())
+                .remove(session.place());
+            if let Some(name) = session.subscriber_name() {
+                namespace.subscribers.by_name.remove(&name);
+                namespace.subscribers.leavers.remove(socket);
+            }
+            for room in &rooms {
+                namespace.remove_member(room, socket);
+            }
+        });
+        self.note_left(position, &session, &rooms);
+        self.note(position, &session, ending.kind());
+        let (socket, owner) = (*socket, session.owner);
+        let limit = match ending {
+            Ending::Limit(limit) => Some(limit),
+            Ending::Expired | Ending::Disconnected(_) => None,
+        };
+        effects.push(Effect::Left {
+            position,
+            socket,
+            owner,
+            namespace: name.clone(),
+            rooms,
+        });
+        effects.push(Effect::Ended {
+            position,
+            socket,
+            owner,
+            namespace: name,
+            expired: !matches!(ending, Ending::Disconnected(_)),
+            limit,
+        });
+        if !matches!(ending, Ending::Disconnected(_))
+            && !session.is_connected()
+            && let Some(runner) = self.runner(owner)
+        {
+            effects.push(Effect::Expired {
+                position,
+                runner,
+                session: ExpiredSession {
+                    id: socket,
+                    namespace: Arc::clone(&session.namespace),
+                    identity: session.identity.clone(),
+                    data: session.data.clone(),
+                },
+            });
+        }
+    }
+
+    /// Chooses the incarnation that notifies the application of an expiry. Every replica chooses
+    /// the same one.
+    fn runner(&self, owner: Incarnation) -> Option<Incarnation> {
+        if self.producers.contains_key(&owner) {
+            return Some(owner);
+        }
+        let lowest = self.producers.values().min_by_key(|producer| producer.node);
+        lowest.map(|producer| producer.incarnation)
+    }
+
+    /// Writes a lifecycle record for a session.
+    pub(super) fn note(&mut self, position: Position, session: &Session, kind: LifecycleKind) {
+        let record = LifecycleRecord {
+            position,
+            at_us: self.log_time_us,
+            written: self.written,
+            kind,
+            socket: session.id,
+            namespace: Arc::clone(&session.namespace),
+            identity: session.identity.clone(),
+            data: session.data.clone(),
+        };
+        self.records.note(record, &self.settings);
+    }
+
+    /// Writes a lifecycle record for the session with this id, if it exists.
+    pub(super) fn note_of(&mut self, position: Position, socket: &SocketId, kind: LifecycleKind) {
+        if let Some(session) = self.sessions.get(socket).cloned() {
+            self.note(position, &session, kind);
+        }
+    }
+
+    /// Writes a `Joined` record for each room except the session's private room.
+    pub(super) fn note_joined(
+        &mut self,
+        position: Position,
+        session: &Session,
+        rooms: &[Arc<str>],
+    ) {
+        for room in shared(session, rooms) {
+            self.note(position, session, LifecycleKind::Joined { room });
+        }
+    }
+
+    /// Writes a `Left` record for each room except the session's private room.
+    pub(super) fn note_left(&mut self, position: Position, session: &Session, rooms: &[Arc<str>]) {
+        for room in shared(session, rooms) {
+            self.note(position, session, LifecycleKind::Left { room });
+        }
+    }
+
+    /// Stores the current entry's records. This is the last step of applying an entry.
+    pub(super) fn settle_records(&mut self) {
+        self.records.settle(&self.settings, self.log_time_us);
+    }
+}
+
+/// Converts an id, which must have 16 bytes.
+pub(super) fn bytes16(bytes: &Bytes) -> Result<[u8; 16], Refusal> {
+    <[u8; 16]>::try_from(bytes.as_ref()).map_err(|_| Refusal::Invalid)
+}
+
+/// Filters out the session's private room.
+fn shared(session: &Session, rooms: &[Arc<str>]) -> impl Iterator<Item = Arc<str>> {
+    let own = session.id.to_string();
+    rooms.iter().filter(move |room| ***room != *own).cloned()
+}
