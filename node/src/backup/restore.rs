@@ -147,7 +147,7 @@ impl Restoring<'_> {
         if !missing.is_empty() {
             state.lose_entries(&missing);
         }
-        state.found_anew(self.shared_through, self.header.taken_ms);
+        state.begin_restored_log(self.shared_through, self.header.taken_ms);
         directory.add_state(group, last, &state.encode())?;
         Ok(said)
     }

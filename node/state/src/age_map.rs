@@ -7,13 +7,13 @@ use roomcast_core::ids::Position;
 
 /// Maps keys to positions, with a second index by position.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Dated<K: Ord + Clone> {
+pub(super) struct AgeMap<K: Ord + Clone> {
     by_key: OrdMap<K, Position>,
     /// The same entries, oldest first.
     by_age: OrdSet<(Position, K)>,
 }
 
-impl<K: Ord + Clone> Default for Dated<K> {
+impl<K: Ord + Clone> Default for AgeMap<K> {
     fn default() -> Self {
         Self {
             by_key: OrdMap::new(),
@@ -22,7 +22,7 @@ impl<K: Ord + Clone> Default for Dated<K> {
     }
 }
 
-impl<K: Ord + Clone> Dated<K> {
+impl<K: Ord + Clone> AgeMap<K> {
     /// Sets a key's position.
     pub(super) fn insert(&mut self, key: K, at: Position) {
         self.remove(&key);

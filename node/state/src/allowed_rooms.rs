@@ -11,14 +11,14 @@ use roomcast_proto::command;
 
 /// The rooms that a client is allowed to be in.
 #[derive(Debug)]
-pub(super) struct Allowed<'a> {
+pub(super) struct AllowedRooms<'a> {
     rooms: BTreeSet<&'a str>,
     /// Sorted, and no prefix starts with another. Only the last prefix that sorts before a room
     /// name can match it, so each lookup is one binary search.
     prefixes: Vec<&'a str>,
 }
 
-impl<'a> Allowed<'a> {
+impl<'a> AllowedRooms<'a> {
     pub(super) fn new(allowed: &'a command::Allowed) -> Self {
         let sorted: BTreeSet<&str> = allowed.prefixes.iter().map(String::as_str).collect();
         let mut prefixes: Vec<&str> = Vec::with_capacity(sorted.len());
@@ -51,7 +51,7 @@ mod tests {
             rooms: texts(&["lobby", "team"]),
             prefixes: texts(&["team:red:", "user:", "team:red:old", "team:", "z"]),
         };
-        let allowed = Allowed::new(&allowed);
+        let allowed = AllowedRooms::new(&allowed);
         for room in [
             "lobby",
             "team",
@@ -67,11 +67,11 @@ mod tests {
             assert!(!allowed.contains(room), "{room}");
         }
         let none = command::Allowed::default();
-        assert!(!Allowed::new(&none).contains(""));
+        assert!(!AllowedRooms::new(&none).contains(""));
         let everything = command::Allowed {
             prefixes: texts(&["", "a"]),
             ..none
         };
-        assert!(Allowed::new(&everything).contains("b"));
+        assert!(AllowedRooms::new(&everything).contains("b"));
     }
 }

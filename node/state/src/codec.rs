@@ -223,11 +223,15 @@ mod tests {
                 out.text("the end");
                 out
             };
-            let kept = write(Writer::default()).finish();
+            let retained = write(Writer::default()).finish();
             let digest = |seed| write(Writer::digesting(seed)).digest();
-            assert_eq!(digest(0).digest128(), xxh3_128(&kept), "{count}");
+            assert_eq!(digest(0).digest128(), xxh3_128(&retained), "{count}");
             // Earlier versions hash the encoded bytes, and replicas compare digests.
-            assert_eq!(digest(7).digest(), xxh3_64_with_seed(&kept, 7), "{count}");
+            assert_eq!(
+                digest(7).digest(),
+                xxh3_64_with_seed(&retained, 7),
+                "{count}"
+            );
         }
     }
 }

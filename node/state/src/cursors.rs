@@ -34,17 +34,17 @@ use roomcast_core::ids::{Incarnation, Position};
 pub(super) struct Cursors(OrdMap<Option<Incarnation>, OrdMap<Position, u32>>);
 
 /// A session's key in [`Cursors`]: the incarnation that it follows, and its own cursor.
-pub(super) type Place = (Option<Incarnation>, Position);
+pub(super) type CursorKey = (Option<Incarnation>, Position);
 
 impl Cursors {
     /// Counts one more session.
-    pub(super) fn add(&mut self, (follows, own): Place) {
+    pub(super) fn add(&mut self, (follows, own): CursorKey) {
         let counted = self.0.entry(follows).or_default();
         *counted.entry(own).or_default() += 1;
     }
 
     /// Removes a session, using the key under which it was last counted.
-    pub(super) fn remove(&mut self, (follows, own): Place) {
+    pub(super) fn remove(&mut self, (follows, own): CursorKey) {
         let Some(counted) = self.0.get_mut(&follows) else {
             debug_assert!(false, "a removed cursor was added before");
             return;

@@ -9,7 +9,7 @@ use roomcast_core::ids::{Pid, SocketId};
 
 use crate::codec::{Reader, Writer};
 use crate::effect::{OpResult, Refusal, ResumeRefusal, Verdict};
-use crate::group::{Identity, SnapshotError};
+use crate::group::{GroupIdentity, SnapshotError};
 use crate::idempotency::{KeyName, KeyRecord, KeyScope};
 use crate::namespace::EventMeta;
 use crate::overrides::{RetentionOverride, RetentionOverrides};
@@ -18,9 +18,9 @@ use crate::session::{ClosedInterval, OpenInterval, Presence, Session};
 use crate::session_index::Token;
 use crate::settings::{CrowdPolicy, Settings};
 use crate::subscribers::Subscription;
-use crate::tombstones::Forgotten;
+use crate::tombstones::Tombstones;
 
-pub(super) fn write_identity(out: &mut Writer, identity: &Identity) {
+pub(super) fn write_identity(out: &mut Writer, identity: &GroupIdentity) {
     out.int(identity.epoch);
     out.int(u64::from(identity.group));
     out.count(identity.table.len());
@@ -30,8 +30,8 @@ pub(super) fn write_identity(out: &mut Writer, identity: &Identity) {
         .for_each(|group| out.int(u64::from(*group)));
 }
 
-pub(super) fn read_identity(from: &mut Reader<'_>) -> Result<Identity, SnapshotError> {
-    Ok(Identity {
+pub(super) fn read_identity(from: &mut Reader<'_>) -> Result<GroupIdentity, SnapshotError> {
+    Ok(GroupIdentity {
         epoch: from.int()?,
         group: from.int32()?,
         table: from.list(Reader::int32)?.into(),
@@ -305,21 +305,21 @@ fn read_result(from: &mut Reader<'_>, version: u8) -> Result<OpResult, SnapshotE
     })
 }
 
-pub(super) fn write_forgotten(out: &mut Writer, forgotten: &Forgotten) {
-    out.position(forgotten.rest());
-    out.count(forgotten.len());
-    for (position, name) in forgotten.iter() {
+pub(super) fn write_tombstones(out: &mut Writer, tombstones: &Tombstones) {
+    out.position(tombstones.fallback());
+    out.count(tombstones.len());
+    for (position, name) in tombstones.iter() {
         out.position(*position);
         out.text(name);
     }
 }
 
-pub(super) fn read_forgotten(from: &mut Reader<'_>) -> Result<Forgotten, SnapshotError> {
-    let mut forgotten = Forgotten::starting_at(from.position()?);
+pub(super) fn read_tombstones(from: &mut Reader<'_>) -> Result<Tombstones, SnapshotError> {
+    let mut tombstones = Tombstones::starting_at(from.position()?);
     for (position, name) in from.list(|from| Ok((from.position()?, from.text()?)))? {
-        forgotten.restore(name, position);
+        tombstones.restore(name, position);
     }
-    Ok(forgotten)
+    Ok(tombstones)
 }
 
 pub(super) fn write_key(out: &mut Writer, name: &KeyName, record: &KeyRecord) {
@@ -458,22 +458,22 @@ pub(super) fn write_session(
 }
 
 fn write_subscription(out: &mut Writer, subscription: &Subscription) {
-    // `spared_bytes` is recomputed from the events.
+    // `pinned_bytes` is recomputed from the events.
     let Subscription {
         name,
         start,
-        spared,
-        spared_bytes: _,
+        pinned,
+        pinned_bytes: _,
     } = subscription;
     out.text(name);
     out.position(*start);
-    out.count(spared.len());
-    spared.iter().for_each(|at| out.position(*at));
+    out.count(pinned.len());
+    pinned.iter().for_each(|at| out.position(*at));
 }
 
 fn read_subscription(from: &mut Reader<'_>) -> Result<Subscription, SnapshotError> {
     let mut subscription = Subscription::new(from.text()?, from.position()?);
-    subscription.spared = from.list(Reader::position)?.into_iter().collect();
+    subscription.pinned = from.list(Reader::position)?.into_iter().collect();
     Ok(subscription)
 }
 

@@ -12,8 +12,8 @@ use crate::idempotency::Keys;
 use crate::members::Members;
 use crate::room::{Room, Track};
 use crate::settings::{Retention, Settings};
-use crate::subscribers::{Spared, Subscribers};
-use crate::tombstones::Forgotten;
+use crate::subscribers::{PinnedEvent, Subscribers};
+use crate::tombstones::Tombstones;
 
 /// The metadata of a replayable event. The payload stays in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,7 +42,7 @@ pub(super) struct Namespace {
     /// Rooms that have a member or a replayable event.
     pub(super) rooms: OrdMap<Arc<str>, Room>,
     /// Events for the whole namespace, tracked like a room that every session joins on connect.
-    pub(super) everyone: Track,
+    pub(super) broadcasts: Track,
     /// Events within retention, oldest first.
     pub(super) events: Vector<EventMeta>,
     /// The bytes charged for `events`.
@@ -51,13 +51,13 @@ pub(super) struct Namespace {
     /// operations; see [`crate::subscribers`].
     pub(super) leaving: Vector<EventMeta>,
     /// Events that have left retention and are pinned for durable subscribers.
-    pub(super) spared: OrdMap<Position, Spared>,
+    pub(super) pinned: OrdMap<Position, PinnedEvent>,
     /// The bytes charged for the pinned events.
-    pub(super) spared_bytes: u64,
+    pub(super) pinned_bytes: u64,
     /// The low-water mark: the last event that has left retention.
     pub(super) floor: Position,
     /// Last dropped positions of deleted rooms.
-    pub(super) forgotten: Forgotten,
+    pub(super) tombstones: Tombstones,
     /// Idempotency keys.
     pub(super) keys: Keys,
     /// The low-water mark while the namespace is empty; see `GroupState::dormant`.
@@ -68,9 +68,9 @@ pub(super) struct Namespace {
     pub(super) retention_due_us: Option<u64>,
     /// The earliest log time of the next early-drop check, in microseconds. It is set when a check
     /// stops at an unacknowledged event.
-    pub(super) look_after_us: u64,
+    pub(super) check_after_us: u64,
     /// The armed early-drop check, in microseconds of log time.
-    pub(super) look_due_us: Option<u64>,
+    pub(super) check_due_us: Option<u64>,
     /// The armed timer of the oldest key, in microseconds of log time.
     pub(super) keys_due_us: Option<u64>,
 }
@@ -86,19 +86,19 @@ impl Namespace {
             cursors: Cursors::default(),
             subscribers: Subscribers::default(),
             rooms: OrdMap::new(),
-            everyone: Track::starting_at(floor),
+            broadcasts: Track::starting_at(floor),
             events: Vector::new(),
             bytes: 0,
             leaving: Vector::new(),
-            spared: OrdMap::new(),
-            spared_bytes: 0,
+            pinned: OrdMap::new(),
+            pinned_bytes: 0,
             floor,
-            forgotten: Forgotten::starting_at(floor),
+            tombstones: Tombstones::starting_at(floor),
             keys: Keys::default(),
             dormant_at: None,
             retention_due_us: None,
-            look_after_us: 0,
-            look_due_us: None,
+            check_after_us: 0,
+            check_due_us: None,
             keys_due_us: None,
         }
     }
@@ -111,21 +111,21 @@ impl Namespace {
 
     /// Returns the oldest replayable event.
     pub(super) fn oldest(&self) -> Option<Position> {
-        let spared = self.spared.get_min().map(|(position, _)| *position);
-        spared.or_else(|| self.events.front().map(|event| event.position))
+        let pinned = self.pinned.get_min().map(|(position, _)| *position);
+        pinned.or_else(|| self.events.front().map(|event| event.position))
     }
 
     /// Returns the newest replayable event.
     pub(super) fn newest(&self) -> Option<Position> {
-        let kept = self.events.back().map(|event| event.position);
-        kept.or_else(|| self.spared.get_max().map(|(position, _)| *position))
+        let retained = self.events.back().map(|event| event.position);
+        retained.or_else(|| self.pinned.get_max().map(|(position, _)| *position))
     }
 
     /// Returns the first replayable event after `after`.
     pub(super) fn first_after(&self, after: Position) -> Option<&EventMeta> {
         let later = (Bound::Excluded(after), Bound::Unbounded);
-        if let Some((_, spared)) = self.spared.range(later).next() {
-            return Some(&spared.event);
+        if let Some((_, pinned)) = self.pinned.range(later).next() {
+            return Some(&pinned.event);
         }
         let found = self
             .events
@@ -140,7 +140,7 @@ impl Namespace {
     pub(super) fn last_dropped(&self, room: &str) -> Position {
         match self.rooms.get(room) {
             Some(room) => room.track.last_dropped,
-            None => self.forgotten.last_dropped(room),
+            None => self.tombstones.last_dropped(room),
         }
     }
 
@@ -154,9 +154,9 @@ impl Namespace {
 
     /// Returns a room, creating it if necessary.
     pub(super) fn room_mut(&mut self, name: &Arc<str>) -> &mut Room {
-        let forgotten = &mut self.forgotten;
+        let tombstones = &mut self.tombstones;
         self.rooms.entry(Arc::clone(name)).or_insert_with(|| Room {
-            track: Track::starting_at(forgotten.take(name)),
+            track: Track::starting_at(tombstones.take(name)),
             ..Room::default()
         })
     }
@@ -170,14 +170,14 @@ impl Namespace {
         room.away.remove(socket);
         room.subscribers.remove(socket);
         let last_event = room.track.last_event();
-        self.tidy_room(name);
+        self.delete_room_if_empty(name);
         last_event
     }
 
     /// Adds a replayable event, and drops the events that now exceed the limits.
     pub(super) fn record(&mut self, event: EventMeta, settings: &Settings) {
         if event.rooms.is_empty() {
-            self.everyone.push(event.position);
+            self.broadcasts.push(event.position);
         }
         for name in event.rooms.iter() {
             // An existing room needs only one lookup.
@@ -228,25 +228,25 @@ impl Namespace {
     /// Removes an event that is no longer replayable from its rooms.
     pub(super) fn forget_event(&mut self, event: &EventMeta) {
         if event.rooms.is_empty() {
-            self.everyone.drop_event(event.position);
+            self.broadcasts.drop_event(event.position);
         }
         for name in event.rooms.iter() {
             if let Some(room) = self.rooms.get_mut(name) {
                 room.track.drop_event(event.position);
             }
-            self.tidy_room(name);
+            self.delete_room_if_empty(name);
         }
     }
 
     /// Deletes a room that has no members and no events. No resume needs such a room: an open
     /// interval implies a member, and a closed interval consults the room only while its last event
     /// is replayable.
-    fn tidy_room(&mut self, name: &Arc<str>) {
+    fn delete_room_if_empty(&mut self, name: &Arc<str>) {
         if self.rooms.get(name).is_some_and(Room::is_empty)
             && let Some((name, room)) = self.rooms.remove_with_key(name)
             && !room.private
         {
-            self.forgotten.remember(name, room.track.last_dropped);
+            self.tombstones.remember(name, room.track.last_dropped);
         }
     }
 
@@ -275,10 +275,10 @@ impl Namespace {
 
     /// Returns the log time of the next early-drop check, or `None` if the oldest event expires
     /// first.
-    pub(super) fn next_look_us(&self) -> Option<u64> {
+    pub(super) fn next_check_us(&self) -> Option<u64> {
         let at_us = self.events.front()?.at_us;
         let Retention { max_us, min_us } = self.retention;
-        let due_us = at_us.saturating_add(min_us).max(self.look_after_us);
+        let due_us = at_us.saturating_add(min_us).max(self.check_after_us);
         (due_us < at_us + max_us).then_some(due_us)
     }
 
@@ -293,18 +293,18 @@ impl Namespace {
 
     /// Removes one pin from an event, and drops the event with its last pin. Returns the bytes
     /// charged for it.
-    pub(super) fn unspare(&mut self, position: Position) -> u64 {
-        let Some(spared) = self.spared.get_mut(&position) else {
+    pub(super) fn unpin(&mut self, position: Position) -> u64 {
+        let Some(pinned) = self.pinned.get_mut(&position) else {
             debug_assert!(false, "an event in a subscriber's list is pinned");
             return 0;
         };
-        let bytes = u64::from(spared.event.bytes);
-        spared.holders -= 1;
-        if spared.holders == 0
-            && let Some(spared) = self.spared.remove(&position)
+        let bytes = u64::from(pinned.event.bytes);
+        pinned.pin_count -= 1;
+        if pinned.pin_count == 0
+            && let Some(pinned) = self.pinned.remove(&position)
         {
-            self.spared_bytes -= bytes;
-            self.forget_event(&spared.event);
+            self.pinned_bytes -= bytes;
+            self.forget_event(&pinned.event);
         }
         bytes
     }

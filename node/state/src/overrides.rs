@@ -42,7 +42,7 @@ impl RetentionOverrides {
         overrides.sort_by(|one, other| one.namespaces.cmp(&other.namespaces));
         let twice = |pair: &[RetentionOverride]| pair[0].namespaces == pair[1].namespaces;
         if overrides.len() > limits::RETENTION_OVERRIDES_MAX
-            || !overrides.iter().all(RetentionOverride::is_sensible)
+            || !overrides.iter().all(RetentionOverride::is_valid)
             || overrides.windows(2).any(twice)
         {
             return None;
@@ -72,17 +72,19 @@ impl RetentionOverrides {
 
     /// Returns the most specific override that matches a namespace.
     pub(super) fn of_namespace(&self, namespace: &str) -> Option<&RetentionOverride> {
-        let meant = self
+        let matching = self
             .iter()
-            .filter_map(|one| Some((one.rank(namespace)?, one)));
-        meant.max_by_key(|(rank, _)| *rank).map(|(_, one)| one)
+            .filter_map(|one| Some((one.specificity(namespace)?, one)));
+        matching
+            .max_by_key(|(specificity, _)| *specificity)
+            .map(|(_, one)| one)
     }
 }
 
 impl RetentionOverride {
-    fn is_sensible(&self) -> bool {
-        let beginning = self.namespaces.strip_suffix('*');
-        let name = beginning.unwrap_or(&self.namespaces);
+    fn is_valid(&self) -> bool {
+        let prefix = self.namespaces.strip_suffix('*');
+        let name = prefix.unwrap_or(&self.namespaces);
         name.starts_with('/')
             && !name.contains('*')
             && name.len() <= limits::NAMESPACE_NAME_BYTES_MAX
@@ -91,9 +93,9 @@ impl RetentionOverride {
     }
 
     /// Returns how specifically the pattern matches a namespace, or `None` if it does not match.
-    fn rank(&self, namespace: &str) -> Option<usize> {
+    fn specificity(&self, namespace: &str) -> Option<usize> {
         match self.namespaces.strip_suffix('*') {
-            Some(beginning) => namespace.starts_with(beginning).then_some(beginning.len()),
+            Some(prefix) => namespace.starts_with(prefix).then_some(prefix.len()),
             None => (*self.namespaces == *namespace).then_some(usize::MAX),
         }
     }

@@ -109,7 +109,7 @@ impl AppliedBatch {
 
 /// How a batch's sequence number relates to the batches already applied.
 #[derive(Debug)]
-pub(super) enum Turn {
+pub(super) enum SequenceCheck {
     /// The batch is the next one and must be applied.
     Next,
     /// The batch was applied before, with these results.
@@ -156,17 +156,17 @@ impl Producer {
     }
 
     /// Classifies a batch by its sequence number.
-    pub(super) fn turn(&self, sequence: u64) -> Turn {
+    pub(super) fn check_sequence(&self, sequence: u64) -> SequenceCheck {
         let expected = self.sequence + 1;
         if sequence == expected {
-            return Turn::Next;
+            return SequenceCheck::Next;
         }
         if sequence > expected {
-            return Turn::Gap { expected };
+            return SequenceCheck::Gap { expected };
         }
         match self.recent.iter().find(|batch| batch.sequence == sequence) {
-            Some(batch) => Turn::Repeat(Arc::clone(batch)),
-            None => Turn::Old,
+            Some(batch) => SequenceCheck::Repeat(Arc::clone(batch)),
+            None => SequenceCheck::Old,
         }
     }
 

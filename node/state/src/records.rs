@@ -39,7 +39,7 @@ pub struct LifecycleRecord {
     /// Log time, in microseconds.
     pub at_us: u64,
     /// When it was written.
-    pub(super) written: Written,
+    pub(super) wall_clock: WallClock,
     /// What happened.
     pub kind: LifecycleKind,
     /// The session's socket id.
@@ -88,36 +88,36 @@ pub enum LifecycleKind {
 /// A [`LifecycleRecord`] in half the memory. Every replica stores two records for nearly every
 /// connect.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct KeptRecord {
+pub(super) struct CompactRecord {
     pub(super) position: Position,
     at_us: u64,
-    written: Written,
+    wall_clock: WallClock,
     pub(super) kind: LifecycleKind,
     pub(super) socket: SocketId,
     /// Shared with the previous record if equal.
-    pub(super) who: Arc<Who>,
+    pub(super) info: Arc<SessionInfo>,
 }
 
 /// The session's details in a record.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Who {
+pub(super) struct SessionInfo {
     pub(super) namespace: Arc<str>,
     identity: Option<Arc<str>>,
     data: Bytes,
 }
 
-impl KeptRecord {
+impl CompactRecord {
     /// Expands the record to its public form.
-    pub(super) fn whole(&self) -> LifecycleRecord {
+    pub(super) fn expand(&self) -> LifecycleRecord {
         LifecycleRecord {
             position: self.position,
             at_us: self.at_us,
-            written: self.written,
+            wall_clock: self.wall_clock,
             kind: self.kind.clone(),
             socket: self.socket,
-            namespace: Arc::clone(&self.who.namespace),
-            identity: self.who.identity.clone(),
-            data: self.who.data.clone(),
+            namespace: Arc::clone(&self.info.namespace),
+            identity: self.info.identity.clone(),
+            data: self.info.data.clone(),
         }
     }
 }
@@ -126,7 +126,7 @@ impl KeptRecord {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Records {
     /// Ordered by position.
-    pub(super) kept: Vector<KeptRecord>,
+    pub(super) retained: Vector<CompactRecord>,
     /// The number of dropped records, which is also the number of the first retained record.
     pub(super) dropped: u64,
     /// Every record after this position is retained.
@@ -134,9 +134,9 @@ pub(super) struct Records {
     /// The bytes charged for the retained records.
     bytes: u64,
     /// The records of the current entry. Empty between entries.
-    fresh: Vec<LifecycleRecord>,
-    /// The bytes charged for `fresh`.
-    fresh_bytes: u64,
+    staged: Vec<LifecycleRecord>,
+    /// The bytes charged for `staged`.
+    staged_bytes: u64,
     /// The count and last position of the current entry's records, if they cannot be stored. All
     /// earlier records are then dropped too.
     skipped: Option<(u64, Position)>,
@@ -172,7 +172,7 @@ impl LifecycleRecord {
     /// snapshot.
     #[must_use]
     pub fn at_ms(&self) -> Option<u64> {
-        (self.written.0 > 0).then_some(self.written.0)
+        (self.wall_clock.0 > 0).then_some(self.wall_clock.0)
     }
 
     fn bytes(&self) -> u64 {
@@ -200,47 +200,47 @@ impl Records {
     /// Appends a record, whose position must not be before the last one.
     pub(super) fn push(&mut self, record: LifecycleRecord) {
         self.bytes += record.bytes();
-        let who = Who {
+        let info = SessionInfo {
             namespace: record.namespace,
             identity: record.identity,
             data: record.data,
         };
-        let last = self.kept.back().filter(|last| *last.who == who);
-        let who = last.map_or_else(|| Arc::new(who), |last| Arc::clone(&last.who));
-        self.kept.push_back(KeptRecord {
+        let last = self.retained.back().filter(|last| *last.info == info);
+        let info = last.map_or_else(|| Arc::new(info), |last| Arc::clone(&last.info));
+        self.retained.push_back(CompactRecord {
             position: record.position,
             at_us: record.at_us,
-            written: record.written,
+            wall_clock: record.wall_clock,
             kind: record.kind,
             socket: record.socket,
-            who,
+            info,
         });
     }
 
     fn drop_oldest(&mut self) -> bool {
-        let Some(record) = self.kept.pop_front() else {
+        let Some(record) = self.retained.pop_front() else {
             return false;
         };
         self.dropped += 1;
         self.complete_after = self.complete_after.max(record.position);
-        self.bytes -= record.whole().bytes();
+        self.bytes -= record.expand().bytes();
         true
     }
 
     /// Adds a record of the current entry. Once the entry exceeds the byte limit, its records are
     /// only counted, because a burst hits all replicas at the same time.
-    pub(super) fn note(&mut self, record: LifecycleRecord, settings: &Settings) {
+    pub(super) fn stage(&mut self, record: LifecycleRecord, settings: &Settings) {
         if self.skipped.is_none()
             && settings.lifecycle_records > 0
-            && self.fresh_bytes + record.bytes() <= BYTES_MAX
+            && self.staged_bytes + record.bytes() <= BYTES_MAX
         {
-            self.fresh_bytes += record.bytes();
-            return self.fresh.push(record);
+            self.staged_bytes += record.bytes();
+            return self.staged.push(record);
         }
         let (count, through) = self.skipped.unwrap_or((0, Position::ZERO));
         let mut skipped = (count + 1, through.max(record.position));
-        self.fresh_bytes = 0;
-        for gathered in std::mem::take(&mut self.fresh) {
+        self.staged_bytes = 0;
+        for gathered in std::mem::take(&mut self.staged) {
             skipped = (skipped.0 + 1, skipped.1.max(gathered.position));
         }
         self.skipped = Some(skipped);
@@ -248,31 +248,31 @@ impl Records {
 
     /// Finishes an entry: appends its records in position order, and drops the records beyond the
     /// limits.
-    pub(super) fn settle(&mut self, settings: &Settings, log_time_us: u64) {
+    pub(super) fn commit(&mut self, settings: &Settings, log_time_us: u64) {
         if let Some((count, through)) = self.skipped.take() {
             self.clear();
             self.dropped += count;
             self.complete_after = self.complete_after.max(through);
         }
-        let mut fresh = std::mem::take(&mut self.fresh);
+        let mut staged = std::mem::take(&mut self.staged);
         // Timers run first, but their records are positioned at the end of the entry.
-        fresh.sort_by_key(|record| record.position);
+        staged.sort_by_key(|record| record.position);
         // Use the group's retention, regardless of per-namespace overrides.
         let age_max_us = settings.retention_ms.saturating_mul(1000);
         let count_max = settings.lifecycle_records as usize;
-        let fresh_bytes = std::mem::take(&mut self.fresh_bytes);
-        for _ in 0..fresh.len() + DROPPED_MAX {
-            let Some(oldest) = self.kept.front() else {
+        let staged_bytes = std::mem::take(&mut self.staged_bytes);
+        for _ in 0..staged.len() + DROPPED_MAX {
+            let Some(oldest) = self.retained.front() else {
                 break;
             };
             let is_old = oldest.at_us.saturating_add(age_max_us) <= log_time_us;
-            let are_many = self.kept.len() + fresh.len() > count_max;
-            if !is_old && !are_many && self.bytes + fresh_bytes <= BYTES_MAX {
+            let are_many = self.retained.len() + staged.len() > count_max;
+            if !is_old && !are_many && self.bytes + staged_bytes <= BYTES_MAX {
                 break;
             }
             self.drop_oldest();
         }
-        for record in fresh {
+        for record in staged {
             self.push(record);
         }
     }
@@ -281,39 +281,39 @@ impl Records {
     pub(super) fn write(&self, out: &mut Writer) {
         let mut texts: BTreeMap<&str, usize> = BTreeMap::new();
         let mut data: BTreeMap<&[u8], usize> = BTreeMap::new();
-        for KeptRecord { kind, who, .. } in &self.kept {
-            texts.insert(&who.namespace, 0);
-            texts.extend(who.identity.as_deref().map(|identity| (identity, 0)));
+        for CompactRecord { kind, info, .. } in &self.retained {
+            texts.insert(&info.namespace, 0);
+            texts.extend(info.identity.as_deref().map(|identity| (identity, 0)));
             texts.extend(kind.name().map(|name| (name, 0)));
-            data.insert(&who.data, 0);
+            data.insert(&info.data, 0);
         }
         out.count(texts.len());
-        for (number, (text, place)) in texts.iter_mut().enumerate() {
-            *place = number;
+        for (number, (text, slot)) in texts.iter_mut().enumerate() {
+            *slot = number;
             out.text(text);
         }
         out.count(data.len());
-        for (number, (bytes, place)) in data.iter_mut().enumerate() {
-            *place = number;
+        for (number, (bytes, slot)) in data.iter_mut().enumerate() {
+            *slot = number;
             out.bytes(bytes);
         }
         out.int(self.dropped);
         out.position(self.complete_after);
-        out.count(self.kept.len());
-        for record in &self.kept {
-            let KeptRecord {
+        out.count(self.retained.len());
+        for record in &self.retained {
+            let CompactRecord {
                 position,
                 at_us,
                 kind,
                 socket,
-                who,
-                written: _,
+                info,
+                wall_clock: _,
             } = record;
-            let Who {
+            let SessionInfo {
                 namespace,
                 identity,
                 data: bytes,
-            } = &**who;
+            } = &**info;
             out.position(*position);
             out.int(*at_us);
             out.raw(&socket.0);
@@ -351,7 +351,7 @@ impl Records {
             let record = LifecycleRecord {
                 position,
                 at_us,
-                written: Written::default(),
+                wall_clock: WallClock::default(),
                 socket: SocketId(from.array()?),
                 namespace: text(from)?,
                 identity: from.option(text)?,
@@ -382,9 +382,9 @@ impl Records {
 /// The leader's wall clock at an entry, in Unix milliseconds; 0 if unknown. It is for display only:
 /// snapshots omit it, and comparisons of states ignore it.
 #[derive(Debug, Clone, Copy, Default, Eq)]
-pub(super) struct Written(pub(super) u64);
+pub(super) struct WallClock(pub(super) u64);
 
-impl PartialEq for Written {
+impl PartialEq for WallClock {
     fn eq(&self, _: &Self) -> bool {
         true
     }

@@ -118,7 +118,7 @@ impl Room {
     }
 
     /// Records whether a member is connected or away.
-    pub(super) fn mark(&mut self, id: SocketId, is_connected: bool) {
+    pub(super) fn set_connected(&mut self, id: SocketId, is_connected: bool) {
         if is_connected {
             self.away.remove(&id);
         } else if !self.private {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use roomcast_core::ids::{Incarnation, Pid, Position, SocketId};
 
-use crate::allowed_rooms::Allowed;
-use crate::cursors::Place;
+use crate::allowed_rooms::AllowedRooms;
+use crate::cursors::CursorKey;
 use crate::group::Member;
 use crate::namespace::{EventMeta, Namespace};
 use crate::session_index::Token;
@@ -124,11 +124,11 @@ impl Session {
     #[must_use]
     pub fn spared_count(&self) -> usize {
         let subscription = self.subscription.as_ref();
-        subscription.map_or(0, |subscription| subscription.spared.len())
+        subscription.map_or(0, |subscription| subscription.pinned.len())
     }
 
     /// Returns the session's key in its namespace's cursors.
-    pub(super) fn place(&self) -> Place {
+    pub(super) fn cursor_key(&self) -> CursorKey {
         (self.follows(), self.cursor)
     }
 
@@ -189,7 +189,7 @@ impl Session {
     }
 
     /// Marks an existing membership as made by the server.
-    pub(super) fn keep_in(&mut self, room: &str) {
+    pub(super) fn mark_server_joined(&mut self, room: &str) {
         if let Ok(index) = self.find(room) {
             self.open[index].by_server = true;
         }
@@ -260,7 +260,7 @@ impl Session {
     }
 
     /// Whether an event is addressed to the session, acknowledged or not. Exclusions are ignored.
-    pub(super) fn is_owed(&self, event: &EventMeta) -> bool {
+    pub(super) fn is_recipient(&self, event: &EventMeta) -> bool {
         let at = event.position;
         at > self.connected_at
             && (event.rooms.is_empty() || event.rooms.iter().any(|room| self.was_in(room, at)))
@@ -268,7 +268,11 @@ impl Session {
 
     /// Returns the session without the memberships that are no longer allowed, or `None` if all are
     /// allowed.
-    pub(super) fn restricted(&self, allowed: &Allowed<'_>, namespace: &Namespace) -> Option<Self> {
+    pub(super) fn restricted(
+        &self,
+        allowed: &AllowedRooms<'_>,
+        namespace: &Namespace,
+    ) -> Option<Self> {
         let own_room = self.id.to_string();
         let mut session = self.clone();
         session.open.retain(|interval| {
@@ -289,7 +293,7 @@ impl Session {
 }
 
 /// Truncates a string to at most `bytes_max` bytes, at a character boundary.
-pub(super) fn cut(text: &str, bytes_max: usize) -> &str {
+pub(super) fn truncate(text: &str, bytes_max: usize) -> &str {
     let fits = |end: &usize| text.is_char_boundary(*end);
     let end = (0..=text.len().min(bytes_max)).rev().find(fits);
     &text[..end.unwrap_or(0)]

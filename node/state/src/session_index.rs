@@ -6,7 +6,7 @@ use imbl::OrdSet;
 use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command;
 
-use crate::session::{Session, cut};
+use crate::session::{Session, truncate};
 
 /// The bytes of a token id that are stored and compared. Ids that share this prefix count as equal.
 /// Part of the format.
@@ -27,14 +27,14 @@ type Key = (Arc<str>, Arc<str>, Position, SocketId);
 /// An index of sessions by identity and by token id. It is derived from the sessions, so snapshots
 /// omit it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Identified {
+pub(super) struct SessionIndex {
     by_identity: OrdSet<Key>,
     by_token: OrdSet<(Arc<str>, SocketId)>,
 }
 
 /// Truncates a token id to the part that is compared.
 pub(super) fn token_id(id: &str) -> Arc<str> {
-    Arc::from(cut(id, TOKEN_ID_BYTES_MAX))
+    Arc::from(truncate(id, TOKEN_ID_BYTES_MAX))
 }
 
 impl Token {
@@ -46,7 +46,7 @@ impl Token {
     }
 }
 
-impl Identified {
+impl SessionIndex {
     pub(super) fn insert(&mut self, session: &Session) {
         if let Some(key) = key_of(session) {
             self.by_identity.insert(key);
@@ -69,8 +69,8 @@ impl Identified {
     pub(super) fn of_identity(&self, identity: &str) -> impl Iterator<Item = SocketId> {
         let identity: Arc<str> = Arc::from(identity);
         let first = first_of(&identity, "");
-        let behind = self.by_identity.range(first..);
-        let own = behind.take_while(move |(of, ..)| *of == identity);
+        let range = self.by_identity.range(first..);
+        let own = range.take_while(move |(of, ..)| *of == identity);
         own.map(|(.., id)| *id)
     }
 
@@ -82,8 +82,8 @@ impl Identified {
     ) -> impl Iterator<Item = SocketId> {
         let first = first_of(&Arc::from(identity), namespace);
         let (identity, namespace) = (Arc::clone(&first.0), Arc::clone(&first.1));
-        let behind = self.by_identity.range(first..);
-        let own = behind.take_while(move |(of, at, ..)| *of == identity && *at == namespace);
+        let range = self.by_identity.range(first..);
+        let own = range.take_while(move |(of, at, ..)| *of == identity && *at == namespace);
         own.map(|(.., id)| *id)
     }
 
@@ -91,8 +91,8 @@ impl Identified {
     pub(super) fn of_token(&self, token: &Arc<str>) -> impl Iterator<Item = SocketId> {
         let token = Arc::clone(token);
         let first = (Arc::clone(&token), SocketId([0; 16]));
-        let behind = self.by_token.range(first..);
-        let own = behind.take_while(move |(of, _)| *of == token);
+        let range = self.by_token.range(first..);
+        let own = range.take_while(move |(of, _)| *of == token);
         own.map(|(_, id)| *id)
     }
 }

@@ -146,11 +146,11 @@ impl Settings {
             ..self
                 .with_overrides(proposed)
                 .with_subscribers(proposed)
-                .with_crowds(proposed)
+                .with_session_limit(proposed)
         }
     }
 
-    fn with_crowds(self, proposed: &command::Settings) -> Self {
+    fn with_session_limit(self, proposed: &command::Settings) -> Self {
         let present = self.sessions_per_identity_max;
         let count = proposed.sessions_per_identity_max.unwrap_or(present);
         Self {
@@ -273,8 +273,8 @@ impl Settings {
     }
 }
 
-fn pick<T: PartialOrd>(present: T, proposed: T, sensible: RangeInclusive<T>) -> T {
-    if sensible.contains(&proposed) {
+fn pick<T: PartialOrd>(present: T, proposed: T, valid: RangeInclusive<T>) -> T {
+    if valid.contains(&proposed) {
         proposed
     } else {
         present

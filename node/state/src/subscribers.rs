@@ -21,7 +21,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet, Vector};
 use roomcast_core::ids::{Position, SocketId};
 
-use crate::age_map::Dated;
+use crate::age_map::AgeMap;
 use crate::codec::{Reader, Writer};
 use crate::cursors::Cursors;
 use crate::group::SnapshotError;
@@ -45,9 +45,9 @@ pub(super) struct Subscription {
     /// name. A client that resumes with its pid but no offset has received nothing since.
     pub(super) start: Position,
     /// The events pinned for it, oldest first. All are after its cursor.
-    pub(super) spared: Vector<Position>,
+    pub(super) pinned: Vector<Position>,
     /// The bytes charged for those events.
-    pub(super) spared_bytes: u64,
+    pub(super) pinned_bytes: u64,
 }
 
 /// The durable subscribers of a namespace.
@@ -63,10 +63,10 @@ pub(super) struct Subscribers {
 
 /// An event that has left retention and is pinned for durable subscribers.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Spared {
+pub(super) struct PinnedEvent {
     pub(super) event: EventMeta,
     /// The number of subscribers that pin it.
-    pub(super) holders: u32,
+    pub(super) pin_count: u32,
 }
 
 /// Which limit ended a durable subscriber.
@@ -97,24 +97,24 @@ impl Subscription {
         Self {
             name,
             start,
-            spared: Vector::new(),
-            spared_bytes: 0,
+            pinned: Vector::new(),
+            pinned_bytes: 0,
         }
     }
 }
 
-/// The most names that [`Limited`] remembers. Part of the format.
-const LIMITED_MAX: usize = 10_000;
+/// The most names that [`EndedByLimit`] remembers. Part of the format.
+const ENDED_BY_LIMIT_MAX: usize = 10_000;
 
 /// The names of durable subscribers that exceeded a limit and have not reconnected, so that a
 /// resume fails with `limit` instead of `unknown`. The oldest names are evicted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Limited(Dated<(Arc<str>, SubscriberName)>);
+pub(super) struct EndedByLimit(AgeMap<(Arc<str>, SubscriberName)>);
 
-impl Limited {
+impl EndedByLimit {
     pub(super) fn remember(&mut self, namespace: Arc<str>, name: SubscriberName, at: Position) {
         self.0.insert((namespace, name), at);
-        if self.0.len() > LIMITED_MAX {
+        if self.0.len() > ENDED_BY_LIMIT_MAX {
             self.0.remove_oldest();
         }
     }
@@ -141,15 +141,15 @@ impl Limited {
 
     /// Reads what [`Self::write`] wrote.
     pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, SnapshotError> {
-        let mut limited = Self::default();
+        let mut ended_by_limit = Self::default();
         for _ in 0..from.count()? {
             let (at, namespace) = (from.position()?, from.text()?);
             let name = SubscriberName {
                 identity: from.option(Reader::text)?,
                 name: from.text()?,
             };
-            limited.remember(namespace, name, at);
+            ended_by_limit.remember(namespace, name, at);
         }
-        Ok(limited)
+        Ok(ended_by_limit)
     }
 }

@@ -1,48 +1,48 @@
 //! Remembers the last dropped position of deleted rooms and namespaces, for the `complete` flag of
 //! a history page.
 //!
-//! The position is exact for the newest [`FORGOTTEN_MAX`] names. Older names share one position, so
-//! a complete page may be reported as incomplete, but never the reverse.
+//! The position is exact for the newest [`TOMBSTONES_MAX`] names. Older names share one position,
+//! so a complete page may be reported as incomplete, but never the reverse.
 
 use std::sync::Arc;
 
 use roomcast_core::ids::Position;
 
-use crate::age_map::Dated;
+use crate::age_map::AgeMap;
 
 /// The most names that are remembered individually. Part of the format: every replica must evict
 /// the same names.
-const FORGOTTEN_MAX: usize = 10_000;
+const TOMBSTONES_MAX: usize = 10_000;
 
 /// The rooms of a namespace, or the namespaces of a group, that were deleted because they were
 /// empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Forgotten {
+pub(super) struct Tombstones {
     /// Last dropped position by name.
-    by_name: Dated<Arc<str>>,
+    by_name: AgeMap<Arc<str>>,
     /// The latest position among all evicted names.
-    rest: Position,
+    fallback: Position,
 }
 
-impl Forgotten {
-    /// Creates an empty set in which every name has the position `rest`.
-    pub(super) fn starting_at(rest: Position) -> Self {
+impl Tombstones {
+    /// Creates an empty set in which every name has the position `fallback`.
+    pub(super) fn starting_at(fallback: Position) -> Self {
         Self {
-            rest,
+            fallback,
             ..Self::default()
         }
     }
 
     /// Records the last dropped position of a room or namespace that is being deleted.
     pub(super) fn remember(&mut self, name: Arc<str>, last_dropped: Position) {
-        if last_dropped <= self.rest {
+        if last_dropped <= self.fallback {
             return;
         }
         self.restore(name, last_dropped);
-        if self.by_name.len() > FORGOTTEN_MAX
+        if self.by_name.len() > TOMBSTONES_MAX
             && let Some(position) = self.by_name.remove_oldest()
         {
-            self.rest = self.rest.max(position);
+            self.fallback = self.fallback.max(position);
         }
     }
 
@@ -53,17 +53,17 @@ impl Forgotten {
 
     /// Returns an upper bound on the last dropped position of a name.
     pub(super) fn last_dropped(&self, name: &str) -> Position {
-        self.by_name.get(name).unwrap_or(self.rest)
+        self.by_name.get(name).unwrap_or(self.fallback)
     }
 
     /// Like [`Self::last_dropped`], but removes the entry because the name is being created again.
     pub(super) fn take(&mut self, name: &str) -> Position {
-        self.by_name.remove(name).unwrap_or(self.rest)
+        self.by_name.remove(name).unwrap_or(self.fallback)
     }
 
     /// Returns the position shared by all unlisted names.
-    pub(super) fn rest(&self) -> Position {
-        self.rest
+    pub(super) fn fallback(&self) -> Position {
+        self.fallback
     }
 
     /// Iterates over the listed names, oldest first.
@@ -82,19 +82,19 @@ mod tests {
 
     #[test]
     fn the_oldest_names_are_folded_and_never_look_complete() {
-        let mut forgotten = Forgotten::default();
-        for i in 0..=FORGOTTEN_MAX as u64 {
-            forgotten.remember(format!("r{i}").into(), Position::new(i + 1, 0));
+        let mut tombstones = Tombstones::default();
+        for i in 0..=TOMBSTONES_MAX as u64 {
+            tombstones.remember(format!("r{i}").into(), Position::new(i + 1, 0));
         }
-        assert_eq!(forgotten.len(), FORGOTTEN_MAX);
+        assert_eq!(tombstones.len(), TOMBSTONES_MAX);
         assert_eq!(
-            forgotten.last_dropped("r0"),
+            tombstones.last_dropped("r0"),
             Position::new(1, 0),
             "folded into the rest"
         );
-        assert_eq!(forgotten.last_dropped("never seen"), Position::new(1, 0));
-        assert_eq!(forgotten.take("r7"), Position::new(8, 0));
-        assert_eq!(forgotten.last_dropped("r7"), Position::new(1, 0));
-        assert_eq!(forgotten.len(), FORGOTTEN_MAX - 1);
+        assert_eq!(tombstones.last_dropped("never seen"), Position::new(1, 0));
+        assert_eq!(tombstones.take("r7"), Position::new(8, 0));
+        assert_eq!(tombstones.last_dropped("r7"), Position::new(1, 0));
+        assert_eq!(tombstones.len(), TOMBSTONES_MAX - 1);
     }
 }

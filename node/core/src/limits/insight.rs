@@ -28,7 +28,7 @@ pub const EXPLAINED_ASKED_MAX: usize = EXPLAINED_SOCKETS_MAX;
 /// How long a gateway is reported after it has lost its lease without shutting down.
 pub const LOST_GATEWAY_REPORTED_FOR: Duration = Duration::from_secs(3_600);
 /// Gateways that a member watches (more are not watched), and announced shutdowns that a node
-/// remembers (the oldest are forgotten).
+/// remembers (the oldest are evicted).
 pub const GATEWAYS_WATCHED_MAX: usize = 1_024;
 /// Sockets listed to the Socket.IO Admin UI, and changes sent to it at once.
 pub const ADMIN_UI_SOCKETS_MAX: usize = 2_000;

@@ -13,8 +13,8 @@ use roomcast_proto::command::resume::Offset;
 
 use super::rooms::distinct;
 use super::sessions::{Ending, bytes16};
-use super::{GroupState, LEVEL_OF_RIGHTS, Moment};
-use crate::allowed_rooms::Allowed;
+use super::{GroupState, LEVEL_OF_RIGHTS, OpContext};
+use crate::allowed_rooms::AllowedRooms;
 use crate::effect::{Effect, OpResult, Refusal, ResumeRefusal, Verdict};
 use crate::namespace::Namespace;
 use crate::records::LifecycleKind;
@@ -26,12 +26,12 @@ use crate::timers::TimerKey;
 
 /// The most sessions that one connect evicts. After the limit is lowered, an identity may be far
 /// above it; later connects evict the rest. Part of the format.
-const ENDED_MAX: usize = 16;
+const EVICTED_MAX: usize = 16;
 
 impl GroupState {
     pub(super) fn connect(
         &mut self,
-        moment: Moment,
+        ctx: OpContext,
         connect: command::Connect,
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
@@ -43,9 +43,13 @@ impl GroupState {
         self.check_namespace_count(&connect.namespace)?;
         let identity = connect.identity.as_deref();
         let token = self.check_token(identity, connect.token.as_ref())?;
-        let crowded = self.crowded_out(identity, &connect.namespace, self.replaced(&connect))?;
-        let subscriber = self.take_name(moment.position, &connect, effects)?;
-        self.crowd_out(moment.position, &crowded, effects);
+        let evicted = self.choose_evictions(
+            identity,
+            &connect.namespace,
+            self.replaced_subscriber(&connect),
+        )?;
+        let subscriber = self.claim_subscriber_name(ctx.position, &connect, effects)?;
+        self.evict(ctx.position, &evicted, effects);
 
         let namespace = self.namespace_mut(&connect.namespace);
         let name = Arc::clone(&namespace.name);
@@ -61,32 +65,32 @@ impl GroupState {
             let by_name = &mut namespace.subscribers.by_name;
             by_name.insert(subscriber.clone(), id);
         }
-        self.settle(&name);
-        let mut session = new_session(moment, &name, (id, pid), (connect, subscriber));
+        self.reconcile_namespace(&name);
+        let mut session = new_session(ctx, &name, (id, pid), (connect, subscriber));
         session.token = token;
         for room in &rooms {
             session.open(OpenInterval {
                 room: Arc::clone(room),
-                from: moment.position,
+                from: ctx.position,
                 by_server: false,
             });
         }
         self.namespace_mut(&name)
             .cursors_mut(session.subscription.is_some())
-            .add(session.place());
-        self.note(moment.position, &session, LifecycleKind::Connected);
-        self.note_joined(moment.position, &session, &rooms);
-        self.identified.insert(&session);
+            .add(session.cursor_key());
+        self.record_change(ctx.position, &session, LifecycleKind::Connected);
+        self.record_joins(ctx.position, &session, &rooms);
+        self.session_index.insert(&session);
         self.sessions.insert(id, Arc::new(session));
         if let Some(pid) = pid {
             self.pids.insert(pid, id);
         }
         self.own(&id);
-        let Moment {
+        let OpContext {
             position,
             incarnation: owner,
             ..
-        } = moment;
+        } = ctx;
         effects.push(Effect::Joined {
             position,
             socket: id,
@@ -113,7 +117,7 @@ impl GroupState {
     }
 
     /// Returns the durable subscriber that this connect replaces because it uses the same name.
-    fn replaced(&self, connect: &command::Connect) -> Option<SocketId> {
+    fn replaced_subscriber(&self, connect: &command::Connect) -> Option<SocketId> {
         let name = SubscriberName {
             identity: connect.identity.as_deref().map(Arc::from),
             name: Arc::from(connect.subscriber.as_deref()?),
@@ -126,7 +130,7 @@ impl GroupState {
     ///
     /// Ends the session that held the name: either the client could not resume it, or the client
     /// asked to end it. Changes nothing else, and nothing at all on error.
-    fn take_name(
+    fn claim_subscriber_name(
         &mut self,
         position: Position,
         connect: &command::Connect,
@@ -202,7 +206,7 @@ impl GroupState {
         name: &SubscriberName,
         effects: &mut Vec<Effect>,
     ) {
-        self.limited.take(namespace, name);
+        self.ended_by_limit.take(namespace, name);
         let Some(session) = self.subscriber(namespace, name) else {
             return;
         };
@@ -220,7 +224,7 @@ impl GroupState {
 
     /// Chooses the sessions to evict so that an identity can have one more in a namespace
     /// (docs/design.md, "Many tabs"). `replaced` ends anyway and is not counted.
-    fn crowded_out(
+    fn choose_evictions(
         &self,
         identity: Option<&str>,
         namespace: &str,
@@ -230,11 +234,11 @@ impl GroupState {
         let Some(identity) = identity.filter(|_| max > 0) else {
             return Ok(Vec::new());
         };
-        let all = self.identified.of_identity_in(identity, namespace);
+        let all = self.session_index.of_identity_in(identity, namespace);
         let all = all.filter(|id| Some(*id) != replaced);
         // If there are more sessions than this, choosing among the oldest is enough.
-        let all: Vec<SocketId> = all.take(max + ENDED_MAX).collect();
-        let excess = (all.len() + 1).saturating_sub(max).min(ENDED_MAX);
+        let all: Vec<SocketId> = all.take(max + EVICTED_MAX).collect();
+        let excess = (all.len() + 1).saturating_sub(max).min(EVICTED_MAX);
         let mut sessions: Vec<&Session> =
             all.iter().filter_map(|id| self.session_by_id(id)).collect();
         if self.settings.sessions_per_identity_policy == CrowdPolicy::Refuse {
@@ -244,7 +248,7 @@ impl GroupState {
                 return Err(Refusal::TooManySessions);
             }
         }
-        sessions.sort_unstable_by_key(|session| rank(session));
+        sessions.sort_unstable_by_key(|session| eviction_order(session));
         Ok(sessions
             .iter()
             .take(excess)
@@ -254,7 +258,7 @@ impl GroupState {
 
     /// Ends the given sessions and notifies their clients. A client that reconnected automatically
     /// would evict another session, and so on without end.
-    fn crowd_out(&mut self, position: Position, sessions: &[SocketId], effects: &mut Vec<Effect>) {
+    fn evict(&mut self, position: Position, sessions: &[SocketId], effects: &mut Vec<Effect>) {
         for socket in sessions {
             let Some(session) = self.session_by_id(socket) else {
                 continue;
@@ -271,21 +275,21 @@ impl GroupState {
 
     pub(super) fn resume(
         &mut self,
-        moment: Moment,
+        ctx: OpContext,
         resume: &command::Resume,
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
         let token = self.check_token(resume.identity.as_deref(), resume.token.as_ref())?;
         Ok(OpResult::Resume(
-            match self.judge(moment.position, resume) {
+            match self.decide_resume(ctx.position, resume) {
                 Ok((socket, start, restricted)) => {
                     if let Some(restricted) = restricted {
-                        self.restrict(moment.position, restricted, effects);
+                        self.restrict(ctx.position, restricted, effects);
                     }
                     if !resume.moved {
-                        self.identify(&socket, token);
+                        self.replace_token(&socket, token);
                     }
-                    self.take_over(moment, socket, start, resume, effects)
+                    self.take_over(ctx, socket, start, resume, effects)
                 }
                 Err(reason) => Verdict::NotRecovered(reason),
             },
@@ -293,14 +297,14 @@ impl GroupState {
     }
 
     /// Replaces a session's token with the one that its client resumed with.
-    fn identify(&mut self, socket: &SocketId, token: Option<Box<Token>>) {
-        self.identified.remove(&self.sessions[socket]);
+    fn replace_token(&mut self, socket: &SocketId, token: Option<Box<Token>>) {
+        self.session_index.remove(&self.sessions[socket]);
         self.session_mut(socket).token = token;
-        self.identified.insert(&self.sessions[socket]);
+        self.session_index.insert(&self.sessions[socket]);
     }
 
     /// Finds the session to resume: a durable subscriber by name, any other session by pid.
-    fn wanted(&self, resume: &command::Resume) -> Result<&Session, ResumeRefusal> {
+    fn find_resumable(&self, resume: &command::Resume) -> Result<&Session, ResumeRefusal> {
         if let Some(name) = &resume.subscriber {
             let name = SubscriberName {
                 identity: resume.identity.as_deref().map(Arc::from),
@@ -308,7 +312,7 @@ impl GroupState {
             };
             return self.subscriber(&resume.namespace, &name).ok_or_else(|| {
                 let namespace = Arc::from(resume.namespace.as_str());
-                if self.limited.contains(&namespace, &name) {
+                if self.ended_by_limit.contains(&namespace, &name) {
                     ResumeRefusal::Limit
                 } else {
                     ResumeRefusal::Unknown
@@ -326,16 +330,16 @@ impl GroupState {
 
     /// Decides a resume without changing the state. Returns the session, the start of its replay,
     /// and its restricted copy if the client has lost access to rooms.
-    fn judge(
+    fn decide_resume(
         &self,
         position: Position,
         resume: &command::Resume,
     ) -> Result<(SocketId, Position, Option<Session>), ResumeRefusal> {
-        let session = self.wanted(resume)?;
+        let session = self.find_resumable(resume)?;
         if session.identity.as_deref() != resume.identity.as_deref() {
             return Err(ResumeRefusal::OtherIdentity);
         }
-        let start = self.start_of(session, position, resume)?;
+        let start = self.replay_start(session, position, resume)?;
         let namespace = self
             .namespaces
             .get(&session.namespace)
@@ -355,21 +359,21 @@ impl GroupState {
     /// A session from a backup may have received events and changed rooms after the backup. Its
     /// client must therefore bring an offset that this log has. Only a durable subscriber may come
     /// without one: it asks for everything that it has not acknowledged, at least once.
-    fn start_of(
+    fn replay_start(
         &self,
         session: &Session,
         position: Position,
         resume: &command::Resume,
     ) -> Result<Position, ResumeRefusal> {
         let is_from_backup = self.is_from_backup(session.connected_at);
-        let is_by_name = resume.subscriber.is_some() && !brings_pid(session, resume);
+        let is_by_name = resume.subscriber.is_some() && !presents_pid(session, resume);
         match &resume.offset {
             // `unreadable: false` means that the client sent no offset.
             None | Some(Offset::Unreadable(false)) => {
                 if is_from_backup && session.subscription.is_none() {
                     return Err(ResumeRefusal::Dropped);
                 }
-                Ok(self.begin_of(session, resume))
+                Ok(self.default_start(session, resume))
             }
             Some(Offset::Unreadable(true)) => Err(ResumeRefusal::Invalid),
             Some(Offset::Known(offset)) if !self.has_offset(offset.epoch, offset.index) => {
@@ -378,7 +382,7 @@ impl GroupState {
                 if is_from_backup || (is_by_name && self.is_restored()) {
                     return Err(ResumeRefusal::Dropped);
                 }
-                Ok(self.begin_of(session, resume))
+                Ok(self.default_start(session, resume))
             }
             Some(Offset::Known(offset)) => {
                 let known = Position::new(offset.index, offset.op);
@@ -400,13 +404,13 @@ impl GroupState {
     /// An ordinary session starts at its connect. A durable subscriber that brings its pid starts
     /// at `Subscription::start`. It starts at its cursor if it resumes by name alone, or if events
     /// after `start` were dropped, which it must then have acknowledged.
-    fn begin_of(&self, session: &Session, resume: &command::Resume) -> Position {
+    fn default_start(&self, session: &Session, resume: &command::Resume) -> Position {
         let Some(subscription) = &session.subscription else {
             return session.connected_at;
         };
         let namespace = self.namespaces.get(&session.namespace);
         let is_gone = |start| namespace.is_none_or(|of| self.has_lost(session, of, start));
-        if brings_pid(session, resume) && !is_gone(subscription.start) {
+        if presents_pid(session, resume) && !is_gone(subscription.start) {
             return subscription.start;
         }
         self.cursor(&session.id).unwrap_or(session.cursor)
@@ -429,17 +433,17 @@ impl GroupState {
 
     fn take_over(
         &mut self,
-        moment: Moment,
+        ctx: OpContext,
         socket: SocketId,
         start: Position,
         resume: &command::Resume,
         effects: &mut Vec<Effect>,
     ) -> Verdict {
-        let Moment {
+        let OpContext {
             position,
             incarnation,
             wall_ms,
-        } = moment;
+        } = ctx;
         let name = Arc::clone(&self.session_mut(&socket).namespace);
         let oldest = self
             .namespaces
@@ -450,11 +454,11 @@ impl GroupState {
         let old_generation = session.generation;
         session.since_ms = wall_ms;
         session.prune(oldest);
-        let begins = !resume.moved && !brings_pid(session, resume);
+        let begins = !resume.moved && !presents_pid(session, resume);
         if let Some(subscription) = session.subscription.as_mut().filter(|_| begins) {
             subscription.start = start;
         }
-        self.note_leaver(&socket);
+        self.update_leavers(&socket);
         self.change_session(&socket, |session| {
             session.generation += 1;
             session.owner = incarnation;
@@ -477,7 +481,7 @@ impl GroupState {
             Presence::Away { expires_us } => {
                 self.mark_presence(&socket);
                 self.timers.cancel(expires_us, TimerKey::Session(socket));
-                self.note_of(position, &socket, LifecycleKind::Back);
+                self.record_change_by_id(position, &socket, LifecycleKind::Back);
             }
             Presence::Connected => {
                 self.disown(old_owner, &socket);
@@ -509,7 +513,7 @@ impl GroupState {
         let allowed = resume.allowed.as_ref();
         let allowed = allowed.filter(|_| self.feature_level >= LEVEL_OF_RIGHTS)?;
         let namespace = self.namespaces.get(&session.namespace)?;
-        session.restricted(&Allowed::new(allowed), namespace)
+        session.restricted(&AllowedRooms::new(allowed), namespace)
     }
 
     /// Replaces a session with its restricted copy, with all the side effects of a leave.
@@ -519,12 +523,12 @@ impl GroupState {
         let before = self.session_mut(&socket).rooms().cloned();
         let left: Vec<Arc<str>> = before.filter(|room| !restricted.is_in(room)).collect();
         *self.session_mut(&socket) = restricted;
-        self.release_unowed(&socket);
+        self.unpin_unaddressed(&socket);
         let namespace = self.namespace_mut(&name);
         for room in &left {
             namespace.remove_member(room, &socket);
         }
-        self.note_leaver(&socket);
+        self.update_leavers(&socket);
         if left.is_empty() {
             return;
         }
@@ -532,7 +536,7 @@ impl GroupState {
         if let Some(gateway) = self.gateway_of(&session) {
             left.iter().for_each(|room| gateway.leave(&name, room));
         }
-        self.note_left(position, &session, &left);
+        self.record_leaves(position, &session, &left);
         effects.push(Effect::Left {
             position,
             socket,
@@ -544,12 +548,12 @@ impl GroupState {
 }
 
 fn new_session(
-    moment: Moment,
+    ctx: OpContext,
     namespace: &Arc<str>,
     (id, pid): (SocketId, Option<Pid>),
     (connect, subscriber): (command::Connect, Option<SubscriberName>),
 ) -> Session {
-    let subscription = subscriber.map(|of| Subscription::new(of.name, moment.position));
+    let subscription = subscriber.map(|of| Subscription::new(of.name, ctx.position));
     Session {
         id,
         pid,
@@ -558,12 +562,12 @@ fn new_session(
         // Copy the data: a slice would keep the whole entry in memory.
         data: Bytes::copy_from_slice(&connect.data),
         recoverable: connect.recoverable,
-        connected_at: moment.position,
+        connected_at: ctx.position,
         generation: 1,
-        owner: moment.incarnation,
+        owner: ctx.incarnation,
         presence: Presence::Connected,
-        since_ms: moment.wall_ms,
-        cursor: moment.position,
+        since_ms: ctx.wall_ms,
+        cursor: ctx.position,
         held: None,
         manual: connect.manual,
         subscription: subscription.map(Box::new),
@@ -577,13 +581,13 @@ fn new_session(
 
 /// The order of eviction: away sessions before connected ones. Durable subscribers go last, because
 /// many events may be pending for them.
-fn rank(session: &Session) -> (bool, bool, Position) {
+fn eviction_order(session: &Session) -> (bool, bool, Position) {
     let is_subscriber = session.subscription.is_some();
     (is_subscriber, session.is_connected(), session.connected_at)
 }
 
 /// Whether the client presents the session's pid, and not only its subscriber name.
-fn brings_pid(session: &Session, resume: &command::Resume) -> bool {
+fn presents_pid(session: &Session, resume: &command::Resume) -> bool {
     session.pid.is_some_and(|pid| pid.0[..] == resume.pid[..])
 }
 
@@ -594,7 +598,7 @@ fn brings_pid(session: &Session, resume: &command::Resume) -> bool {
 /// lost. That can turn a recovery into a new session, but it never hides a gap.
 fn lost_after(session: &Session, namespace: &Namespace, start: Position) -> bool {
     let start = start.max(session.connected_at);
-    if session.lost_through > start || namespace.everyone.last_dropped > start {
+    if session.lost_through > start || namespace.broadcasts.last_dropped > start {
         return true;
     }
     let lost_open = session

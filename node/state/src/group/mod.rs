@@ -34,15 +34,15 @@ use crate::bucket::{BUCKET_COUNT, default_table};
 use crate::effect::{Effect, OpResult};
 use crate::lineage::Lineage;
 use crate::namespace::Namespace;
-use crate::producer::{AppliedBatch, Gateway, Producer, Turn};
-use crate::records::{Records, Written};
+use crate::producer::{AppliedBatch, Gateway, Producer, SequenceCheck};
+use crate::records::{Records, WallClock};
 use crate::revocations::Revocations;
 use crate::session::Session;
-use crate::session_index::Identified;
+use crate::session_index::SessionIndex;
 use crate::settings::Settings;
-use crate::subscribers::Limited;
+use crate::subscribers::EndedByLimit;
 use crate::timers::Timers;
-use crate::tombstones::Forgotten;
+use crate::tombstones::Tombstones;
 
 pub use query::{Counts, Fate, Member, MembersPage, MembersQuery, NamespaceCounts, Payload};
 pub use replay::{
@@ -117,9 +117,9 @@ pub struct GroupState {
     /// Microseconds measured by leaders since the group was bootstrapped. It never decreases.
     pub(super) log_time_us: u64,
     /// When the last entry was written.
-    pub(super) written: Written,
+    pub(super) wall_clock: WallClock,
     /// Set by the `Founding` command. No other command is applied before it.
-    pub(super) founding: Option<Identity>,
+    pub(super) founding: Option<GroupIdentity>,
     /// The logs that this log was restored from.
     pub(super) lineage: Lineage,
     /// The replicated settings in effect.
@@ -127,7 +127,7 @@ pub struct GroupState {
     /// The feature level that all members are known to support.
     pub(super) feature_level: u32,
     /// The last assigned node id.
-    pub(super) given: GivenNode,
+    pub(super) assigned_node: GivenNode,
     /// Registered incarnations.
     pub(super) producers: OrdMap<Incarnation, Producer>,
     /// Detached incarnations, oldest first; at most `RETIRED_MAX`.
@@ -141,33 +141,33 @@ pub struct GroupState {
     /// The pids of `expired`, for lookup.
     pub(super) expired_set: OrdSet<Pid>,
     /// Sessions by identity and token.
-    pub(super) identified: Identified,
+    pub(super) session_index: SessionIndex,
     /// Revoked tokens.
     pub(super) revocations: Revocations,
     /// Durable subscribers that exceeded a limit and have not reconnected.
-    pub(super) limited: Limited,
+    pub(super) ended_by_limit: EndedByLimit,
     /// Durable subscribers that have pinned events.
-    pub(super) sparing: OrdSet<SocketId>,
+    pub(super) pinning: OrdSet<SocketId>,
     /// Durable subscribers that are over their limits. Empty between entries.
-    pub(super) overrun: OrdSet<SocketId>,
+    pub(super) over_limit: OrdSet<SocketId>,
     /// Namespaces that have a session, a replayable event or a key, plus the dormant ones.
     pub(super) namespaces: OrdMap<Arc<str>, Arc<Namespace>>,
     /// Empty namespaces that once had events, ordered by low-water mark; at most `DORMANT_MAX`.
     /// They are kept so that history pages know what their rooms dropped.
     pub(super) dormant: OrdSet<(Position, Arc<str>)>,
     /// The low-water marks of deleted namespaces.
-    pub(super) forgotten: Forgotten,
+    pub(super) tombstones: Tombstones,
     /// Recent lifecycle records.
     pub(super) records: Records,
     /// Timers for session expiry, retention and idempotency keys.
     pub(super) timers: Timers,
     /// The next early-drop check of each namespace. A due check may be deferred to a later entry.
-    pub(super) looks: Timers<Arc<str>>,
+    pub(super) drop_checks: Timers<Arc<str>>,
 }
 
 /// The values that are fixed when a group is bootstrapped.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Identity {
+pub(super) struct GroupIdentity {
     /// Part of every offset of this log.
     pub(super) epoch: u64,
     /// This group's id.
@@ -178,7 +178,7 @@ pub(super) struct Identity {
 
 /// The context in which an operation is applied.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Moment {
+pub(super) struct OpContext {
     pub(super) position: Position,
     /// The producer of the batch; 0 outside a batch.
     pub(super) incarnation: Incarnation,
@@ -209,29 +209,29 @@ impl GroupState {
         Self {
             index: 0,
             log_time_us: 0,
-            written: Written::default(),
+            wall_clock: WallClock::default(),
             founding: None,
             lineage: Lineage::default(),
             settings: Settings::DEFAULT,
             feature_level: 0,
-            given: GivenNode::default(),
+            assigned_node: GivenNode::default(),
             producers: OrdMap::new(),
             retired: Vector::new(),
             sessions: OrdMap::new(),
             pids: OrdMap::new(),
             expired: Vector::new(),
             expired_set: OrdSet::new(),
-            identified: Identified::default(),
+            session_index: SessionIndex::default(),
             revocations: Revocations::default(),
-            limited: Limited::default(),
-            sparing: OrdSet::new(),
-            overrun: OrdSet::new(),
+            ended_by_limit: EndedByLimit::default(),
+            pinning: OrdSet::new(),
+            over_limit: OrdSet::new(),
             namespaces: OrdMap::new(),
             dormant: OrdSet::new(),
-            forgotten: Forgotten::default(),
+            tombstones: Tombstones::default(),
             records: Records::default(),
             timers: Timers::default(),
-            looks: Timers::default(),
+            drop_checks: Timers::default(),
         }
     }
 
@@ -242,7 +242,7 @@ impl GroupState {
     pub fn apply_encoded(&mut self, index: u64, entry: &Bytes) -> Result<Vec<Effect>, ApplyError> {
         let command = command::Command::decode(entry.clone())?;
         if command.body.is_none() && command.version == COMMAND_VERSION {
-            refuse_unknown_body(entry)?;
+            reject_unknown_body(entry)?;
         }
         self.apply(index, &command)
     }
@@ -284,17 +284,17 @@ impl GroupState {
         self.index = index;
         let log_time_us = self.log_time_us.saturating_add(command.elapsed_us);
         self.log_time_us = log_time_us.min(LOG_TIME_MAX_US);
-        self.written = Written(command.wall_ms);
-        let moment = Moment {
+        self.wall_clock = WallClock(command.wall_ms);
+        let ctx = OpContext {
             position: Position::new(index, 0),
             incarnation: 0,
             wall_ms: command.wall_ms,
         };
-        self.run_timers(moment, &mut effects);
+        self.run_timers(ctx, &mut effects);
         if let Some(Body::Founding(founding)) = &command.body
             && self.epoch().is_none()
         {
-            self.found(founding, &mut effects);
+            self.bootstrap(founding, &mut effects);
             return Ok(effects);
         }
         if self.epoch().is_none() {
@@ -302,28 +302,28 @@ impl GroupState {
         }
         match &command.body {
             None | Some(Body::Founding(_) | Body::Kept(_)) => {}
-            Some(Body::Register(register)) => self.register(moment, register, &mut effects),
-            Some(Body::Detach(detach)) => self.detach(moment, detach.incarnation, &mut effects),
+            Some(Body::Register(register)) => self.register(ctx, register, &mut effects),
+            Some(Body::Detach(detach)) => self.detach(ctx, detach.incarnation, &mut effects),
             Some(Body::Configure(configure)) => {
                 self.configure(configure);
-                self.run_timers(moment, &mut effects);
+                self.run_timers(ctx, &mut effects);
             }
             Some(Body::RaiseLevel(raise)) => {
                 self.feature_level = self.feature_level.max(raise.feature_level);
             }
-            Some(Body::GiveNode(give)) => self.give_node(*give),
+            Some(Body::GiveNode(give)) => self.assign_node_id(*give),
             Some(Body::Batch(_)) => {
                 let batch = batch.expect("the batch was decoded above");
-                self.apply_batch(moment, batch, &mut effects);
+                self.apply_batch(ctx, batch, &mut effects);
             }
         }
-        self.run_looks();
-        self.end_overrun(moment, &mut effects);
-        self.settle_records();
+        self.run_early_drops();
+        self.end_over_limit(ctx, &mut effects);
+        self.commit_records();
         Ok(effects)
     }
 
-    fn found(&mut self, founding: &command::Founding, effects: &mut Vec<Effect>) {
+    fn bootstrap(&mut self, founding: &command::Founding, effects: &mut Vec<Effect>) {
         if let Some(identity) = &mut self.founding {
             // A restored log takes only the epoch. Everything else comes from the backup.
             identity.epoch = founding.epoch;
@@ -339,7 +339,7 @@ impl GroupState {
         } else {
             default_table(1)
         };
-        self.founding = Some(Identity {
+        self.founding = Some(GroupIdentity {
             epoch: founding.epoch,
             group: founding.group,
             table: table.into(),
@@ -379,15 +379,15 @@ impl GroupState {
                 namespace.enforce_size(settings);
                 namespace.keys.shrink(settings.keys_max);
             }
-            self.settle(&name);
+            self.reconcile_namespace(&name);
         }
-        self.check_spared();
+        self.mark_over_limit();
     }
 
     /// Assigns a node id, unless the same or a higher id was already assigned.
-    fn give_node(&mut self, give: command::GiveNode) {
-        if self.feature_level >= LEVEL_OF_GATEWAYS && give.node_id > self.given.node {
-            self.given = GivenNode {
+    fn assign_node_id(&mut self, give: command::GiveNode) {
+        if self.feature_level >= LEVEL_OF_GATEWAYS && give.node_id > self.assigned_node.node {
+            self.assigned_node = GivenNode {
                 node: give.node_id,
                 token: give.token,
             };
@@ -396,7 +396,7 @@ impl GroupState {
 
     fn register(
         &mut self,
-        moment: Moment,
+        ctx: OpContext,
         register: &command::Register,
         effects: &mut Vec<Effect>,
     ) {
@@ -412,7 +412,7 @@ impl GroupState {
                 .map(|producer| producer.incarnation)
                 .collect();
             for older in older {
-                self.detach(moment, older, effects);
+                self.detach(ctx, older, effects);
             }
             let mut producer = Producer::new(node, incarnation);
             let is_known = self.feature_level >= LEVEL_OF_GATEWAYS;
@@ -426,7 +426,7 @@ impl GroupState {
         effects.push(Effect::Registered { node, incarnation });
     }
 
-    fn detach(&mut self, moment: Moment, incarnation: Incarnation, effects: &mut Vec<Effect>) {
+    fn detach(&mut self, ctx: OpContext, incarnation: Incarnation, effects: &mut Vec<Effect>) {
         let Some(producer) = self.producers.get(&incarnation) else {
             return;
         };
@@ -436,18 +436,18 @@ impl GroupState {
             self.retired.pop_front();
         }
         for socket in &sessions {
-            self.lose_transport(moment, socket, "node lost", effects);
+            self.lose_transport(ctx, socket, "node lost", effects);
         }
         // Remove the producer last: its sessions had to copy its cursor first.
         self.producers.remove(&incarnation);
         effects.push(Effect::Detached {
-            position: moment.position,
+            position: ctx.position,
             node,
             incarnation,
         });
     }
 
-    fn apply_batch(&mut self, moment: Moment, batch: command::Batch, effects: &mut Vec<Effect>) {
+    fn apply_batch(&mut self, ctx: OpContext, batch: command::Batch, effects: &mut Vec<Effect>) {
         let command::Batch {
             incarnation,
             sequence,
@@ -460,10 +460,10 @@ impl GroupState {
             });
             return;
         };
-        match producer.turn(sequence) {
-            Turn::Next => {}
-            Turn::Old => return,
-            Turn::Gap { expected } => {
+        match producer.check_sequence(sequence) {
+            SequenceCheck::Next => {}
+            SequenceCheck::Old => return,
+            SequenceCheck::Gap { expected } => {
                 effects.push(Effect::Gap {
                     incarnation,
                     sequence,
@@ -471,7 +471,7 @@ impl GroupState {
                 });
                 return;
             }
-            Turn::Repeat(applied) => {
+            SequenceCheck::Repeat(applied) => {
                 for (op, result) in applied.results() {
                     let position = Position::new(applied.index, op);
                     effects.push(Effect::Op {
@@ -485,17 +485,17 @@ impl GroupState {
                 return;
             }
         }
-        let index = moment.position.index;
+        let index = ctx.position.index;
         let op_count = u32::try_from(ops.len()).expect("an entry is smaller than 4 GiB");
         let mut notable = Vec::new();
         for (op, operation) in (0..).zip(ops) {
             let position = Position::new(index, op);
-            let moment = Moment {
+            let ctx = OpContext {
                 position,
                 incarnation,
-                ..moment
+                ..ctx
             };
-            let result = self.apply_operation(moment, operation, effects);
+            let result = self.apply_operation(ctx, operation, effects);
             if result != OpResult::Done {
                 notable.push((op, result.clone()));
             }
@@ -519,7 +519,7 @@ impl GroupState {
 
     fn apply_operation(
         &mut self,
-        moment: Moment,
+        ctx: OpContext,
         operation: command::Op,
         effects: &mut Vec<Effect>,
     ) -> OpResult {
@@ -527,22 +527,22 @@ impl GroupState {
             .kind
             .expect("the operation's type was checked when the batch was decoded")
         {
-            Kind::Connect(connect) => self.connect(moment, connect, effects),
-            Kind::Resume(resume) => self.resume(moment, &resume, effects),
-            Kind::Join(join) => self.join(moment, join, effects),
-            Kind::Leave(leave) => self.leave(moment, leave, effects),
-            Kind::Publish(publish) => self.publish(moment, publish, effects),
-            Kind::Away(away) => self.away(moment, away, effects),
-            Kind::Disconnect(disconnect) => self.disconnect(moment, disconnect, effects),
-            Kind::Acknowledge(acknowledge) => self.acknowledge(moment, acknowledge),
-            Kind::AcknowledgeAll(report) => self.acknowledge_all(moment, &report),
-            Kind::SocketsJoin(join) => self.sockets_join(moment, &join, effects),
-            Kind::SocketsLeave(leave) => self.sockets_leave(moment, &leave, effects),
+            Kind::Connect(connect) => self.connect(ctx, connect, effects),
+            Kind::Resume(resume) => self.resume(ctx, &resume, effects),
+            Kind::Join(join) => self.join(ctx, join, effects),
+            Kind::Leave(leave) => self.leave(ctx, leave, effects),
+            Kind::Publish(publish) => self.publish(ctx, publish, effects),
+            Kind::Away(away) => self.away(ctx, away, effects),
+            Kind::Disconnect(disconnect) => self.disconnect(ctx, disconnect, effects),
+            Kind::Acknowledge(acknowledge) => self.acknowledge(ctx, acknowledge),
+            Kind::AcknowledgeAll(report) => self.acknowledge_all(ctx, &report),
+            Kind::SocketsJoin(join) => self.sockets_join(ctx, &join, effects),
+            Kind::SocketsLeave(leave) => self.sockets_leave(ctx, &leave, effects),
             Kind::DisconnectSockets(disconnect) => {
-                self.disconnect_sockets(moment, &disconnect, effects)
+                self.disconnect_sockets(ctx, &disconnect, effects)
             }
-            Kind::SetData(set) => self.set_data(moment, &set),
-            Kind::Revoke(revoke) => self.revoke(moment, &revoke, effects),
+            Kind::SetData(set) => self.set_data(ctx, &set),
+            Kind::Revoke(revoke) => self.revoke(ctx, &revoke, effects),
         };
         result.unwrap_or_else(OpResult::Refused)
     }
@@ -558,7 +558,7 @@ fn decode_batch(bytes: &Bytes) -> Result<command::Batch, ApplyError> {
 }
 
 /// Checks that a command without a known body is a tick, and not a command of a newer build.
-fn refuse_unknown_body(entry: &Bytes) -> Result<(), ApplyError> {
+fn reject_unknown_body(entry: &Bytes) -> Result<(), ApplyError> {
     const KNOWN: [u32; 3] = [1, 2, 3];
     let mut rest = entry.clone();
     while !rest.is_empty() {

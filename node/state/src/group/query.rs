@@ -11,13 +11,13 @@ use roomcast_proto::command;
 use roomcast_proto::command::{Omitted, Publish};
 use roomcast_proto::omitted::omit;
 
-use super::replay::merge;
+use super::replay::merge_tracks;
 use super::rooms::payload_bytes;
 use super::{GivenNode, GroupState};
 use crate::idempotency::body_digest;
 use crate::members::Members;
 use crate::namespace::Namespace;
-use crate::records::{KeptRecord, LifecycleRecord};
+use crate::records::{CompactRecord, LifecycleRecord};
 use crate::room::Room;
 use crate::session::Session;
 use crate::settings::Settings;
@@ -182,7 +182,7 @@ impl GroupState {
     /// leader writes a tick.
     #[must_use]
     pub fn next_due(&self) -> Option<u64> {
-        let due = [self.timers.next_due_us(), self.looks.next_due_us()];
+        let due = [self.timers.next_due_us(), self.drop_checks.next_due_us()];
         due.into_iter().flatten().min()
     }
 
@@ -263,9 +263,9 @@ impl GroupState {
         };
         for namespace in self.namespaces.values() {
             counts.rooms += namespace.rooms.len();
-            counts.events += namespace.events.len() + namespace.spared.len();
-            counts.event_bytes += namespace.bytes + namespace.spared_bytes;
-            counts.spared += namespace.spared.len();
+            counts.events += namespace.events.len() + namespace.pinned.len();
+            counts.event_bytes += namespace.bytes + namespace.pinned_bytes;
+            counts.spared += namespace.pinned.len();
             counts.subscribers += namespace.subscribers.by_name.len();
             counts.keys += namespace.keys.len();
         }
@@ -290,14 +290,14 @@ impl GroupState {
         let last = Position::new(*indexes.end(), u32::MAX);
         let mut payloads = Vec::new();
         for namespace in self.namespaces.values() {
-            let spared = namespace.spared.range(first..=last);
-            let spared = spared.map(|(_, spared)| &spared.event);
+            let pinned = namespace.pinned.range(first..=last);
+            let pinned = pinned.map(|(_, pinned)| &pinned.event);
             let events = &namespace.events;
             let found = events.binary_search_by(|event| event.position.cmp(&first));
             let from = found.unwrap_or_else(|from| from);
-            let kept = (from..events.len()).map_while(|at| events.get(at));
-            let kept = kept.take_while(|event| event.position <= last);
-            payloads.extend(spared.chain(kept).map(|event| Payload {
+            let retained = (from..events.len()).map_while(|at| events.get(at));
+            let retained = retained.take_while(|event| event.position <= last);
+            payloads.extend(pinned.chain(retained).map(|event| Payload {
                 position: event.position,
                 bytes: event.logged_bytes(&namespace.name),
             }));
@@ -311,7 +311,7 @@ impl GroupState {
     pub fn needed_entries(&self) -> Vec<u64> {
         let positions = self.namespaces.values().flat_map(|namespace| {
             let events = namespace.events.iter().map(|event| &event.position);
-            events.chain(namespace.spared.keys())
+            events.chain(namespace.pinned.keys())
         });
         let mut needed: Vec<u64> = positions.map(|position| position.index).collect();
         needed.sort_unstable();
@@ -332,7 +332,7 @@ impl GroupState {
     pub fn floor(&self, namespace: &str) -> Position {
         match self.namespaces.get(namespace) {
             Some(namespace) => namespace.floor,
-            None => self.forgotten.last_dropped(namespace),
+            None => self.tombstones.last_dropped(namespace),
         }
     }
 
@@ -378,8 +378,8 @@ impl GroupState {
         rooms: &[impl AsRef<str>],
         except: &[impl AsRef<str>],
     ) -> Vec<SocketId> {
-        let meant = self.targets(namespace, rooms, except).into_iter();
-        let connected = meant.filter(|session| session.is_connected());
+        let matching = self.targets(namespace, rooms, except).into_iter();
+        let connected = matching.filter(|session| session.is_connected());
         connected.map(|session| session.id).collect()
     }
 
@@ -408,8 +408,9 @@ impl GroupState {
             );
         }
         let sessions = found.iter().filter_map(|id| self.session_by_id(id));
-        let spared = |session: &&Session| except.iter().any(|room| session.is_in(room.as_ref()));
-        sessions.filter(|session| !spared(session)).collect()
+        let is_excluded =
+            |session: &&Session| except.iter().any(|room| session.is_in(room.as_ref()));
+        sessions.filter(|session| !is_excluded(session)).collect()
     }
 
     /// Counts a namespace's rooms, excluding the sockets' private rooms.
@@ -480,10 +481,10 @@ impl GroupState {
         limit: usize,
     ) -> Vec<&Session> {
         let search = search.to_lowercase();
-        let meant = |id: &SocketId| {
+        let matching = |id: &SocketId| {
             let session = self.session_by_id(id)?;
-            let spared = except.iter().any(|room| session.is_in(room.as_ref()));
-            (!spared && is_found(session, &search)).then_some(session)
+            let is_excluded = except.iter().any(|room| session.is_in(room.as_ref()));
+            (!is_excluded && matches_search(session, &search)).then_some(session)
         };
         let everybody = rooms.is_empty().then_some(None);
         let named = rooms.iter().map(|room| Some(room.as_ref()));
@@ -492,7 +493,7 @@ impl GroupState {
         for room in everybody.into_iter().chain(named) {
             let ids = self.member_ids(namespace, room).into_iter();
             let ids = ids.flat_map(|ids| ids.after(after));
-            let sessions = ids.filter_map(meant).take(limit);
+            let sessions = ids.filter_map(matching).take(limit);
             found.extend(sessions.map(|session| (session.id, session)));
         }
         found.into_values().take(limit).collect()
@@ -526,7 +527,7 @@ impl GroupState {
         let start = after.map_or(Bound::Unbounded, Bound::Excluded);
         let rooms = namespace.rooms.range::<_, str>((start, Bound::Unbounded));
         let shown = rooms.filter(|(_, room)| !room.private && !room.members.is_empty());
-        let found = shown.filter(|(name, _)| is_in(name, &search));
+        let found = shown.filter(|(name, _)| contains_ignore_case(name, &search));
         let counted = found.map(|(name, room)| (Arc::clone(name), room.members.len()));
         counted.take(limit).collect()
     }
@@ -573,7 +574,7 @@ impl GroupState {
         namespace: &str,
         identity: &str,
     ) -> impl Iterator<Item = &Session> {
-        let ids = self.identified.of_identity_in(identity, namespace);
+        let ids = self.session_index.of_identity_in(identity, namespace);
         ids.filter_map(|id| self.session_by_id(&id))
     }
 
@@ -600,7 +601,7 @@ impl GroupState {
         self.namespaces.get(namespace).is_some_and(|namespace| {
             let events = &namespace.events;
             let found = events.binary_search_by(|event| event.position.cmp(&position));
-            found.is_ok() || namespace.spared.contains_key(&position)
+            found.is_ok() || namespace.pinned.contains_key(&position)
         })
     }
 
@@ -610,7 +611,9 @@ impl GroupState {
     pub fn owed_count(&self, session: &Session, after: Position, limit: usize) -> usize {
         let namespace = self.namespaces.get(&session.namespace);
         namespace.map_or(0, |namespace| {
-            merge(session, namespace, after, limit).positions.len()
+            merge_tracks(session, namespace, after, limit)
+                .positions
+                .len()
         })
     }
 
@@ -627,9 +630,9 @@ impl GroupState {
     /// the log is idle.
     #[must_use]
     pub fn log_time_at(&self, now_ms: u64) -> u64 {
-        let since_ms = match self.written.0 {
+        let since_ms = match self.wall_clock.0 {
             0 => 0,
-            written => now_ms.saturating_sub(written),
+            wall_clock => now_ms.saturating_sub(wall_clock),
         };
         self.log_time_us
             .saturating_add(since_ms.saturating_mul(1000))
@@ -637,7 +640,7 @@ impl GroupState {
 
     /// Iterates over the retained lifecycle records, in log order.
     pub fn records(&self) -> impl DoubleEndedIterator<Item = LifecycleRecord> {
-        self.records.kept.iter().map(KeptRecord::whole)
+        self.records.retained.iter().map(CompactRecord::expand)
     }
 
     /// Iterates over all sessions, including away ones, in order of id.
@@ -657,8 +660,8 @@ impl GroupState {
                 connected,
                 away: sessions - connected,
                 rooms: namespace.rooms.len().saturating_sub(sessions),
-                events: namespace.events.len() + namespace.spared.len(),
-                event_bytes: namespace.bytes + namespace.spared_bytes,
+                events: namespace.events.len() + namespace.pinned.len(),
+                event_bytes: namespace.bytes + namespace.pinned_bytes,
             }
         })
     }
@@ -666,7 +669,7 @@ impl GroupState {
     /// Counts the retained lifecycle records.
     #[must_use]
     pub fn record_count(&self) -> usize {
-        self.records.kept.len()
+        self.records.retained.len()
     }
 
     /// Counts the revocations in effect.
@@ -684,7 +687,7 @@ impl GroupState {
     /// Returns the last assigned node id.
     #[must_use]
     pub fn given_node(&self) -> GivenNode {
-        self.given
+        self.assigned_node
     }
 
     /// Rewrites an entry for a gateway, omitting the payloads of events for which the gateway has
@@ -702,25 +705,25 @@ impl GroupState {
                 || gateways
                     .iter()
                     .any(|g| g.is_in(&publish.namespace, &publish.rooms));
-            (!is_needed).then(|| omitted(publish))
+            (!is_needed).then(|| describe_omitted(publish))
         })
     }
 }
 
-fn is_found(session: &Session, search: &str) -> bool {
+fn matches_search(session: &Session, search: &str) -> bool {
     let by_identity = || {
         let identity = session.identity.as_deref();
-        identity.is_some_and(|identity| is_in(identity, search))
+        identity.is_some_and(|identity| contains_ignore_case(identity, search))
     };
-    search.is_empty() || by_identity() || is_in(&session.id.to_string(), search)
+    search.is_empty() || by_identity() || contains_ignore_case(&session.id.to_string(), search)
 }
 
 /// Whether `name` contains `search`, ignoring case. `search` must be lowercase.
-fn is_in(name: &str, search: &str) -> bool {
+fn contains_ignore_case(name: &str, search: &str) -> bool {
     search.is_empty() || name.to_lowercase().contains(search)
 }
 
-fn omitted(publish: &Publish) -> Omitted {
+fn describe_omitted(publish: &Publish) -> Omitted {
     let digest = publish.key.as_ref().map(|_| body_digest(publish));
     Omitted {
         bytes: u32::try_from(payload_bytes(publish)).unwrap_or(u32::MAX),

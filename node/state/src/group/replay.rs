@@ -121,7 +121,7 @@ pub enum FollowPage {
 }
 
 /// The items that fit on a page, and the position of the last one if more follow.
-struct Cut<T> {
+struct PagePart<T> {
     items: Vec<T>,
     through: Option<Position>,
 }
@@ -140,7 +140,7 @@ impl FollowItem {
 impl Namespace {
     /// Iterates over the events after a position: all of the namespace, or those published to one
     /// of the query's rooms.
-    fn events_behind(
+    fn events_after(
         &self,
         query: &FollowQuery<'_>,
         after: Position,
@@ -173,7 +173,7 @@ impl Namespace {
             .binary_search_by(|event| event.position.cmp(&position));
         match found {
             Ok(index) => self.events.get(index),
-            Err(_) => self.spared.get(&position).map(|spared| &spared.event),
+            Err(_) => self.pinned.get(&position).map(|pinned| &pinned.event),
         }
     }
 }
@@ -194,7 +194,7 @@ impl GroupState {
             return None;
         }
         let namespace = self.namespaces.get(&session.namespace)?;
-        let mut owed = merge(session, namespace, after, limit);
+        let mut owed = merge_tracks(session, namespace, after, limit);
         if owed.positions.len() < limit {
             owed.through = self.position().max(after);
         }
@@ -231,7 +231,7 @@ impl GroupState {
         let found = self.namespaces.get(namespace);
         let last_dropped = match found {
             Some(namespace) => namespace.last_dropped(room),
-            None => self.forgotten.last_dropped(namespace),
+            None => self.tombstones.last_dropped(namespace),
         };
         let track = found
             .and_then(|namespace| namespace.rooms.get(room))
@@ -303,8 +303,8 @@ impl GroupState {
         {
             return FollowPage::Gap(complete_after.max(cursor.after));
         }
-        let events = self.events_behind(query, cursor.after);
-        let records = self.records_behind(query, cursor.record);
+        let events = self.events_after(query, cursor.after);
+        let records = self.records_from(query, cursor.record);
         let ends = [events.through, records.through];
         let through = ends.into_iter().flatten().min();
         let through = through.unwrap_or(self.position());
@@ -337,7 +337,7 @@ impl GroupState {
 
     /// Counts the retained records at or before a position.
     fn records_through(&self, position: Position) -> usize {
-        let found = self.records.kept.binary_search_by(|record| {
+        let found = self.records.retained.binary_search_by(|record| {
             // Never return `Equal`, so that the search ends after the last record at the position.
             record
                 .position
@@ -367,35 +367,35 @@ impl GroupState {
         complete_after
     }
 
-    fn events_behind(&self, query: &FollowQuery<'_>, after: Position) -> Cut<Position> {
-        let mut cut = Cut {
+    fn events_after(&self, query: &FollowQuery<'_>, after: Position) -> PagePart<Position> {
+        let mut part = PagePart {
             items: Vec::new(),
             through: None,
         };
         let namespace = self.namespaces.get(query.namespace);
         let Some(namespace) = namespace.filter(|_| query.events) else {
-            return cut;
+            return part;
         };
         let mut bytes = 0;
-        for event in namespace.events_behind(query, after) {
+        for event in namespace.events_after(query, after) {
             bytes += u64::from(event.bytes);
-            let is_full = cut.items.len() == query.limit || bytes > query.bytes_max;
-            if is_full && !cut.items.is_empty() {
-                cut.through = cut.items.last().copied();
+            let is_full = part.items.len() == query.limit || bytes > query.bytes_max;
+            if is_full && !part.items.is_empty() {
+                part.through = part.items.last().copied();
                 break;
             }
-            cut.items.push(event.position);
+            part.items.push(event.position);
         }
-        cut
+        part
     }
 
     /// Returns the matching records with their numbers. If more exist than the limit, one extra
     /// record is included.
-    fn records_behind(
+    fn records_from(
         &self,
         query: &FollowQuery<'_>,
         next: u64,
-    ) -> Cut<(u64, Arc<LifecycleRecord>)> {
+    ) -> PagePart<(u64, Arc<LifecycleRecord>)> {
         let mut items = Vec::new();
         if query.lifecycle {
             let first = next.saturating_sub(self.records.dropped);
@@ -411,7 +411,7 @@ impl GroupState {
                 .map(|(_, record)| record.position),
             false => None,
         };
-        Cut { items, through }
+        PagePart { items, through }
     }
 
     fn records_of_namespace(
@@ -419,12 +419,12 @@ impl GroupState {
         query: &FollowQuery<'_>,
         first: usize,
     ) -> Vec<(u64, Arc<LifecycleRecord>)> {
-        let count = self.records.kept.len();
-        let records = (first..count).map(|index| (index as u64, &self.records.kept[index]));
-        let meant = records.filter(|(_, record)| *record.who.namespace == *query.namespace);
-        let meant =
-            meant.map(|(index, record)| (self.records.dropped + index, record.whole().into()));
-        meant.take(query.limit + 1).collect()
+        let count = self.records.retained.len();
+        let records = (first..count).map(|index| (index as u64, &self.records.retained[index]));
+        let matching = records.filter(|(_, record)| *record.info.namespace == *query.namespace);
+        let matching =
+            matching.map(|(index, record)| (self.records.dropped + index, record.expand().into()));
+        matching.take(query.limit + 1).collect()
     }
 
     /// Returns the records that concern any of the rooms. It scans backward from the newest record,
@@ -438,10 +438,10 @@ impl GroupState {
         let rooms: BTreeSet<&str> = rooms.iter().map(String::as_str).collect();
         let own: BTreeSet<SocketId> = rooms.iter().filter_map(|r| SocketId::parse(r)).collect();
         let mut changed: BTreeMap<SocketId, BTreeMap<&str, bool>> = BTreeMap::new();
-        let mut meant = Vec::new();
-        for index in (first..self.records.kept.len()).rev() {
-            let record = &self.records.kept[index];
-            if *record.who.namespace != *query.namespace {
+        let mut matching = Vec::new();
+        for index in (first..self.records.retained.len()).rev() {
+            let record = &self.records.retained[index];
+            if *record.info.namespace != *query.namespace {
                 continue;
             }
             let concerns = match &record.kind {
@@ -459,7 +459,7 @@ impl GroupState {
                 LifecycleKind::Away | LifecycleKind::Back | LifecycleKind::Updated => {
                     // A session of another namespace may have the id of one that has ended.
                     let session = self.sessions.get(&record.socket);
-                    let session = session.filter(|of| of.namespace == record.who.namespace);
+                    let session = session.filter(|of| of.namespace == record.info.namespace);
                     let later = changed.get(&record.socket);
                     rooms.iter().any(|room| {
                         let was_in = later.and_then(|later| later.get(room));
@@ -470,17 +470,17 @@ impl GroupState {
                 _ => false,
             };
             if concerns || own.contains(&record.socket) {
-                meant.push((self.records.dropped + index as u64, record));
+                matching.push((self.records.dropped + index as u64, record));
             }
         }
-        let first = meant.into_iter().rev().take(query.limit + 1);
+        let first = matching.into_iter().rev().take(query.limit + 1);
         first
-            .map(|(number, record)| (number, record.whole().into()))
+            .map(|(number, record)| (number, record.expand().into()))
             .collect()
     }
 }
 
-pub(super) fn merge(
+pub(super) fn merge_tracks(
     session: &Session,
     namespace: &Namespace,
     after: Position,
@@ -498,7 +498,7 @@ pub(super) fn merge(
             runs.push(run);
         }
     };
-    run(&namespace.everyone, session.connected_at, None);
+    run(&namespace.broadcasts, session.connected_at, None);
     for interval in &session.open {
         if let Some(room) = namespace.rooms.get(&interval.room) {
             run(&room.track, interval.from, None);

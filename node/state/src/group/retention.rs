@@ -16,11 +16,11 @@ use std::sync::Arc;
 use roomcast_core::ids::{Incarnation, Position, SocketId};
 use roomcast_proto::command;
 
-use super::{GroupState, Moment};
+use super::{GroupState, OpContext};
 use crate::effect::{Effect, OpResult, Refusal};
 use crate::namespace::{EventMeta, Namespace};
 use crate::session::Session;
-use crate::subscribers::{Spared, SubscriberLimit};
+use crate::subscribers::{PinnedEvent, SubscriberLimit};
 use crate::timers::TimerKey;
 
 /// The most empty namespaces that are kept. Part of the format: every replica must delete the same
@@ -30,20 +30,20 @@ const DORMANT_MAX: usize = 64;
 /// The interval, in microseconds of log time, between checks of a namespace whose oldest event is
 /// waiting for an acknowledgement. All checks are aligned, so that an idle log needs one tick for
 /// all of them. Part of the format.
-const LOOK_EVERY_US: u64 = 5_000_000;
+const DROP_CHECK_INTERVAL_US: u64 = 5_000_000;
 
 /// The budget of one entry for early drops. Each check, each dropped event and each of its rooms
 /// costs one unit. It is twice what a batch may publish, so that drops keep up. Part of the format.
-const WORK_MAX: usize = 2_048;
+const EARLY_DROP_WORK_MAX: usize = 2_048;
 
 /// The most exceptions that one `AcknowledgeAll` may list. Part of the format.
 pub const ACKNOWLEDGE_EXCEPT_MAX: usize = 1_000;
 
 impl GroupState {
     /// Fires all timers that are due at the current log time.
-    pub(super) fn run_timers(&mut self, moment: Moment, effects: &mut Vec<Effect>) {
+    pub(super) fn run_timers(&mut self, ctx: OpContext, effects: &mut Vec<Effect>) {
         self.revocations.expire(self.log_time_us);
-        let expiry = Position::new(moment.position.index, u32::MAX);
+        let expiry = Position::new(ctx.position.index, u32::MAX);
         while let Some(key) = self.timers.pop_due(self.log_time_us) {
             match key {
                 TimerKey::Session(socket) => self.expire(expiry, &socket, effects),
@@ -82,11 +82,12 @@ impl GroupState {
         }
     }
 
-    /// Returns a namespace, creating it if necessary. The caller must then call [`Self::settle`],
-    /// unless the namespace existed and its sessions, events and keys are unchanged.
+    /// Returns a namespace, creating it if necessary. The caller must then call
+    /// [`Self::reconcile_namespace`], unless the namespace existed and its sessions, events and
+    /// keys are unchanged.
     pub(super) fn namespace_mut(&mut self, name: &str) -> &mut Namespace {
         if !self.namespaces.contains_key(name) {
-            let floor = self.forgotten.take(name);
+            let floor = self.tombstones.take(name);
             let name: Arc<str> = Arc::from(name);
             let namespace = Namespace::new(Arc::clone(&name), floor, &self.settings);
             self.namespaces.insert(name, Arc::new(namespace));
@@ -98,18 +99,18 @@ impl GroupState {
         Arc::make_mut(namespace)
     }
 
-    /// Changes a namespace, if it exists, and then calls [`Self::settle`].
+    /// Changes a namespace, if it exists, and then calls [`Self::reconcile_namespace`].
     pub(super) fn change_namespace(&mut self, name: &str, change: impl FnOnce(&mut Namespace)) {
         if let Some(namespace) = self.namespaces.get_mut(name) {
             change(Arc::make_mut(namespace));
-            self.settle(name);
+            self.reconcile_namespace(name);
         }
     }
 
     /// Restores a namespace's invariants after a change. Pins or drops the events that left
     /// retention, rearms the timers, and deletes the namespace or makes it dormant if it is empty.
-    pub(super) fn settle(&mut self, name: &str) {
-        self.spare_or_drop(name);
+    pub(super) fn reconcile_namespace(&mut self, name: &str) {
+        self.pin_or_drop(name);
         let Some(namespace) = self.namespaces.get(name) else {
             return;
         };
@@ -117,15 +118,15 @@ impl GroupState {
         let retention = retention.map(|event| event.at_us + namespace.retention.max_us);
         let keys = namespace.keys.oldest_us();
         let keys = keys.map(|at_us| at_us + self.settings.key_window_us());
-        let look = namespace.next_look_us();
+        let next_check = namespace.next_check_us();
         let dormant = namespace.is_empty().then_some(namespace.floor);
         let old = (
             namespace.retention_due_us,
             namespace.keys_due_us,
-            namespace.look_due_us,
+            namespace.check_due_us,
             namespace.dormant_at,
         );
-        if old == (retention, keys, look, dormant) {
+        if old == (retention, keys, next_check, dormant) {
             return;
         }
         let name = Arc::clone(&namespace.name);
@@ -133,19 +134,19 @@ impl GroupState {
             let namespace = Arc::make_mut(namespace);
             namespace.retention_due_us = retention;
             namespace.keys_due_us = keys;
-            namespace.look_due_us = look;
+            namespace.check_due_us = next_check;
             namespace.dormant_at = dormant;
         }
-        let (timers, looks) = (&mut self.timers, &mut self.looks);
+        let (timers, drop_checks) = (&mut self.timers, &mut self.drop_checks);
         timers.rearm(old.0, retention, TimerKey::Retention(Arc::clone(&name)));
         timers.rearm(old.1, keys, TimerKey::Keys(Arc::clone(&name)));
-        looks.rearm(old.2, look, Arc::clone(&name));
-        self.rest(old.3, dormant, &name);
+        drop_checks.rearm(old.2, next_check, Arc::clone(&name));
+        self.update_dormant(old.3, dormant, &name);
     }
 
     /// Updates the set of dormant namespaces. An empty namespace that never dropped an event is
     /// deleted immediately. Otherwise it is deleted when too many namespaces are dormant.
-    fn rest(&mut self, old: Option<Position>, new: Option<Position>, name: &Arc<str>) {
+    fn update_dormant(&mut self, old: Option<Position>, new: Option<Position>, name: &Arc<str>) {
         if let Some(old) = old {
             self.dormant.remove(&(old, Arc::clone(name)));
         }
@@ -160,33 +161,33 @@ impl GroupState {
                     && let Some((floor, oldest)) = self.dormant.remove_min()
                 {
                     self.namespaces.remove(&oldest);
-                    self.forgotten.remember(oldest, floor);
+                    self.tombstones.remember(oldest, floor);
                 }
             }
         }
     }
 
     /// Runs the early-drop checks that are due, within the budget of one entry.
-    pub(super) fn run_looks(&mut self) {
-        let mut work = WORK_MAX;
+    pub(super) fn run_early_drops(&mut self) {
+        let mut work = EARLY_DROP_WORK_MAX;
         while work > 0
-            && let Some(name) = self.looks.pop_due(self.log_time_us)
+            && let Some(name) = self.drop_checks.pop_due(self.log_time_us)
         {
             work -= 1;
-            self.look(&name, &mut work);
+            self.drop_early(&name, &mut work);
         }
     }
 
-    fn look(&mut self, name: &Arc<str>, work: &mut usize) {
+    fn drop_early(&mut self, name: &Arc<str>, work: &mut usize) {
         let acknowledged = self.acknowledged(name);
         let now_us = self.log_time_us;
         self.change_namespace(name, |namespace| {
-            namespace.look_due_us = None;
+            namespace.check_due_us = None;
             if let Some(until_us) = now_us.checked_sub(namespace.retention.min_us)
                 && namespace.drop_acknowledged(acknowledged, until_us, work)
             {
-                let looks = now_us / LOOK_EVERY_US + 1;
-                namespace.look_after_us = looks.saturating_mul(LOOK_EVERY_US);
+                let intervals = now_us / DROP_CHECK_INTERVAL_US + 1;
+                namespace.check_after_us = intervals.saturating_mul(DROP_CHECK_INTERVAL_US);
             }
         });
     }
@@ -243,12 +244,12 @@ impl GroupState {
             .cursor(id)
             .expect("the caller has checked that the session exists");
         let session = self.session_mut(id);
-        let (before, held_before) = (session.place(), session.held_by());
+        let (before, held_before) = (session.cursor_key(), session.held_by());
         change(session);
         if session.follows() != before.0 {
             session.cursor = session.cursor.max(reached);
         }
-        let (after, held_after) = (session.place(), session.held_by());
+        let (after, held_after) = (session.cursor_key(), session.held_by());
         let is_subscriber = session.subscription.is_some();
         let name = Arc::clone(&session.namespace);
         if before != after
@@ -262,7 +263,7 @@ impl GroupState {
             self.unhold(id, held_before);
             self.hold(id, held_after);
         }
-        self.release(id);
+        self.unpin_acknowledged(id);
     }
 
     /// Registers a held session with the incarnation that it will follow.
@@ -285,13 +286,13 @@ impl GroupState {
 
     pub(super) fn acknowledge(
         &mut self,
-        moment: Moment,
+        ctx: OpContext,
         acknowledge: command::Acknowledge,
     ) -> Result<OpResult, Refusal> {
-        let session = self.owned(moment, acknowledge.socket.as_ref())?;
+        let session = self.owned_session(ctx, acknowledge.socket.as_ref())?;
         let offset = acknowledge.offset.ok_or(Refusal::Invalid)?;
         let handled = Position::new(offset.index, offset.op);
-        if !self.has_offset(offset.epoch, offset.index) || handled > moment.position {
+        if !self.has_offset(offset.epoch, offset.index) || handled > ctx.position {
             return Err(Refusal::Invalid);
         }
         let id = session.id;
@@ -305,40 +306,40 @@ impl GroupState {
     /// Exceptions for sessions that the sender no longer owns are skipped.
     pub(super) fn acknowledge_all(
         &mut self,
-        moment: Moment,
+        ctx: OpContext,
         report: &command::AcknowledgeAll,
     ) -> Result<OpResult, Refusal> {
-        let through = known(moment, report.through)?;
-        if report.incarnation != moment.incarnation {
+        let through = checked_position(ctx, report.through)?;
+        if report.incarnation != ctx.incarnation {
             return Err(Refusal::Invalid);
         }
         if report.except.len() > ACKNOWLEDGE_EXCEPT_MAX {
             return Err(Refusal::Limit);
         }
         for except in &report.except {
-            known(moment, except.cursor)?;
+            checked_position(ctx, except.cursor)?;
         }
         for except in &report.except {
-            let Ok(session) = self.owned(moment, except.socket.as_ref()) else {
+            let Ok(session) = self.owned_session(ctx, except.socket.as_ref()) else {
                 continue;
             };
             if session.manual {
                 continue;
             }
-            let (id, cursor) = (session.id, known(moment, except.cursor)?);
+            let (id, cursor) = (session.id, checked_position(ctx, except.cursor)?);
             self.change_session(&id, |session| {
                 session.cursor = session.cursor.max(cursor);
                 session.held = session.held.max(Some(through));
             });
         }
         if !report.more {
-            self.follow(moment.incarnation, through);
+            self.advance_cursor(ctx.incarnation, through);
         }
         Ok(OpResult::Done)
     }
 
     /// Moves an incarnation's cursor, and releases the sessions held before the new position.
-    fn follow(&mut self, incarnation: Incarnation, through: Position) {
+    fn advance_cursor(&mut self, incarnation: Incarnation, through: Position) {
         let Some(producer) = self.producers.get_mut(&incarnation) else {
             return;
         };
@@ -352,12 +353,12 @@ impl GroupState {
         {
             self.change_session(&id, |session| session.held = None);
         }
-        self.release_followers(incarnation);
+        self.unpin_for_followers(incarnation);
     }
 
     /// Pins or drops each event that has just left retention. It must run after every change to a
     /// namespace that can drop events.
-    fn spare_or_drop(&mut self, name: &str) {
+    fn pin_or_drop(&mut self, name: &str) {
         let Some(namespace) = self.namespaces.get_mut(name) else {
             return;
         };
@@ -366,7 +367,7 @@ impl GroupState {
         }
         let leaving = std::mem::take(&mut Arc::make_mut(namespace).leaving);
         for event in leaving {
-            let owed = self.subscribers_owed(name, &event);
+            let owed = self.pending_subscribers(name, &event);
             let (position, bytes) = (event.position, u64::from(event.bytes));
             let Some(namespace) = self.namespaces.get_mut(name).map(Arc::make_mut) else {
                 return;
@@ -375,17 +376,20 @@ impl GroupState {
                 namespace.forget_event(&event);
                 continue;
             }
-            namespace.spared_bytes += bytes;
-            let holders = u32::try_from(owed.len()).expect("the count is at most subscribers_max");
-            namespace.spared.insert(position, Spared { event, holders });
+            namespace.pinned_bytes += bytes;
+            let pin_count =
+                u32::try_from(owed.len()).expect("the count is at most subscribers_max");
+            namespace
+                .pinned
+                .insert(position, PinnedEvent { event, pin_count });
             for id in owed {
                 if let Some(subscription) = &mut self.session_mut(&id).subscription {
-                    subscription.spared.push_back(position);
-                    subscription.spared_bytes += bytes;
+                    subscription.pinned.push_back(position);
+                    subscription.pinned_bytes += bytes;
                 }
-                self.sparing.insert(id);
-                if self.limit_passed(&id).is_some() {
-                    self.overrun.insert(id);
+                self.pinning.insert(id);
+                if self.exceeded_limit(&id).is_some() {
+                    self.over_limit.insert(id);
                 }
             }
         }
@@ -393,7 +397,7 @@ impl GroupState {
 
     /// Returns the durable subscribers that an event is addressed to and that have not acknowledged
     /// it.
-    pub(super) fn subscribers_owed(&self, name: &str, event: &EventMeta) -> BTreeSet<SocketId> {
+    pub(super) fn pending_subscribers(&self, name: &str, event: &EventMeta) -> BTreeSet<SocketId> {
         let mut owed = BTreeSet::new();
         let Some(namespace) = self.namespaces.get(name) else {
             return owed;
@@ -412,65 +416,66 @@ impl GroupState {
         owed.extend(&subscribers.leavers);
         owed.retain(|id| {
             self.cursor(id) < Some(event.position)
-                && self.sessions.get(id).is_some_and(|s| s.is_owed(event))
+                && self.sessions.get(id).is_some_and(|s| s.is_recipient(event))
         });
         owed
     }
 
     /// Unpins a session's events up to its cursor.
-    fn release(&mut self, id: &SocketId) {
-        if self.sparing.contains(id)
+    fn unpin_acknowledged(&mut self, id: &SocketId) {
+        if self.pinning.contains(id)
             && let Some(cursor) = self.cursor(id)
         {
-            self.release_through(id, cursor);
+            self.unpin_through(id, cursor);
         }
     }
 
-    /// Calls [`Self::release`] for all sessions that follow an incarnation whose cursor has moved.
-    fn release_followers(&mut self, incarnation: Incarnation) {
+    /// Calls [`Self::unpin_acknowledged`] for all sessions that follow an incarnation whose cursor
+    /// has moved.
+    fn unpin_for_followers(&mut self, incarnation: Incarnation) {
         let follows = |id: &&SocketId| {
             let session = self.sessions.get(*id);
             session.is_some_and(|session| session.follows() == Some(incarnation))
         };
-        let followers: Vec<SocketId> = self.sparing.iter().filter(follows).copied().collect();
+        let followers: Vec<SocketId> = self.pinning.iter().filter(follows).copied().collect();
         for id in &followers {
-            self.release(id);
+            self.unpin_acknowledged(id);
         }
     }
 
     /// Unpins a session's events up to a position.
-    pub(super) fn release_through(&mut self, id: &SocketId, through: Position) {
+    pub(super) fn unpin_through(&mut self, id: &SocketId, through: Position) {
         let Some(subscription) = &mut self.session_mut(id).subscription else {
             return;
         };
         let mut released = Vec::new();
-        while subscription.spared.front().is_some_and(|at| *at <= through) {
-            released.extend(subscription.spared.pop_front());
+        while subscription.pinned.front().is_some_and(|at| *at <= through) {
+            released.extend(subscription.pinned.pop_front());
         }
         if !released.is_empty() {
-            self.let_go(id, released);
+            self.unpin_events(id, released);
         }
     }
 
     /// Unpins events that were just removed from a session's list.
-    fn let_go(&mut self, id: &SocketId, released: Vec<Position>) {
+    fn unpin_events(&mut self, id: &SocketId, released: Vec<Position>) {
         let session = &self.sessions[id];
         let name = Arc::clone(&session.namespace);
         let subscription = session.subscription.as_ref();
-        if subscription.is_some_and(|subscription| subscription.spared.is_empty()) {
-            self.sparing.remove(id);
+        if subscription.is_some_and(|subscription| subscription.pinned.is_empty()) {
+            self.pinning.remove(id);
         }
         let mut bytes = 0;
         self.change_namespace(&name, |namespace| {
-            bytes = released.into_iter().map(|at| namespace.unspare(at)).sum();
+            bytes = released.into_iter().map(|at| namespace.unpin(at)).sum();
         });
         if let Some(subscription) = &mut self.session_mut(id).subscription {
-            subscription.spared_bytes -= bytes;
+            subscription.pinned_bytes -= bytes;
         }
     }
 
     /// Records whether a durable subscriber may have pending events in rooms that it has left.
-    pub(super) fn note_leaver(&mut self, id: &SocketId) {
+    pub(super) fn update_leavers(&mut self, id: &SocketId) {
         let Some(session) = self.sessions.get(id) else {
             return;
         };
@@ -491,62 +496,65 @@ impl GroupState {
     }
 
     /// Returns the limit on pinned events that a session exceeds, if any.
-    fn limit_passed(&self, id: &SocketId) -> Option<SubscriberLimit> {
+    fn exceeded_limit(&self, id: &SocketId) -> Option<SubscriberLimit> {
         let subscription = self.sessions.get(id)?.subscription.as_ref()?;
-        if subscription.spared.len() as u64 > self.settings.subscriber_events {
+        if subscription.pinned.len() as u64 > self.settings.subscriber_events {
             return Some(SubscriberLimit::Events);
         }
-        let is_over = subscription.spared_bytes > self.settings.subscriber_bytes;
+        let is_over = subscription.pinned_bytes > self.settings.subscriber_bytes;
         is_over.then_some(SubscriberLimit::Bytes)
     }
 
     /// Marks the subscribers that are over their limits, so that lowered limits apply immediately.
-    pub(super) fn check_spared(&mut self) {
-        let beyond = |id: &&SocketId| self.limit_passed(id).is_some();
-        let beyond: Vec<SocketId> = self.sparing.iter().filter(beyond).copied().collect();
-        self.overrun.extend(beyond);
+    pub(super) fn mark_over_limit(&mut self) {
+        let beyond = |id: &&SocketId| self.exceeded_limit(id).is_some();
+        let beyond: Vec<SocketId> = self.pinning.iter().filter(beyond).copied().collect();
+        self.over_limit.extend(beyond);
     }
 
     /// Ends the durable subscribers that exceeded their limits during this entry. It runs at the
     /// end of the entry.
-    pub(super) fn end_overrun(&mut self, moment: Moment, effects: &mut Vec<Effect>) {
-        let position = Position::new(moment.position.index, u32::MAX);
-        for id in std::mem::take(&mut self.overrun) {
+    pub(super) fn end_over_limit(&mut self, ctx: OpContext, effects: &mut Vec<Effect>) {
+        let position = Position::new(ctx.position.index, u32::MAX);
+        for id in std::mem::take(&mut self.over_limit) {
             // The subscriber may have acknowledged enough events in the meantime.
-            if let Some(limit) = self.limit_passed(&id) {
+            if let Some(limit) = self.exceeded_limit(&id) {
                 self.end_at_limit(position, &id, limit, effects);
             }
         }
     }
 
     /// Unpins the events that are no longer addressed to a durable subscriber.
-    pub(super) fn release_unowed(&mut self, id: &SocketId) {
+    pub(super) fn unpin_unaddressed(&mut self, id: &SocketId) {
         let session = &self.sessions[id];
         let namespace = self.namespaces.get(&session.namespace);
         let (Some(subscription), Some(namespace)) = (&session.subscription, namespace) else {
             return;
         };
-        let is_owed = |position: &Position| {
-            let spared = namespace.spared.get(position);
-            spared.is_some_and(|spared| session.is_owed(&spared.event))
+        let is_recipient = |position: &Position| {
+            let pinned = namespace.pinned.get(position);
+            pinned.is_some_and(|pinned| session.is_recipient(&pinned.event))
         };
-        let (owed, unowed): (Vec<Position>, Vec<Position>) =
-            subscription.spared.iter().copied().partition(is_owed);
-        if unowed.is_empty() {
+        let (owed, unaddressed): (Vec<Position>, Vec<Position>) =
+            subscription.pinned.iter().copied().partition(is_recipient);
+        if unaddressed.is_empty() {
             return;
         }
         if let Some(subscription) = &mut self.session_mut(id).subscription {
-            subscription.spared = owed.into_iter().collect();
+            subscription.pinned = owed.into_iter().collect();
         }
-        self.let_go(id, unowed);
+        self.unpin_events(id, unaddressed);
     }
 }
 
 /// Converts a position, rejecting one that is missing or later than the operation.
-fn known(moment: Moment, position: Option<command::Position>) -> Result<Position, Refusal> {
+fn checked_position(
+    ctx: OpContext,
+    position: Option<command::Position>,
+) -> Result<Position, Refusal> {
     let position = position.ok_or(Refusal::Invalid)?;
     let position = Position::new(position.index, position.op);
-    if position > moment.position {
+    if position > ctx.position {
         return Err(Refusal::Invalid);
     }
     Ok(position)

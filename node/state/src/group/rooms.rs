@@ -9,7 +9,7 @@ use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command;
 
 use super::sessions::{Ending, bytes16};
-use super::{GroupState, LEVEL_OF_RIGHTS, Moment};
+use super::{GroupState, LEVEL_OF_RIGHTS, OpContext};
 use crate::effect::{AckRequest, Effect, Event, OpResult, Refusal};
 use crate::idempotency::{KeyName, KeyRecord, KeyScope, body_digest};
 use crate::namespace::{EventMeta, Namespace};
@@ -40,7 +40,7 @@ const KEY_BYTES_MAX: usize = 256;
 /// The most memberships that one operation may change, or sessions that it may end. Every replica
 /// pauses while it runs. It equals the sessions of a full node, which a detach also touches. Part
 /// of the format.
-pub(super) const TOUCHED_MAX: usize = 100_000;
+pub(super) const AFFECTED_MAX: usize = 100_000;
 
 /// The most bytes of a session's data, which every replica stores and member lists show. Part of
 /// the format.
@@ -61,11 +61,11 @@ impl EventMeta {
 impl GroupState {
     pub(super) fn join(
         &mut self,
-        moment: Moment,
+        ctx: OpContext,
         join: command::Join,
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
-        let session = self.owned(moment, join.socket.as_ref())?;
+        let session = self.owned_session(ctx, join.socket.as_ref())?;
         self.check_names(&join.rooms)?;
         let new = distinct(&join.rooms, |room| !session.is_in(room));
         if !new.is_empty() {
@@ -74,15 +74,15 @@ impl GroupState {
         }
         let id = session.id;
         let new: Vec<String> = new.into_iter().map(str::to_owned).collect();
-        self.enter(moment.position, &id, &new, effects);
+        self.add_to_rooms(ctx.position, &id, &new, effects);
         if join.by_server {
-            self.keep_in(&id, &join.rooms);
+            self.mark_server_joined(&id, &join.rooms);
         }
         Ok(OpResult::Done)
     }
 
     /// Adds a session to rooms that it is not in yet. Does nothing if `new` is empty.
-    pub(super) fn enter(
+    pub(super) fn add_to_rooms(
         &mut self,
         position: Position,
         socket: &SocketId,
@@ -101,7 +101,7 @@ impl GroupState {
         for room in &rooms {
             let room = namespace.room_mut(room);
             room.enter(*socket, is_subscriber);
-            room.mark(*socket, is_connected);
+            room.set_connected(*socket, is_connected);
         }
         let session = self.session_mut(socket);
         for room in &rooms {
@@ -115,7 +115,7 @@ impl GroupState {
         if let Some(gateway) = self.gateway_of(&session) {
             rooms.iter().for_each(|room| gateway.enter(&name, room));
         }
-        self.note_joined(position, &session, &rooms);
+        self.record_joins(position, &session, &rooms);
         effects.push(Effect::Joined {
             position,
             socket: *socket,
@@ -127,20 +127,22 @@ impl GroupState {
 
     /// Marks memberships as made by the server, so that no resume removes them, even if the client
     /// joined first.
-    pub(super) fn keep_in(&mut self, socket: &SocketId, rooms: &[String]) {
+    pub(super) fn mark_server_joined(&mut self, socket: &SocketId, rooms: &[String]) {
         if self.feature_level >= LEVEL_OF_RIGHTS {
             let session = self.session_mut(socket);
-            rooms.iter().for_each(|room| session.keep_in(room));
+            rooms
+                .iter()
+                .for_each(|room| session.mark_server_joined(room));
         }
     }
 
     pub(super) fn leave(
         &mut self,
-        moment: Moment,
+        ctx: OpContext,
         leave: command::Leave,
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
-        let session = self.owned(moment, leave.socket.as_ref())?;
+        let session = self.owned_session(ctx, leave.socket.as_ref())?;
         let id = session.id;
         let own_room = id.to_string();
         if leave.rooms.contains(&own_room) {
@@ -151,12 +153,12 @@ impl GroupState {
             return Ok(OpResult::Done);
         }
         let left: Vec<String> = left.into_iter().map(str::to_owned).collect();
-        self.exit(moment.position, &id, &left, effects);
+        self.remove_from_rooms(ctx.position, &id, &left, effects);
         Ok(OpResult::Done)
     }
 
     /// Removes a session from rooms that it is in. Does nothing if `left` is empty.
-    fn exit(
+    fn remove_from_rooms(
         &mut self,
         position: Position,
         socket: &SocketId,
@@ -186,8 +188,8 @@ impl GroupState {
         if let Some(gateway) = self.gateway_of(&session) {
             rooms.iter().for_each(|room| gateway.leave(&name, room));
         }
-        self.note_left(position, &session, &rooms);
-        self.note_leaver(socket);
+        self.record_leaves(position, &session, &rooms);
+        self.update_leavers(socket);
         effects.push(Effect::Left {
             position,
             socket: *socket,
@@ -211,11 +213,11 @@ impl GroupState {
 
     pub(super) fn publish(
         &mut self,
-        moment: Moment,
+        ctx: OpContext,
         publish: command::Publish,
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
-        let scope = self.check_publisher(moment, &publish)?;
+        let scope = self.check_publisher(ctx, &publish)?;
         if payload_bytes(&publish) > u64::from(self.settings.event_bytes_max) {
             return Err(Refusal::TooLarge);
         }
@@ -224,7 +226,7 @@ impl GroupState {
 
         let settings = self.settings.clone();
         let at_us = self.log_time_us;
-        let position = moment.position;
+        let position = ctx.position;
         let namespace = self.namespace_mut(&publish.namespace);
         if let Some(key) = &publish.key {
             let name = KeyName {
@@ -266,10 +268,10 @@ impl GroupState {
                 &settings,
             );
         }
-        self.settle(&name);
+        self.reconcile_namespace(&name);
         let request = publish.request.map(|number| AckRequest {
             number,
-            incarnation: moment.incarnation,
+            incarnation: ctx.incarnation,
             expected: self.connected_members(&name, &rooms, &except).into(),
         });
         effects.push(Effect::Published(Arc::new(Event {
@@ -279,7 +281,7 @@ impl GroupState {
             except,
             event: publish.event,
             attachments: publish.attachments,
-            wall_ms: moment.wall_ms,
+            wall_ms: ctx.wall_ms,
             request,
         })));
         Ok(OpResult::Done)
@@ -300,7 +302,7 @@ impl GroupState {
     /// scope of its idempotency keys.
     fn check_publisher(
         &self,
-        moment: Moment,
+        ctx: OpContext,
         publish: &command::Publish,
     ) -> Result<KeyScope, Refusal> {
         if !publish.namespace.starts_with('/') {
@@ -309,7 +311,7 @@ impl GroupState {
         if publish.socket.is_none() {
             return Ok(KeyScope::Server);
         }
-        let session = self.owned(moment, publish.socket.as_ref())?;
+        let session = self.owned_session(ctx, publish.socket.as_ref())?;
         if *session.namespace != *publish.namespace {
             return Err(Refusal::Invalid);
         }
@@ -321,11 +323,11 @@ impl GroupState {
 
     pub(super) fn sockets_join(
         &mut self,
-        moment: Moment,
+        ctx: OpContext,
         join: &command::SocketsJoin,
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
-        let ids = self.selected(join.sockets.as_ref(), &join.rooms)?;
+        let ids = self.select_sessions(join.sockets.as_ref(), &join.rooms)?;
         let mut entered = Vec::with_capacity(ids.len());
         // All or nothing: if any session would exceed its room limit, no session joins.
         for id in ids {
@@ -340,19 +342,19 @@ impl GroupState {
             entered.push((id, new));
         }
         for (id, new) in entered {
-            self.enter(moment.position, &id, &new, effects);
-            self.keep_in(&id, &join.rooms);
+            self.add_to_rooms(ctx.position, &id, &new, effects);
+            self.mark_server_joined(&id, &join.rooms);
         }
         Ok(OpResult::Done)
     }
 
     pub(super) fn sockets_leave(
         &mut self,
-        moment: Moment,
+        ctx: OpContext,
         leave: &command::SocketsLeave,
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
-        let ids = self.selected(leave.sockets.as_ref(), &leave.rooms)?;
+        let ids = self.select_sessions(leave.sockets.as_ref(), &leave.rooms)?;
         let own = |id: &SocketId| leave.rooms.contains(&id.to_string());
         if ids.iter().any(own) {
             return Err(Refusal::Invalid);
@@ -363,38 +365,38 @@ impl GroupState {
                 .expect("the session was just selected");
             let left = distinct(&leave.rooms, |room| session.is_in(room));
             let left: Vec<String> = left.into_iter().map(str::to_owned).collect();
-            self.exit(moment.position, &id, &left, effects);
+            self.remove_from_rooms(ctx.position, &id, &left, effects);
         }
         Ok(OpResult::Done)
     }
 
     pub(super) fn disconnect_sockets(
         &mut self,
-        moment: Moment,
+        ctx: OpContext,
         disconnect: &command::DisconnectSockets,
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
-        for socket in self.selected(disconnect.sockets.as_ref(), &[])? {
+        for socket in self.select_sessions(disconnect.sockets.as_ref(), &[])? {
             let session = self
                 .session_by_id(&socket)
                 .expect("the session was just selected");
             if session.is_connected() {
                 effects.push(Effect::Kicked {
-                    position: moment.position,
+                    position: ctx.position,
                     socket,
                     owner: session.owner,
                     close: disconnect.close,
                 });
             }
             let ending = Ending::Disconnected("server namespace disconnect");
-            self.end_session(moment.position, &socket, ending, effects);
+            self.end_session(ctx.position, &socket, ending, effects);
         }
         Ok(OpResult::Done)
     }
 
     pub(super) fn set_data(
         &mut self,
-        moment: Moment,
+        ctx: OpContext,
         set: &command::SetData,
     ) -> Result<OpResult, Refusal> {
         let id = SocketId(bytes16(&set.socket_id)?);
@@ -410,13 +412,13 @@ impl GroupState {
         }
         // Copy the data: a slice would keep the whole entry in memory.
         self.session_mut(&id).data = Bytes::copy_from_slice(&set.data);
-        self.note_of(moment.position, &id, LifecycleKind::Updated);
+        self.record_change_by_id(ctx.position, &id, LifecycleKind::Updated);
         Ok(OpResult::Done)
     }
 
     /// Returns the sessions that a selector matches, connected or away, on any node. Rejects an
     /// operation that names too many rooms or affects too many sessions.
-    fn selected(
+    fn select_sessions(
         &self,
         selector: Option<&command::Selector>,
         rooms: &[String],
@@ -431,11 +433,11 @@ impl GroupState {
                 return Err(Refusal::Limit);
             }
         }
-        let meant = self.targets(&selector.namespace, &selector.rooms, &selector.except);
-        if meant.len().saturating_mul(rooms.len().max(1)) > TOUCHED_MAX {
+        let matching = self.targets(&selector.namespace, &selector.rooms, &selector.except);
+        if matching.len().saturating_mul(rooms.len().max(1)) > AFFECTED_MAX {
             return Err(Refusal::Limit);
         }
-        Ok(meant.into_iter().map(|session| session.id).collect())
+        Ok(matching.into_iter().map(|session| session.id).collect())
     }
 }
 

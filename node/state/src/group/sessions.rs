@@ -8,13 +8,13 @@ use roomcast_core::ids::{Incarnation, Pid, Position, SocketId};
 use roomcast_proto::command;
 use roomcast_proto::command::revoke::Whose;
 
-use super::rooms::TOUCHED_MAX;
-use super::{GroupState, LEVEL_OF_RIGHTS, Moment};
+use super::rooms::AFFECTED_MAX;
+use super::{GroupState, LEVEL_OF_RIGHTS, OpContext};
 use crate::effect::{Effect, ExpiredSession, OpResult, Refusal};
 use crate::producer::Gateway;
 use crate::records::{LifecycleKind, LifecycleRecord};
 use crate::revocations::{Revocation, Revoked};
-use crate::session::{Presence, Session, cut};
+use crate::session::{Presence, Session, truncate};
 use crate::session_index::token_id;
 use crate::subscribers::SubscriberLimit;
 use crate::timers::TimerKey;
@@ -26,7 +26,7 @@ const EXPIRED_MAX: usize = 10_000;
 const REASON_BYTES_MAX: usize = 256;
 
 /// The longest time for which a revocation is stored, in milliseconds. Part of the format.
-const KEPT_MS_MAX: u64 = 366 * 24 * 60 * 60 * 1000;
+const REVOCATION_MS_MAX: u64 = 366 * 24 * 60 * 60 * 1000;
 
 /// Why a session ends.
 #[derive(Debug, Clone, Copy)]
@@ -58,16 +58,16 @@ impl Ending<'_> {
 impl GroupState {
     /// Returns the session that an operation refers to, if the operation's producer and generation
     /// currently own it.
-    pub(super) fn owned(
+    pub(super) fn owned_session(
         &self,
-        moment: Moment,
+        ctx: OpContext,
         socket: Option<&command::SocketRef>,
     ) -> Result<&Arc<Session>, Refusal> {
         let socket = socket.ok_or(Refusal::Invalid)?;
         let id = SocketId(bytes16(&socket.id)?);
         let session = self.sessions.get(&id).ok_or(Refusal::Stale)?;
         let owned = session.generation == socket.generation
-            && session.owner == moment.incarnation
+            && session.owner == ctx.incarnation
             && session.is_connected();
         if owned {
             Ok(session)
@@ -111,22 +111,22 @@ impl GroupState {
 
     pub(super) fn away(
         &mut self,
-        moment: Moment,
+        ctx: OpContext,
         away: command::Away,
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
-        let socket = self.owned(moment, away.socket.as_ref())?.id;
-        self.go_away(moment, socket, effects);
+        let socket = self.owned_session(ctx, away.socket.as_ref())?.id;
+        self.go_away(ctx, socket, effects);
         Ok(OpResult::Done)
     }
 
-    fn go_away(&mut self, moment: Moment, socket: SocketId, effects: &mut Vec<Effect>) {
-        if self.lose_transport(moment, &socket, "transport close", effects) {
-            let Moment {
+    fn go_away(&mut self, ctx: OpContext, socket: SocketId, effects: &mut Vec<Effect>) {
+        if self.lose_transport(ctx, &socket, "transport close", effects) {
+            let OpContext {
                 position,
                 incarnation: owner,
                 ..
-            } = moment;
+            } = ctx;
             effects.push(Effect::WentAway {
                 position,
                 socket,
@@ -137,24 +137,24 @@ impl GroupState {
 
     pub(super) fn disconnect(
         &mut self,
-        moment: Moment,
+        ctx: OpContext,
         disconnect: command::Disconnect,
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
-        let session = self.owned(moment, disconnect.socket.as_ref())?;
+        let session = self.owned_session(ctx, disconnect.socket.as_ref())?;
         let (socket, is_subscriber) = (session.id, session.subscription.is_some());
         if disconnect.by_client && is_subscriber {
-            self.go_away(moment, socket, effects);
+            self.go_away(ctx, socket, effects);
         } else {
-            let ending = Ending::Disconnected(cut(&disconnect.reason, REASON_BYTES_MAX));
-            self.end_session(moment.position, &socket, ending, effects);
+            let ending = Ending::Disconnected(truncate(&disconnect.reason, REASON_BYTES_MAX));
+            self.end_session(ctx.position, &socket, ending, effects);
         }
         Ok(OpResult::Done)
     }
 
     pub(super) fn revoke(
         &mut self,
-        moment: Moment,
+        ctx: OpContext,
         revoke: &command::Revoke,
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
@@ -162,11 +162,11 @@ impl GroupState {
         if self.feature_level < LEVEL_OF_RIGHTS || revoke.kept_ms == 0 {
             return Err(Refusal::Invalid);
         }
-        let (revoked, ended) = self.revoked(whose, revoke.issued_s)?;
-        if ended.len() > TOUCHED_MAX {
+        let (revoked, ended) = self.resolve_revocation(whose, revoke.issued_s)?;
+        if ended.len() > AFFECTED_MAX {
             return Err(Refusal::Limit);
         }
-        let kept_us = revoke.kept_ms.min(KEPT_MS_MAX) * 1000;
+        let kept_us = revoke.kept_ms.min(REVOCATION_MS_MAX) * 1000;
         let revocation = Revocation {
             issued_s: revoke.issued_s,
             until_us: self.log_time_us.saturating_add(kept_us),
@@ -178,20 +178,24 @@ impl GroupState {
                 .expect("the session was just found");
             if session.is_connected() {
                 effects.push(Effect::Revoked {
-                    position: moment.position,
+                    position: ctx.position,
                     socket,
                     owner: session.owner,
                 });
             }
             let ending = Ending::Disconnected("token revoked");
-            self.end_session(moment.position, &socket, ending, effects);
+            self.end_session(ctx.position, &socket, ending, effects);
         }
         Ok(OpResult::Done)
     }
 
     /// Returns the target of a revocation and the sessions that it ends. Revoking an identity also
     /// ends its sessions without a token, but not those with a newer token.
-    fn revoked(&self, whose: &Whose, issued_s: u64) -> Result<(Revoked, Vec<SocketId>), Refusal> {
+    fn resolve_revocation(
+        &self,
+        whose: &Whose,
+        issued_s: u64,
+    ) -> Result<(Revoked, Vec<SocketId>), Refusal> {
         let is_older = |id: &SocketId| {
             let session = self.session_by_id(id);
             let token = session.and_then(|session| session.token.as_ref());
@@ -202,13 +206,13 @@ impl GroupState {
                 Err(Refusal::Invalid)
             }
             Whose::Identity(identity) => {
-                let sessions = self.identified.of_identity(identity).filter(is_older);
+                let sessions = self.session_index.of_identity(identity).filter(is_older);
                 let sessions = sessions.collect();
                 Ok((Revoked::Identity(identity.as_str().into()), sessions))
             }
             Whose::TokenId(id) => {
                 let id = token_id(id);
-                let sessions = self.identified.of_token(&id).collect();
+                let sessions = self.session_index.of_token(&id).collect();
                 Ok((Revoked::Token(id), sessions))
             }
         }
@@ -246,7 +250,7 @@ impl GroupState {
         self.end_session(position, socket, Ending::Limit(limit), effects);
         self.remember_expired(pid);
         if let Some(name) = name {
-            self.limited.remember(namespace, name, position);
+            self.ended_by_limit.remember(namespace, name, position);
         }
     }
 
@@ -267,7 +271,7 @@ impl GroupState {
     /// is true. Any other session ends with `reason`.
     pub(super) fn lose_transport(
         &mut self,
-        moment: Moment,
+        ctx: OpContext,
         socket: &SocketId,
         reason: &'static str,
         effects: &mut Vec<Effect>,
@@ -277,7 +281,7 @@ impl GroupState {
         };
         if !session.recoverable {
             let ending = Ending::Disconnected(reason);
-            self.end_session(moment.position, socket, ending, effects);
+            self.end_session(ctx.position, socket, ending, effects);
             return false;
         }
         let window_us = match session.subscription {
@@ -288,12 +292,12 @@ impl GroupState {
         let owner = session.owner;
         self.change_session(socket, |session| {
             session.presence = Presence::Away { expires_us };
-            session.since_ms = moment.wall_ms;
+            session.since_ms = ctx.wall_ms;
             session.held = None;
         });
         self.mark_presence(socket);
         self.timers.arm(expires_us, TimerKey::Session(*socket));
-        self.note_of(moment.position, socket, LifecycleKind::Away);
+        self.record_change_by_id(ctx.position, socket, LifecycleKind::Away);
         self.disown(owner, socket);
         true
     }
@@ -307,7 +311,7 @@ impl GroupState {
         for name in session.rooms() {
             let shared = namespace.rooms.get(name).is_some_and(|room| !room.private);
             if let Some(room) = namespace.rooms.get_mut(name).filter(|_| shared) {
-                room.mark(*socket, session.is_connected());
+                room.set_connected(*socket, session.is_connected());
             }
         }
     }
@@ -320,13 +324,13 @@ impl GroupState {
         ending: Ending<'_>,
         effects: &mut Vec<Effect>,
     ) {
-        if self.sparing.contains(socket) {
-            self.release_through(socket, Position::new(u64::MAX, u32::MAX));
+        if self.pinning.contains(socket) {
+            self.unpin_through(socket, Position::new(u64::MAX, u32::MAX));
         }
         let Some(session) = self.sessions.remove(socket) else {
             return;
         };
-        self.identified.remove(&session);
+        self.session_index.remove(&session);
         if let Some(pid) = session.pid {
             self.pids.remove(&pid);
         }
@@ -343,7 +347,7 @@ impl GroupState {
             namespace.sessions.remove(socket);
             namespace
                 .cursors_mut(session.subscription.is_some())
-                .remove(session.place());
+                .remove(session.cursor_key());
             if let Some(name) = session.subscriber_name() {
                 namespace.subscribers.by_name.remove(&name);
                 namespace.subscribers.leavers.remove(socket);
@@ -352,8 +356,8 @@ impl GroupState {
                 namespace.remove_member(room, socket);
             }
         });
-        self.note_left(position, &session, &rooms);
-        self.note(position, &session, ending.kind());
+        self.record_leaves(position, &session, &rooms);
+        self.record_change(position, &session, ending.kind());
         let (socket, owner) = (*socket, session.owner);
         let limit = match ending {
             Ending::Limit(limit) => Some(limit),
@@ -376,7 +380,7 @@ impl GroupState {
         });
         if !matches!(ending, Ending::Disconnected(_))
             && !session.is_connected()
-            && let Some(runner) = self.runner(owner)
+            && let Some(runner) = self.expiry_runner(owner)
         {
             effects.push(Effect::Expired {
                 position,
@@ -393,7 +397,7 @@ impl GroupState {
 
     /// Chooses the incarnation that notifies the application of an expiry. Every replica chooses
     /// the same one.
-    fn runner(&self, owner: Incarnation) -> Option<Incarnation> {
+    fn expiry_runner(&self, owner: Incarnation) -> Option<Incarnation> {
         if self.producers.contains_key(&owner) {
             return Some(owner);
         }
@@ -402,49 +406,64 @@ impl GroupState {
     }
 
     /// Writes a lifecycle record for a session.
-    pub(super) fn note(&mut self, position: Position, session: &Session, kind: LifecycleKind) {
+    pub(super) fn record_change(
+        &mut self,
+        position: Position,
+        session: &Session,
+        kind: LifecycleKind,
+    ) {
         let record = LifecycleRecord {
             position,
             at_us: self.log_time_us,
-            written: self.written,
+            wall_clock: self.wall_clock,
             kind,
             socket: session.id,
             namespace: Arc::clone(&session.namespace),
             identity: session.identity.clone(),
             data: session.data.clone(),
         };
-        self.records.note(record, &self.settings);
+        self.records.stage(record, &self.settings);
     }
 
     /// Writes a lifecycle record for the session with this id, if it exists.
-    pub(super) fn note_of(&mut self, position: Position, socket: &SocketId, kind: LifecycleKind) {
+    pub(super) fn record_change_by_id(
+        &mut self,
+        position: Position,
+        socket: &SocketId,
+        kind: LifecycleKind,
+    ) {
         if let Some(session) = self.sessions.get(socket).cloned() {
-            self.note(position, &session, kind);
+            self.record_change(position, &session, kind);
         }
     }
 
     /// Writes a `Joined` record for each room except the session's private room.
-    pub(super) fn note_joined(
+    pub(super) fn record_joins(
         &mut self,
         position: Position,
         session: &Session,
         rooms: &[Arc<str>],
     ) {
-        for room in shared(session, rooms) {
-            self.note(position, session, LifecycleKind::Joined { room });
+        for room in non_private_rooms(session, rooms) {
+            self.record_change(position, session, LifecycleKind::Joined { room });
         }
     }
 
     /// Writes a `Left` record for each room except the session's private room.
-    pub(super) fn note_left(&mut self, position: Position, session: &Session, rooms: &[Arc<str>]) {
-        for room in shared(session, rooms) {
-            self.note(position, session, LifecycleKind::Left { room });
+    pub(super) fn record_leaves(
+        &mut self,
+        position: Position,
+        session: &Session,
+        rooms: &[Arc<str>],
+    ) {
+        for room in non_private_rooms(session, rooms) {
+            self.record_change(position, session, LifecycleKind::Left { room });
         }
     }
 
     /// Stores the current entry's records. This is the last step of applying an entry.
-    pub(super) fn settle_records(&mut self) {
-        self.records.settle(&self.settings, self.log_time_us);
+    pub(super) fn commit_records(&mut self) {
+        self.records.commit(&self.settings, self.log_time_us);
     }
 }
 
@@ -454,7 +473,7 @@ pub(super) fn bytes16(bytes: &Bytes) -> Result<[u8; 16], Refusal> {
 }
 
 /// Filters out the session's private room.
-fn shared(session: &Session, rooms: &[Arc<str>]) -> impl Iterator<Item = Arc<str>> {
+fn non_private_rooms(session: &Session, rooms: &[Arc<str>]) -> impl Iterator<Item = Arc<str>> {
     let own = session.id.to_string();
     rooms.iter().filter(move |room| ***room != *own).cloned()
 }

@@ -11,12 +11,12 @@ use bytes::Bytes;
 use roomcast_core::ids::{Incarnation, Pid, Position, SocketId};
 use xxhash_rust::xxh3::Xxh3;
 
-use super::{FEATURE_LEVEL, GivenNode, GroupState, LEVEL_OF_GATEWAYS, LEVEL_OF_RIGHTS, Moment};
+use super::{FEATURE_LEVEL, GivenNode, GroupState, LEVEL_OF_GATEWAYS, LEVEL_OF_RIGHTS, OpContext};
 use crate::codec::{Reader, Writer};
 use crate::encoding::{
-    read_event, read_forgotten, read_identity, read_key, read_producer, read_session,
-    read_settings, write_forgotten, write_identity, write_key, write_producer, write_session,
-    write_settings,
+    read_event, read_identity, read_key, read_producer, read_session, read_settings,
+    read_tombstones, write_identity, write_key, write_producer, write_session, write_settings,
+    write_tombstones,
 };
 use crate::lineage::{Ancestor, Lineage};
 use crate::namespace::{EventMeta, Namespace};
@@ -24,7 +24,7 @@ use crate::records::Records;
 use crate::revocations::Revocations;
 use crate::room::{Room, Track};
 use crate::session::{Presence, Session};
-use crate::subscribers::{Limited, Spared};
+use crate::subscribers::{EndedByLimit, PinnedEvent};
 use crate::timers::TimerKey;
 
 const MAGIC: &[u8; 4] = b"RCGS";
@@ -122,15 +122,15 @@ impl GroupState {
             .for_each(|incarnation| out.int(*incarnation));
         out.count(self.expired.len());
         self.expired.iter().for_each(|pid| out.raw(&pid.0));
-        write_forgotten(out, &self.forgotten);
-        self.limited.write(out);
+        write_tombstones(out, &self.tombstones);
+        self.ended_by_limit.write(out);
         self.records.write(out);
         if self.format() > VERSION_WITHOUT_RIGHTS {
             self.revocations.write(out);
         }
         if self.format() > VERSION_WITHOUT_GATEWAYS {
-            out.int(self.given.node);
-            out.int(self.given.token);
+            out.int(self.assigned_node.node);
+            out.int(self.assigned_node.token);
         }
         if self.format() > VERSION_WITHOUT_LINEAGE {
             self.lineage.write(out);
@@ -174,9 +174,9 @@ impl GroupState {
             .into_iter()
             .collect();
         state.expired_set = state.expired.iter().copied().collect();
-        state.forgotten = read_forgotten(&mut from)?;
+        state.tombstones = read_tombstones(&mut from)?;
         if version > 3 {
-            state.limited = Limited::read(&mut from)?;
+            state.ended_by_limit = EndedByLimit::read(&mut from)?;
         }
         state.records = match version {
             1..=4 => Records::starting_at(state.position()),
@@ -186,7 +186,7 @@ impl GroupState {
             state.revocations = Revocations::read(&mut from)?;
         }
         if version > VERSION_WITHOUT_GATEWAYS {
-            state.given = GivenNode {
+            state.assigned_node = GivenNode {
                 node: from.int()?,
                 token: from.int()?,
             };
@@ -204,9 +204,9 @@ impl GroupState {
     fn write_namespace(&self, out: &mut Writer, namespace: &Namespace) {
         out.text(&namespace.name);
         out.position(namespace.floor);
-        out.int(namespace.look_after_us);
-        out.position(namespace.everyone.last_dropped);
-        write_forgotten(out, &namespace.forgotten);
+        out.int(namespace.check_after_us);
+        out.position(namespace.broadcasts.last_dropped);
+        write_tombstones(out, &namespace.tombstones);
         out.count(namespace.keys.len());
         namespace
             .keys
@@ -220,10 +220,10 @@ impl GroupState {
             out.position(room.track.last_dropped);
             out.flag(room.private);
         }
-        out.count(namespace.spared.len());
-        out.count(namespace.spared.len() + namespace.events.len());
-        let spared = namespace.spared.values().map(|spared| &spared.event);
-        for event in spared.chain(&namespace.events) {
+        out.count(namespace.pinned.len());
+        out.count(namespace.pinned.len() + namespace.events.len());
+        let pinned = namespace.pinned.values().map(|pinned| &pinned.event);
+        for event in pinned.chain(&namespace.events) {
             out.position(event.position);
             out.int(event.at_us);
             out.int(u64::from(event.bytes));
@@ -247,10 +247,10 @@ impl GroupState {
         let name = from.text()?;
         let mut namespace = Namespace::new(Arc::clone(&name), from.position()?, &self.settings);
         if version > 2 {
-            namespace.look_after_us = from.int()?;
+            namespace.check_after_us = from.int()?;
         }
-        namespace.everyone.last_dropped = from.position()?;
-        namespace.forgotten = read_forgotten(from)?;
+        namespace.broadcasts.last_dropped = from.position()?;
+        namespace.tombstones = read_tombstones(from)?;
         for (name, record) in from.list(read_key)? {
             namespace.keys.insert(name, record, u32::MAX);
         }
@@ -265,16 +265,20 @@ impl GroupState {
             namespace.rooms.insert(Arc::clone(&name), room);
             Ok(name)
         })?;
-        let spared = if version > 3 { from.count()? } else { 0 };
+        let pinned = if version > 3 { from.count()? } else { 0 };
         let events = from.list(|from| read_event(from, &names))?;
         for (number, event) in events.into_iter().enumerate() {
-            restore_event(&mut namespace, event, number < spared)?;
+            restore_event(&mut namespace, event, number < pinned)?;
         }
         let sessions = from.list(|from| read_session(from, version, &name, &names))?;
         for session in sessions {
             self.restore_session(&mut namespace, session)?;
         }
-        if namespace.spared.values().any(|spared| spared.holders == 0) {
+        if namespace
+            .pinned
+            .values()
+            .any(|pinned| pinned.pin_count == 0)
+        {
             return Err(SnapshotError::Invalid("pinned event"));
         }
         if self
@@ -284,7 +288,7 @@ impl GroupState {
         {
             return Err(SnapshotError::Invalid("namespace"));
         }
-        self.settle(&name);
+        self.reconcile_namespace(&name);
         Ok(())
     }
 
@@ -296,12 +300,14 @@ impl GroupState {
         let id = session.id;
         let is_subscriber = session.subscription.is_some();
         namespace.sessions.insert(id);
-        namespace.cursors_mut(is_subscriber).add(session.place());
+        namespace
+            .cursors_mut(is_subscriber)
+            .add(session.cursor_key());
         for interval in &session.open {
             let room = namespace.rooms.get_mut(&interval.room);
             let room = room.ok_or(SnapshotError::Invalid("room"))?;
             room.enter(id, is_subscriber);
-            room.mark(id, session.is_connected());
+            room.set_connected(id, session.is_connected());
         }
         self.restore_subscriber(namespace, &mut session)?;
         match session.presence {
@@ -316,7 +322,7 @@ impl GroupState {
         if let Some(pid) = session.pid {
             self.pids.insert(pid, id);
         }
-        self.identified.insert(&session);
+        self.session_index.insert(&session);
         match self.sessions.insert(id, Arc::new(session)) {
             None => Ok(()),
             Some(_) => Err(SnapshotError::Invalid("session")),
@@ -335,12 +341,12 @@ impl GroupState {
         if !session.closed.is_empty() {
             namespace.subscribers.leavers.insert(id);
         }
-        for position in &subscription.spared {
-            let spared = namespace.spared.get_mut(position);
-            let spared = spared.ok_or(SnapshotError::Invalid("pinned event"))?;
-            spared.holders += 1;
-            subscription.spared_bytes += u64::from(spared.event.bytes);
-            self.sparing.insert(id);
+        for position in &subscription.pinned {
+            let pinned = namespace.pinned.get_mut(position);
+            let pinned = pinned.ok_or(SnapshotError::Invalid("pinned event"))?;
+            pinned.pin_count += 1;
+            subscription.pinned_bytes += u64::from(pinned.event.bytes);
+            self.pinning.insert(id);
         }
         match namespace.subscribers.by_name.insert(name, id) {
             None => Ok(()),
@@ -354,7 +360,7 @@ impl GroupState {
     ///
     /// Nothing more is applied until a `Founding` command brings the new epoch. The first leader
     /// chooses it at random, so two restores of one backup never share an epoch.
-    pub fn found_anew(&mut self, shared_through: u64, wall_ms: u64) {
+    pub fn begin_restored_log(&mut self, shared_through: u64, wall_ms: u64) {
         if let Some(epoch) = self.epoch() {
             self.lineage.ancestors.push_back(Ancestor {
                 epoch,
@@ -364,7 +370,7 @@ impl GroupState {
             self.lineage.awaits_epoch = true;
         }
         self.index += 1;
-        let moment = Moment {
+        let ctx = OpContext {
             position: Position::new(self.index, 0),
             incarnation: 0,
             wall_ms,
@@ -373,10 +379,10 @@ impl GroupState {
         let mut effects = Vec::new();
         let producers: Vec<Incarnation> = self.producers.keys().copied().collect();
         for incarnation in producers {
-            self.detach(moment, incarnation, &mut effects);
+            self.detach(ctx, incarnation, &mut effects);
         }
-        self.end_overrun(moment, &mut effects);
-        self.settle_records();
+        self.end_over_limit(ctx, &mut effects);
+        self.commit_records();
     }
 
     /// Marks the events of entries that no log holds any more as dropped, so that no session
@@ -393,19 +399,19 @@ impl GroupState {
         let Some(namespace) = self.namespaces.get(name) else {
             return;
         };
-        let spared = namespace.spared.values().map(|spared| &spared.event);
-        let lost = spared
+        let pinned = namespace.pinned.values().map(|pinned| &pinned.event);
+        let lost = pinned
             .chain(&namespace.events)
             .filter(|event| is_lost(event));
         let lost: Vec<EventMeta> = lost.cloned().collect();
         for event in &lost {
             // The rooms record the drop for ordinary sessions. A durable subscriber relies on its
             // pinned events instead, so the loss is recorded in its session.
-            for id in self.subscribers_owed(name, event) {
+            for id in self.pending_subscribers(name, event) {
                 let session = self.session_mut(&id);
                 session.lost_through = session.lost_through.max(event.position);
             }
-            self.spare_no_more(event);
+            self.unpin_everywhere(event);
         }
         if lost.is_empty() {
             return;
@@ -413,8 +419,8 @@ impl GroupState {
         self.change_namespace(name, |namespace| {
             for event in &lost {
                 let bytes = u64::from(event.bytes);
-                match namespace.spared.remove(&event.position) {
-                    Some(_) => namespace.spared_bytes -= bytes,
+                match namespace.pinned.remove(&event.position) {
+                    Some(_) => namespace.pinned_bytes -= bytes,
                     None => namespace.bytes -= bytes,
                 }
             }
@@ -424,19 +430,19 @@ impl GroupState {
     }
 
     /// Removes an event from the pinned list of every subscriber.
-    fn spare_no_more(&mut self, event: &EventMeta) {
-        let sparing: Vec<SocketId> = self.sparing.iter().copied().collect();
-        for id in sparing {
+    fn unpin_everywhere(&mut self, event: &EventMeta) {
+        let pinning: Vec<SocketId> = self.pinning.iter().copied().collect();
+        for id in pinning {
             let Some(subscription) = &mut self.session_mut(&id).subscription else {
                 continue;
             };
-            let Ok(at) = subscription.spared.binary_search(&event.position) else {
+            let Ok(at) = subscription.pinned.binary_search(&event.position) else {
                 continue;
             };
-            subscription.spared.remove(at);
-            subscription.spared_bytes -= u64::from(event.bytes);
-            if subscription.spared.is_empty() {
-                self.sparing.remove(&id);
+            subscription.pinned.remove(at);
+            subscription.pinned_bytes -= u64::from(event.bytes);
+            if subscription.pinned.is_empty() {
+                self.pinning.remove(&id);
             }
         }
     }
@@ -469,15 +475,15 @@ impl GroupState {
 fn restore_event(
     namespace: &mut Namespace,
     event: EventMeta,
-    is_spared: bool,
+    is_pinned: bool,
 ) -> Result<(), SnapshotError> {
     let is_in_order = namespace.newest() < Some(event.position);
     let has_left = event.position <= namespace.floor;
-    if !is_in_order || is_spared != has_left {
+    if !is_in_order || is_pinned != has_left {
         return Err(SnapshotError::Invalid("event position"));
     }
     if event.rooms.is_empty() {
-        restore_position(&mut namespace.everyone, &event)?;
+        restore_position(&mut namespace.broadcasts, &event)?;
     }
     for name in event.rooms.iter() {
         let room = namespace
@@ -487,10 +493,12 @@ fn restore_event(
         restore_position(&mut room.track, &event)?;
     }
     let bytes = u64::from(event.bytes);
-    if is_spared {
-        namespace.spared_bytes += bytes;
-        let (position, holders) = (event.position, 0);
-        namespace.spared.insert(position, Spared { event, holders });
+    if is_pinned {
+        namespace.pinned_bytes += bytes;
+        let (position, pin_count) = (event.position, 0);
+        namespace
+            .pinned
+            .insert(position, PinnedEvent { event, pin_count });
     } else {
         namespace.bytes += bytes;
         namespace.events.push_back(event);

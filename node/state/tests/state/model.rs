@@ -52,7 +52,7 @@ pub(crate) struct ModelEvent {
     /// It has left retention.
     pub(crate) beyond: bool,
     /// The durable subscribers that pin it.
-    pub(crate) spared_for: Option<BTreeSet<SocketId>>,
+    pub(crate) pinned_by: Option<BTreeSet<SocketId>>,
 }
 
 /// An idempotency key and the publish that first used it.
@@ -81,7 +81,7 @@ pub(crate) struct Model {
     /// The position that each incarnation has reported for its sessions.
     pub(crate) reported: BTreeMap<u64, Position>,
     /// The earliest log time of each namespace's next early-drop check.
-    pub(crate) look_after_us: BTreeMap<String, u64>,
+    pub(crate) check_after_us: BTreeMap<String, u64>,
     pub(crate) retired: BTreeSet<u64>,
     pub(crate) sessions: BTreeMap<SocketId, ModelSession>,
     pub(crate) expired: BTreeSet<Vec<u8>>,
@@ -147,7 +147,7 @@ impl Model {
             now_us: 0,
             producers: BTreeMap::new(),
             reported: BTreeMap::new(),
-            look_after_us: BTreeMap::new(),
+            check_after_us: BTreeMap::new(),
             retired: BTreeSet::new(),
             sessions: BTreeMap::new(),
             expired: BTreeSet::new(),
@@ -265,32 +265,32 @@ impl Model {
                     && session.cursor < event.position
                     && session.reached_by(event)
             };
-            let mut spared_for = event.spared_for.clone().unwrap_or_else(|| {
+            let mut pinned_by = event.pinned_by.clone().unwrap_or_else(|| {
                 let waiting = sessions.iter().filter(|(_, session)| waits(session));
                 waiting.map(|(id, _)| *id).collect()
             });
-            spared_for.retain(|id| {
+            pinned_by.retain(|id| {
                 let session = sessions.get(id);
                 session.is_some_and(|session| {
                     session.cursor < event.position && session.reached_by(event)
                 })
             });
-            event.dropped = spared_for.is_empty();
-            event.spared_for = Some(spared_for);
+            event.dropped = pinned_by.is_empty();
+            event.pinned_by = Some(pinned_by);
         }
     }
 
     /// Returns the events pinned for a session.
     pub(crate) fn spared(&self, id: &SocketId) -> Vec<&ModelEvent> {
         let is_spared = |event: &&ModelEvent| {
-            let spared_for = event.spared_for.as_ref();
-            spared_for.is_some_and(|spared_for| spared_for.contains(id))
+            let pinned_by = event.pinned_by.as_ref();
+            pinned_by.is_some_and(|pinned_by| pinned_by.contains(id))
         };
         self.events.iter().filter(is_spared).collect()
     }
 
     /// Durable subscribers beyond their limits end.
-    pub(crate) fn end_overrun(&mut self) {
+    pub(crate) fn end_over_limit(&mut self) {
         let ids: Vec<SocketId> = self.sessions.keys().copied().collect();
         for id in ids {
             let spared = self.spared(&id);
@@ -332,7 +332,7 @@ impl Model {
         for namespace in crate::steps::NAMESPACES {
             let (min, max) = self.retention_us(namespace);
             let acknowledged = self.acknowledged(namespace);
-            let look_after = self.look_after_us.entry(namespace.to_owned()).or_default();
+            let look_after = self.check_after_us.entry(namespace.to_owned()).or_default();
             let of_it = |event: &&mut ModelEvent| event.namespace == namespace && !event.beyond;
             let mut kept = self.events.iter_mut().filter(of_it).peekable();
             let due = |event: &ModelEvent| (event.at_us + min).max(*look_after);

@@ -72,7 +72,7 @@ impl Model {
     }
 
     /// Chooses the sessions to evict for a new one.
-    pub(crate) fn crowded_out(
+    pub(crate) fn choose_evictions(
         &self,
         connect: &command::Connect,
         replaced: Option<SocketId>,

@@ -164,7 +164,7 @@ impl Model {
             let key = (namespace.clone(), identity.clone(), name);
             self.subscriber(&key)
         });
-        let crowded = self.crowded_out(connect, replaced)?;
+        let crowded = self.choose_evictions(connect, replaced)?;
         let subscriber = self.subscribe(at, connect)?;
         for id in crowded {
             self.end(at, id, "disconnected (too many sessions)");
@@ -314,7 +314,7 @@ impl Model {
                 dropped: false,
                 early: false,
                 beyond: false,
-                spared_for: None,
+                pinned_by: None,
             });
         }
         self.enforce();

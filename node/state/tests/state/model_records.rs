@@ -126,7 +126,7 @@ impl Model {
     }
 
     /// The end of an entry.
-    pub(crate) fn settle_records(&mut self) {
+    pub(crate) fn commit_records(&mut self) {
         let records = &mut self.records;
         let fresh = std::mem::take(&mut records.fresh);
         for _ in 0..fresh.len() + DROPPED_MAX {

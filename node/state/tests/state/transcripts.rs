@@ -68,7 +68,7 @@ fn run(text: &str) -> String {
             continue;
         }
         if let Some(shared_through) = line.strip_prefix("restore through=") {
-            state.found_anew(shared_through.parse().expect("an index"), wall_ms);
+            state.begin_restored_log(shared_through.parse().expect("an index"), wall_ms);
             index += 1;
             out += &format!("> @{index}, snapshot format {}\n", state.encode()[4]);
             continue;

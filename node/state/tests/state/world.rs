@@ -146,8 +146,8 @@ impl World {
         self.entry(step);
         if self.index > index {
             self.model.drop_early();
-            self.model.end_overrun();
-            self.model.settle_records();
+            self.model.end_over_limit();
+            self.model.commit_records();
         }
     }
 
@@ -215,11 +215,11 @@ impl World {
         self.index += 1;
         let states = [&mut self.state, &mut self.gateway].into_iter();
         for state in states.chain(&mut self.twin).chain(&mut self.plain) {
-            state.found_anew(shared_through, 1_000_000 + self.index);
+            state.begin_restored_log(shared_through, 1_000_000 + self.index);
         }
         self.model.index = self.index;
         self.model.restore(shared_through);
-        self.model.settle_records();
+        self.model.commit_records();
         self.told
             .retain(|id, _| self.model.sessions.contains_key(id));
         let founding = command::Founding {

@@ -136,7 +136,7 @@ fn everything_keeps_its_place_in_another_log_and_nobody_is_connected() {
     let first = log.publish("k").0;
     let second = log.publish("l").0;
     let before = log.state.position().index;
-    log.state.found_anew(before, 5);
+    log.state.begin_restored_log(before, 5);
     log.survives_a_snapshot();
     assert_eq!(log.state.position().index, before + 1);
     log.entry(Body::Founding(Founding {
