@@ -113,56 +113,56 @@ pub enum ApplyError {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupState {
     /// The index of the last applied entry.
-    pub(super) index: u64,
+    index: u64,
     /// Microseconds measured by leaders since the group was bootstrapped. It never decreases.
-    pub(super) log_time_us: u64,
+    log_time_us: u64,
     /// When the last entry was written.
-    pub(super) wall_clock: WallClock,
+    wall_clock: WallClock,
     /// Set by the `Founding` command. No other command is applied before it.
-    pub(super) founding: Option<GroupIdentity>,
+    founding: Option<GroupIdentity>,
     /// The logs that this log was restored from.
-    pub(super) lineage: Lineage,
+    lineage: Lineage,
     /// The replicated settings in effect.
-    pub(super) settings: Settings,
+    settings: Settings,
     /// The feature level that all members are known to support.
-    pub(super) feature_level: u32,
+    feature_level: u32,
     /// The last assigned node id.
-    pub(super) assigned_node: GivenNode,
+    assigned_node: GivenNode,
     /// Registered incarnations.
-    pub(super) producers: OrdMap<Incarnation, Producer>,
+    producers: OrdMap<Incarnation, Producer>,
     /// Detached incarnations, oldest first; at most `RETIRED_MAX`.
-    pub(super) retired: Vector<Incarnation>,
+    retired: Vector<Incarnation>,
     /// All sessions, including away ones.
-    pub(super) sessions: OrdMap<SocketId, Arc<Session>>,
+    sessions: OrdMap<SocketId, Arc<Session>>,
     /// Sessions by pid, the secret that a client resumes with.
-    pub(super) pids: OrdMap<Pid, SocketId>,
+    pids: OrdMap<Pid, SocketId>,
     /// Pids of expired sessions, oldest first; at most `EXPIRED_MAX`.
-    pub(super) expired: Vector<Pid>,
+    expired: Vector<Pid>,
     /// The pids of `expired`, for lookup.
-    pub(super) expired_set: OrdSet<Pid>,
+    expired_set: OrdSet<Pid>,
     /// Sessions by identity and token.
-    pub(super) session_index: SessionIndex,
+    session_index: SessionIndex,
     /// Revoked tokens.
-    pub(super) revocations: Revocations,
+    revocations: Revocations,
     /// Durable subscribers that exceeded a limit and have not reconnected.
-    pub(super) ended_by_limit: EndedByLimit,
+    ended_by_limit: EndedByLimit,
     /// Durable subscribers that have pinned events.
-    pub(super) pinning: OrdSet<SocketId>,
+    pinning: OrdSet<SocketId>,
     /// Durable subscribers that are over their limits. Empty between entries.
-    pub(super) over_limit: OrdSet<SocketId>,
+    over_limit: OrdSet<SocketId>,
     /// Namespaces that have a session, a replayable event or a key, plus the dormant ones.
-    pub(super) namespaces: OrdMap<Arc<str>, Arc<Namespace>>,
+    namespaces: OrdMap<Arc<str>, Arc<Namespace>>,
     /// Empty namespaces that once had events, ordered by low-water mark; at most `DORMANT_MAX`.
     /// They are kept so that history pages know what their rooms dropped.
-    pub(super) dormant: OrdSet<(Position, Arc<str>)>,
+    dormant: OrdSet<(Position, Arc<str>)>,
     /// The low-water marks of deleted namespaces.
-    pub(super) tombstones: Tombstones,
+    tombstones: Tombstones,
     /// Recent lifecycle records.
-    pub(super) records: Records,
+    records: Records,
     /// Timers for session expiry, retention and idempotency keys.
-    pub(super) timers: Timers,
+    timers: Timers,
     /// The next early-drop check of each namespace. A due check may be deferred to a later entry.
-    pub(super) drop_checks: Timers<Arc<str>>,
+    drop_checks: Timers<Arc<str>>,
 }
 
 /// The values that are fixed when a group is bootstrapped.
@@ -178,12 +178,12 @@ pub(super) struct GroupIdentity {
 
 /// The context in which an operation is applied.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct OpContext {
-    pub(super) position: Position,
+struct OpContext {
+    position: Position,
     /// The producer of the batch; 0 outside a batch.
-    pub(super) incarnation: Incarnation,
+    incarnation: Incarnation,
     /// The leader's wall clock, in Unix milliseconds.
-    pub(super) wall_ms: u64,
+    wall_ms: u64,
 }
 
 impl Default for GroupState {
