@@ -5,19 +5,19 @@ pub const SEQUENCE: u8 = 0x30;
 /// Consumes the next element, and returns its tag and contents. Returns `None` if the element is
 /// malformed, has an indefinite length, or uses more than three length bytes.
 pub(crate) fn element<'a>(rest: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
-    let (&[tag, first], mut behind) = rest.split_first_chunk()?;
+    let (&[tag, first], mut tail) = rest.split_first_chunk()?;
     let length = match first {
         0..=0x7f => usize::from(first),
         0x81..=0x83 => {
             let digits;
-            (digits, behind) = behind.split_at_checked(usize::from(first - 0x80))?;
+            (digits, tail) = tail.split_at_checked(usize::from(first - 0x80))?;
             let add = |length, digit: &u8| length << 8 | usize::from(*digit);
             digits.iter().fold(0, add)
         }
         _ => return None,
     };
     let contents;
-    (contents, *rest) = behind.split_at_checked(length)?;
+    (contents, *rest) = tail.split_at_checked(length)?;
     Some((tag, contents))
 }
 

@@ -6,13 +6,13 @@ use std::time::Duration;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::connect::HttpConnector;
 
-/// Builds a connector. Root certificates are loaded only if `is_secured` is true; otherwise no
+/// Builds a connector. Root certificates are loaded only if `uses_tls` is true; otherwise no
 /// HTTPS server is trusted.
 ///
 /// # Errors
 /// This machine has no root certificates.
 pub fn connector(
-    is_secured: bool,
+    uses_tls: bool,
     connect_timeout: Duration,
 ) -> io::Result<HttpsConnector<HttpConnector>> {
     let mut connector = HttpConnector::new();
@@ -21,7 +21,7 @@ pub fn connector(
     connector.set_connect_timeout(Some(connect_timeout));
     let builder = HttpsConnectorBuilder::new();
     let provider = rustls::crypto::ring::default_provider();
-    let builder = if is_secured {
+    let builder = if uses_tls {
         builder.with_provider_and_native_roots(provider)?
     } else {
         let roots = rustls::RootCertStore::empty();

@@ -37,7 +37,7 @@ pub async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
                 Ok(()) => return (stream, remote),
                 Err(error) => debug!(%remote, %error, "an accepted connection is already closed"),
             },
-            Err(error) if is_of_one_connection(&error) => {}
+            Err(error) if is_connection_error(&error) => {}
             Err(error) => {
                 let (at, pause_ms) = (listener.local_addr().ok(), pause.as_millis() as u64);
                 warn!(%error, ?at, pause_ms, "cannot accept connections");
@@ -49,7 +49,7 @@ pub async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
 }
 
 /// Whether the error concerns one queued connection and not the listener.
-fn is_of_one_connection(error: &io::Error) -> bool {
+fn is_connection_error(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::ConnectionAborted

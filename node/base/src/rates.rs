@@ -46,7 +46,7 @@ impl Rate {
     }
 
     /// Returns the time needed to refill `amount` tokens.
-    fn time_of(self, amount: u64) -> Duration {
+    fn refill_time(self, amount: u64) -> Duration {
         let nanos = u128::from(amount) * 1_000_000_000 / u128::from(self.count.get());
         Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX / 4))
     }
@@ -60,7 +60,7 @@ impl Bucket {
     /// Takes `amount` tokens even if that overdraws the bucket. Returns how long the caller must
     /// wait before taking more, which is zero within the rate.
     pub fn take(&mut self, rate: Rate, amount: u64, now: Instant) -> Duration {
-        let full = self.0.map_or(now, |full| full.max(now)) + rate.time_of(amount);
+        let full = self.0.map_or(now, |full| full.max(now)) + rate.refill_time(amount);
         self.0 = Some(full);
         full.saturating_duration_since(now + rate.burst)
     }
@@ -105,7 +105,7 @@ struct Shard {
     /// The buckets by key hash.
     buckets: HashMap<u64, Bucket>,
     /// When full buckets were last evicted.
-    tidied: Option<Instant>,
+    evicted_at: Option<Instant>,
 }
 
 impl Shard {
@@ -113,10 +113,10 @@ impl Shard {
     /// otherwise every new key in a flood would scan the whole shard.
     fn has_room(&mut self, now: Instant) -> bool {
         const ROOM: usize = limits::RATED_KEYS_MAX / SHARDS;
-        let is_due = |tidied| now >= tidied + Duration::from_secs(1);
-        if self.buckets.len() >= ROOM && self.tidied.is_none_or(is_due) {
+        let is_due = |evicted_at| now >= evicted_at + Duration::from_secs(1);
+        if self.buckets.len() >= ROOM && self.evicted_at.is_none_or(is_due) {
             self.buckets.retain(|_, bucket| !bucket.is_full(now));
-            self.tidied = Some(now);
+            self.evicted_at = Some(now);
         }
         self.buckets.len() < ROOM
     }

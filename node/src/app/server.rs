@@ -277,7 +277,7 @@ impl ServerBuilder {
     /// See [`ServerBuilder::start`].
     pub async fn run(self) -> Result<(), ServeError> {
         let mut signals = EndSignals::take()?;
-        let hangups = process::take_hangups()?;
+        let hangups = process::listen_for_sighup()?;
         let server = tokio::select! {
             biased;
             signal = signals.next() => {
@@ -451,7 +451,7 @@ impl Server {
     /// # Errors
     /// The signal handlers cannot be installed.
     pub async fn run(self) -> Result<(), ServeError> {
-        self.until(EndSignals::take()?, process::take_hangups()?)
+        self.until(EndSignals::take()?, process::listen_for_sighup()?)
             .await;
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::io;
 
 use crate::config::ServeConfig;
 use roomcast_base::shutdown::Tasks;
-use roomcast_base::tls::{API_PROTOCOLS, CLIENT_PROTOCOLS, MemberTls, Plain, TlsPort};
+use roomcast_base::tls::{API_PROTOCOLS, CLIENT_PROTOCOLS, MemberTls, Plaintext, TlsPort};
 
 /// The TLS configuration of each port. `None` means plaintext.
 #[derive(Debug, Clone)]
@@ -28,8 +28,8 @@ impl PortTls {
         };
         let (client, api) = ("client-tls-cert-file", "api-tls-cert-file");
         let plain = match tls.members_may_be_plain {
-            true => Plain::Taken,
-            false => Plain::Refused,
+            true => Plaintext::Allowed,
+            false => Plaintext::Rejected,
         };
         let key = "peer-tls-cert-file";
         let members = tls.members.clone();

@@ -16,11 +16,11 @@ use super::hub::Hub;
 use super::registry::Binding;
 use crate::config::Policy;
 use crate::socketio::{ServedBy, Socket, Unadmitted};
-use roomcast_base::logging::Seldom;
+use roomcast_base::logging::LogThrottle;
 use roomcast_base::metrics;
 use roomcast_core::limits;
 
-static AWAITED: Seldom = Seldom::new();
+static AWAITED: LogThrottle = LogThrottle::new();
 
 /// The sockets that backends may serve. A recovered socket has its own entry while its old
 /// connection is still closing.

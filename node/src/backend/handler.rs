@@ -24,7 +24,7 @@ use crate::socketio::{
     Ack, Code, ConnectRequest, Decision, Event, ExpiredSession, Io, Known, Refusal, Rejection,
     ServedBy, Socket, Unadmitted,
 };
-use roomcast_base::logging::Seldom;
+use roomcast_base::logging::LogThrottle;
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 use roomcast_engine::CloseReason;
@@ -32,7 +32,7 @@ use roomcast_engine::CloseReason;
 /// The maximum number of backends that are tried, one after another, for an expired session.
 const EXPIRED_ATTEMPTS_MAX: usize = 2;
 
-static REFUSED: Seldom = Seldom::new();
+static REFUSED: LogThrottle = LogThrottle::new();
 
 /// The result of offering a handler call to the backends.
 #[must_use]

@@ -125,7 +125,7 @@ struct RefusedResponse {
 fn refused_lines(client: &ApiClient, value: Value) -> Result<Vec<(u64, String)>, OperatorError> {
     let response: RefusedResponse = client.decode(value)?;
     let line = |denial: Denial| {
-        let asker = denial.asker;
+        let asker = denial.caller;
         let who = asker.identity.or(asker.socket);
         let who = who.unwrap_or_else(|| "unknown client".to_owned());
         let place = asker.namespace.unwrap_or_else(|| "the API port".to_owned());

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use crate::config::{CountedAddresses, RatesConfig};
-use roomcast_base::logging::Seldom;
+use roomcast_base::logging::LogThrottle;
 use roomcast_base::metrics;
 use roomcast_base::rates::{Buckets, Place, Places};
 use roomcast_core::limits;
 use roomcast_engine::Refused;
 
-static REACHED: Seldom = Seldom::new();
+static REACHED: LogThrottle = LogThrottle::new();
 
 /// The client port's per-IP limits. Clones share their counts. The default has no limits.
 #[derive(Debug, Clone, Default)]

@@ -34,7 +34,7 @@ use super::settings::HttpSettings;
 use super::unknown_sids::{DropConnection, UnknownSids};
 use roomcast_base::rates::Place;
 use roomcast_base::shutdown::Tasks;
-use roomcast_base::tls::Link;
+use roomcast_base::tls::MaybeTlsStream;
 use roomcast_core::limits;
 use roomcast_engine::{CloseReason, DrainPace, Engine, Owners, Refused};
 
@@ -240,8 +240,8 @@ async fn serve_connection(shared: Arc<Shared>, accepted: Accepted) {
         negotiated = preamble::negotiate(&shared.http, stream, remote) => negotiated,
     };
     match negotiated {
-        Ok((Link::Plain(stream), remote)) => serve_http(shared, stream, remote).await,
-        Ok((Link::Secured(stream), remote)) => serve_http(shared, stream, remote).await,
+        Ok((MaybeTlsStream::Plain(stream), remote)) => serve_http(shared, stream, remote).await,
+        Ok((MaybeTlsStream::Tls(stream), remote)) => serve_http(shared, stream, remote).await,
         Err(error) => debug!(%remote, %error, "connection ended before its first request"),
     }
 }

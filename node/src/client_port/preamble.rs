@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use super::proxy_header::{self, Sender};
 use super::settings::HttpSettings;
-use roomcast_base::tls::Link;
+use roomcast_base::tls::MaybeTlsStream;
 use roomcast_core::limits;
 
 /// Prepares a connection for HTTP and returns it with the client's address.
@@ -20,7 +20,7 @@ pub(super) async fn negotiate(
     http: &HttpSettings,
     mut stream: TcpStream,
     mut remote: SocketAddr,
-) -> io::Result<(Link, SocketAddr)> {
+) -> io::Result<(MaybeTlsStream, SocketAddr)> {
     if !http.trusted_proxies.is_empty() {
         let sender = match http.trusted_proxies.contains(remote.ip()) {
             true => Sender::Trusted,
@@ -31,9 +31,9 @@ pub(super) async fn negotiate(
         remote = client.unwrap_or(remote);
     }
     let link = match &http.tls {
-        None => Link::Plain(stream),
+        None => MaybeTlsStream::Plain(stream),
         // Boxed, because the handshake future is large and plain connections would pay for it too.
-        Some(tls) => Link::Secured(Box::new(Box::pin(tls.accept(stream)).await?.into())),
+        Some(tls) => MaybeTlsStream::Tls(Box::new(Box::pin(tls.accept(stream)).await?.into())),
     };
     Ok((link, remote))
 }

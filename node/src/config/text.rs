@@ -3,14 +3,14 @@
 
 use std::path::Path;
 
-use roomcast_base::files::read_given;
+use roomcast_base::files::read_limited;
 
 /// Reads a file, removes its byte-order mark and normalizes its line endings to `\n`.
 ///
 /// # Errors
 /// Returns the problem as the end of a sentence that starts with the file's name.
 pub(crate) fn read(path: &Path) -> Result<String, String> {
-    decode(&read_given(path)?)
+    decode(&read_limited(path)?)
 }
 
 fn decode(bytes: &[u8]) -> Result<String, String> {

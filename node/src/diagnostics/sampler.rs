@@ -48,7 +48,7 @@ pub(crate) async fn run(
 
 fn process() {
     metrics::memory_bytes().set(process::memory_bytes() as f64);
-    metrics::cpu_milliseconds().absolute(process::processor_ms());
+    metrics::cpu_milliseconds().absolute(process::cpu_ms());
 }
 
 /// Updates the health metrics. Diagnostics also calls this, so that it never reports stale values.

@@ -67,13 +67,13 @@ pub(super) async fn refusals(adapter: &Adapter, query: &ExplainQuery) -> Vec<Lin
     let subject = &query.subject;
     let socket = subject.socket.map(|socket| socket.to_string());
     let is_match = |denial: &Denial| {
-        let asker = &denial.asker;
+        let asker = &denial.caller;
         let is_here = asker.namespace.as_deref() == Some(&query.namespace);
         let same_socket = socket.is_some() && asker.socket == socket;
         let same_identity = subject.identity.is_some() && asker.identity == subject.identity;
         is_here && (same_socket || same_identity)
     };
-    let own = denials::lately(limits::DENIALS_MAX, is_match);
+    let own = denials::recent(limits::DENIALS_MAX, is_match);
     let others = others.into_iter().flat_map(|other| other.refused);
     let all = own.into_iter().chain(others.filter(is_match));
     let unknown = unreached.into_iter().map(|of| {
@@ -85,9 +85,9 @@ pub(super) async fn refusals(adapter: &Adapter, query: &ExplainQuery) -> Vec<Lin
 }
 
 fn refused(denial: &Denial) -> Line {
-    let what = match (&denial.asker.event, denial.kind) {
+    let what = match (&denial.caller.event, denial.kind) {
         (Some(event), _) => format!("the event {event:?}"),
-        (None, denials::Refused::Connect) => "a connection attempt".to_owned(),
+        (None, denials::DenialKind::Connect) => "a connection attempt".to_owned(),
         (None, _) => "an event".to_owned(),
     };
     Line {

@@ -12,7 +12,7 @@ use super::reply::{Refusal, refused};
 use super::request;
 use crate::config::RatesConfig;
 use crate::socketio::{Code, Event, Socket};
-use roomcast_base::logging::Seldom;
+use roomcast_base::logging::LogThrottle;
 use roomcast_base::metrics;
 use roomcast_base::rates::Buckets;
 
@@ -28,7 +28,7 @@ pub struct Floods {
     rooms_max: Option<usize>,
 }
 
-static REACHED: Seldom = Seldom::new();
+static REACHED: LogThrottle = LogThrottle::new();
 
 impl From<&RatesConfig> for Floods {
     fn from(config: &RatesConfig) -> Self {

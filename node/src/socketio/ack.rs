@@ -9,7 +9,7 @@ use super::arguments;
 use super::event_context::{self, EventContext};
 use super::refusal::Refusal;
 use crate::adapter::{Answer, LocalSocket};
-use roomcast_base::denials::{self, Refused};
+use roomcast_base::denials::{self, DenialKind};
 use roomcast_core::ids::Position;
 use roomcast_engine::Frames;
 
@@ -63,7 +63,7 @@ impl Ack {
 
     /// Records an error that the application has formatted itself in the list of denials.
     pub(crate) fn note_refusal(&self, code: &str, message: &str) {
-        denials::note(Refused::Event, (&self.context()).into(), code, message);
+        denials::record(DenialKind::Event, (&self.context()).into(), code, message);
     }
 
     /// Returns the sender of the event. The task-local may be unset, because a handler may

@@ -25,7 +25,7 @@ use super::slot::{Incoming, Slot, Slots};
 use super::socket::Socket;
 use crate::adapter::{Adapter, Answer, Application, Disconnection};
 use roomcast_base::late::Late;
-use roomcast_base::logging::Seldom;
+use roomcast_base::logging::LogThrottle;
 use roomcast_base::metrics;
 use roomcast_base::rates::{Bucket, Rate};
 use roomcast_core::limits;
@@ -34,7 +34,7 @@ use roomcast_engine::{
     Acceptor, CloseReason, Denied, Frames, Handler, Handshake, Message, Refused, SessionHandle,
 };
 
-static NOT_SERVED: Seldom = Seldom::new();
+static NOT_SERVED: LogThrottle = LogThrottle::new();
 
 /// How long a client should wait before it retries, when the node cannot serve it.
 const RETRY_AFTER_SECONDS: u32 = 1;

@@ -33,7 +33,7 @@ use crate::adapter::{Adapter, Attach, Attached, Completion, Failure, Group, Loca
 use crate::auth::jwt::Claims;
 use crate::auth::tokens::VerifyError;
 use crate::auth::{Authenticator, SessionToken};
-use roomcast_base::denials::{self, Refused};
+use roomcast_base::denials::{self, DenialKind};
 use roomcast_base::metrics;
 use roomcast_core::ids::{Pid, SocketId};
 use roomcast_core::limits;
@@ -639,13 +639,13 @@ impl Rejection {
     /// Records the rejection in the list of denials.
     pub(super) fn note(&self, namespace: &str, identity: Option<String>) {
         let code = self.data.as_ref().and_then(|data| data["code"].as_str());
-        let asker = denials::Asker {
+        let asker = denials::Caller {
             namespace: Some(namespace.to_owned()),
             identity: identity,
-            ..denials::Asker::default()
+            ..denials::Caller::default()
         };
         let code = code.unwrap_or("rejected");
-        denials::note(Refused::Connect, asker, code, &self.message);
+        denials::record(DenialKind::Connect, asker, code, &self.message);
     }
 
     /// Encodes the rejection as a CONNECT_ERROR packet.

@@ -60,7 +60,7 @@ pub(super) fn run_with<T>(context: Option<EventContext>, then: impl FnOnce() -> 
     }
 }
 
-impl From<&EventContext> for denials::Asker {
+impl From<&EventContext> for denials::Caller {
     fn from(context: &EventContext) -> Self {
         let EventContext { socket, name, .. } = context;
         let name = std::str::from_utf8(&name[..usize::from(context.name_bytes)]);

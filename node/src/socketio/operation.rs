@@ -229,7 +229,7 @@ impl Traced {
     /// Returns `None` if tracing is off or the operation is not a publish.
     fn begin(kind: &Kind) -> Option<Self> {
         let is_event = matches!(kind, Kind::Publish(_));
-        (traces::are_on() && is_event).then(|| Self(Instant::now()))
+        (traces::is_enabled() && is_event).then(|| Self(Instant::now()))
     }
 
     /// Records the publish after its sender has been acknowledged, possibly on a retry.

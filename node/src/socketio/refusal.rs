@@ -8,7 +8,7 @@ use serde_json::json;
 use super::event_context;
 use super::operation::OperationError;
 use crate::adapter::Answer;
-use roomcast_base::denials::{self, Asker, Refused};
+use roomcast_base::denials::{self, Caller, DenialKind};
 use roomcast_base::metrics;
 
 /// The code for a request without a known token.
@@ -118,12 +118,12 @@ impl Refusal {
         tracing::debug!(code, message = %self.message, "an event was rejected");
         metrics::refusals(code).increment(1);
         let (kind, asker) = match event_context::current() {
-            Some(asker) => (Refused::Event, (&asker).into()),
-            None => (Refused::Request, Asker::default()),
+            Some(asker) => (DenialKind::Event, (&asker).into()),
+            None => (DenialKind::Request, Caller::default()),
         };
         // A caller without a token has no identity to record.
         if code != UNAUTHENTICATED {
-            denials::note(kind, asker, code, &self.message);
+            denials::record(kind, asker, code, &self.message);
         }
     }
 

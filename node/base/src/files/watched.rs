@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use crate::metrics;
 
 /// The polling interval. Kubernetes itself takes up to a minute to update a mounted Secret.
-const LOOK: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Loads the files. Blocks. The error message must not contain secrets.
 type Read<T> = dyn Fn() -> Result<T, String> + Send + Sync;
@@ -35,13 +35,13 @@ struct Shared<T> {
     paths: Vec<PathBuf>,
     value: RwLock<Arc<T>>,
     /// The files' metadata from just before the initial load.
-    seen: Vec<Option<Look>>,
+    seen: Vec<Option<Fingerprint>>,
     read: Box<Read<T>>,
 }
 
 /// The metadata that reveals whether a file was modified or replaced.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Look {
+struct Fingerprint {
     device: u64,
     inode: u64,
     bytes: u64,
@@ -73,7 +73,7 @@ impl<T: Send + Sync + 'static> Watched<T> {
         read: impl Fn() -> Result<T, String> + Send + Sync + 'static,
     ) -> Result<Self, String> {
         // Read the metadata first, so that the next poll detects a change during the load.
-        let seen = paths.iter().map(look).collect();
+        let seen = paths.iter().map(fingerprint).collect();
         let value = RwLock::new(Arc::new(read()?));
         let read = Box::new(read);
         let shared = Shared {
@@ -97,13 +97,13 @@ impl<T: Send + Sync + 'static> Watched<T> {
     /// effect.
     pub async fn watch(&self, stop: CancellationToken, changed: impl Fn(&Arc<T>) + Send) {
         let mut seen = self.shared.seen.clone();
-        let mut looks = interval(LOOK);
-        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticks = interval(POLL_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
-                _ = looks.tick() => {}
+                _ = ticks.tick() => {}
             }
             let shared = Arc::clone(&self.shared);
             let known = seen.clone();
@@ -112,14 +112,14 @@ impl<T: Send + Sync + 'static> Watched<T> {
                 continue;
             };
             seen = now;
-            if let Some(value) = self.take(outcome) {
+            if let Some(value) = self.install(outcome) {
                 changed(&value);
             }
         }
     }
 
     /// Installs a reloaded value, or logs why it was rejected.
-    fn take(&self, outcome: Result<T, String>) -> Option<Arc<T>> {
+    fn install(&self, outcome: Result<T, String>) -> Option<Arc<T>> {
         let Shared { key, paths, .. } = &*self.shared;
         match outcome {
             Ok(value) => {
@@ -151,22 +151,22 @@ impl<T> Shared<T> {
     )]
     fn read_if_changed(
         &self,
-        known: &[Option<Look>],
-    ) -> Option<(Vec<Option<Look>>, Result<T, String>)> {
-        let now: Vec<_> = self.paths.iter().map(look).collect();
+        known: &[Option<Fingerprint>],
+    ) -> Option<(Vec<Option<Fingerprint>>, Result<T, String>)> {
+        let now: Vec<_> = self.paths.iter().map(fingerprint).collect();
         (now != known).then(|| (now, (self.read)()))
     }
 }
 
 /// Returns a file's current metadata, or `None` if the file is missing.
-fn look(path: &PathBuf) -> Option<Look> {
-    let look = |file: Metadata| Look {
+fn fingerprint(path: &PathBuf) -> Option<Fingerprint> {
+    let fingerprint = |file: Metadata| Fingerprint {
         device: file.dev(),
         inode: file.ino(),
         bytes: file.size(),
         changed: (file.ctime(), file.ctime_nsec()),
     };
-    std::fs::metadata(path).ok().map(look)
+    std::fs::metadata(path).ok().map(fingerprint)
 }
 
 #[cfg(test)]
@@ -214,7 +214,7 @@ mod tests {
         fs::write(&path, "2").unwrap();
         becomes(&watched, 2).await;
         fs::write(&path, "wrong").unwrap();
-        tokio::time::sleep(LOOK + LOOK / 2).await;
+        tokio::time::sleep(POLL_INTERVAL + POLL_INTERVAL / 2).await;
         assert_eq!(*watched.get(), 2);
         // Replace the file by renaming, as editors and Kubernetes do.
         fs::write(directory.path().join("new"), "3").unwrap();

@@ -1,13 +1,13 @@
 //! Sets up the server log.
 //!
 //! - `filter`: parses the log filter.
-//! - `seldom`: throttles repeated log lines.
+//! - `throttle`: throttles repeated log lines.
 
 mod filter;
-mod seldom;
+mod throttle;
 
 pub use filter::LogError;
-pub use seldom::Seldom;
+pub use throttle::LogThrottle;
 
 use std::error::Error;
 use std::io::IsTerminal;

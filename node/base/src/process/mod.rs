@@ -13,7 +13,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 pub use crate::logging::start_log_if_none;
 pub use crate::logging::{LOG_VARIABLE, LogError, start_log, with_causes};
 use roomcast_core::limits;
-pub use usage::{memory_bytes, memory_max_bytes, processor_ms};
+pub use usage::{cpu_ms, memory_bytes, memory_max_bytes};
 
 /// Set by `roomcast dev` for its children, which then exit when their stdin closes.
 pub const PARENT_VARIABLE: &str = "ROOMCAST_PARENT_PIPE";
@@ -82,7 +82,7 @@ pub fn end_with_parent() -> std::io::Result<()> {
 ///
 /// # Errors
 /// The handler cannot be installed.
-pub fn take_hangups() -> std::io::Result<Signal> {
+pub fn listen_for_sighup() -> std::io::Result<Signal> {
     signal(SignalKind::hangup())
 }
 

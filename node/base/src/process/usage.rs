@@ -34,7 +34,7 @@ fn named_bytes(path: &str, name: &str) -> Option<u64> {
 }
 
 /// Returns the user and system CPU time of this process, in milliseconds.
-pub fn processor_ms() -> u64 {
+pub fn cpu_ms() -> u64 {
     let Ok(usage) = getrusage(UsageWho::RUSAGE_SELF) else {
         return 0;
     };
@@ -51,9 +51,9 @@ mod tests {
     fn the_system_says_what_is_used() {
         let (used, max) = (memory_bytes(), memory_max_bytes());
         assert!((1 << 20..max).contains(&used), "{used} of {max}");
-        let before = processor_ms();
+        let before = cpu_ms();
         let start = std::time::Instant::now();
-        while processor_ms() == before {
+        while cpu_ms() == before {
             assert!(start.elapsed().as_secs() < 30, "this loop uses it");
         }
     }

@@ -16,11 +16,11 @@ use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
 use super::expiry::expiry;
-use crate::files::{Watched, read_given};
+use crate::files::{Watched, read_limited};
 use crate::metrics;
 
 /// The interval at which the certificate expiry metric is updated.
-const TELL: Duration = Duration::from_secs(10);
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The paths of a certificate and its private key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,7 +43,7 @@ impl CertificateFiles {
     pub(super) fn read(&self) -> Result<Certificate, String> {
         let named = |path: &Path| {
             let path = path.display().to_string();
-            move |wrong: String| format!("`{path}` {wrong}")
+            move |problem: String| format!("`{path}` {problem}")
         };
         let chain = chain(&self.certificate).map_err(named(&self.certificate))?;
         let expires = chain.iter().filter_map(|der| expiry(der)).min();
@@ -81,8 +81,8 @@ pub(super) async fn watch<T: Send + Sync + 'static>(
     stop: CancellationToken,
 ) {
     files.warn(port, expires(&watched.get()));
-    let telling = async {
-        let mut every = interval(TELL);
+    let report_expiry = async {
+        let mut every = interval(REPORT_INTERVAL);
         every.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             every.tick().await;
@@ -92,7 +92,7 @@ pub(super) async fn watch<T: Send + Sync + 'static>(
     };
     tokio::select! {
         () = watched.watch(stop, |value| files.warn(port, expires(value))) => {}
-        () = telling => {}
+        () = report_expiry => {}
     }
 }
 
@@ -111,7 +111,7 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
 
 /// Reads all certificates from a PEM file, in order.
 pub fn chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let pem = read_given(path)?;
+    let pem = read_limited(path)?;
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
     match chain {
         Ok(chain) if chain.is_empty() => Err("has no certificate".to_owned()),
@@ -122,7 +122,7 @@ pub fn chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
 
 /// Reads the first private key from a PEM file.
 pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
-    let pem = read_given(path)?;
+    let pem = read_limited(path)?;
     PrivateKeyDer::from_pem_slice(&pem)
         .map_err(|_| "has no private key, or an encrypted one".to_owned())
 }

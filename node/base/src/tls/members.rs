@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::certificate::{CertificateFiles, provider, roots, watch};
 use super::failure::{handshake, reason};
-use super::link::Link;
+use super::stream::MaybeTlsStream;
 use crate::files::Watched;
 
 /// The port's label in metrics and log lines.
@@ -49,22 +49,22 @@ pub struct MemberFiles {
 
 /// Whether peer connections without TLS are allowed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Plain {
+pub enum Plaintext {
     /// TLS is required.
-    Refused,
+    Rejected,
     /// Plaintext is accepted, and is used to connect to nodes that do not support TLS.
-    Taken,
+    Allowed,
 }
 
 /// The reloadable TLS configuration for connections between nodes. Clones share it.
 #[derive(Debug, Clone)]
 pub struct MemberTls {
     files: MemberFiles,
-    plain: Plain,
-    ends: Watched<Ends>,
+    plain: Plaintext,
+    configs: Watched<Configs>,
 }
 
-struct Ends {
+struct Configs {
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
     expires: SystemTime,
@@ -75,38 +75,49 @@ impl MemberTls {
     ///
     /// # Errors
     /// A file is unreadable or invalid.
-    pub fn open(key: &'static str, files: MemberFiles, plain: Plain) -> Result<Self, String> {
+    pub fn open(key: &'static str, files: MemberFiles, plain: Plaintext) -> Result<Self, String> {
         let own = &files.own;
         let paths = vec![own.certificate.clone(), own.key.clone(), files.ca.clone()];
         let read = {
             let files = files.clone();
-            move || ends(&files)
+            move || load(&files)
         };
-        let ends = Watched::open(key, paths, read)?;
-        Ok(Self { files, plain, ends })
+        let configs = Watched::open(key, paths, read)?;
+        Ok(Self {
+            files,
+            plain,
+            configs,
+        })
     }
 
     /// Reloads changed files and reports the certificate's expiry until `stop` is cancelled.
     pub async fn watch(self, stop: CancellationToken) {
-        watch(PORT, &self.files.own, &self.ends, |now| now.expires, stop).await;
+        watch(
+            PORT,
+            &self.files.own,
+            &self.configs,
+            |now| now.expires,
+            stop,
+        )
+        .await;
     }
 
     /// Performs the server handshake with another node, with a timeout.
     ///
     /// # Errors
     /// The peer cannot be verified as a member. The failure is counted in a metric.
-    pub async fn accept(&self, stream: TcpStream) -> io::Result<Link> {
-        let config = Arc::clone(&self.ends.get().server);
+    pub async fn accept(&self, stream: TcpStream) -> io::Result<MaybeTlsStream> {
+        let config = Arc::clone(&self.configs.get().server);
         handshake(PORT, async {
             let mut first = [0];
-            if self.plain == Plain::Taken
+            if self.plain == Plaintext::Allowed
                 && stream.peek(&mut first).await? == 1
                 && first[0] != HANDSHAKE
             {
-                return Ok(Link::Plain(stream));
+                return Ok(MaybeTlsStream::Plain(stream));
             }
             let stream = TlsAcceptor::from(config).accept(stream).await?;
-            Ok(Link::Secured(Box::new(stream.into())))
+            Ok(MaybeTlsStream::Tls(Box::new(stream.into())))
         })
         .await
     }
@@ -116,36 +127,37 @@ impl MemberTls {
     ///
     /// # Errors
     /// The connection fails, or the peer is not a member.
-    pub async fn connect<D>(&self, mut dial: impl FnMut() -> D) -> io::Result<Link>
+    pub async fn connect<D>(&self, mut dial: impl FnMut() -> D) -> io::Result<MaybeTlsStream>
     where
         D: Future<Output = io::Result<TcpStream>>,
     {
-        let config = Arc::clone(&self.ends.get().client);
+        let config = Arc::clone(&self.configs.get().client);
         let name = ServerName::try_from(NAME).expect("NAME is a valid DNS name");
         let stream = dial().await?;
         match TlsConnector::from(config).connect(name, stream).await {
-            Ok(stream) => Ok(Link::Secured(Box::new(stream.into()))),
+            Ok(stream) => Ok(MaybeTlsStream::Tls(Box::new(stream.into()))),
             // A plaintext peer may close the connection before its first bytes are read.
             Err(error)
-                if self.plain == Plain::Taken
+                if self.plain == Plaintext::Allowed
                     && ["not_tls", "broken_off"].contains(&reason(&error)) =>
             {
-                dial().await.map(Link::Plain)
+                dial().await.map(MaybeTlsStream::Plain)
             }
             Err(error) => Err(error),
         }
     }
 }
 
-fn ends(files: &MemberFiles) -> Result<Ends, String> {
+fn load(files: &MemberFiles) -> Result<Configs, String> {
     let own = files.own.read()?;
     let authorities = roots(&files.ca);
-    let authorities = authorities.map_err(|wrong| format!("`{}` {wrong}", files.ca.display()))?;
+    let authorities =
+        authorities.map_err(|problem| format!("`{}` {problem}", files.ca.display()))?;
     let authorities = Arc::new(authorities);
-    let words = |error: &dyn std::error::Error| error.to_string();
+    let message = |error: &dyn std::error::Error| error.to_string();
     let members =
         WebPkiClientVerifier::builder_with_provider(Arc::clone(&authorities), provider()).build();
-    let members = members.map_err(|error| words(&error))?;
+    let members = members.map_err(|error| message(&error))?;
     // Fail now. Peers would reject this node, and that would go unnoticed until a restart.
     let (certificate, rest) = own.key.cert.split_first().ok_or("has no certificate")?;
     let verified = members.verify_client_cert(certificate, rest, UnixTime::now());
@@ -155,32 +167,32 @@ fn ends(files: &MemberFiles) -> Result<Ends, String> {
             "has a certificate that is not signed by any CA in `{authorities}`"
         ));
     }
-    let shown = Arc::new(SingleCertAndKey::from(own.key));
+    let resolver = Arc::new(SingleCertAndKey::from(own.key));
 
     let mut server = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
-        .map_err(|error| words(&error))?
+        .map_err(|error| message(&error))?
         .with_client_cert_verifier(members)
-        .with_cert_resolver(Arc::clone(&shown) as _);
+        .with_cert_resolver(Arc::clone(&resolver) as _);
     server.alpn_protocols = vec![PROTOCOL.to_vec()];
     // Disable resumption, because a resumed session presents no certificate.
     server.session_storage = Arc::new(NoServerSessionStorage {});
     server.send_tls13_tickets = 0;
 
-    let members = Arc::new(Members {
+    let members = Arc::new(MemberVerifier {
         authorities,
         algorithms: provider().signature_verification_algorithms,
     });
     let mut client = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
-        .map_err(|error| words(&error))?
+        .map_err(|error| message(&error))?
         .dangerous()
         .with_custom_certificate_verifier(members)
-        .with_client_cert_resolver(shown as Arc<dyn ResolvesClientCert>);
+        .with_client_cert_resolver(resolver as Arc<dyn ResolvesClientCert>);
     client.alpn_protocols = vec![PROTOCOL.to_vec()];
     client.enable_sni = false;
     client.resumption = Resumption::disabled();
-    Ok(Ends {
+    Ok(Configs {
         server: Arc::new(server),
         client: Arc::new(client),
         expires: own.expires,
@@ -189,12 +201,12 @@ fn ends(files: &MemberFiles) -> Result<Ends, String> {
 
 /// A verifier that accepts any certificate signed by the cluster's CAs, regardless of its names.
 #[derive(Debug)]
-struct Members {
+struct MemberVerifier {
     authorities: Arc<RootCertStore>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl ServerCertVerifier for Members {
+impl ServerCertVerifier for MemberVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,

@@ -3,7 +3,7 @@
 //! - `certificate`: loads certificates and keys.
 //! - `expiry`: parses a certificate's expiry time.
 //! - `port`: server TLS for the client and API ports.
-//! - `link`: a TCP stream with optional TLS.
+//! - `stream`: a TCP stream with optional TLS.
 //! - `members`: mutual TLS between nodes.
 //! - `trust`: client TLS for command-line tools.
 //! - `failure`: the handshake timeout and failure metric.
@@ -14,8 +14,8 @@ mod expiry;
 
 mod port;
 
-mod link;
 mod members;
+mod stream;
 
 mod trust;
 
@@ -33,9 +33,9 @@ mod tests;
 
 pub use certificate::CertificateFiles;
 pub use certificate::{chain, pair, private_key, roots};
-pub use link::Link;
-pub use members::Plain;
+pub use members::Plaintext;
 pub use members::{MemberFiles, MemberTls};
 pub use port::TlsPort;
 pub use port::{API_PROTOCOLS, CLIENT_PROTOCOLS};
+pub use stream::MaybeTlsStream;
 pub use trust::Trust;

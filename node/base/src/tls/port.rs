@@ -29,10 +29,10 @@ pub struct TlsPort {
     /// The port's label in metrics and log lines.
     name: &'static str,
     files: CertificateFiles,
-    served: Watched<Served>,
+    current: Watched<PortConfig>,
 }
 
-struct Served {
+struct PortConfig {
     config: Arc<ServerConfig>,
     expires: SystemTime,
 }
@@ -51,13 +51,13 @@ impl TlsPort {
         let paths = vec![files.certificate.clone(), files.key.clone()];
         let read = {
             let files = files.clone();
-            move || served(&files, protocols)
+            move || load(&files, protocols)
         };
-        let served = Watched::open(key, paths, read)?;
+        let current = Watched::open(key, paths, read)?;
         Ok(Self {
             name,
             files,
-            served,
+            current,
         })
     }
 
@@ -66,7 +66,7 @@ impl TlsPort {
         watch(
             self.name,
             &self.files,
-            &self.served,
+            &self.current,
             |now| now.expires,
             stop,
         )
@@ -81,19 +81,19 @@ impl TlsPort {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let config = Arc::clone(&self.served.get().config);
+        let config = Arc::clone(&self.current.get().config);
         handshake(self.name, TlsAcceptor::from(config).accept(stream)).await
     }
 }
 
-fn served(files: &CertificateFiles, protocols: &[&str]) -> Result<Served, String> {
+fn load(files: &CertificateFiles, protocols: &[&str]) -> Result<PortConfig, String> {
     let certificate = files.read()?;
-    let shown: Arc<dyn ResolvesServerCert> = Arc::new(SingleCertAndKey::from(certificate.key));
+    let resolver: Arc<dyn ResolvesServerCert> = Arc::new(SingleCertAndKey::from(certificate.key));
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?
         .with_no_client_auth()
-        .with_cert_resolver(shown);
+        .with_cert_resolver(resolver);
     config.alpn_protocols = protocols
         .iter()
         .map(|name| name.as_bytes().to_vec())
@@ -102,7 +102,7 @@ fn served(files: &CertificateFiles, protocols: &[&str]) -> Result<Served, String
     // replaced whenever the certificate is reloaded.
     config.ticketer = Ticketer::new().map_err(|error| error.to_string())?;
     config.send_tls13_tickets = 1;
-    Ok(Served {
+    Ok(PortConfig {
         config: Arc::new(config),
         expires: certificate.expires,
     })

@@ -118,8 +118,8 @@ async fn nodes_know_each_other_by_their_authority_alone() {
         let files = member(directories[index].path(), authorities[index]);
         MemberTls::open("peer-tls-cert-file", files, plain).unwrap()
     };
-    let required = [0, 1, 2].map(|index| open(index, Plain::Refused));
-    let optional = open(0, Plain::Taken);
+    let required = [0, 1, 2].map(|index| open(index, Plaintext::Rejected));
+    let optional = open(0, Plaintext::Allowed);
     let meet = async |near: &MemberTls, far: &MemberTls| {
         let listener = listener().await;
         let address = listener.local_addr().unwrap();
@@ -137,8 +137,8 @@ async fn nodes_know_each_other_by_their_authority_alone() {
         (&required[1], &optional),
     ] {
         let (near, far) = meet(near, far).await;
-        assert!(matches!(near, Ok(Link::Secured(_))), "{near:?}");
-        assert!(matches!(far, Ok(Link::Secured(_))), "{far:?}");
+        assert!(matches!(near, Ok(MaybeTlsStream::Tls(_))), "{near:?}");
+        assert!(matches!(far, Ok(MaybeTlsStream::Tls(_))), "{far:?}");
     }
     let (near, far) = meet(&required[2], &required[0]).await;
     let untrusted = near.unwrap_err();
@@ -162,8 +162,8 @@ async fn nodes_know_each_other_by_their_authority_alone() {
 async fn while_tls_is_optional_nodes_meet_those_without() {
     let directory = tempfile::tempdir().unwrap();
     let files = member(directory.path(), &Authority::new());
-    let [optional, required] =
-        [Plain::Taken, Plain::Refused].map(|plain| MemberTls::open("k", files.clone(), plain));
+    let [optional, required] = [Plaintext::Allowed, Plaintext::Rejected]
+        .map(|plain| MemberTls::open("k", files.clone(), plain));
     let (optional, required) = (optional.unwrap(), required.unwrap());
     for (node, taken) in [(&optional, true), (&required, false)] {
         let (mut near, far) = connection(&listener().await).await;
@@ -171,7 +171,11 @@ async fn while_tls_is_optional_nodes_meet_those_without() {
             .await
             .unwrap();
         let link = node.accept(far).await;
-        assert_eq!(matches!(link, Ok(Link::Plain(_))), taken, "{link:?}");
+        assert_eq!(
+            matches!(link, Ok(MaybeTlsStream::Plain(_))),
+            taken,
+            "{link:?}"
+        );
     }
     // A node without TLS starts by sending its HTTP/2 settings.
     let listener = listener().await;
@@ -185,7 +189,7 @@ async fn while_tls_is_optional_nodes_meet_those_without() {
         }
     });
     let link = optional.connect(|| TcpStream::connect(address)).await;
-    assert!(matches!(link, Ok(Link::Plain(_))), "{link:?}");
+    assert!(matches!(link, Ok(MaybeTlsStream::Plain(_))), "{link:?}");
     let link = required.connect(|| TcpStream::connect(address)).await;
     assert!(link.is_err());
 }

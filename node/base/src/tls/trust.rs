@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::certificate::{provider, roots};
-use super::link::Link;
+use super::stream::MaybeTlsStream;
 
 /// A set of trusted CAs. The server's host name is verified against its certificate.
 #[derive(Clone)]
@@ -55,11 +55,11 @@ impl Trust {
     }
 
     /// Performs the client handshake on a connection to `address` (`HOST:PORT`).
-    pub async fn secure(&self, address: &str, stream: TcpStream) -> io::Result<Link> {
+    pub async fn secure(&self, address: &str, stream: TcpStream) -> io::Result<MaybeTlsStream> {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let stream = self.0.connect(name, stream).await?;
-        Ok(Link::Secured(Box::new(stream.into())))
+        Ok(MaybeTlsStream::Tls(Box::new(stream.into())))
     }
 }

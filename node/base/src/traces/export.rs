@@ -16,10 +16,10 @@ use prost::Message;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::otlp::{Attribute, OfResource, OfScope, Resource, Scope, Span, Traces};
+use super::otlp::{Attribute, Resource, ResourceSpans, Scope, ScopeSpans, Span, Traces};
 use super::trace;
 use crate::https;
-use crate::logging::{Seldom, with_causes};
+use crate::logging::{LogThrottle, with_causes};
 use crate::metrics;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
@@ -27,18 +27,18 @@ use roomcast_core::limits;
 /// The path that is appended to the collector's URL.
 const PATH: &str = "/v1/traces";
 /// How long a batch waits for more spans.
-const GATHER: Duration = Duration::from_secs(2);
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+const BATCH_DELAY: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 static SPANS: OnceLock<mpsc::Sender<Span>> = OnceLock::new();
-static FAILED: Seldom = Seldom::new();
+static FAILED: LogThrottle = LogThrottle::new();
 
 /// Queues a span for export, or drops it if the queue is full.
 pub(super) fn send(span: Span) {
-    let is_taken = SPANS
+    let is_queued = SPANS
         .get()
         .is_some_and(|spans| spans.try_send(span).is_ok());
-    if !is_taken {
+    if !is_queued {
         metrics::spans("dropped").increment(1);
     }
 }
@@ -53,8 +53,8 @@ pub fn start(
     one_in: u32,
     node: NodeId,
 ) -> io::Result<impl Future<Output = ()> + Send + 'static> {
-    let is_secured = endpoint.scheme_str() == Some("https");
-    let connector = https::connector(is_secured, ANSWER_TIMEOUT)?;
+    let uses_tls = endpoint.scheme_str() == Some("https");
+    let connector = https::connector(uses_tls, REQUEST_TIMEOUT)?;
     let (spans, waiting) = mpsc::channel(limits::SPANS_WAITING_MAX);
     let is_first = SPANS.set(spans).is_ok();
     let base = endpoint.to_string();
@@ -64,7 +64,7 @@ pub fn start(
         node,
     };
     if is_first {
-        trace::begin(one_in);
+        trace::enable(one_in);
     }
     Ok(async move {
         if is_first {
@@ -92,11 +92,11 @@ impl Collector {
                     }
                 }
             };
-            if timeout(GATHER, more).await.is_err() {
+            if timeout(BATCH_DELAY, more).await.is_err() {
                 tracing::trace!("exporting a partial batch of spans");
             }
             let count = batch.len() as u64;
-            match self.tell(std::mem::take(&mut batch)).await {
+            match self.export(std::mem::take(&mut batch)).await {
                 Ok(()) => metrics::spans("sent").increment(count),
                 Err(why) => {
                     metrics::spans("failed").increment(count);
@@ -108,7 +108,7 @@ impl Collector {
         }
     }
 
-    async fn tell(&self, spans: Vec<Span>) -> Result<(), String> {
+    async fn export(&self, spans: Vec<Span>) -> Result<(), String> {
         let version = env!("CARGO_PKG_VERSION");
         let resource = Resource {
             attributes: vec![
@@ -122,9 +122,9 @@ impl Collector {
             version: version.to_owned(),
         };
         let traces = Traces {
-            resources: vec![OfResource {
+            resources: vec![ResourceSpans {
                 resource: Some(resource),
-                scopes: vec![OfScope {
+                scopes: vec![ScopeSpans {
                     scope: Some(scope),
                     spans,
                 }],
@@ -134,12 +134,12 @@ impl Collector {
             .header(header::CONTENT_TYPE, "application/x-protobuf")
             .body(Full::new(traces.encode_to_vec().into()))
             .map_err(|error| error.to_string())?;
-        let answer = timeout(ANSWER_TIMEOUT, self.http.request(request)).await;
-        let answer = answer.map_err(|_| "request timed out".to_owned())?;
-        let answer = answer.map_err(|error| with_causes(&error))?;
-        match answer.status().is_success() {
+        let response = timeout(REQUEST_TIMEOUT, self.http.request(request)).await;
+        let response = response.map_err(|_| "request timed out".to_owned())?;
+        let response = response.map_err(|error| with_causes(&error))?;
+        match response.status().is_success() {
             true => Ok(()),
-            false => Err(format!("status {}", answer.status())),
+            false => Err(format!("status {}", response.status())),
         }
     }
 }

@@ -16,4 +16,4 @@ mod export;
 
 pub use export::start;
 pub use otlp::Attribute;
-pub use trace::{are_on, of_event};
+pub use trace::{is_enabled, of_event};

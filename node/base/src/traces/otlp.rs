@@ -14,15 +14,15 @@ const KIND_CONSUMER: i32 = 5;
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Traces {
     #[prost(message, repeated, tag = "1")]
-    pub(super) resources: Vec<OfResource>,
+    pub(super) resources: Vec<ResourceSpans>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct OfResource {
+pub(super) struct ResourceSpans {
     #[prost(message, optional, tag = "1")]
     pub(super) resource: Option<Resource>,
     #[prost(message, repeated, tag = "2")]
-    pub(super) scopes: Vec<OfScope>,
+    pub(super) scopes: Vec<ScopeSpans>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -32,7 +32,7 @@ pub(super) struct Resource {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct OfScope {
+pub(super) struct ScopeSpans {
     #[prost(message, optional, tag = "1")]
     pub(super) scope: Option<Scope>,
     #[prost(message, repeated, tag = "2")]
@@ -110,7 +110,7 @@ impl Attribute {
 
 impl Span {
     pub(super) fn new(
-        (trace, own, parent): (u128, u64, Option<u64>),
+        (trace, span_id, parent): (u128, u64, Option<u64>),
         name: &str,
         (start, end): (SystemTime, SystemTime),
         attributes: Vec<Attribute>,
@@ -118,7 +118,7 @@ impl Span {
         let id = |id: u64| Bytes::copy_from_slice(&id.to_be_bytes());
         Self {
             trace_id: Bytes::copy_from_slice(&trace.to_be_bytes()),
-            span_id: id(own),
+            span_id: id(span_id),
             parent_span_id: parent.map_or_else(Bytes::new, id),
             name: name.to_owned(),
             kind: match parent {

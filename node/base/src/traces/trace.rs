@@ -19,12 +19,12 @@ const ROOMS_MAX: usize = 5;
 static ONE_IN: AtomicU32 = AtomicU32::new(0);
 
 /// Enables tracing.
-pub(super) fn begin(one_in: u32) {
+pub(super) fn enable(one_in: u32) {
     ONE_IN.store(one_in, Ordering::Relaxed);
 }
 
 /// Whether tracing is enabled.
-pub fn are_on() -> bool {
+pub fn is_enabled() -> bool {
     ONE_IN.load(Ordering::Relaxed) > 0
 }
 
@@ -41,28 +41,28 @@ pub fn of_event(offset: Offset) -> Option<Trace> {
     if one_in == 0 {
         return None;
     }
-    let mut place = [0; 20];
-    place[..8].copy_from_slice(&offset.epoch.to_be_bytes());
-    place[8..16].copy_from_slice(&offset.index.to_be_bytes());
-    place[16..].copy_from_slice(&offset.op.to_be_bytes());
-    let id = xxh3_128(&place);
-    let is_one = id.is_multiple_of(u128::from(one_in));
-    is_one.then_some(Trace { id, offset })
+    let mut key = [0; 20];
+    key[..8].copy_from_slice(&offset.epoch.to_be_bytes());
+    key[8..16].copy_from_slice(&offset.index.to_be_bytes());
+    key[16..].copy_from_slice(&offset.op.to_be_bytes());
+    let id = xxh3_128(&key);
+    let is_sampled = id.is_multiple_of(u128::from(one_in));
+    is_sampled.then_some(Trace { id, offset })
 }
 
 impl Trace {
     /// Records that the event was published through this node and acknowledged. `is_repeated` means
     /// that the publish was a duplicate of an event already in the log.
-    pub fn published(self, took: Duration, is_repeated: bool, mut about: Vec<Attribute>) {
-        about.push(Attribute::text("roomcast.offset", self.offset.to_string()));
+    pub fn published(self, took: Duration, is_repeated: bool, mut attributes: Vec<Attribute>) {
+        attributes.push(Attribute::text("roomcast.offset", self.offset.to_string()));
         match is_repeated {
-            false => self.send(self.root(), None, "publish", took, about),
+            false => self.send(self.root(), None, "publish", took, attributes),
             true => self.send(
                 rand::random(),
                 Some(self.root()),
                 "publish again",
                 took,
-                about,
+                attributes,
             ),
         }
     }
@@ -70,12 +70,18 @@ impl Trace {
     /// Records that the event was delivered to this node's sockets.
     pub fn delivered(self, took: Duration, sockets: u64, namespace: &str, rooms: &[Arc<str>]) {
         let rooms: Vec<&str> = rooms.iter().take(ROOMS_MAX).map(|room| &**room).collect();
-        let about = vec![
+        let attributes = vec![
             Attribute::number("roomcast.sockets", sockets),
             Attribute::text("roomcast.namespace", namespace),
             Attribute::text("roomcast.rooms", rooms.join(", ")),
         ];
-        self.send(rand::random(), Some(self.root()), "deliver", took, about);
+        self.send(
+            rand::random(),
+            Some(self.root()),
+            "deliver",
+            took,
+            attributes,
+        );
     }
 
     fn root(self) -> u64 {
@@ -84,20 +90,20 @@ impl Trace {
 
     fn send(
         self,
-        own: u64,
+        span_id: u64,
         parent: Option<u64>,
         name: &'static str,
         took: Duration,
-        about: Vec<Attribute>,
+        attributes: Vec<Attribute>,
     ) {
         let (trace, offset) = (format!("{:032x}", self.id), self.offset);
         tracing::debug!(trace, %offset, ?took, "{name}");
         let end = SystemTime::now();
         export::send(Span::new(
-            (self.id, own, parent),
+            (self.id, span_id, parent),
             name,
             (end - took, end),
-            about,
+            attributes,
         ));
     }
 }
@@ -114,13 +120,13 @@ mod tests {
             op: 0,
         };
         assert!(of_event(at(1)).is_none(), "off");
-        begin(10);
+        enable(10);
         let chosen: Vec<u64> = (0..10_000).filter(|i| of_event(at(*i)).is_some()).collect();
         assert!((800..1200).contains(&chosen.len()), "{}", chosen.len());
         let (first, again) = (at(chosen[0]), at(chosen[0]));
         assert_eq!(of_event(first).unwrap().id, of_event(again).unwrap().id);
-        begin(1);
+        enable(1);
         assert!((0..100).all(|i| of_event(at(i)).is_some()));
-        begin(0);
+        enable(0);
     }
 }

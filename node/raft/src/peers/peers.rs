@@ -23,7 +23,7 @@ use super::settings::{
     STREAM_WINDOW_BYTES,
 };
 use roomcast_base::late::Late;
-use roomcast_base::tls::{Link, MemberTls};
+use roomcast_base::tls::{MaybeTlsStream, MemberTls};
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits::{NODE_ID_MAX, PEER_MESSAGE_BYTES_MAX};
 
@@ -299,7 +299,8 @@ pub(crate) fn connect_lazily(address: &str, tls: Option<&MemberTls>) -> Option<C
 /// Builds a connector that dials like tonic's default one and then performs the TLS handshake.
 fn connector(
     tls: MemberTls,
-) -> impl Service<Uri, Response = TokioIo<Link>, Error = BoxError, Future: Send> + Send + 'static {
+) -> impl Service<Uri, Response = TokioIo<MaybeTlsStream>, Error = BoxError, Future: Send> + Send + 'static
+{
     let mut tcp = HttpConnector::new();
     tcp.set_nodelay(true);
     tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
@@ -336,14 +337,14 @@ mod tests {
     use tonic::Code;
 
     use super::*;
-    use roomcast_base::tls::Plain;
+    use roomcast_base::tls::Plaintext;
     use roomcast_base::tls::testing::{Authority, member};
 
     #[tokio::test]
     async fn a_busy_node_has_time_for_its_handshake() {
         let folder = tempfile::tempdir().unwrap();
         let files = member(folder.path(), &Authority::new());
-        let tls = MemberTls::open("test", files, Plain::Refused).unwrap();
+        let tls = MemberTls::open("test", files, Plaintext::Rejected).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let mut client = client_over(connect_lazily(&address, Some(&tls)).unwrap());

@@ -25,13 +25,13 @@ use super::settings::{
     STREAM_WINDOW_BYTES,
 };
 use roomcast_base::listener::accept;
-use roomcast_base::logging::Seldom;
-use roomcast_base::tls::Link;
+use roomcast_base::logging::LogThrottle;
+use roomcast_base::tls::MaybeTlsStream;
 use roomcast_core::limits::PEER_MESSAGE_BYTES_MAX;
 
 /// How long to wait for the server task after its connections are told to close.
 const END_TIMEOUT: Duration = Duration::from_secs(2);
-static STRANGERS: Seldom = Seldom::new();
+static STRANGERS: LogThrottle = LogThrottle::new();
 
 /// The gRPC service for other nodes.
 pub(crate) struct PeerPort {
@@ -95,7 +95,7 @@ impl PeerPort {
                     let (tls, service) = (tls.clone(), service.clone());
                     connections.spawn(async move {
                         let link = match tls {
-                            None => Ok(Link::Plain(stream)),
+                            None => Ok(MaybeTlsStream::Plain(stream)),
                             Some(tls) => tls.accept(stream).await,
                         };
                         match link {
@@ -122,7 +122,7 @@ fn told(remote: SocketAddr, error: &io::Error) {
     });
 }
 
-async fn serve_connection(stream: Link, service: PeerServer<PeerPort>) {
+async fn serve_connection(stream: MaybeTlsStream, service: PeerServer<PeerPort>) {
     let served = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .keep_alive_interval(KEEPALIVE_SERVER_INTERVAL)

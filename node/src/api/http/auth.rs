@@ -17,7 +17,7 @@ use super::until::until;
 use crate::api::messages;
 use crate::config::{ApiOpen, ApiTokens, Holder, Scope};
 use crate::socketio::{Code, Refusal};
-use roomcast_base::logging::Seldom;
+use roomcast_base::logging::LogThrottle;
 use roomcast_base::metrics;
 use roomcast_core::limits;
 
@@ -30,7 +30,7 @@ const REMOTE_COMMANDS: [&str; 3] = ["/v1/drain", "/v1/transfer-leader", "/v1/sna
 /// Headers that proxies add, in addition to `x-forwarded-*`.
 const PROXY_HEADERS: [&str; 3] = ["forwarded", "via", "x-real-ip"];
 
-static SOCKETS: Seldom = Seldom::new();
+static SOCKETS: LogThrottle = LogThrottle::new();
 
 /// The access mode of the API port.
 #[derive(Debug, Clone, Default)]

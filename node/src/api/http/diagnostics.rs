@@ -74,7 +74,7 @@ async fn refused(raw_query: RawQuery) -> JsonResult<RefusedList> {
     let mut query = Parameters::of(raw_query)?;
     let limit = messages::limit(query.limit()?, limits::DENIALS_MAX)?;
     query.end()?;
-    let refused = denials::lately(limit, |_| true);
+    let refused = denials::recent(limit, |_| true);
     Ok(Json(RefusedList { refused }))
 }
 

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::VerifyError;
 use super::fetch::Client;
 use crate::auth::jwt::{InvalidToken, Keys, SignatureCheck, UnverifiedToken, VerifiedToken};
-use roomcast_base::logging::Seldom;
+use roomcast_base::logging::LogThrottle;
 use roomcast_base::metrics;
 
 /// The interval between fetches.
@@ -36,7 +36,7 @@ const FETCH_WAIT_MAX: Duration = Duration::from_secs(20);
 
 const BAD_SIGNATURE: &str = "its signature matches no key of its issuer";
 
-static FETCH_FAILED: Seldom = Seldom::new();
+static FETCH_FAILED: LogThrottle = LogThrottle::new();
 
 type Fetch = dyn Fn() -> BoxFuture<'static, Result<Keys, String>> + Send + Sync;
 

@@ -18,7 +18,7 @@ use super::signature::Signer;
 use crate::config::{WebhookSecret, WebhooksConfig};
 use roomcast_base::clock::unix_time;
 use roomcast_base::https;
-use roomcast_base::logging::{Seldom, with_causes};
+use roomcast_base::logging::{LogThrottle, with_causes};
 use roomcast_base::metrics;
 use roomcast_core::limits;
 
@@ -27,7 +27,7 @@ const USER_AGENT: &str = concat!("roomcast/", env!("CARGO_PKG_VERSION"));
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
-static FAILED: Seldom = Seldom::new();
+static FAILED: LogThrottle = LogThrottle::new();
 
 /// The reason why a request produced no usable response.
 #[derive(Debug, PartialEq, Eq)]

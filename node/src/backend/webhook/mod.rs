@@ -34,14 +34,14 @@ use crate::socketio::{
 use client::{Client, DeliveryError};
 use message::{ConnectResponse, EventResponse, HandshakeInfo, Message, Reject, SocketInfo};
 use response::ResponseBody;
-use roomcast_base::logging::Seldom;
+use roomcast_base::logging::LogThrottle;
 use roomcast_base::metrics;
 use roomcast_core::limits;
 
-static UNPARSABLE: Seldom = Seldom::new();
-static RECEIPTS: Seldom = Seldom::new();
-static NOT_CONNECTED: Seldom = Seldom::new();
-static DISCONNECTS_LOST: Seldom = Seldom::new();
+static UNPARSABLE: LogThrottle = LogThrottle::new();
+static RECEIPTS: LogThrottle = LogThrottle::new();
+static NOT_CONNECTED: LogThrottle = LogThrottle::new();
+static DISCONNECTS_LOST: LogThrottle = LogThrottle::new();
 
 /// Adds the namespaces that the configured webhooks serve.
 ///

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use http::{Method, Request, StatusCode, header};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::rt::TokioIo;
-use roomcast_base::tls::{Link, Trust};
+use roomcast_base::tls::{MaybeTlsStream, Trust};
 use roomcast_core::limits;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -291,11 +291,11 @@ pub async fn request_trusting(
     }
 }
 
-async fn connect(address: &str, trust: Option<&Trust>) -> Result<Link, RequestError> {
+async fn connect(address: &str, trust: Option<&Trust>) -> Result<MaybeTlsStream, RequestError> {
     let connected = async {
         let stream = TcpStream::connect(address).await?;
         match trust {
-            None => Ok(Link::Plain(stream)),
+            None => Ok(MaybeTlsStream::Plain(stream)),
             Some(trust) => trust.secure(address, stream).await,
         }
     };

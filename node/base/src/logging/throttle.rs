@@ -8,58 +8,58 @@ use parking_lot::Mutex;
 use roomcast_core::limits;
 
 /// The delay before the first line, so that a burst is logged as one line with a count.
-const GATHER: Duration = Duration::from_secs(1);
+const FIRST_DELAY: Duration = Duration::from_secs(1);
 /// The minimum interval between lines about one subject.
-const EVERY: Duration = Duration::from_secs(60);
+const INTERVAL: Duration = Duration::from_secs(60);
 /// Replaces subjects beyond the limit. The limit exists because clients can choose subject names.
 const OTHERS: &str = "(others)";
 
 /// Counts one kind of event by subject (such as a namespace or URL), and logs each subject at most
 /// once a minute.
 #[derive(Debug)]
-pub struct Seldom {
+pub struct LogThrottle {
     /// The number of events not logged yet, for each active subject.
-    unsaid: Mutex<BTreeMap<String, u64>>,
+    pending: Mutex<BTreeMap<String, u64>>,
 }
 
-impl Seldom {
+impl LogThrottle {
     pub const fn new() -> Self {
         Self {
-            unsaid: Mutex::new(BTreeMap::new()),
+            pending: Mutex::new(BTreeMap::new()),
         }
     }
 
-    /// Counts an event. `say` later receives the subject and the count since the previous line.
-    pub fn count(&'static self, subject: &str, say: fn(&str, u64)) {
+    /// Counts an event. `log` later receives the subject and the count since the previous line.
+    pub fn count(&'static self, subject: &str, log: fn(&str, u64)) {
         let subject = {
-            let mut unsaid = self.unsaid.lock();
-            let is_full = unsaid.len() >= limits::SELDOM_SUBJECTS_MAX;
-            let subject = match is_full && !unsaid.contains_key(subject) {
+            let mut pending = self.pending.lock();
+            let is_full = pending.len() >= limits::SELDOM_SUBJECTS_MAX;
+            let subject = match is_full && !pending.contains_key(subject) {
                 true => OTHERS,
                 false => subject,
             };
-            if let Some(count) = unsaid.get_mut(subject) {
+            if let Some(count) = pending.get_mut(subject) {
                 *count += 1;
                 return;
             }
-            unsaid.insert(subject.to_owned(), 1);
+            pending.insert(subject.to_owned(), 1);
             subject.to_owned()
         };
         tokio::spawn(async move {
-            tokio::time::sleep(GATHER).await;
+            tokio::time::sleep(FIRST_DELAY).await;
             while let Some(count) = self.take(&subject) {
-                say(&subject, count);
-                tokio::time::sleep(EVERY).await;
+                log(&subject, count);
+                tokio::time::sleep(INTERVAL).await;
             }
         });
     }
 
     /// Takes the pending count. If it is zero, forgets the subject and returns `None`.
     fn take(&self, subject: &str) -> Option<u64> {
-        let mut unsaid = self.unsaid.lock();
-        let count = unsaid.get_mut(subject).map(std::mem::take)?;
+        let mut pending = self.pending.lock();
+        let count = pending.get_mut(subject).map(std::mem::take)?;
         if count == 0 {
-            unsaid.remove(subject);
+            pending.remove(subject);
             return None;
         }
         Some(count)
@@ -70,49 +70,49 @@ impl Seldom {
 mod tests {
     use super::*;
 
-    static SAID: Mutex<Vec<(String, u64)>> = Mutex::new(Vec::new());
+    static LOGGED: Mutex<Vec<(String, u64)>> = Mutex::new(Vec::new());
 
-    fn say(subject: &str, count: u64) {
-        SAID.lock().push((subject.to_owned(), count));
+    fn log(subject: &str, count: u64) {
+        LOGGED.lock().push((subject.to_owned(), count));
     }
 
     /// Returns the lines logged since the last call, sorted by subject.
-    fn said() -> Vec<(String, u64)> {
-        let mut said = std::mem::take(&mut *SAID.lock());
-        said.sort();
-        said
+    fn logged() -> Vec<(String, u64)> {
+        let mut logged = std::mem::take(&mut *LOGGED.lock());
+        logged.sort();
+        logged
     }
 
     #[tokio::test(start_paused = true)]
     async fn thousands_are_one_line_a_minute_with_their_count() {
-        static REFUSED: Seldom = Seldom::new();
+        static REFUSED: LogThrottle = LogThrottle::new();
         for _ in 0..212 {
-            REFUSED.count("/support", say);
+            REFUSED.count("/support", log);
         }
-        REFUSED.count("/chat", say);
-        tokio::time::sleep(2 * GATHER).await;
+        REFUSED.count("/chat", log);
+        tokio::time::sleep(2 * FIRST_DELAY).await;
         assert_eq!(
-            said(),
+            logged(),
             [("/chat".to_owned(), 1), ("/support".to_owned(), 212)]
         );
         for _ in 0..30 {
-            REFUSED.count("/support", say);
+            REFUSED.count("/support", log);
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
-        assert_eq!(said(), []);
-        tokio::time::sleep(EVERY).await;
-        assert_eq!(said(), [("/support".to_owned(), 30)]);
-        tokio::time::sleep(2 * EVERY).await;
+        assert_eq!(logged(), []);
+        tokio::time::sleep(INTERVAL).await;
+        assert_eq!(logged(), [("/support".to_owned(), 30)]);
+        tokio::time::sleep(2 * INTERVAL).await;
         assert!(
-            REFUSED.unsaid.lock().is_empty(),
+            REFUSED.pending.lock().is_empty(),
             "a quiet subject costs nothing"
         );
 
         for number in 0..2 * limits::SELDOM_SUBJECTS_MAX {
-            REFUSED.count(&format!("/{number}"), say);
+            REFUSED.count(&format!("/{number}"), log);
         }
-        tokio::time::sleep(2 * GATHER).await;
-        let lines = said();
+        tokio::time::sleep(2 * FIRST_DELAY).await;
+        let lines = logged();
         assert_eq!(lines.len(), limits::SELDOM_SUBJECTS_MAX + 1);
         let counts = lines.iter().map(|(_, count)| *count as usize);
         assert_eq!(counts.sum::<usize>(), 2 * limits::SELDOM_SUBJECTS_MAX);

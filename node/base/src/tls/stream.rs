@@ -10,24 +10,24 @@ use tokio_rustls::TlsStream;
 
 /// A connection to or between nodes, with or without TLS.
 #[derive(Debug)]
-pub enum Link {
+pub enum MaybeTlsStream {
     /// An unencrypted connection.
     Plain(TcpStream),
     /// A TLS connection, as client or server.
-    Secured(Box<TlsStream<TcpStream>>),
+    Tls(Box<TlsStream<TcpStream>>),
 }
 
 /// Evaluates `$call` on the stream of either variant.
 macro_rules! either {
     ($link:expr, $stream:ident => $call:expr) => {
         match $link {
-            Link::Plain($stream) => $call,
-            Link::Secured($stream) => $call,
+            MaybeTlsStream::Plain($stream) => $call,
+            MaybeTlsStream::Tls($stream) => $call,
         }
     };
 }
 
-impl AsyncRead for Link {
+impl AsyncRead for MaybeTlsStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -37,7 +37,7 @@ impl AsyncRead for Link {
     }
 }
 
-impl AsyncWrite for Link {
+impl AsyncWrite for MaybeTlsStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
