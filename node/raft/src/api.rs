@@ -211,7 +211,7 @@ impl std::fmt::Debug for Config {
 }
 
 /// Advice for an operator whose disk is lost or damaged.
-pub(crate) use crate::wal::RESTORE_OR_WAIT;
+pub(crate) use crate::wal::RECOVERY_ADVICE;
 
 /// Why consensus did not start.
 #[derive(Debug, thiserror::Error)]
@@ -272,7 +272,7 @@ pub enum StartError {
     #[error(
         "cluster {cluster} knows node {node} (reported by {peer}), but data directory {dir} is \
          empty. A node that has lost its votes must not vote again, so it does not start. The \
-         cluster continues with its other nodes. {RESTORE_OR_WAIT}"
+         cluster continues with its other nodes. {RECOVERY_ADVICE}"
     )]
     KnownIdEmptyDir {
         /// The id.
@@ -301,7 +301,7 @@ pub enum StartError {
         cluster: String,
     },
     /// The identity file exists, but the log is missing.
-    #[error("{0} is missing: part of this node's data is lost. {RESTORE_OR_WAIT}")]
+    #[error("{0} is missing: part of this node's data is lost. {RECOVERY_ADVICE}")]
     LogMissing(PathBuf),
     /// The log is damaged, incomplete, or belongs to another node.
     #[error("log in {dir}: {reason}")]

@@ -32,7 +32,7 @@ use super::state_machine::blocking;
 use crate::peers::{
     Outside, PeerAddress, PeerContact, PeerHandler, PeerPort, Peers, Serving, Watch,
 };
-use crate::wal::{Needs, Reclaimed, Space, Wal};
+use crate::wal::{Reclaimed, RetainedHistory, Space, Wal};
 use roomcast_base::opaque::Opaque;
 use roomcast_core::ids::{GroupId, NodeId};
 
@@ -348,7 +348,7 @@ impl Consensus {
     /// A disk operation failed.
     pub async fn reclaim(
         &self,
-        needs: impl Needs + Send + Sync + 'static,
+        needs: impl RetainedHistory + Send + Sync + 'static,
     ) -> io::Result<Reclaimed> {
         let Some(inner) = self.inner() else {
             return Ok(Reclaimed::default());

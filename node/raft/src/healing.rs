@@ -189,7 +189,7 @@ async fn heal(local: &Arc<Local>, wal: &Wal) {
         }
     }
     let wal = wal.clone();
-    if blocking(move || wal.mended()).await.is_err() || !gate.open() {
+    if blocking(move || wal.clear_loss()).await.is_err() || !gate.open() {
         return;
     }
     store(local).await;

@@ -81,7 +81,7 @@ pub use crate::peers::{
     BackendStream, BackendsStream, MemberTls, Outside, PeerAddress, PeerContact, PeerHandler,
     ProposeStream, UpgradeStream, Waits,
 };
-pub use crate::wal::{Needs, Part};
+pub use crate::wal::{Part, RetainedHistory};
 pub use api::{
     ChangeError, Committed, Config, FatalHook, FrozenState, GroupStatus, ProposeError, ReadError,
     RestoreError, SnapshotError, StartError, StateMachine, Timings, exit_process,

@@ -22,7 +22,7 @@ use super::convert::{membership_from_wire, membership_to_wire};
 use super::settings::{ENTRY_BYTES_MAX, PAGE_BYTES, PAGE_ENTRY_COUNT_MAX};
 use super::state_machine::blocking;
 use super::types::{Content, LeaderId, LogEntry, LogId, TypeConfig, Vote, log_id};
-use crate::wal::{Done, EntryId, GroupLog, Record, SavedVote};
+use crate::wal::{EntryId, GroupLog, OnDurable, Record, SavedVote};
 
 /// The kind of a record without a payload: a new leader's first entry.
 const KIND_BLANK: u8 = 0;
@@ -170,7 +170,7 @@ impl LogStore {
     }
 
     /// Makes a change and waits until it is on stable storage.
-    async fn durably(&self, change: impl FnOnce(Done) -> io::Result<()>) -> io::Result<()> {
+    async fn durably(&self, change: impl FnOnce(OnDurable) -> io::Result<()>) -> io::Result<()> {
         let (done, wait) = oneshot::channel();
         // The caller stops waiting only when the node shuts down.
         change(Box::new(|result| drop(done.send(result))))?;

@@ -47,9 +47,9 @@ pub(super) async fn watch(wal: Wal, stop: CancellationToken) {
         if looking.as_ref().is_none_or(JoinHandle::is_finished) {
             looking = Some(tokio::spawn(look_at_space(wal.clone())));
         }
-        if wal.look_at_pace(limits::LOG_WRITE_MAX) != stalled {
+        if wal.check_stall(limits::LOG_WRITE_MAX) != stalled {
             stalled = !stalled;
-            match wal.trouble() {
+            match wal.disk_problem() {
                 Some(trouble) if stalled => tracing::error!("{trouble}: other nodes take over"),
                 _ => tracing::info!("this node's disk keeps up again"),
             }
@@ -59,7 +59,7 @@ pub(super) async fn watch(wal: Wal, stop: CancellationToken) {
 }
 
 async fn look_at_space(wal: Wal) {
-    if let Err(error) = blocking(move || wal.look_at_space()).await {
+    if let Err(error) = blocking(move || wal.check_space()).await {
         tracing::warn!(%error, "cannot determine the free disk space");
     }
 }
@@ -96,7 +96,7 @@ pub(super) fn admit(group: &Group, entries: &[pb::Entry]) -> Result<(), Status> 
     if !wal.is_stalled() && fits_below_half(entries, overdraft) {
         return Ok(());
     }
-    let trouble = wal.trouble().unwrap_or_default();
+    let trouble = wal.disk_problem().unwrap_or_default();
     Err(Status::resource_exhausted(trouble))
 }
 
@@ -136,7 +136,7 @@ impl Consensus {
     /// Describes the problem with this node's disk, or returns `None` if it has room and keeps up.
     #[must_use]
     pub fn disk_trouble(&self) -> Option<String> {
-        self.inner()?.wal.trouble()
+        self.inner()?.wal.disk_problem()
     }
 
     /// Whether this node's disk accepts the entries of a group's leader. If it does not, the node

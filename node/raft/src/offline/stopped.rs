@@ -50,7 +50,7 @@ impl StoppedNode {
             return Err(StartError::LogMissing(log_dir).into());
         }
         let options = log_options(&identity);
-        let wal = Wal::open_unchanged(&log_dir, options).map_err(|error| StartError::Log {
+        let wal = Wal::open_read_only(&log_dir, options).map_err(|error| StartError::Log {
             dir: log_dir,
             reason: error.to_string(),
         })?;

@@ -6,17 +6,17 @@ use bytes::Bytes;
 
 use super::transfer::left_behind;
 use super::{Cluster, until};
-use crate::{Needs, Part, ReadError};
+use crate::{Part, ReadError, RetainedHistory};
 
 /// Retains these entries in every group.
 struct Wanted(Range<u64>);
 
-impl Needs for Wanted {
+impl RetainedHistory for Wanted {
     fn first(&self, _: u32) -> u64 {
         self.0.start
     }
 
-    fn wanted(&self, _: u32, indexes: RangeInclusive<u64>) -> Option<Vec<Part>> {
+    fn retained(&self, _: u32, indexes: RangeInclusive<u64>) -> Option<Vec<Part>> {
         let part = |index| Part {
             index,
             number: 0,

@@ -10,19 +10,16 @@ use std::iter::Peekable;
 use bytes::{Bytes, BytesMut};
 
 use super::disk::DiskFile;
-use super::frame::{HEADER_BYTES, Head, Kind, Place};
+use super::frame::{HEADER_BYTES, Header, Kind, Position};
 use super::index::{Record, Slot};
-use super::log::{GroupLog, Wal};
+use super::log::Wal;
 use super::segment::{self, SEGMENT_HEADER_BYTES, SegmentId};
 use roomcast_core::ids::GroupId;
-
-/// Maximum number of lookups per acquisition of the index lock.
-const LOOK_UP_COUNT: usize = 1024;
 
 /// A finished archive.
 pub(super) struct Archived {
     /// The entries and their slots, in file order.
-    pub(super) entries: Vec<(Head, Slot)>,
+    pub(super) entries: Vec<(Header, Slot)>,
     /// The file size.
     pub(super) bytes: u64,
 }
@@ -36,7 +33,7 @@ impl Wal {
     /// # Errors
     /// An I/O error. Archives completed before the error remain.
     pub(crate) fn backfill(&self, group: GroupId, records: &[Record]) -> io::Result<(usize, u64)> {
-        let _alone = self.shared.reclaiming.lock();
+        let _exclusive = self.shared.reclaiming.lock();
         let log = self.group(group);
         let indexes: Vec<u64> = records.iter().map(|record| record.id.index).collect();
         let lacking = log.lacking(&indexes);
@@ -44,7 +41,7 @@ impl Wal {
         let is_hole = |index: &u64| *index < first && lacking.binary_search(index).is_ok();
         let holes = records.iter().filter(|record| is_hole(&record.id.index));
         let frames = holes.map(|record| {
-            let head = Head {
+            let head = Header {
                 kind: Kind::Entry,
                 detail: record.kind,
                 group,
@@ -80,7 +77,7 @@ impl Wal {
     pub(super) fn write_archive(
         &self,
         id: SegmentId,
-        frames: &mut Peekable<impl Iterator<Item = io::Result<(Head, Bytes)>>>,
+        frames: &mut Peekable<impl Iterator<Item = io::Result<(Header, Bytes)>>>,
     ) -> io::Result<Archived> {
         let shared = &self.shared;
         let archived = self.fill_archive(id, frames).inspect_err(|_| {
@@ -88,7 +85,7 @@ impl Wal {
             shared.disk.remove(&id.name()).ok();
         })?;
         shared.put_durably(|tail| {
-            tail.put(Head::of(Kind::Archived, u64::from(id.0)), &Bytes::new());
+            tail.put(Header::of(Kind::Archived, u64::from(id.0)), &Bytes::new());
             tail.segments.insert(id);
             let entries = archived.entries.iter();
             entries.for_each(|(head, _)| tail.catalog.wrote(id, head));
@@ -100,58 +97,50 @@ impl Wal {
     fn fill_archive(
         &self,
         id: SegmentId,
-        frames: &mut Peekable<impl Iterator<Item = io::Result<(Head, Bytes)>>>,
+        frames: &mut Peekable<impl Iterator<Item = io::Result<(Header, Bytes)>>>,
     ) -> io::Result<Archived> {
         let shared = &self.shared;
         let file = segment::create(&*shared.disk, id, shared.options.owner, 0)?;
-        let mut place = Place {
+        let mut position = Position {
             segment: id,
             offset: SEGMENT_HEADER_BYTES,
         };
         let mut entries = Vec::new();
-        let fits = |place: Place, payload: &Bytes| {
+        let fits = |position: Position, payload: &Bytes| {
             let frames = 2 * HEADER_BYTES as u64 + payload.len() as u64;
-            u64::from(place.offset) + frames <= u64::from(shared.options.segment_bytes)
+            u64::from(position.offset) + frames <= u64::from(shared.options.segment_bytes)
         };
         while let Some(frame) = frames.next_if(|frame| {
             let payload = frame.as_ref().map(|(_, payload)| payload);
-            entries.is_empty() || payload.map_or(true, |payload| fits(place, payload))
+            entries.is_empty() || payload.map_or(true, |payload| fits(position, payload))
         }) {
             let (head, payload) = frame?;
             let len = u32::try_from(payload.len()).map_err(io::Error::other)?;
-            entries.push((head, Slot { place, len }));
-            write_frame(&*file, &mut place, &head, payload)?;
+            entries.push((head, Slot { position, len }));
+            write_frame(&*file, &mut position, &head, payload)?;
         }
-        write_frame(&*file, &mut place, &Head::of(Kind::Seal, 0), Bytes::new())?;
+        write_frame(
+            &*file,
+            &mut position,
+            &Header::of(Kind::Seal, 0),
+            Bytes::new(),
+        )?;
         file.sync()?;
-        let bytes = u64::from(place.offset);
+        let bytes = u64::from(position.offset);
         Ok(Archived { entries, bytes })
-    }
-}
-
-impl GroupLog {
-    /// Returns the given indexes that are not stored, in their original order.
-    pub(crate) fn lacking(&self, indexes: &[u64]) -> Vec<u64> {
-        let mut lacking = Vec::new();
-        for some in indexes.chunks(LOOK_UP_COUNT) {
-            let entries = self.index().lock();
-            let not_here = |index: &u64| entries.slot(*index).is_none();
-            lacking.extend(some.iter().copied().filter(not_here));
-        }
-        lacking
     }
 }
 
 fn write_frame(
     file: &dyn DiskFile,
-    place: &mut Place,
-    head: &Head,
+    position: &mut Position,
+    head: &Header,
     payload: Bytes,
 ) -> io::Result<()> {
     let mut header = BytesMut::with_capacity(HEADER_BYTES);
-    head.encode(*place, &payload, &mut header);
+    head.encode(*position, &payload, &mut header);
     let bytes = header.len() + payload.len();
-    file.write_at(u64::from(place.offset), &[header.freeze(), payload])?;
-    place.offset += u32::try_from(bytes).map_err(io::Error::other)?;
+    file.write_at(u64::from(position.offset), &[header.freeze(), payload])?;
+    position.offset += u32::try_from(bytes).map_err(io::Error::other)?;
     Ok(())
 }

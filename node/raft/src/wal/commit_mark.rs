@@ -5,7 +5,7 @@
 use std::io;
 use std::time::Duration;
 
-use super::frame::{Head, Kind};
+use super::frame::{Header, Kind};
 use super::index::{EntryId, Marks};
 use super::log::{GroupLog, Shared, closed};
 use super::tail::Tail;
@@ -59,10 +59,10 @@ impl Tail {
     pub(super) fn put_commit_mark(&mut self, group: GroupId, marks: Marks) {
         let written = self.marks[group as usize].committed;
         if let Some(committed) = marks.committed.filter(|id| Some(*id) > written) {
-            let head = Head {
+            let head = Header {
                 group,
                 term: committed.term,
-                ..Head::of(Kind::Committed, committed.index)
+                ..Header::of(Kind::Committed, committed.index)
             };
             self.put_mark(group, head, marks);
         }

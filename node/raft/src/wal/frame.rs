@@ -75,7 +75,7 @@ impl Kind {
 
 /// The fields of a frame header, without length and checksum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Head {
+pub(super) struct Header {
     pub(super) kind: Kind,
     pub(super) detail: u8,
     pub(super) group: GroupId,
@@ -83,7 +83,7 @@ pub(super) struct Head {
     pub(super) index: u64,
 }
 
-impl Head {
+impl Header {
     /// Creates a header that carries only a kind and an index.
     pub(super) fn of(kind: Kind, index: u64) -> Self {
         Self {
@@ -95,8 +95,8 @@ impl Head {
         }
     }
 
-    /// Appends the encoded header of a frame that will be written at `place`.
-    pub(super) fn encode(&self, place: Place, payload: &[u8], to: &mut BytesMut) {
+    /// Appends the encoded header of a frame that will be written at `position`.
+    pub(super) fn encode(&self, position: Position, payload: &[u8], to: &mut BytesMut) {
         let start = to.len();
         let len =
             u32::try_from(payload.len()).expect("frame payloads do not exceed PAYLOAD_BYTES_MAX");
@@ -108,29 +108,29 @@ impl Head {
         to.put_u32_le(self.group);
         to.put_u64_le(self.term);
         to.put_u64_le(self.index);
-        let checksum = checksum(place, &to[start..], payload);
+        let checksum = checksum(position, &to[start..], payload);
         to[start + 4..start + 8].copy_from_slice(&checksum.to_le_bytes());
     }
 }
 
 /// The position of a frame in the log: segment and byte offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
+pub(super) struct Position {
     pub(super) segment: SegmentId,
     pub(super) offset: u32,
 }
 
 /// A parsed frame header whose checksum has not been verified.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Claim {
+pub(super) struct UnverifiedHeader {
     /// The payload length.
     pub(super) len: usize,
     checksum: u32,
-    head: Option<Head>,
+    head: Option<Header>,
 }
 
-impl Claim {
-    /// Parses a header. Do not trust the result until [`Claim::verify`] has checked the payload.
+impl UnverifiedHeader {
+    /// Parses a header. Do not trust the result until [`UnverifiedHeader::verify`] has checked the payload.
     pub(super) fn read(header: &[u8; HEADER_BYTES]) -> Self {
         let u32_at =
             |at: usize| u32::from_le_bytes(header[at..at + 4].try_into().unwrap_or([0; 4]));
@@ -139,7 +139,7 @@ impl Claim {
         Self {
             len: u32_at(0) as usize,
             checksum: u32_at(4),
-            head: Kind::of(header[8]).map(|kind| Head {
+            head: Kind::of(header[8]).map(|kind| Header {
                 kind,
                 detail: header[9],
                 group: u32_at(12),
@@ -150,27 +150,27 @@ impl Claim {
     }
 
     /// Whether the kind is known and the length is within the limit.
-    pub(super) fn is_possible(&self) -> bool {
+    pub(super) fn is_plausible(&self) -> bool {
         self.head.is_some() && self.len <= PAYLOAD_BYTES_MAX
     }
 
     /// Returns the header if the checksum matches this position and payload.
     pub(super) fn verify(
         &self,
-        place: Place,
+        position: Position,
         header: &[u8; HEADER_BYTES],
         payload: &[u8],
-    ) -> Option<Head> {
-        let is_right =
-            payload.len() == self.len && checksum(place, header, payload) == self.checksum;
-        self.head.filter(|_| is_right)
+    ) -> Option<Header> {
+        let is_valid =
+            payload.len() == self.len && checksum(position, header, payload) == self.checksum;
+        self.head.filter(|_| is_valid)
     }
 }
 
-fn checksum(place: Place, header: &[u8], payload: &[u8]) -> u32 {
+fn checksum(position: Position, header: &[u8], payload: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
-    hasher.update(&place.segment.0.to_le_bytes());
-    hasher.update(&place.offset.to_le_bytes());
+    hasher.update(&position.segment.0.to_le_bytes());
+    hasher.update(&position.offset.to_le_bytes());
     hasher.update(&header[..4]);
     hasher.update(&header[8..]);
     hasher.update(payload);
@@ -180,7 +180,7 @@ fn checksum(place: Place, header: &[u8], payload: &[u8]) -> u32 {
 /// A verified frame that was read from disk.
 #[derive(Debug, Clone)]
 pub(super) struct Frame {
-    pub(super) head: Head,
+    pub(super) head: Header,
     pub(super) payload: Bytes,
 }
 
@@ -190,40 +190,40 @@ mod tests {
 
     #[test]
     fn every_flipped_bit_and_every_other_place_is_noticed() {
-        let head = Head {
+        let head = Header {
             kind: Kind::Entry,
             detail: 1,
             group: 3,
             term: 4,
             index: 5,
         };
-        let place = Place {
+        let position = Position {
             segment: SegmentId(7),
             offset: 96,
         };
         let mut bytes = BytesMut::new();
-        head.encode(place, b"payload", &mut bytes);
+        head.encode(position, b"payload", &mut bytes);
         bytes.extend_from_slice(b"payload");
-        let read = |bytes: &[u8], place| {
+        let read = |bytes: &[u8], position| {
             let header: [u8; HEADER_BYTES] = bytes[..HEADER_BYTES].try_into().unwrap();
-            let claim = Claim::read(&header);
-            let payload = bytes.get(HEADER_BYTES..HEADER_BYTES + claim.len);
-            claim.verify(place, &header, payload.unwrap_or_default())
+            let unverified = UnverifiedHeader::read(&header);
+            let payload = bytes.get(HEADER_BYTES..HEADER_BYTES + unverified.len);
+            unverified.verify(position, &header, payload.unwrap_or_default())
         };
-        assert_eq!(read(&bytes, place), Some(head));
+        assert_eq!(read(&bytes, position), Some(head));
         for bit in 0..bytes.len() * 8 {
             let mut damaged = bytes.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(read(&damaged, place), None, "bit {bit}");
+            assert_eq!(read(&damaged, position), None, "bit {bit}");
         }
         for other in [
-            Place {
+            Position {
                 offset: 97,
-                ..place
+                ..position
             },
-            Place {
+            Position {
                 segment: SegmentId(8),
-                ..place
+                ..position
             },
         ] {
             assert_eq!(read(&bytes, other), None);

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use super::frame::Place;
+use super::frame::Position;
 use super::segment::SegmentId;
 
 /// Minimum number of purged slots before the dense index is compacted.
@@ -64,14 +64,14 @@ pub(crate) struct Record {
 /// The position of an entry's frame and the length of its payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Slot {
-    pub(super) place: Place,
+    pub(super) position: Position,
     pub(super) len: u32,
 }
 
 impl Slot {
     /// Placeholder for an entry that was purged and is not retained.
     const NONE: Self = Self {
-        place: Place {
+        position: Position {
             segment: SegmentId(u32::MAX),
             offset: u32::MAX,
         },
@@ -79,8 +79,8 @@ impl Slot {
     };
 
     /// Whether the frame is on disk, given the writer's position. Archived frames always are.
-    fn is_written(&self, written: Place) -> bool {
-        self.place.segment.is_archive() || self.place < written
+    fn is_written(&self, written: Position) -> bool {
+        self.position.segment.is_archive() || self.position < written
     }
 }
 
@@ -92,9 +92,9 @@ pub(super) struct Index {
     slots: VecDeque<Slot>,
     first: u64,
     /// The number of [`Slot::NONE`] values in `slots`.
-    gone: usize,
+    empty_slots: usize,
     /// Sparse slots of retained entries before `first`.
-    older: BTreeMap<u64, Slot>,
+    sparse: BTreeMap<u64, Slot>,
     /// (First index, term) of each run of equal terms, ascending. May cover removed entries.
     terms: VecDeque<(u64, u64)>,
     /// The newest entries, ending with the last one.
@@ -124,7 +124,7 @@ impl Index {
 
     /// Evicts the oldest cached entries until at most `bytes_max` remain. Unwritten entries are
     /// never evicted, because reads have no other source for them.
-    pub(super) fn evict(&mut self, bytes_max: usize, written: Place) {
+    pub(super) fn evict(&mut self, bytes_max: usize, written: Position) {
         while self.cache_bytes > bytes_max
             && let Some(oldest) = self.cache.front()
             && self
@@ -143,14 +143,14 @@ impl Index {
             .back()
             .is_some_and(|record| record.id.index >= next)
         {
-            let gone = self.cache.pop_back();
-            self.cache_bytes -= gone.map_or(0, |record| record.payload.len());
+            let removed = self.cache.pop_back();
+            self.cache_bytes -= removed.map_or(0, |record| record.payload.len());
         }
         let keep = usize::try_from(next.saturating_sub(self.first)).unwrap_or(usize::MAX);
         let removed = self.slots.range(keep.min(self.slots.len())..);
-        self.gone -= removed.filter(|slot| **slot == Slot::NONE).count();
+        self.empty_slots -= removed.filter(|slot| **slot == Slot::NONE).count();
         self.slots.truncate(keep);
-        self.older.split_off(&next);
+        self.sparse.split_off(&next);
         while self.terms.back().is_some_and(|(from, _)| *from >= next) {
             self.terms.pop_back();
         }
@@ -190,7 +190,7 @@ impl Index {
             return;
         }
         self.truncate(committed.min(self.marks.next()));
-        self.set_aside();
+        self.start_after_gap();
         self.marks.last = Some(upto);
         self.terms.push_back((upto.index, upto.term));
     }
@@ -199,7 +199,7 @@ impl Index {
     /// checkpoint were in deleted segments, so they are no longer needed.
     pub(super) fn adopt(&mut self, marks: Marks) {
         if self.marks.last != marks.last {
-            self.set_aside();
+            self.start_after_gap();
             self.terms
                 .extend(marks.last.map(|last| (last.index, last.term)));
         }
@@ -207,19 +207,19 @@ impl Index {
     }
 
     /// Empties the dense index and the cache, because the next entry follows a gap.
-    fn set_aside(&mut self) {
-        self.move_to_older(self.slots.len());
+    fn start_after_gap(&mut self) {
+        self.move_to_sparse(self.slots.len());
         self.cache.clear();
         self.cache_bytes = 0;
     }
 
     /// Moves the first `count` slots to the sparse index, dropping the empty ones.
-    fn move_to_older(&mut self, count: usize) {
+    fn move_to_sparse(&mut self, count: usize) {
         for slot in self.slots.drain(..count) {
             if slot == Slot::NONE {
-                self.gone -= 1;
+                self.empty_slots -= 1;
             } else {
-                self.older.insert(self.first, slot);
+                self.sparse.insert(self.first, slot);
             }
             self.first += 1;
         }
@@ -231,30 +231,30 @@ impl Index {
     /// Moves purged slots to the sparse index once most of them are empty. Otherwise a few entries
     /// with long retention would pin the slots of all later entries.
     fn compact(&mut self) {
-        let given_up = usize::try_from(self.marks.first().saturating_sub(self.first));
-        let given_up = given_up.unwrap_or(usize::MAX).min(self.slots.len());
-        if given_up >= COMPACT_SLOTS_MIN && self.gone > given_up / 4 * 3 {
-            self.move_to_older(given_up);
+        let purged_slots = usize::try_from(self.marks.first().saturating_sub(self.first));
+        let purged_slots = purged_slots.unwrap_or(usize::MAX).min(self.slots.len());
+        if purged_slots >= COMPACT_SLOTS_MIN && self.empty_slots > purged_slots / 4 * 3 {
+            self.move_to_sparse(purged_slots);
         }
     }
 
     /// Sets the slot of an entry.
     pub(super) fn put(&mut self, index: u64, slot: Slot) {
         match self.at(index).and_then(|at| self.slots.get_mut(at)) {
-            Some(place) => {
-                self.gone -= usize::from(*place == Slot::NONE);
-                *place = slot;
+            Some(position) => {
+                self.empty_slots -= usize::from(*position == Slot::NONE);
+                *position = slot;
             }
-            None => drop(self.older.insert(index, slot)),
+            None => drop(self.sparse.insert(index, slot)),
         }
     }
 
     /// Removes a purged entry that is no longer retained.
     pub(super) fn forget(&mut self, index: u64) {
         debug_assert!(index < self.marks.first());
-        self.older.remove(&index);
+        self.sparse.remove(&index);
         if let Some(slot) = self.at(index).and_then(|at| self.slots.get_mut(at)) {
-            self.gone += usize::from(*slot != Slot::NONE);
+            self.empty_slots += usize::from(*slot != Slot::NONE);
             *slot = Slot::NONE;
         }
         while self
@@ -262,20 +262,20 @@ impl Index {
             .front()
             .is_some_and(|record| record.id.index <= index)
         {
-            let gone = self.cache.pop_front();
-            self.cache_bytes -= gone.map_or(0, |record| record.payload.len());
+            let removed = self.cache.pop_front();
+            self.cache_bytes -= removed.map_or(0, |record| record.payload.len());
         }
         while self.slots.front() == Some(&Slot::NONE) {
             self.slots.pop_front();
             self.first += 1;
-            self.gone -= 1;
+            self.empty_slots -= 1;
         }
         self.compact();
         while self
             .terms
             .get(1)
             .is_some_and(|(from, _)| *from <= self.first)
-            && self.older.is_empty()
+            && self.sparse.is_empty()
         {
             self.terms.pop_front();
         }
@@ -291,7 +291,7 @@ impl Index {
         let slot = self
             .at(index)
             .and_then(|at| self.slots.get(at))
-            .or_else(|| self.older.get(&index));
+            .or_else(|| self.sparse.get(&index));
         slot.copied().filter(|slot| *slot != Slot::NONE)
     }
 
@@ -304,14 +304,14 @@ impl Index {
 
     /// Returns the term of an entry that is or was stored.
     pub(super) fn term(&self, index: u64) -> Option<u64> {
-        let behind = self.terms.partition_point(|(from, _)| *from <= index);
-        Some(self.terms.get(behind.checked_sub(1)?)?.1)
+        let next_run = self.terms.partition_point(|(from, _)| *from <= index);
+        Some(self.terms.get(next_run.checked_sub(1)?)?.1)
     }
 
     /// Returns the memory used by the index and the cache.
     pub(super) fn memory_bytes(&self) -> usize {
-        let older = self.older.len() * (size_of::<u64>() + size_of::<Slot>());
-        self.slots.capacity() * size_of::<Slot>() + older + self.cache_bytes
+        let sparse = self.sparse.len() * (size_of::<u64>() + size_of::<Slot>());
+        self.slots.capacity() * size_of::<Slot>() + sparse + self.cache_bytes
     }
 }
 
@@ -326,7 +326,7 @@ mod tests {
     fn slot(offset: u32) -> Slot {
         let segment = SegmentId(1);
         Slot {
-            place: Place { segment, offset },
+            position: Position { segment, offset },
             len: 1,
         }
     }
@@ -368,9 +368,9 @@ mod tests {
     #[test]
     fn what_is_not_written_stays_in_memory() {
         let mut index = filled(0..10);
-        index.evict(0, slot(4).place);
+        index.evict(0, slot(4).position);
         assert!(index.cached(3).is_none() && index.cached(4).is_some());
-        index.evict(16, slot(100).place);
+        index.evict(16, slot(100).position);
         assert!(index.cached(7).is_none() && index.cached(8).is_some());
     }
 

@@ -1,7 +1,7 @@
 //! Handles to a node's log ([`Wal`]) and to one group's part of it ([`GroupLog`]).
 //!
 //! A change to a group never waits for the disk. The call returns once the change is readable, and
-//! a callback reports when it is durable. Reads are in [`super::reader`].
+//! a callback reports when it is durable.
 
 use std::io;
 use std::path::Path;
@@ -13,21 +13,24 @@ use std::time::Instant;
 use parking_lot::{Condvar, Mutex};
 
 use super::commit_mark::COMMIT_MARK_DELAY;
-use super::disk::{Disk, RealDisk};
-use super::frame::{Head, Kind, Place};
+use super::disk::{Disk, ReadOnlyDisk, RealDisk};
+use super::file_cache::FileCache;
+use super::frame::{Header, Kind, Position};
 use super::index::{EntryId, Index, Marks, Record, SavedVote};
-use super::note::Note;
-use super::reader::Files;
-use super::reclaim::LookedAt;
+use super::reclaim::ReclaimCursor;
 use super::recovery::{self, OpenError};
 use super::segment::SegmentId;
 use super::shortage::Shortage;
-use super::space::Gauge;
-pub(crate) use super::tail::Done;
+use super::space::SpaceGauge;
+use super::sync_marker::SyncMarker;
+pub(crate) use super::tail::OnDurable;
 use super::tail::{Batch, Tail};
 use super::writer::Writer;
 use roomcast_core::ids::GroupId;
 use roomcast_core::limits;
+
+/// Maximum number of lookups per acquisition of the index lock.
+const LOOKUPS_PER_LOCK: usize = 1024;
 
 /// Called with the reason when the log fails permanently.
 pub(crate) type OnFatal = Arc<dyn Fn(&str) + Send + Sync>;
@@ -56,20 +59,20 @@ pub(super) struct Shared {
     pub(super) tail: Mutex<Tail>,
     /// Wakes the writer when frames are queued.
     wake: Condvar,
-    pub(super) files: Files,
-    pub(super) space: Gauge,
+    pub(super) files: FileCache,
+    pub(super) space: SpaceGauge,
     /// Serializes reclaiming and backfilling, and holds the reclaim cursor.
-    pub(super) reclaiming: Mutex<LookedAt>,
+    pub(super) reclaiming: Mutex<ReclaimCursor>,
     /// Everything before this position is written. Segment and offset are packed in one word.
     written: AtomicU64,
     /// Records the durable position for the next startup.
-    note: Note,
+    sync_marker: SyncMarker,
     /// See [`Wal::is_stalled`].
     pub(super) stalled: AtomicBool,
     /// Whether the ballast file exists; see [`super::shortage`].
-    pub(super) keeps_room: AtomicBool,
+    pub(super) has_ballast: AtomicBool,
     /// Set at shutdown: a shortage fails the write instead of blocking it.
-    pub(super) gives_up: AtomicBool,
+    pub(super) fails_on_shortage: AtomicBool,
     on_fatal: OnFatal,
 }
 
@@ -93,28 +96,28 @@ impl Shared {
         }
     }
 
-    /// Records that everything before `place` is written.
-    pub(super) fn written(&self, place: Place) {
-        let packed = u64::from(place.segment.0) << 32 | u64::from(place.offset);
+    /// Records that everything before `position` is written.
+    pub(super) fn written(&self, position: Position) {
+        let packed = u64::from(position.segment.0) << 32 | u64::from(position.offset);
         self.written.store(packed, Ordering::Release);
     }
 
-    fn written_place(&self) -> Place {
+    fn written_position(&self) -> Position {
         let packed = self.written.load(Ordering::Acquire);
-        Place {
+        Position {
             segment: SegmentId((packed >> 32) as u32),
             offset: packed as u32,
         }
     }
 
-    /// Records that the current batch, and everything before `place`, is durable.
-    pub(super) fn synced(&self, place: Option<Place>) {
+    /// Records that the current batch, and everything before `position`, is durable.
+    pub(super) fn synced(&self, position: Option<Position>) {
         // Do this first, so that a hang in this write also counts as a stall.
-        if let Some(place) = place {
-            self.note.synced(place);
+        if let Some(position) = position {
+            self.sync_marker.synced(position);
         }
         let mut tail = self.tail.lock();
-        tail.finished(place);
+        tail.finished(position);
         if tail.waiting_bytes <= limits::LOG_WAITING_BYTES_MAX {
             self.stalled.store(false, Ordering::Release);
         }
@@ -127,7 +130,7 @@ impl Shared {
             tail.closed = true;
             tail.take()
         };
-        if self.gives_up.load(Ordering::Acquire) && Shortage::of(error).is_some() {
+        if self.fails_on_shortage.load(Ordering::Acquire) && Shortage::of(error).is_some() {
             tracing::warn!(%error, "closing the log with unwritten entries");
             return rest;
         }
@@ -144,7 +147,7 @@ impl Shared {
                 return Err(closed());
             }
             put(&mut tail);
-            tail.tell(Box::new(move |result| drop(done.send(result))));
+            tail.on_durable(Box::new(move |result| drop(done.send(result))));
         }
         self.wake.notify_one();
         wait.recv().unwrap_or_else(|_| Err(closed()))
@@ -162,16 +165,16 @@ pub(crate) fn is_empty(dir: &Path) -> bool {
 #[derive(Clone)]
 pub(crate) struct Wal {
     pub(super) shared: Arc<Shared>,
-    writing: Arc<Writing>,
+    writer_thread: Arc<WriterThread>,
 }
 
 /// Owns the writer thread, and stops it when the last handle is dropped.
-struct Writing {
+struct WriterThread {
     shared: Arc<Shared>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
-impl Writing {
+impl WriterThread {
     fn close(&self) {
         self.shared.put_commit_marks();
         {
@@ -191,7 +194,7 @@ impl Writing {
     }
 }
 
-impl Drop for Writing {
+impl Drop for WriterThread {
     fn drop(&mut self) {
         self.close();
     }
@@ -212,6 +215,13 @@ impl Wal {
         Self::open_on(Arc::new(disk), options, on_fatal)
     }
 
+    /// Opens the log of a stopped node for reading. Nothing in `dir` is modified. Blocks.
+    pub(crate) fn open_read_only(dir: &Path, options: Options) -> Result<Self, OpenError> {
+        let disk = ReadOnlyDisk::open(dir).map_err(OpenError::Disk)?;
+        let (wal, _writer) = Self::recover(Arc::new(disk), options, Arc::new(|_: &str| {}))?;
+        Ok(wal)
+    }
+
     /// Opens the log on `disk` and starts the writer thread. Blocks.
     pub(crate) fn open_on(
         disk: Arc<dyn Disk>,
@@ -223,7 +233,7 @@ impl Wal {
         let thread = thread
             .spawn(move || writer.run())
             .map_err(OpenError::Disk)?;
-        *wal.writing.thread.lock() = Some(thread);
+        *wal.writer_thread.thread.lock() = Some(thread);
         Ok(wal)
     }
 
@@ -233,39 +243,39 @@ impl Wal {
         options: Options,
         on_fatal: OnFatal,
     ) -> Result<(Self, Writer), OpenError> {
-        let note = Note::open(&*disk).map_err(OpenError::Disk)?;
-        let found = recovery::recover(&*disk, &options, &note)?;
-        let marks = found.groups.iter().map(|group| group.marks).collect();
+        let sync_marker = SyncMarker::open(&*disk).map_err(OpenError::Disk)?;
+        let recovered = recovery::recover(&*disk, &options, &sync_marker)?;
+        let marks = recovered.groups.iter().map(|group| group.marks).collect();
         let tail = Tail::new(
             options.segment_bytes,
-            found.next,
-            found.segments,
+            recovered.next,
+            recovered.segments,
             marks,
-            found.catalog,
+            recovered.catalog,
         );
         let shared = Arc::new(Shared {
             disk,
             options,
-            groups: found.groups.into_iter().map(Mutex::new).collect(),
+            groups: recovered.groups.into_iter().map(Mutex::new).collect(),
             tail: Mutex::new(tail),
             wake: Condvar::new(),
-            files: Files::default(),
-            space: Gauge::default(),
+            files: FileCache::default(),
+            space: SpaceGauge::default(),
             reclaiming: Mutex::default(),
             written: AtomicU64::new(0),
-            note,
+            sync_marker,
             stalled: AtomicBool::new(false),
-            keeps_room: AtomicBool::new(false),
-            gives_up: AtomicBool::new(false),
+            has_ballast: AtomicBool::new(false),
+            fails_on_shortage: AtomicBool::new(false),
             on_fatal,
         });
-        shared.written(Place {
-            segment: found.next,
+        shared.written(Position {
+            segment: recovered.next,
             offset: 0,
         });
         let wal = Self {
             shared: Arc::clone(&shared),
-            writing: Arc::new(Writing {
+            writer_thread: Arc::new(WriterThread {
                 shared: Arc::clone(&shared),
                 thread: Mutex::new(None),
             }),
@@ -283,17 +293,17 @@ impl Wal {
 
     /// Whether this or an earlier startup found that durable entries are missing.
     pub(crate) fn has_loss(&self) -> bool {
-        self.shared.note.loss()
+        self.shared.sync_marker.loss()
     }
 
     /// Syncs the log and clears the loss flag, after the missing entries are restored. Blocks.
     ///
     /// # Errors
     /// The log is closed.
-    pub(crate) fn mended(&self) -> io::Result<()> {
+    pub(crate) fn clear_loss(&self) -> io::Result<()> {
         self.sync()?;
         let synced = self.shared.tail.lock().synced;
-        self.shared.note.mended(synced);
+        self.shared.sync_marker.clear_loss(synced);
         Ok(())
     }
 
@@ -307,7 +317,7 @@ impl Wal {
 
     /// Flushes queued frames and stops the writer. Later changes fail. Blocks.
     pub(crate) fn close(&self) {
-        self.writing.close();
+        self.writer_thread.close();
     }
 
     /// Returns the memory used by the indexes and caches of all groups.
@@ -344,11 +354,64 @@ impl GroupLog {
         self.index().lock().term(index)
     }
 
+    /// Whether an entry, and therefore every later one, is cached.
+    pub(crate) fn is_cached(&self, index: u64) -> bool {
+        self.index().lock().cached(index).is_some()
+    }
+
+    /// Reads an entry from the cache or the disk. Returns `None` if it is not stored.
+    ///
+    /// # Errors
+    /// An I/O error or corruption.
+    pub(crate) fn read(&self, index: u64) -> io::Result<Option<Record>> {
+        // Retry once: the entry may move to an archive between the lookup and the read.
+        for _ in 0..2 {
+            let slot = {
+                let entries = self.index().lock();
+                if let Some(record) = entries.cached(index) {
+                    return Ok(Some(record.clone()));
+                }
+                entries.slot(index)
+            };
+            let Some(slot) = slot else {
+                return Ok(None);
+            };
+            match self
+                .shared
+                .files
+                .read(&*self.shared.disk, self.id, index, slot)
+            {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => return Err(error),
+                Ok((head, payload)) => {
+                    let (term, kind) = (head.term, head.detail);
+                    return Ok(Some(Record {
+                        id: EntryId { term, index },
+                        kind,
+                        payload,
+                    }));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the given indexes that are not stored, in their original order.
+    pub(crate) fn lacking(&self, indexes: &[u64]) -> Vec<u64> {
+        let mut lacking = Vec::new();
+        for some in indexes.chunks(LOOKUPS_PER_LOCK) {
+            let entries = self.index().lock();
+            let not_here = |index: &u64| entries.slot(*index).is_none();
+            lacking.extend(some.iter().copied().filter(not_here));
+        }
+        lacking
+    }
+
     /// Appends entries after the last one.
     ///
     /// # Errors
     /// The log is closed, or the indexes are not consecutive. Nothing is appended.
-    pub(crate) fn append(&self, records: Vec<Record>, done: Done) -> io::Result<()> {
+    pub(crate) fn append(&self, records: Vec<Record>, done: OnDurable) -> io::Result<()> {
         let mut index = self.index().lock();
         let mut before = index.marks.last.map(|last| last.index);
         for record in &records {
@@ -368,7 +431,7 @@ impl GroupLog {
         }
         tail.put_commit_mark(self.id, index.marks);
         for record in records {
-            let head = Head {
+            let head = Header {
                 kind: Kind::Entry,
                 detail: record.kind,
                 group: self.id,
@@ -380,12 +443,15 @@ impl GroupLog {
             index.cache(record);
             tail.marks[self.id as usize] = index.marks;
         }
-        tail.tell(done);
+        tail.on_durable(done);
         if tail.waiting_bytes > limits::LOG_WAITING_BYTES_MAX {
             self.shared.stalled.store(true, Ordering::Release);
         }
         drop(tail);
-        index.evict(self.shared.options.cache_bytes, self.shared.written_place());
+        index.evict(
+            self.shared.options.cache_bytes,
+            self.shared.written_position(),
+        );
         drop(index);
         self.shared.wake.notify_one();
         Ok(())
@@ -395,11 +461,11 @@ impl GroupLog {
     ///
     /// # Errors
     /// The log is closed.
-    pub(crate) fn truncate(&self, next: u64, done: Done) -> io::Result<()> {
+    pub(crate) fn truncate(&self, next: u64, done: OnDurable) -> io::Result<()> {
         let before = next.checked_sub(1).and_then(|before| self.term(before));
-        let head = Head {
+        let head = Header {
             term: before.unwrap_or_default(),
-            ..Head::of(Kind::Truncate, next)
+            ..Header::of(Kind::Truncate, next)
         };
         self.change(head, done, |index| index.truncate(next))
     }
@@ -409,13 +475,13 @@ impl GroupLog {
     ///
     /// # Errors
     /// The log is closed.
-    pub(crate) fn purge(&self, upto: EntryId, done: Done) -> io::Result<()> {
+    pub(crate) fn purge(&self, upto: EntryId, done: OnDurable) -> io::Result<()> {
         let marks = self.marks();
         let jumps = marks.last.map(|last| last.index) < Some(upto.index);
-        let head = Head {
+        let head = Header {
             detail: u8::from(jumps),
             term: upto.term,
-            ..Head::of(Kind::Purge, upto.index)
+            ..Header::of(Kind::Purge, upto.index)
         };
         self.change(head, done, |index| index.purge(upto))
     }
@@ -424,16 +490,21 @@ impl GroupLog {
     ///
     /// # Errors
     /// The log is closed.
-    pub(crate) fn save_vote(&self, vote: SavedVote, done: Done) -> io::Result<()> {
-        let head = Head {
+    pub(crate) fn save_vote(&self, vote: SavedVote, done: OnDurable) -> io::Result<()> {
+        let head = Header {
             detail: u8::from(vote.committed),
             term: vote.term,
-            ..Head::of(Kind::Vote, vote.voted_for)
+            ..Header::of(Kind::Vote, vote.voted_for)
         };
         self.change(head, done, |index| index.marks.vote = Some(vote))
     }
 
-    fn change(&self, head: Head, done: Done, make: impl FnOnce(&mut Index)) -> io::Result<()> {
+    fn change(
+        &self,
+        head: Header,
+        done: OnDurable,
+        make: impl FnOnce(&mut Index),
+    ) -> io::Result<()> {
         let mut index = self.index().lock();
         let mut tail = self.shared.tail.lock();
         if tail.closed {
@@ -442,12 +513,12 @@ impl GroupLog {
         // First, so that a purge beyond the last entry keeps committed entries after a restart.
         tail.put_commit_mark(self.id, index.marks);
         make(&mut index);
-        let head = Head {
+        let head = Header {
             group: self.id,
             ..head
         };
         tail.put_mark(self.id, head, index.marks);
-        tail.tell(done);
+        tail.on_durable(done);
         drop(tail);
         drop(index);
         self.shared.wake.notify_one();

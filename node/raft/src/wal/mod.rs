@@ -7,9 +7,9 @@
 //! - `writer`: the thread that writes and syncs batches.
 //! - `commit_mark`: the saved commit index of each group.
 //! - `log`: the handles [`Wal`] and [`GroupLog`].
-//! - `reader`: reads entries back from segments.
+//! - `file_cache`: open segment files, from which entries are read.
 //! - `recovery`: replays and verifies the log at startup.
-//! - `note`: the file that records how far the log was synced.
+//! - `sync_marker`: the file that records how far the log was synced.
 //! - `reclaim`: deletes and compacts old segments.
 //! - `archive`: files of purged entries that are retained as history.
 //! - `shortage`: waiting for disk space or file descriptors.
@@ -30,12 +30,12 @@ mod tail;
 mod writer;
 
 mod commit_mark;
+mod file_cache;
 mod log;
-mod reader;
 
 mod recovery;
 
-mod note;
+mod sync_marker;
 
 mod reclaim;
 
@@ -51,15 +51,15 @@ mod disk;
 mod tests;
 
 /// Advice for operators, appended to errors about a missing or damaged log.
-pub(crate) const RESTORE_OR_WAIT: &str = "Replace the data directory with a complete copy of any age (do not copy over the existing \
+pub(crate) const RECOVERY_ADVICE: &str = "Replace the data directory with a complete copy of any age (do not copy over the existing \
      files); the node then catches up from its peers. Or replace the node: run `roomcast \
      remove-node ID`, then `roomcast add-node HOST:PORT`, which prints how to start the new node. \
      If a majority of the disks is lost, bootstrap a new cluster: `roomcast restore` uses a \
      backup, and `roomcast recover` uses the best remaining disk";
 
 pub(crate) use index::{EntryId, Record, SavedVote};
-pub(crate) use log::{Done, GroupLog, Options, Wal, is_empty};
+pub(crate) use log::{GroupLog, OnDurable, Options, Wal, is_empty};
 pub(crate) use reclaim::Reclaimed;
-pub use reclaim::{Needs, Part};
+pub use reclaim::{Part, RetainedHistory};
 pub(crate) use shortage::Shortage;
 pub(crate) use space::Space;

@@ -10,7 +10,7 @@ use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
 
-use super::frame::{HEADER_BYTES, Head, Kind};
+use super::frame::{HEADER_BYTES, Header, Kind};
 use super::index::Slot;
 use super::log::Wal;
 use super::segment::SegmentId;
@@ -18,9 +18,9 @@ use roomcast_core::ids::GroupId;
 
 /// Maximum number of segments, and of archives, inspected per call. The next call continues after
 /// them.
-const LOOK_SEGMENTS_MAX: usize = 16;
+const INSPECTED_SEGMENTS_MAX: usize = 16;
 /// An archive is small if its size is below the segment size divided by this.
-const SMALL_PART: u64 = 8;
+const SMALL_ARCHIVE_DIVISOR: u64 = 8;
 /// This many small archives are merged even if all their content is retained, so that the file
 /// count stays bounded. Each byte is copied only a few times before its archive is large.
 const MERGED_ARCHIVES: usize = 8;
@@ -28,18 +28,18 @@ const MERGED_ARCHIVES: usize = 8;
 /// The last segment and the last archive that were inspected. Separate cursors prevent a large
 /// number of archives from starving the segments.
 #[derive(Debug, Default)]
-pub(super) struct LookedAt {
+pub(super) struct ReclaimCursor {
     segments: SegmentId,
     archives: SegmentId,
 }
 
 /// Tells the log which purged entries must be retained as history.
-pub trait Needs {
+pub trait RetainedHistory {
     /// Returns a lower bound: no entry before this index is retained.
     fn first(&self, group: GroupId) -> u64;
     /// Returns the retained parts of these entries, ordered by entry and part number. Returns
     /// `None` if that is not known yet.
-    fn wanted(&self, group: GroupId, indexes: RangeInclusive<u64>) -> Option<Vec<Part>>;
+    fn retained(&self, group: GroupId, indexes: RangeInclusive<u64>) -> Option<Vec<Part>>;
     /// Reduces a payload to the given parts, or returns `None` to copy it unchanged. The payload
     /// may have been trimmed before.
     fn trim(&self, payload: &Bytes, parts: &[u32]) -> Option<Bytes>;
@@ -80,12 +80,12 @@ struct Contents {
     /// First and last index by group.
     entries: BTreeMap<GroupId, (u64, u64)>,
     /// The segment truncates entries in earlier segments. Deleting it would resurrect them.
-    takes_back: bool,
+    truncates: bool,
 }
 
 impl Catalog {
     /// Records that a frame was written to a segment.
-    pub(super) fn wrote(&mut self, segment: SegmentId, head: &Head) {
+    pub(super) fn wrote(&mut self, segment: SegmentId, head: &Header) {
         let contents = self.segments.entry(segment).or_default();
         match head.kind {
             Kind::Entry => {
@@ -95,9 +95,9 @@ impl Catalog {
                     .or_insert((head.index, head.index));
                 *range = (range.0.min(head.index), range.1.max(head.index));
             }
-            Kind::Truncate => contents.takes_back = true,
+            Kind::Truncate => contents.truncates = true,
             // A purge beyond the last entry discards uncommitted entries.
-            Kind::Purge => contents.takes_back |= head.detail == 1,
+            Kind::Purge => contents.truncates |= head.detail == 1,
             _ => {}
         }
     }
@@ -118,7 +118,7 @@ impl Catalog {
 }
 
 /// An entry with at least one retained part.
-struct Wanted {
+struct RetainedEntry {
     group: GroupId,
     index: u64,
     slot: Slot,
@@ -130,11 +130,11 @@ struct Wanted {
 struct Removable {
     id: SegmentId,
     contents: Contents,
-    wanted: Vec<Wanted>,
+    retained: Vec<RetainedEntry>,
     /// The retained part numbers of all entries, concatenated.
     parts: Vec<u32>,
     /// The estimated size of the retained data.
-    wanted_bytes: u64,
+    retained_bytes: u64,
 }
 
 /// Sealed segments with their contents.
@@ -145,20 +145,20 @@ impl Removable {
         Self {
             id,
             contents,
-            wanted: Vec::new(),
+            retained: Vec::new(),
             parts: Vec::new(),
-            wanted_bytes: 0,
+            retained_bytes: 0,
         }
     }
 
     /// Adds an entry with its retained parts.
-    fn want(&mut self, group: GroupId, slot: Slot, parts: &[Part]) {
+    fn retain(&mut self, group: GroupId, slot: Slot, parts: &[Part]) {
         let Some(Part { index, .. }) = parts.first() else {
             return;
         };
         let first = self.parts.len();
         self.parts.extend(parts.iter().map(|part| part.number));
-        self.wanted.push(Wanted {
+        self.retained.push(RetainedEntry {
             group,
             index: *index,
             slot,
@@ -171,19 +171,19 @@ impl Removable {
             true => bytes.max(u64::from(slot.len) / 2),
             false => bytes,
         };
-        self.wanted_bytes += HEADER_BYTES as u64 + bytes;
+        self.retained_bytes += HEADER_BYTES as u64 + bytes;
     }
 
     /// Iterates over the retained entries with their part numbers.
-    fn with_parts(&self) -> impl Iterator<Item = (&Wanted, &[u32])> {
-        let parts = |wanted: &Wanted| &self.parts[wanted.parts.clone()];
-        self.wanted
+    fn with_parts(&self) -> impl Iterator<Item = (&RetainedEntry, &[u32])> {
+        let parts = |retained: &RetainedEntry| &self.parts[retained.parts.clone()];
+        self.retained
             .iter()
-            .map(move |wanted| (wanted, parts(wanted)))
+            .map(move |retained| (retained, parts(retained)))
     }
 
     fn gain(&self) -> u64 {
-        self.contents.bytes.saturating_sub(self.wanted_bytes)
+        self.contents.bytes.saturating_sub(self.retained_bytes)
     }
 }
 
@@ -192,17 +192,17 @@ impl Wal {
     ///
     /// # Errors
     /// An I/O error. No retained data is lost.
-    pub(crate) fn reclaim(&self, needs: &dyn Needs) -> io::Result<Reclaimed> {
-        let mut looked_at = self.shared.reclaiming.lock();
-        let LookedAt { segments, archives } = &mut *looked_at;
-        let (given_up, archived) = self.given_up();
-        let small_bytes = u64::from(self.shared.options.segment_bytes) / SMALL_PART;
-        let (mut removable, _) = self.removable(needs, given_up, segments, 0);
-        let (emptied, small) = self.removable(needs, archived, archives, small_bytes);
+    pub(crate) fn reclaim(&self, history: &dyn RetainedHistory) -> io::Result<Reclaimed> {
+        let mut cursor = self.shared.reclaiming.lock();
+        let ReclaimCursor { segments, archives } = &mut *cursor;
+        let (purged, archived) = self.purged();
+        let small_bytes = u64::from(self.shared.options.segment_bytes) / SMALL_ARCHIVE_DIVISOR;
+        let (mut removable, _) = self.removable(history, purged, segments, 0);
+        let (emptied, small) = self.removable(history, archived, archives, small_bytes);
         removable.extend(emptied);
         let (whole, mut partly): (Vec<_>, Vec<_>) = removable
             .into_iter()
-            .partition(|segment| segment.wanted.is_empty());
+            .partition(|segment| segment.retained.is_empty());
         // Delete first: a full disk has no space for copies.
         self.remove(&whole)?;
         let merges = small.len() >= MERGED_ARCHIVES;
@@ -211,15 +211,15 @@ impl Wal {
         let mut copied = 0;
         if merges || gain >= u64::from(self.shared.options.segment_bytes) / 2 {
             partly.extend(small.into_iter().filter(|_| merges));
-            copied = self.archive(&partly, needs)?;
+            copied = self.archive(&partly, history)?;
         } else {
             partly.clear();
         }
         self.remove(&partly)?;
-        let gone = || whole.iter().chain(&partly);
+        let removed = || whole.iter().chain(&partly);
         Ok(Reclaimed {
-            segments: gone().count(),
-            bytes: gone().map(|segment| segment.contents.bytes).sum(),
+            segments: removed().count(),
+            bytes: removed().map(|segment| segment.contents.bytes).sum(),
             copied,
         })
     }
@@ -231,60 +231,58 @@ impl Wal {
     }
 
     /// Returns the segments and the archives whose entries Raft has all purged, in order.
-    fn given_up(&self) -> (Sealed, Sealed) {
+    fn purged(&self) -> (Sealed, Sealed) {
         let sealed: Vec<_> = {
             let tail = self.shared.tail.lock();
             let oldest = tail.segments.first().copied();
             let durable = tail.synced.segment;
             let all = tail.catalog.segments.iter();
             all.filter(|(id, contents)| {
-                let may_go = !contents.takes_back || Some(**id) == oldest;
-                contents.bytes > 0 && may_go && (id.is_archive() || **id < durable)
+                let may_delete = !contents.truncates || Some(**id) == oldest;
+                contents.bytes > 0 && may_delete && (id.is_archive() || **id < durable)
             })
             .map(|(id, contents)| (*id, contents.clone()))
             .collect()
         };
-        let given_up = |contents: &Contents| {
+        let purged = |contents: &Contents| {
             contents
                 .entries
                 .iter()
                 .all(|(group, (_, last))| self.group(*group).marks().first() > *last)
         };
-        let given_up = sealed
-            .into_iter()
-            .filter(|(_, contents)| given_up(contents));
-        given_up.partition(|(id, _)| !id.is_archive())
+        let purged = sealed.into_iter().filter(|(_, contents)| purged(contents));
+        purged.partition(|(id, _)| !id.is_archive())
     }
 
-    /// Inspects a bounded number of files, starting after `looked_at` and wrapping around.
+    /// Inspects a bounded number of files, starting after `cursor` and wrapping around.
     ///
     /// Returns the files of which at most half is retained, and the other files that are smaller
     /// than `small` bytes.
     fn removable(
         &self,
-        needs: &dyn Needs,
-        mut given_up: Sealed,
-        looked_at: &mut SegmentId,
+        history: &dyn RetainedHistory,
+        mut purged: Sealed,
+        cursor: &mut SegmentId,
         small: u64,
     ) -> (Vec<Removable>, Vec<Removable>) {
-        let first = given_up.partition_point(|(id, _)| *id <= *looked_at);
-        given_up.rotate_left(first);
-        let mut looks = 0;
+        let first = purged.partition_point(|(id, _)| *id <= *cursor);
+        purged.rotate_left(first);
+        let mut inspected = 0;
         let (mut removable, mut full) = (Vec::new(), Vec::new());
-        for (id, contents) in given_up {
+        for (id, contents) in purged {
             let mut ranges = contents.entries.iter();
-            let has_wanted = ranges.any(|(group, (_, last))| needs.first(*group) <= *last);
-            if has_wanted && looks == LOOK_SEGMENTS_MAX {
+            let may_retain = ranges.any(|(group, (_, last))| history.first(*group) <= *last);
+            if may_retain && inspected == INSPECTED_SEGMENTS_MAX {
                 continue;
             }
             let mut segment = Removable::new(id, contents);
-            if has_wanted {
-                (looks, *looked_at) = (looks + 1, id);
-                if !self.look(&mut segment, needs) {
+            if may_retain {
+                (inspected, *cursor) = (inspected + 1, id);
+                if !self.collect_retained(&mut segment, history) {
                     continue;
                 }
             }
-            if segment.wanted_bytes * 2 <= segment.contents.bytes {
+            if segment.retained_bytes * 2 <= segment.contents.bytes {
                 removable.push(segment);
             } else if segment.contents.bytes < small {
                 full.push(segment);
@@ -294,21 +292,21 @@ impl Wal {
     }
 
     /// Collects the retained entries of a segment. Returns false if they are not known yet.
-    fn look(&self, segment: &mut Removable, needs: &dyn Needs) -> bool {
+    fn collect_retained(&self, segment: &mut Removable, history: &dyn RetainedHistory) -> bool {
         for (group, (first, last)) in segment.contents.entries.clone() {
-            let first = first.max(needs.first(group));
+            let first = first.max(history.first(group));
             if first > last {
                 continue;
             }
-            let Some(parts) = needs.wanted(group, first..=last) else {
+            let Some(parts) = history.retained(group, first..=last) else {
                 return false;
             };
             for parts in parts.chunk_by(|part, next| part.index == next.index) {
                 let slot = self.shared.groups[group as usize]
                     .lock()
                     .slot(parts[0].index);
-                if let Some(slot) = slot.filter(|slot| slot.place.segment == segment.id) {
-                    segment.want(group, slot, parts);
+                if let Some(slot) = slot.filter(|slot| slot.position.segment == segment.id) {
+                    segment.retain(group, slot, parts);
                 }
             }
         }
@@ -316,30 +314,30 @@ impl Wal {
     }
 
     /// Copies the retained entries of these segments to new archives, and returns their size.
-    fn archive(&self, segments: &[Removable], needs: &dyn Needs) -> io::Result<u64> {
+    fn archive(&self, segments: &[Removable], history: &dyn RetainedHistory) -> io::Result<u64> {
         let shared = &self.shared;
         let mut rest: Vec<_> = segments.iter().flat_map(Removable::with_parts).collect();
         // Archive entries in log order, regardless of their source segment.
-        rest.sort_by_key(|(wanted, _)| (wanted.group, wanted.index));
-        let frames = rest.iter().map(|(wanted, parts)| {
-            let (group, index) = (wanted.group, wanted.index);
+        rest.sort_by_key(|(retained, _)| (retained.group, retained.index));
+        let frames = rest.iter().map(|(retained, parts)| {
+            let (group, index) = (retained.group, retained.index);
             let (head, payload) = shared
                 .files
-                .read(&*shared.disk, group, index, wanted.slot)?;
-            let trimmed = needs.trim(&payload, parts);
+                .read(&*shared.disk, group, index, retained.slot)?;
+            let trimmed = history.trim(&payload, parts);
             Ok((head, trimmed.unwrap_or(payload)))
         });
         let mut frames = frames.peekable();
-        let mut wanted = rest.iter().map(|(wanted, _)| wanted);
+        let mut retained = rest.iter().map(|(retained, _)| retained);
         let mut id = self.next_archive();
         let mut copied = 0;
         while frames.peek().is_some() {
             let archived = self.write_archive(id, &mut frames)?;
             copied += archived.bytes;
-            for ((_, slot), wanted) in archived.entries.into_iter().zip(&mut wanted) {
-                let mut index = shared.groups[wanted.group as usize].lock();
-                if index.slot(wanted.index) == Some(wanted.slot) {
-                    index.put(wanted.index, slot);
+            for ((_, slot), retained) in archived.entries.into_iter().zip(&mut retained) {
+                let mut index = shared.groups[retained.group as usize].lock();
+                if index.slot(retained.index) == Some(retained.slot) {
+                    index.put(retained.index, slot);
                 }
             }
             id = id.next();
@@ -347,18 +345,18 @@ impl Wal {
         Ok(copied)
     }
 
-    fn remove(&self, gone: &[Removable]) -> io::Result<()> {
-        if gone.is_empty() {
+    fn remove(&self, removed: &[Removable]) -> io::Result<()> {
+        if removed.is_empty() {
             return Ok(());
         }
         let shared = &self.shared;
-        for segment in gone {
+        for segment in removed {
             for (&group, &(first, last)) in &segment.contents.entries {
                 for index in first..=last {
                     let mut entries = shared.groups[group as usize].lock();
                     if entries
                         .slot(index)
-                        .is_some_and(|slot| slot.place.segment == segment.id)
+                        .is_some_and(|slot| slot.position.segment == segment.id)
                     {
                         entries.forget(index);
                     }
@@ -367,16 +365,16 @@ impl Wal {
         }
         // Delete the files only after the log durably records that they may be missing.
         shared.put_durably(|tail| {
-            for segment in gone {
+            for segment in removed {
                 tail.put(
-                    Head::of(Kind::Dropped, u64::from(segment.id.0)),
+                    Header::of(Kind::Dropped, u64::from(segment.id.0)),
                     &Bytes::new(),
                 );
                 tail.segments.remove(&segment.id);
                 tail.catalog.segments.remove(&segment.id);
             }
         })?;
-        for segment in gone {
+        for segment in removed {
             shared.files.forget(segment.id);
             shared.disk.remove(&segment.id.name())?;
         }

@@ -8,14 +8,14 @@ use std::io;
 
 use bytes::BytesMut;
 
-use super::RESTORE_OR_WAIT;
+use super::RECOVERY_ADVICE;
 use super::disk::Disk;
-use super::frame::{Frame, HEADER_BYTES, Head, Kind, Place};
+use super::frame::{Frame, HEADER_BYTES, Header, Kind, Position};
 use super::index::{EntryId, Index, SavedVote, Slot};
 use super::log::Options;
-use super::note::Note;
 use super::reclaim::Catalog;
-use super::segment::{End, SegmentError, SegmentId, UNFINISHED, Walk};
+use super::segment::{End, SegmentError, SegmentId, SegmentReader, UNFINISHED};
+use super::sync_marker::SyncMarker;
 use super::tail::decode_marks;
 
 /// An error from opening a log.
@@ -28,7 +28,7 @@ pub(crate) enum OpenError {
     #[error(transparent)]
     Segment(#[from] SegmentError),
     /// A file that belongs to the log is missing.
-    #[error("{file} is missing, so this node's log is incomplete. {RESTORE_OR_WAIT}")]
+    #[error("{file} is missing, so this node's log is incomplete. {RECOVERY_ADVICE}")]
     Missing {
         /// The file name.
         file: String,
@@ -36,7 +36,7 @@ pub(crate) enum OpenError {
     /// An entry that Raft has not purged is missing.
     #[error(
         "entry {index} of group {group} is missing, so this node's log is incomplete. \
-         {RESTORE_OR_WAIT}"
+         {RECOVERY_ADVICE}"
     )]
     MissingEntry {
         /// The entry's group.
@@ -47,7 +47,7 @@ pub(crate) enum OpenError {
 }
 
 /// The state recovered from disk.
-pub(super) struct Found {
+pub(super) struct Recovered {
     /// The index of each group.
     pub(super) groups: Vec<Index>,
     /// The segments that belong to the log, including `next`.
@@ -59,7 +59,11 @@ pub(super) struct Found {
 }
 
 /// Recovers the log from disk. Afterwards every existing segment is sealed.
-pub(super) fn recover(disk: &dyn Disk, options: &Options, note: &Note) -> Result<Found, OpenError> {
+pub(super) fn recover(
+    disk: &dyn Disk,
+    options: &Options,
+    sync_marker: &SyncMarker,
+) -> Result<Recovered, OpenError> {
     let mut present = BTreeSet::new();
     for name in disk.list().map_err(OpenError::Disk)? {
         match SegmentId::of(&name) {
@@ -69,31 +73,31 @@ pub(super) fn recover(disk: &dyn Disk, options: &Options, note: &Note) -> Result
         }
     }
     let newest = present.iter().rev().find(|id| !id.is_archive()).copied();
-    let segments = belonging(disk, options, newest, &present)?;
-    let mut scan = Scan {
+    let segments = live_segments(disk, options, newest, &present)?;
+    let mut replay = Replay {
         disk,
         options,
-        note,
+        sync_marker,
         groups: (0..options.groups).map(|_| Index::default()).collect(),
         catalog: Catalog::default(),
         next: newest.map_or(SegmentId(0), SegmentId::next),
         before: None,
     };
     for id in segments.iter().filter(|id| !id.is_archive()) {
-        scan.log_segment(*id, Some(*id) == newest)?;
+        replay.log_segment(*id, Some(*id) == newest)?;
     }
     for id in segments.iter().filter(|id| id.is_archive()) {
-        scan.archive(*id)?;
+        replay.archive(*id)?;
     }
-    scan.check()?;
+    replay.check()?;
     // Delete only after verification, so that a corrupt segment list cannot cause data loss.
     remove(disk, present.difference(&segments)).map_err(OpenError::Disk)?;
-    let next = scan.next;
-    Ok(Found {
-        groups: scan.groups,
+    let next = replay.next;
+    Ok(Recovered {
+        groups: replay.groups,
         segments: segments.into_iter().chain([next]).collect(),
         next,
-        catalog: scan.catalog,
+        catalog: replay.catalog,
     })
 }
 
@@ -107,7 +111,7 @@ fn remove<'a>(
 }
 
 /// Returns the segments that belong to the log, and checks that all are present.
-fn belonging(
+fn live_segments(
     disk: &dyn Disk,
     options: &Options,
     newest: Option<SegmentId>,
@@ -122,32 +126,32 @@ fn belonging(
             None => Ok(BTreeSet::new()),
         };
     };
-    let mut belonging = roll(disk, options, newest)?;
-    if belonging.is_empty() && newest.0 > 0 {
+    let mut live_segments = listed_segments(disk, options, newest)?;
+    if live_segments.is_empty() && newest.0 > 0 {
         // The node crashed between creating the newest segment and its first write.
-        belonging = roll(disk, options, SegmentId(newest.0 - 1))?;
+        live_segments = listed_segments(disk, options, SegmentId(newest.0 - 1))?;
     }
-    belonging.insert(newest);
-    if let Some(missing) = belonging.difference(present).next() {
+    live_segments.insert(newest);
+    if let Some(missing) = live_segments.difference(present).next() {
         let file = missing.name();
         return Err(OpenError::Missing { file });
     }
-    Ok(belonging)
+    Ok(live_segments)
 }
 
 /// Returns the segment list as of the end of segment `id`, or an empty set if it has none.
-fn roll(
+fn listed_segments(
     disk: &dyn Disk,
     options: &Options,
     id: SegmentId,
 ) -> Result<BTreeSet<SegmentId>, OpenError> {
-    let mut walk = Walk::open(disk, id, options.owner)?;
+    let mut reader = SegmentReader::open(disk, id, options.owner)?;
     let mut segments = BTreeSet::new();
     loop {
-        let (_, frame) = match walk.next()? {
+        let (_, frame) = match reader.next()? {
             Ok(found) => found,
             Err(end) => {
-                refuse_damage(&mut walk, &end)?;
+                check_torn_end(&mut reader, &end)?;
                 return Ok(segments);
             }
         };
@@ -168,28 +172,28 @@ fn roll(
 }
 
 /// Fails if a later frame shows that the apparently torn data was once durable.
-fn refuse_damage(walk: &mut Walk, end: &End) -> Result<(), SegmentError> {
-    let place = walk.place();
-    if *end == End::Torn && walk.was_durable(place)? {
+fn check_torn_end(reader: &mut SegmentReader, end: &End) -> Result<(), SegmentError> {
+    let position = reader.position();
+    if *end == End::Torn && reader.was_durable(position)? {
         let what = "a frame that was already durable is corrupt";
-        return Err(walk.damaged(u64::from(place.offset), what));
+        return Err(reader.damaged(u64::from(position.offset), what));
     }
     Ok(())
 }
 
 /// Fails if a segment ends without a seal.
-fn refuse_unsealed(walk: &Walk, end: Option<End>) -> Result<(), SegmentError> {
-    let at = u64::from(walk.place().offset);
+fn check_sealed(reader: &SegmentReader, end: Option<End>) -> Result<(), SegmentError> {
+    let at = u64::from(reader.position().offset);
     match end {
-        Some(_) => Err(walk.damaged(at, "a frame is corrupt or missing")),
+        Some(_) => Err(reader.damaged(at, "a frame is corrupt or missing")),
         None => Ok(()),
     }
 }
 
-struct Scan<'a> {
+struct Replay<'a> {
     disk: &'a dyn Disk,
     options: &'a Options,
-    note: &'a Note,
+    sync_marker: &'a SyncMarker,
     groups: Vec<Index>,
     catalog: Catalog,
     next: SegmentId,
@@ -197,81 +201,83 @@ struct Scan<'a> {
     before: Option<SegmentId>,
 }
 
-impl Scan<'_> {
+impl Replay<'_> {
     fn log_segment(&mut self, id: SegmentId, is_newest: bool) -> Result<(), OpenError> {
-        let mut walk = Walk::open(self.disk, id, self.options.owner)?;
+        let mut reader = SegmentReader::open(self.disk, id, self.options.owner)?;
         let follows = self.before.is_none_or(|before| before.next() == id);
         let is_first = self.before.is_none();
         self.before = Some(id);
         let known = follows && !is_first;
-        let end = self.read(&mut walk, |scan, place, frame| {
-            scan.frame(place, frame, known)
+        let end = self.read(&mut reader, |replay, position, frame| {
+            replay.frame(position, frame, known)
         })?;
         if is_newest {
-            self.note.check(walk.place()).map_err(OpenError::Disk)?;
+            self.sync_marker
+                .check(reader.position())
+                .map_err(OpenError::Disk)?;
         }
         match end {
-            Some(end) if is_newest => self.newest_ends(&mut walk, &end),
-            end => Ok(refuse_unsealed(&walk, end)?),
+            Some(end) if is_newest => self.seal_newest(&mut reader, &end),
+            end => Ok(check_sealed(&reader, end)?),
         }
     }
 
     /// Passes each frame of a segment to `take`. Returns `None` at a seal, or how the frames end.
     fn read(
         &mut self,
-        walk: &mut Walk,
-        mut take: impl FnMut(&mut Self, Place, &Frame) -> Result<(), String>,
+        reader: &mut SegmentReader,
+        mut take: impl FnMut(&mut Self, Position, &Frame) -> Result<(), String>,
     ) -> Result<Option<End>, SegmentError> {
         loop {
-            let (place, frame) = match walk.next()? {
+            let (position, frame) = match reader.next()? {
                 Ok(found) => found,
                 Err(end) => return Ok(Some(end)),
             };
             if frame.head.kind == Kind::Seal {
-                self.sealed(place);
+                self.sealed(position);
                 return Ok(None);
             }
-            take(self, place, &frame)
-                .map_err(|what| walk.damaged(u64::from(place.offset), what))?;
+            take(self, position, &frame)
+                .map_err(|what| reader.damaged(u64::from(position.offset), what))?;
         }
     }
 
     /// Records that a segment ends with a seal at this position.
-    fn sealed(&mut self, seal: Place) {
+    fn sealed(&mut self, seal: Position) {
         let bytes = u64::from(seal.offset) + HEADER_BYTES as u64;
         self.catalog.sealed(seal.segment, bytes);
     }
 
     /// Truncates any torn write and seals the newest segment. Old segments are never appended to,
     /// so stale data after a torn write cannot later be mistaken for valid frames.
-    fn newest_ends(&mut self, walk: &mut Walk, end: &End) -> Result<(), OpenError> {
-        let place = walk.place();
-        refuse_damage(walk, end)?;
+    fn seal_newest(&mut self, reader: &mut SegmentReader, end: &End) -> Result<(), OpenError> {
+        let position = reader.position();
+        check_torn_end(reader, end)?;
         if *end == End::Torn {
-            tracing::warn!(file = %walk.id.name(), offset = place.offset,
+            tracing::warn!(file = %reader.id.name(), offset = position.offset,
                 "truncated a torn write at the end of the log");
         }
         let seal = || {
-            let file = walk.file();
-            file.truncate(u64::from(place.offset))?;
+            let file = reader.file();
+            file.truncate(u64::from(position.offset))?;
             let mut frame = BytesMut::with_capacity(HEADER_BYTES);
-            Head::of(Kind::Seal, u64::from(self.next.0)).encode(place, &[], &mut frame);
-            file.write_at(u64::from(place.offset), &[frame.freeze()])?;
+            Header::of(Kind::Seal, u64::from(self.next.0)).encode(position, &[], &mut frame);
+            file.write_at(u64::from(position.offset), &[frame.freeze()])?;
             file.sync()
         };
         seal().map_err(OpenError::Disk)?;
-        self.sealed(place);
+        self.sealed(position);
         Ok(())
     }
 
     /// Replays one frame. `known` is true if the directly preceding segment was replayed.
-    fn frame(&mut self, place: Place, frame: &Frame, known: bool) -> Result<(), String> {
+    fn frame(&mut self, position: Position, frame: &Frame, known: bool) -> Result<(), String> {
         let head = frame.head;
         let id = EntryId {
             term: head.term,
             index: head.index,
         };
-        self.catalog.wrote(place.segment, &head);
+        self.catalog.wrote(position.segment, &head);
         match head.kind {
             Kind::Segments | Kind::Mark | Kind::Dropped | Kind::Archived | Kind::Seal => {
                 return Ok(());
@@ -292,7 +298,7 @@ impl Scan<'_> {
                     ));
                 }
                 let len = u32::try_from(frame.payload.len()).unwrap_or(u32::MAX);
-                group.push(id, Slot { place, len });
+                group.push(id, Slot { position, len });
             }
             Kind::Truncate => group.restore_truncated(head.index, head.term),
             Kind::Purge => group.purge(id),
@@ -333,16 +339,16 @@ impl Scan<'_> {
     }
 
     fn archive(&mut self, id: SegmentId) -> Result<(), OpenError> {
-        let mut walk = Walk::open(self.disk, id, self.options.owner)?;
-        let end = self.read(&mut walk, |scan, place, frame| {
+        let mut reader = SegmentReader::open(self.disk, id, self.options.owner)?;
+        let end = self.read(&mut reader, |replay, position, frame| {
             let (group, index) = (frame.head.group, frame.head.index);
             let len = u32::try_from(frame.payload.len()).unwrap_or(u32::MAX);
-            if let Some(entries) = scan.groups.get_mut(group as usize) {
-                entries.put(index, Slot { place, len });
-                scan.catalog.wrote(id, &frame.head);
+            if let Some(entries) = replay.groups.get_mut(group as usize) {
+                entries.put(index, Slot { position, len });
+                replay.catalog.wrote(id, &frame.head);
             }
             Ok(())
         })?;
-        Ok(refuse_unsealed(&walk, end)?)
+        Ok(check_sealed(&reader, end)?)
     }
 }

@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::RESTORE_OR_WAIT;
+use super::RECOVERY_ADVICE;
 use super::disk::{Disk, DiskFile};
-use super::frame::{Claim, Frame, HEADER_BYTES, Kind, Place};
+use super::frame::{Frame, HEADER_BYTES, Kind, Position, UnverifiedHeader};
 
 /// The first bytes of every segment.
 const MAGIC: &[u8; 8] = b"RCASTLOG";
@@ -22,7 +22,7 @@ pub(super) const SEGMENT_HEADER_BYTES: u32 = 32;
 /// The bit that marks a segment ID as an archive.
 const ARCHIVE: u32 = 1 << 31;
 /// Buffer size for scanning a segment.
-const WALK_BYTES: usize = 1024 * 1024;
+const READ_BUFFER_BYTES: usize = 1024 * 1024;
 /// File name suffix of a segment that has no header yet. Recovery deletes such files.
 pub(super) const UNFINISHED: &str = ".unfinished";
 
@@ -121,7 +121,7 @@ pub(crate) enum SegmentError {
     /// The file is corrupt.
     #[error(
         "{file} is damaged at byte {offset}: {what}. This node's log cannot be trusted. \
-         {RESTORE_OR_WAIT}"
+         {RECOVERY_ADVICE}"
     )]
     Damaged {
         /// The file name.
@@ -134,7 +134,7 @@ pub(crate) enum SegmentError {
 }
 
 /// Reads the frames of a segment in order.
-pub(super) struct Walk {
+pub(super) struct SegmentReader {
     pub(super) id: SegmentId,
     file: Arc<dyn DiskFile>,
     len: u64,
@@ -154,7 +154,7 @@ pub(super) enum End {
     Torn,
 }
 
-impl Walk {
+impl SegmentReader {
     /// Opens a segment and checks its header.
     pub(super) fn open(disk: &dyn Disk, id: SegmentId, owner: u64) -> Result<Self, SegmentError> {
         let failed = |source| SegmentError::Io {
@@ -163,7 +163,7 @@ impl Walk {
         };
         let file = disk.open(&id.name()).map_err(failed)?;
         let len = file.len().map_err(failed)?;
-        let mut walk = Self {
+        let mut reader = Self {
             id,
             file,
             len,
@@ -171,8 +171,8 @@ impl Walk {
             buffer: Vec::new(),
             buffered_at: 0,
         };
-        walk.check_header(owner)?;
-        Ok(walk)
+        reader.check_header(owner)?;
+        Ok(reader)
     }
 
     pub(super) fn file(&self) -> Arc<dyn DiskFile> {
@@ -180,8 +180,8 @@ impl Walk {
     }
 
     /// Returns the position of the next frame.
-    pub(super) fn place(&self) -> Place {
-        Place {
+    pub(super) fn position(&self) -> Position {
+        Position {
             segment: self.id,
             offset: u32::try_from(self.offset).unwrap_or(u32::MAX),
         }
@@ -213,37 +213,40 @@ impl Walk {
     }
 
     /// Returns the next frame, or what follows the last valid frame.
-    pub(super) fn next(&mut self) -> Result<Result<(Place, Frame), End>, SegmentError> {
-        let place = self.place();
-        let Some((frame, len)) = self.frame_at(place)? else {
+    pub(super) fn next(&mut self) -> Result<Result<(Position, Frame), End>, SegmentError> {
+        let position = self.position();
+        let Some((frame, len)) = self.frame_at(position)? else {
             return Ok(Err(self.end()?));
         };
         self.offset += len as u64;
-        Ok(Ok((place, frame)))
+        Ok(Ok((position, frame)))
     }
 
-    fn frame_at(&mut self, place: Place) -> Result<Option<(Frame, usize)>, SegmentError> {
-        let offset = u64::from(place.offset);
+    fn frame_at(&mut self, position: Position) -> Result<Option<(Frame, usize)>, SegmentError> {
+        let offset = u64::from(position.offset);
         let Ok(header) = <[u8; HEADER_BYTES]>::try_from(self.bytes(offset, HEADER_BYTES)?) else {
             return Ok(None);
         };
-        let claim = Claim::read(&header);
-        if !claim.is_possible() {
+        let unverified = UnverifiedHeader::read(&header);
+        if !unverified.is_plausible() {
             return Ok(None);
         }
-        let payload = self.bytes(offset + HEADER_BYTES as u64, claim.len)?;
-        let Some(head) = claim.verify(place, &header, payload) else {
+        let payload = self.bytes(offset + HEADER_BYTES as u64, unverified.len)?;
+        let Some(head) = unverified.verify(position, &header, payload) else {
             return Ok(None);
         };
         let payload = Bytes::copy_from_slice(payload);
-        Ok(Some((Frame { head, payload }, HEADER_BYTES + claim.len)))
+        Ok(Some((
+            Frame { head, payload },
+            HEADER_BYTES + unverified.len,
+        )))
     }
 
     /// Classifies the bytes after the last valid frame.
     fn end(&mut self) -> Result<End, SegmentError> {
         let mut at = self.offset;
         while at < self.len {
-            let some = self.bytes(at, WALK_BYTES)?;
+            let some = self.bytes(at, READ_BUFFER_BYTES)?;
             if some.iter().any(|byte| *byte != 0) {
                 return Ok(End::Torn);
             }
@@ -254,14 +257,14 @@ impl Walk {
 
     /// Whether a later [`Kind::Mark`] shows that `bad` was durable. If so, the invalid data there
     /// is corruption and not a torn write.
-    pub(super) fn was_durable(&mut self, bad: Place) -> Result<bool, SegmentError> {
+    pub(super) fn was_durable(&mut self, bad: Position) -> Result<bool, SegmentError> {
         for offset in bad.offset + 1..u32::try_from(self.len).unwrap_or(u32::MAX) {
-            let place = Place { offset, ..bad };
+            let position = Position { offset, ..bad };
             // A cheap filter: few arbitrary bytes equal this kind.
             if self.bytes(u64::from(offset) + 8, 1)? != [Kind::Mark as u8] {
                 continue;
             }
-            if let Some((frame, _)) = self.frame_at(place)?
+            if let Some((frame, _)) = self.frame_at(position)?
                 && frame.head.kind == Kind::Mark
                 && frame.head.index > u64::from(bad.offset)
             {
@@ -276,7 +279,7 @@ impl Walk {
         let buffered = self.buffered_at..self.buffered_at + self.buffer.len() as u64;
         if !(buffered.contains(&offset) && offset + len as u64 <= buffered.end) {
             let rest = usize::try_from(self.len.saturating_sub(offset)).unwrap_or(usize::MAX);
-            self.buffer.resize(rest.min(len.max(WALK_BYTES)), 0);
+            self.buffer.resize(rest.min(len.max(READ_BUFFER_BYTES)), 0);
             let read = self.file.read_at(offset, &mut self.buffer);
             let read = read.map_err(|source| SegmentError::Io {
                 file: self.id.name(),

@@ -14,15 +14,15 @@ use super::segment::UNFINISHED;
 
 /// The ballast is the segment size divided by this. A new segment that does not fit on the disk is
 /// repeatedly shrunk by the same factor.
-const KEPT_PART: u64 = 4;
+const BALLAST_DIVISOR: u64 = 4;
 /// The smallest preallocation is the segment size divided by this.
-const LEAST_PART: u64 = 64;
+const MIN_SIZE_DIVISOR: u64 = 64;
 
 /// A resource that is temporarily exhausted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Shortage {
     /// The disk is full, or the user's quota is exhausted.
-    Room,
+    DiskSpace,
     /// The process or the system has reached its limit of open files.
     Files,
 }
@@ -31,16 +31,16 @@ impl Shortage {
     /// Classifies an I/O error. Returns `None` if the error is not a temporary shortage.
     pub(crate) fn of(error: &io::Error) -> Option<Self> {
         match Errno::from_raw(error.raw_os_error().unwrap_or_default()) {
-            Errno::ENOSPC | Errno::EDQUOT => Some(Self::Room),
+            Errno::ENOSPC | Errno::EDQUOT => Some(Self::DiskSpace),
             Errno::EMFILE | Errno::ENFILE => Some(Self::Files),
             _ => None,
         }
     }
 
     /// Describes the shortage for operators.
-    pub(super) fn words(self) -> &'static str {
+    pub(super) fn describe(self) -> &'static str {
         match self {
-            Self::Room => "this node's disk is full",
+            Self::DiskSpace => "this node's disk is full",
             Self::Files => "this process has reached its limit of open files",
         }
     }
@@ -48,13 +48,13 @@ impl Shortage {
 
 /// Returns the preallocation sizes to try for a new segment, largest first.
 pub(super) fn sizes(segment_bytes: u64) -> impl Iterator<Item = u64> {
-    let smaller = |bytes: &u64| Some(bytes / KEPT_PART);
-    let least = segment_bytes / LEAST_PART;
+    let smaller = |bytes: &u64| Some(bytes / BALLAST_DIVISOR);
+    let least = segment_bytes / MIN_SIZE_DIVISOR;
     std::iter::successors(Some(segment_bytes), smaller).take_while(move |bytes| *bytes >= least)
 }
 
 /// Returns the name of the ballast file. Its suffix makes recovery delete it.
-fn kept_file() -> String {
+fn ballast_file() -> String {
     format!("kept{UNFINISHED}")
 }
 
@@ -62,22 +62,22 @@ impl Shared {
     /// Releases the ballast or the cached open files. Returns false if nothing was released.
     pub(super) fn relieve(&self, shortage: Shortage) -> bool {
         match shortage {
-            Shortage::Room => {
-                self.keeps_room.swap(false, Ordering::AcqRel)
-                    && self.disk.remove(&kept_file()).is_ok()
+            Shortage::DiskSpace => {
+                self.has_ballast.swap(false, Ordering::AcqRel)
+                    && self.disk.remove(&ballast_file()).is_ok()
             }
             Shortage::Files => self.files.close_all(),
         }
     }
 
     /// Creates the ballast file if it is missing and `free` bytes leave ample space. Blocks.
-    pub(super) fn keep_room(&self, free: u64) {
-        let bytes = u64::from(self.options.segment_bytes) / KEPT_PART;
-        if free < bytes.saturating_mul(4) || self.keeps_room.load(Ordering::Acquire) {
+    pub(super) fn ensure_ballast(&self, free: u64) {
+        let bytes = u64::from(self.options.segment_bytes) / BALLAST_DIVISOR;
+        if free < bytes.saturating_mul(4) || self.has_ballast.load(Ordering::Acquire) {
             return;
         }
-        match self.disk.create(&kept_file(), bytes) {
-            Ok(_) => self.keeps_room.store(true, Ordering::Release),
+        match self.disk.create(&ballast_file(), bytes) {
+            Ok(_) => self.has_ballast.store(true, Ordering::Release),
             Err(error) => tracing::debug!(%error,
                 "cannot reserve emergency disk space for the log"),
         }
@@ -91,7 +91,7 @@ mod tests {
     #[test]
     fn a_shortage_is_told_from_a_failure() {
         let of = |errno: Errno| Shortage::of(&io::Error::from(errno));
-        assert_eq!(of(Errno::ENOSPC), Some(Shortage::Room));
+        assert_eq!(of(Errno::ENOSPC), Some(Shortage::DiskSpace));
         assert_eq!(of(Errno::EMFILE), Some(Shortage::Files));
         assert_eq!(of(Errno::EIO), None);
         assert_eq!(Shortage::of(&io::Error::other("no number")), None);

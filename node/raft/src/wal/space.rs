@@ -27,14 +27,14 @@ pub(crate) enum Space {
 
 /// The result of the last free-space check, which is cheap to read.
 #[derive(Debug)]
-pub(super) struct Gauge {
+pub(super) struct SpaceGauge {
     space: AtomicU8,
     free: AtomicU64,
     /// The groups that may use the lower half of the reserve, and until when.
     overdrafts: Mutex<BTreeMap<GroupId, Instant>>,
 }
 
-impl Default for Gauge {
+impl Default for SpaceGauge {
     fn default() -> Self {
         Self {
             space: AtomicU8::new(Space::Enough as u8),
@@ -97,16 +97,16 @@ impl Wal {
     ///
     /// # Errors
     /// An I/O error.
-    pub(crate) fn look_at_space(&self) -> io::Result<Space> {
+    pub(crate) fn check_space(&self) -> io::Result<Space> {
         let free = self.shared.disk.free_bytes()?;
         self.shared.space.free.store(free, Ordering::Release);
-        self.shared.keep_room(free);
+        self.shared.ensure_ballast(free);
         let before = self.space();
         let now = Space::of(free, self.shared.options.reserve_bytes, before);
         if now != before {
             self.shared.space.space.store(now as u8, Ordering::Release);
-            match self.trouble() {
-                Some(trouble) => tracing::warn!(?before, ?now, "{trouble}"),
+            match self.disk_problem() {
+                Some(disk_problem) => tracing::warn!(?before, ?now, "{disk_problem}"),
                 None => tracing::info!(
                     free,
                     ?before,
@@ -119,7 +119,7 @@ impl Wal {
     }
 
     /// Describes why the disk is stalled or low on space. Returns `None` if it is healthy.
-    pub(crate) fn trouble(&self) -> Option<String> {
+    pub(crate) fn disk_problem(&self) -> Option<String> {
         let low = || {
             let free = self.shared.space.free.load(Ordering::Acquire) >> 20;
             let reserve = self.shared.options.reserve_bytes >> 20;

@@ -17,7 +17,7 @@ impl Wal {
 
     /// Marks the log as stalled if the current write has taken at least `longest`, and returns
     /// whether the log is stalled. The next completed write ends the stall.
-    pub(crate) fn look_at_pace(&self, longest: Duration) -> bool {
+    pub(crate) fn check_stall(&self, longest: Duration) -> bool {
         let tail = self.shared.tail.lock();
         if tail.writing_for().is_some_and(|time| time >= longest) {
             self.shared.stalled.store(true, Ordering::Release);
@@ -28,7 +28,7 @@ impl Wal {
 
     /// Makes writes fail instead of waiting for disk space or file descriptors. Used at shutdown.
     pub(crate) fn give_up_waiting(&self) {
-        self.shared.gives_up.store(true, Ordering::Release);
+        self.shared.fails_on_shortage.store(true, Ordering::Release);
     }
 
     /// Returns the number of queued bytes.
@@ -42,8 +42,8 @@ impl Wal {
             return None;
         }
         let tail = self.shared.tail.lock();
-        if let Some(shortage) = tail.lacks {
-            return Some(format!("{}: log writes are paused", shortage.words()));
+        if let Some(shortage) = tail.shortage {
+            return Some(format!("{}: log writes are paused", shortage.describe()));
         }
         if tail.waiting_bytes > limits::LOG_WAITING_BYTES_MAX {
             let waiting = tail.waiting_bytes >> 20;

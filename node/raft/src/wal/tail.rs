@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::frame::{HEADER_BYTES, Head, Kind, Place};
+use super::frame::{HEADER_BYTES, Header, Kind, Position};
 use super::index::{EntryId, Marks, SavedVote, Slot};
 use super::reclaim::Catalog;
 use super::segment::{SEGMENT_HEADER_BYTES, SegmentId};
@@ -20,11 +20,11 @@ use roomcast_core::ids::GroupId;
 const COPY_BYTES_MAX: usize = 4 * 1024;
 
 /// Called when all frames queued before it are durable, or when the write has failed.
-pub(crate) type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
+pub(crate) type OnDurable = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// Consecutive frames of one segment, written with one call.
 pub(super) struct Chunk {
-    pub(super) place: Place,
+    pub(super) position: Position,
     /// The encoded frames, in order.
     pub(super) pieces: Vec<Bytes>,
     /// Small frames that have not been moved to `pieces` yet.
@@ -34,17 +34,17 @@ pub(super) struct Chunk {
 }
 
 impl Chunk {
-    fn at(place: Place) -> Self {
+    fn at(position: Position) -> Self {
         Self {
-            place,
+            position,
             pieces: Vec::new(),
             open: BytesMut::new(),
             seals: false,
         }
     }
 
-    fn put(&mut self, place: Place, head: &Head, payload: &Bytes) {
-        head.encode(place, payload, &mut self.open);
+    fn put(&mut self, position: Position, head: &Header, payload: &Bytes) {
+        head.encode(position, payload, &mut self.open);
         if payload.len() <= COPY_BYTES_MAX {
             self.open.extend_from_slice(payload);
         } else {
@@ -64,21 +64,21 @@ impl Chunk {
 #[derive(Default)]
 pub(super) struct Batch {
     pub(super) chunks: Vec<Chunk>,
-    pub(super) done: Vec<Done>,
+    pub(super) done: Vec<OnDurable>,
 }
 
 /// The write queue, with the log's state as of its last frame.
 pub(super) struct Tail {
     segment_bytes: u32,
     /// The position of the next frame.
-    next: Place,
+    next: Position,
     batch: Batch,
     /// The number of queued bytes.
     pub(super) waiting_bytes: usize,
     /// When the writer took its current batch.
     writing_since: Option<Instant>,
     /// The shortage that blocks the current batch.
-    pub(super) lacks: Option<Shortage>,
+    pub(super) shortage: Option<Shortage>,
     /// Marks of every group as of the next frame.
     pub(super) marks: Vec<Marks>,
     /// The segments that belong to the log, including the active one.
@@ -86,9 +86,9 @@ pub(super) struct Tail {
     /// The contents of those segments.
     pub(super) catalog: Catalog,
     /// Everything before this position is durable.
-    pub(super) synced: Place,
+    pub(super) synced: Position,
     /// The position recorded by the last [`Kind::Mark`].
-    marked: Place,
+    marked: Position,
     /// Set when the log accepts no more frames.
     pub(super) closed: bool,
 }
@@ -102,7 +102,7 @@ impl Tail {
         marks: Vec<Marks>,
         catalog: Catalog,
     ) -> Self {
-        let next = Place {
+        let next = Position {
             segment,
             offset: SEGMENT_HEADER_BYTES,
         };
@@ -112,7 +112,7 @@ impl Tail {
             batch: Batch::default(),
             waiting_bytes: 0,
             writing_since: None,
-            lacks: None,
+            shortage: None,
             marks,
             segments,
             catalog,
@@ -125,25 +125,25 @@ impl Tail {
     }
 
     /// Queues a frame.
-    pub(super) fn put(&mut self, head: Head, payload: &Bytes) -> Slot {
+    pub(super) fn put(&mut self, head: Header, payload: &Bytes) -> Slot {
         let len = u32::try_from(HEADER_BYTES + payload.len()).unwrap_or(u32::MAX);
         if self.batch.chunks.is_empty() {
             self.mark_synced();
         }
         self.make_room(len);
         let slot = self.write(head, payload);
-        self.catalog.wrote(slot.place.segment, &head);
+        self.catalog.wrote(slot.position.segment, &head);
         slot
     }
 
     /// Queues a change to a group's marks. The caller has already updated the group's index.
-    pub(super) fn put_mark(&mut self, group: GroupId, head: Head, marks: Marks) {
+    pub(super) fn put_mark(&mut self, group: GroupId, head: Header, marks: Marks) {
         self.marks[group as usize] = marks;
         self.put(head, &Bytes::new());
     }
 
     /// Registers a callback for when everything queued so far is durable.
-    pub(super) fn tell(&mut self, done: Done) {
+    pub(super) fn on_durable(&mut self, done: OnDurable) {
         self.batch.done.push(done);
     }
 
@@ -157,9 +157,9 @@ impl Tail {
     }
 
     /// Records that the last batch, and everything before `synced`, is durable.
-    pub(super) fn finished(&mut self, synced: Option<Place>) {
+    pub(super) fn finished(&mut self, synced: Option<Position>) {
         self.writing_since = None;
-        self.lacks = None;
+        self.shortage = None;
         self.synced = synced.unwrap_or(self.synced);
     }
 
@@ -178,7 +178,7 @@ impl Tail {
             self.marked = self.synced;
             let offset = u64::from(self.synced.offset);
             self.make_room(HEADER_BYTES as u32);
-            self.write(Head::of(Kind::Mark, offset), &Bytes::new());
+            self.write(Header::of(Kind::Mark, offset), &Bytes::new());
         }
     }
 
@@ -195,13 +195,13 @@ impl Tail {
             return;
         }
         let next = self.next.segment.next();
-        self.write(Head::of(Kind::Seal, u64::from(next.0)), &Bytes::new());
+        self.write(Header::of(Kind::Seal, u64::from(next.0)), &Bytes::new());
         if let Some(chunk) = self.batch.chunks.last_mut() {
             chunk.seals = true;
         }
         self.catalog
             .sealed(self.next.segment, u64::from(self.next.offset));
-        self.next = Place {
+        self.next = Position {
             segment: next,
             offset: SEGMENT_HEADER_BYTES,
         };
@@ -221,12 +221,12 @@ impl Tail {
             .iter()
             .for_each(|segment| segments.put_u32_le(segment.0));
         let segments = segments.freeze();
-        self.write(Head::of(Kind::Segments, 0), &segments);
+        self.write(Header::of(Kind::Segments, 0), &segments);
         for group in 0..self.marks.len() {
             let state = encode_marks(&self.marks[group]);
-            let head = Head {
+            let head = Header {
                 group: u32::try_from(group).unwrap_or(u32::MAX),
-                ..Head::of(Kind::State, 0)
+                ..Header::of(Kind::State, 0)
             };
             self.write(head, &state);
         }
@@ -238,22 +238,22 @@ impl Tail {
         u32::try_from(states + segments).unwrap_or(u32::MAX / 2)
     }
 
-    fn write(&mut self, head: Head, payload: &Bytes) -> Slot {
-        let place = self.next;
+    fn write(&mut self, head: Header, payload: &Bytes) -> Slot {
+        let position = self.next;
         let chunks = &mut self.batch.chunks;
         if chunks
             .last()
-            .is_none_or(|chunk| chunk.place.segment != place.segment)
+            .is_none_or(|chunk| chunk.position.segment != position.segment)
         {
-            chunks.push(Chunk::at(place));
+            chunks.push(Chunk::at(position));
         }
         if let Some(chunk) = chunks.last_mut() {
-            chunk.put(place, &head, payload);
+            chunk.put(position, &head, payload);
         }
         let len = u32::try_from(payload.len()).unwrap_or(u32::MAX);
         self.next.offset += HEADER_BYTES as u32 + len;
         self.waiting_bytes += HEADER_BYTES + payload.len();
-        Slot { place, len }
+        Slot { position, len }
     }
 }
 

@@ -11,14 +11,14 @@ use std::time::{Duration, Instant};
 use nix::errno::Errno;
 
 use super::disk::DiskFile;
-use super::frame::Place;
+use super::frame::Position;
 use super::log::{Options, Shared};
 use super::segment::{self, SegmentId};
 use super::shortage::{self, Shortage};
 use super::tail::{Batch, Chunk};
 
 /// The retry interval during a shortage.
-const TRY_AGAIN: Duration = Duration::from_millis(200);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Writes batches to the active segment.
 pub(super) struct Writer {
@@ -55,7 +55,7 @@ impl Writer {
     pub(super) fn step(&mut self, batch: Batch) -> io::Result<()> {
         let began = Instant::now();
         let written = self.write(&batch.chunks);
-        let mut told = batch.done;
+        let mut callbacks = batch.done;
         match &written {
             Ok(end) => {
                 self.shared.synced(*end);
@@ -63,9 +63,9 @@ impl Writer {
                     self.seconds.record(began.elapsed().as_secs_f64());
                 }
             }
-            Err(error) => told.extend(self.shared.failed(error).done),
+            Err(error) => callbacks.extend(self.shared.failed(error).done),
         }
-        for done in told {
+        for done in callbacks {
             done(match &written {
                 Ok(_) => Ok(()),
                 Err(error) => Err(io::Error::new(error.kind(), error.to_string())),
@@ -75,21 +75,21 @@ impl Writer {
     }
 
     /// Writes and syncs the chunks, and returns the position after the last one.
-    fn write(&mut self, chunks: &[Chunk]) -> io::Result<Option<Place>> {
+    fn write(&mut self, chunks: &[Chunk]) -> io::Result<Option<Position>> {
         let mut end = None;
         for chunk in chunks {
-            let file = self.patiently(|writer| writer.file(chunk))?;
-            let offset = u64::from(chunk.place.offset);
-            self.patiently(|_| file.write_at(offset, &chunk.pieces))?;
+            let file = self.retry_on_shortage(|writer| writer.file(chunk))?;
+            let offset = u64::from(chunk.position.offset);
+            self.retry_on_shortage(|_| file.write_at(offset, &chunk.pieces))?;
             let bytes: usize = chunk.pieces.iter().map(|piece| piece.len()).sum();
             self.bytes.increment(bytes as u64);
-            let offset = chunk.place.offset + u32::try_from(bytes).unwrap_or(u32::MAX);
-            let place = Place {
+            let offset = chunk.position.offset + u32::try_from(bytes).unwrap_or(u32::MAX);
+            let position = Position {
                 offset,
-                ..chunk.place
+                ..chunk.position
             };
-            self.shared.written(place);
-            end = Some(place);
+            self.shared.written(position);
+            end = Some(position);
             if chunk.seals {
                 // Release the unused preallocated space.
                 file.truncate(u64::from(offset))?;
@@ -104,7 +104,7 @@ impl Writer {
     }
 
     fn file(&mut self, chunk: &Chunk) -> io::Result<Arc<dyn DiskFile>> {
-        let id = chunk.place.segment;
+        let id = chunk.position.segment;
         match &self.current {
             Some((current, file)) if *current == id => Ok(Arc::clone(file)),
             _ => {
@@ -126,7 +126,7 @@ impl Writer {
         let mut full = io::Error::from(Errno::ENOSPC);
         for bytes in shortage::sizes(u64::from(segment_bytes)) {
             match segment::create(&*self.shared.disk, id, owner, bytes) {
-                Err(error) if Shortage::of(&error) == Some(Shortage::Room) => full = error,
+                Err(error) if Shortage::of(&error) == Some(Shortage::DiskSpace) => full = error,
                 created => return created,
             }
         }
@@ -135,7 +135,10 @@ impl Writer {
 
     /// Runs `work`, and retries while disk space or file descriptors are exhausted. Retrying is
     /// safe: no sync has failed, and the same bytes can be written to the same position again.
-    fn patiently<T>(&mut self, mut work: impl FnMut(&mut Self) -> io::Result<T>) -> io::Result<T> {
+    fn retry_on_shortage<T>(
+        &mut self,
+        mut work: impl FnMut(&mut Self) -> io::Result<T>,
+    ) -> io::Result<T> {
         let mut waits = false;
         loop {
             let error = match work(self) {
@@ -153,15 +156,15 @@ impl Writer {
             if self.shared.relieve(shortage) {
                 continue;
             }
-            if self.shared.gives_up.load(Ordering::Acquire) {
+            if self.shared.fails_on_shortage.load(Ordering::Acquire) {
                 return Err(error);
             }
             if !std::mem::replace(&mut waits, true) {
                 tracing::error!(%error,
                     "log writes are paused until disk space or file descriptors are available");
-                self.shared.tail.lock().lacks = Some(shortage);
+                self.shared.tail.lock().shortage = Some(shortage);
             }
-            std::thread::sleep(TRY_AGAIN);
+            std::thread::sleep(RETRY_INTERVAL);
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::adapter::adapter::Adapter;
 use crate::adapter::group::Group;
 use roomcast_core::ids::GroupId;
 use roomcast_core::limits;
-use roomcast_raft::{Needs, Part, SnapshotError};
+use roomcast_raft::{Part, RetainedHistory, SnapshotError};
 use roomcast_state::GroupState;
 
 /// The interval between two checks. Each check covers one group.
@@ -178,7 +178,7 @@ struct Needed {
     pinned: Vec<GroupState>,
 }
 
-impl Needs for Needed {
+impl RetainedHistory for Needed {
     fn first(&self, group: GroupId) -> u64 {
         let pinned = self.pinned.get(group as usize);
         let pinned = pinned.and_then(GroupState::first_needed_index);
@@ -191,7 +191,7 @@ impl Needs for Needed {
         pinned.map_or(first, |pinned| pinned.min(first))
     }
 
-    fn wanted(&self, group: GroupId, indexes: RangeInclusive<u64>) -> Option<Vec<Part>> {
+    fn retained(&self, group: GroupId, indexes: RangeInclusive<u64>) -> Option<Vec<Part>> {
         let view = self.now.get(group as usize)?;
         if *indexes.end() > view.position().index {
             return None;
@@ -315,13 +315,13 @@ mod tests {
             pinned: Vec::new(),
         };
         assert_eq!(needed.first(0), 5);
-        assert_eq!(needed.wanted(0, 1..=4), Some(Vec::new()));
+        assert_eq!(needed.retained(0, 1..=4), Some(Vec::new()));
         needed.pinned = vec![before.clone()];
         assert_eq!(needed.first(0), 3);
-        let parts = needed.wanted(0, 1..=4).unwrap();
+        let parts = needed.retained(0, 1..=4).unwrap();
         assert_eq!((parts.len(), parts[0].index), (1, 3));
         needed.now = vec![before];
-        assert_eq!(needed.wanted(0, 1..=3), Some(parts), "once");
-        assert_eq!(needed.wanted(0, 1..=4), None, "it cannot be said yet");
+        assert_eq!(needed.retained(0, 1..=3), Some(parts), "once");
+        assert_eq!(needed.retained(0, 1..=4), None, "it cannot be said yet");
     }
 }

@@ -2,12 +2,12 @@
 //!
 //! - `real`: a directory of the file system.
 //! - `simulated`: an in-memory disk that tests can crash, tear, fill and corrupt.
-//! - `unchanged`: a read-only view of a directory.
+//! - `read_only`: a read-only view of a directory.
 
+mod read_only;
 mod real;
 #[cfg(test)]
 pub(crate) mod simulated;
-mod unchanged;
 
 use std::fmt::Debug;
 use std::io;
@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+pub(crate) use read_only::ReadOnlyDisk;
 pub(crate) use real::RealDisk;
-pub(crate) use unchanged::UnchangedDisk;
 
 /// A directory of files. All calls block.
 pub(crate) trait Disk: Send + Sync + Debug {

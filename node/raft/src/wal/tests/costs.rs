@@ -7,7 +7,7 @@ use prost::Message;
 use roomcast_proto::command::{self, Command, command::Body, op::Kind};
 
 use super::*;
-use crate::wal::frame::{Claim, HEADER_BYTES, Head, Kind as Frame};
+use crate::wal::frame::{HEADER_BYTES, Header, Kind as Frame, UnverifiedHeader};
 use crate::wal::index::{Marks, Slot};
 use crate::wal::reclaim::Catalog;
 use crate::wal::segment::SegmentId;
@@ -52,10 +52,10 @@ fn tail() -> Tail {
 
 fn write(tail: &mut Tail) -> Vec<Slot> {
     let entries = (0..OPERATIONS as u64).map(|index| {
-        let head = Head {
+        let head = Header {
             detail: 1,
             term: 3,
-            ..Head::of(Frame::Entry, index)
+            ..Header::of(Frame::Entry, index)
         };
         tail.put(head, &encode(index + 1))
     });
@@ -76,15 +76,15 @@ fn an_entry_is_read_back() {
     let mut tail = tail();
     let slots = write(&mut tail);
     let chunk = tail.take().chunks.remove(0);
-    let start = chunk.place.offset;
+    let start = chunk.position.offset;
     let written = Bytes::from(chunk.pieces.concat());
     counted(|| {
         for slot in slots {
-            let at = (slot.place.offset - start) as usize;
+            let at = (slot.position.offset - start) as usize;
             let payload = at + HEADER_BYTES;
             let payload = written.slice(payload..payload + slot.len as usize);
             let header = written[at..].first_chunk().unwrap();
-            let head = Claim::read(header).verify(slot.place, header, &payload);
+            let head = UnverifiedHeader::read(header).verify(slot.position, header, &payload);
             assert_eq!(head.unwrap().kind, Frame::Entry);
             black_box(Command::decode(payload).unwrap());
         }

@@ -64,8 +64,8 @@ fn a_bit_that_flips_while_the_log_is_open_is_not_served() {
                     if let Ok(Some(record)) = wal.group(group).read(index) {
                         let whole = payload(group, term, index);
                         let is_trimmed = || trimmed(&whole, &[wanted_bytes(index)]);
-                        let is_right = record.payload == whole;
-                        assert!(is_right || Some(record.payload) == is_trimmed());
+                        let is_valid = record.payload == whole;
+                        assert!(is_valid || Some(record.payload) == is_trimmed());
                     }
                 }
             }
@@ -181,7 +181,7 @@ fn a_loss_is_known_until_the_log_is_mended() {
         wal.close();
     }
     let wal = open(&killed).unwrap();
-    wal.mended().unwrap();
+    wal.clear_loss().unwrap();
     assert!(!wal.has_loss());
     Step::Append(1, 1, 2).run(&wal).unwrap();
     wal.close();

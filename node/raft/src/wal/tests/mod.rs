@@ -18,9 +18,9 @@ use bytes::Bytes;
 
 use super::disk::simulated::SimulatedDisk;
 use super::index::{EntryId, Record, SavedVote};
-use super::log::{Done, Options, Wal};
+use super::log::{OnDurable, Options, Wal};
 use super::recovery::OpenError;
-use super::{Needs, Part};
+use super::{Part, RetainedHistory};
 
 /// The number of groups in each test log.
 const GROUPS: u32 = 3;
@@ -42,7 +42,7 @@ fn open(disk: &SimulatedDisk) -> Result<Wal, OpenError> {
 }
 
 /// Makes a change and waits until it is durable.
-fn durably(change: impl FnOnce(Done) -> io::Result<()>) -> io::Result<()> {
+fn durably(change: impl FnOnce(OnDurable) -> io::Result<()>) -> io::Result<()> {
     let (done, wait) = sync_channel(1);
     change(Box::new(move |result| drop(done.send(result))))?;
     wait.recv()
@@ -123,18 +123,18 @@ fn trimmed(payload: &Bytes, parts: &[u32]) -> Option<Bytes> {
 struct EveryThird;
 
 impl EveryThird {
-    fn needs(index: u64) -> bool {
+    fn history(index: u64) -> bool {
         index.is_multiple_of(3)
     }
 }
 
-impl Needs for EveryThird {
+impl RetainedHistory for EveryThird {
     fn first(&self, _: u32) -> u64 {
         0
     }
 
-    fn wanted(&self, _: u32, indexes: RangeInclusive<u64>) -> Option<Vec<Part>> {
-        parts(indexes.filter(|index| Self::needs(*index)))
+    fn retained(&self, _: u32, indexes: RangeInclusive<u64>) -> Option<Vec<Part>> {
+        parts(indexes.filter(|index| Self::history(*index)))
     }
 
     fn trim(&self, payload: &Bytes, parts: &[u32]) -> Option<Bytes> {
@@ -242,7 +242,7 @@ impl Expected {
                 payload: payload(group, term, index),
             });
             let given_up = index < marks.first();
-            let needed = !given_up || EveryThird::needs(index);
+            let needed = !given_up || EveryThird::history(index);
             // A jump may leave committed history, which the model has cleared.
             let may_stay = found.is_none() && !needed || expected.is_none() && given_up;
             // An archived entry contains only its retained part.

@@ -37,12 +37,12 @@ fn open_with(disk: &SimulatedDisk, segment_bytes: u32) -> Wal {
 /// Retains the entries from this index onward.
 struct From(u64);
 
-impl Needs for From {
+impl RetainedHistory for From {
     fn first(&self, _: u32) -> u64 {
         self.0
     }
 
-    fn wanted(&self, _: u32, indexes: RangeInclusive<u64>) -> Option<Vec<Part>> {
+    fn retained(&self, _: u32, indexes: RangeInclusive<u64>) -> Option<Vec<Part>> {
         parts(indexes.filter(|index| *index >= self.0))
     }
 
@@ -55,22 +55,29 @@ fn used(disk: &SimulatedDisk) -> u64 {
     disk.files().iter().map(|(_, bytes)| *bytes as u64).sum()
 }
 
-/// Appends entries until the log reports `trouble`, and returns their count.
-fn fill(wal: &Wal, durable: &Arc<AtomicUsize>, trouble: &str) -> u64 {
+/// Appends entries until the log reports `disk_problem`, and returns their count.
+fn fill(wal: &Wal, durable: &Arc<AtomicUsize>, disk_problem: &str) -> u64 {
     let log = wal.group(0);
     let deadline = Instant::now() + LIMIT;
     loop {
-        assert!(Instant::now() < deadline, "{trouble}: {:?}", wal.trouble());
+        assert!(
+            Instant::now() < deadline,
+            "{disk_problem}: {:?}",
+            wal.disk_problem()
+        );
         let next = log.marks().next();
         let durable = Arc::clone(durable);
-        let done: Done = Box::new(move |result: io::Result<()>| {
+        let done: OnDurable = Box::new(move |result: io::Result<()>| {
             result.unwrap();
             durable.fetch_add(1, Ordering::AcqRel);
         });
         log.append(records(0, 1, next..next + 1), done).unwrap();
         std::thread::sleep(Duration::from_micros(200));
-        wal.look_at_pace(Duration::ZERO);
-        if wal.trouble().is_some_and(|now| now.contains(trouble)) {
+        wal.check_stall(Duration::ZERO);
+        if wal
+            .disk_problem()
+            .is_some_and(|now| now.contains(disk_problem))
+        {
             return next + 1;
         }
     }
@@ -82,7 +89,7 @@ fn assert_goes_on(disk: &SimulatedDisk, wal: &Wal, durable: &AtomicUsize, given:
         durable.load(Ordering::Acquire) as u64 == given
     });
     until("it keeps up", || !wal.is_stalled());
-    assert_eq!(wal.trouble(), None);
+    assert_eq!(wal.disk_problem(), None);
     let wal = open(&disk.reboot(5)).unwrap();
     for index in 0..given {
         let read = wal.group(0).read(index).unwrap().unwrap();
@@ -123,25 +130,25 @@ fn a_log_opens_on_a_full_disk_and_can_make_room_there() {
     let disk = SimulatedDisk::default();
     let large = 8 * SEGMENT_BYTES;
     let wal = open_with(&disk, large);
-    wal.look_at_space().unwrap();
+    wal.check_space().unwrap();
     for _ in 0..60 {
         Step::Append(0, 1, 10).run(&wal).unwrap();
     }
     // Simulate another process filling the rest of the disk.
     disk.set_capacity(Some(used(&disk)));
-    assert_eq!(wal.look_at_space().unwrap(), Space::Exhausted);
+    assert_eq!(wal.check_space().unwrap(), Space::Exhausted);
     let disk = disk.copy();
     disk.set_capacity(Some(used(&disk)));
 
     let wal = open_with(&disk, large);
-    assert!(wal.look_at_space().unwrap() < Space::Enough);
-    assert!(wal.trouble().unwrap().contains("disk-reserve-bytes"));
+    assert!(wal.check_space().unwrap() < Space::Enough);
+    assert!(wal.disk_problem().unwrap().contains("disk-reserve-bytes"));
     Step::Vote(0, 7).run(&wal).unwrap();
     Step::Purge(0, 598).run(&wal).unwrap();
     let files = wal.size().0;
     while wal.reclaim(&From(300)).unwrap().segments > 0 {}
     assert!(wal.size().0 < files, "there was room to say what may go");
-    assert_eq!(wal.look_at_space().unwrap(), Space::Enough);
+    assert_eq!(wal.check_space().unwrap(), Space::Enough);
     for index in 300..600 {
         assert!(wal.group(0).read(index).unwrap().is_some(), "{index}");
     }
@@ -156,9 +163,9 @@ fn a_node_that_ends_does_not_wait_for_room() {
     disk.set_capacity(Some(used(&disk)));
     let log = wal.group(0);
     let (done, wait) = sync_channel(1);
-    let tell: Done = Box::new(move |result: io::Result<()>| drop(done.send(result)));
+    let tell: OnDurable = Box::new(move |result: io::Result<()>| drop(done.send(result)));
     log.append(records(0, 1, 0..60), tell).unwrap();
-    until("it waits", || wal.look_at_pace(Duration::from_millis(50)));
+    until("it waits", || wal.check_stall(Duration::from_millis(50)));
     wal.give_up_waiting();
     assert!(wait.recv_timeout(LIMIT).unwrap().is_err());
     wal.close();
@@ -192,7 +199,7 @@ fn more_than_may_wait_for_a_disk_that_hangs_is_told_at_once() {
         assert!(given <= 2 * limits::LOG_WAITING_BYTES_MAX, "it has a bound");
     }
     assert!(given >= limits::LOG_WAITING_BYTES_MAX);
-    assert!(wal.trouble().unwrap().contains("MiB are queued"));
+    assert!(wal.disk_problem().unwrap().contains("MiB are queued"));
     // Close the log without writing the queued entries.
     disk.set_capacity(Some(0));
     wal.give_up_waiting();

@@ -10,18 +10,18 @@ struct Mixed {
 }
 
 impl Mixed {
-    fn needs(&self, index: u64) -> bool {
+    fn history(&self, index: u64) -> bool {
         index.is_multiple_of(self.every) || index >= self.kept_from
     }
 }
 
-impl Needs for Mixed {
+impl RetainedHistory for Mixed {
     fn first(&self, _: u32) -> u64 {
         0
     }
 
-    fn wanted(&self, _: u32, indexes: RangeInclusive<u64>) -> Option<Vec<Part>> {
-        parts(indexes.filter(|index| self.needs(*index)))
+    fn retained(&self, _: u32, indexes: RangeInclusive<u64>) -> Option<Vec<Part>> {
+        parts(indexes.filter(|index| self.history(*index)))
     }
 
     fn trim(&self, payload: &Bytes, parts: &[u32]) -> Option<Bytes> {
@@ -46,12 +46,12 @@ fn a_little_that_is_kept_long_does_not_pin_the_rest() {
         Step::Append(0, 1, each).run(&wal).unwrap();
         let next = (round + 1) * each;
         Step::Purge(0, next - 2).run(&wal).unwrap();
-        let needs = Mixed {
+        let history = Mixed {
             every: 25,
             kept_from: next.saturating_sub(100),
         };
-        while wal.reclaim(&needs).unwrap().segments > 0 {}
-        let wanted = || (0..next).filter(|index| needs.needs(*index));
+        while wal.reclaim(&history).unwrap().segments > 0 {}
+        let wanted = || (0..next).filter(|index| history.history(*index));
         let bytes: usize = wanted().map(|index| wanted_of(index).len()).sum();
         if round > 10 {
             #[allow(clippy::cast_precision_loss)]
@@ -124,7 +124,7 @@ fn small_archives_are_made_one_as_long_as_all_of_them_is_wanted() {
     wal.sync().unwrap();
     let (mut most, mut next) = (0, 0);
     // Retain one entry permanently for every one and a half segments.
-    let needs = Mixed {
+    let history = Mixed {
         every: 60,
         kept_from: u64::MAX,
     };
@@ -135,15 +135,15 @@ fn small_archives_are_made_one_as_long_as_all_of_them_is_wanted() {
         }
         Step::Purge(0, next - 2).run(&wal).unwrap();
         for _ in 0..3 {
-            wal.reclaim(&needs).unwrap();
+            wal.reclaim(&history).unwrap();
         }
         most = most.max(archives(&disk).len());
     }
     assert!((2..=20).contains(&most), "{most} archives");
     for _ in 0..10 {
-        wal.reclaim(&needs).unwrap();
+        wal.reclaim(&history).unwrap();
     }
-    assert_eq!(wal.reclaim(&needs).unwrap().copied, 0, "merging ends");
+    assert_eq!(wal.reclaim(&history).unwrap().copied, 0, "merging ends");
     wal.close();
     let wal = open(&disk).unwrap();
     for index in (0..next).step_by(60) {
@@ -163,11 +163,11 @@ fn a_single_segment_of_which_little_is_wanted_goes() {
         written += 1;
     }
     Step::Purge(0, written - 1).run(&wal).unwrap();
-    let needs = Mixed {
+    let history = Mixed {
         every: 5,
         kept_from: u64::MAX,
     };
-    let reclaimed = wal.reclaim(&needs).unwrap();
+    let reclaimed = wal.reclaim(&history).unwrap();
     assert!(
         reclaimed.segments == 1 && reclaimed.copied > 0,
         "{reclaimed:?}"
@@ -178,12 +178,12 @@ fn a_single_segment_of_which_little_is_wanted_goes() {
 /// Retention is unknown for entries from this index onward.
 struct Unjudged(u64);
 
-impl Needs for Unjudged {
+impl RetainedHistory for Unjudged {
     fn first(&self, _: u32) -> u64 {
         self.0
     }
 
-    fn wanted(&self, _: u32, indexes: RangeInclusive<u64>) -> Option<Vec<Part>> {
+    fn retained(&self, _: u32, indexes: RangeInclusive<u64>) -> Option<Vec<Part>> {
         (*indexes.end() < self.0).then(Vec::new)
     }
 
@@ -215,7 +215,7 @@ fn a_disk_that_fills_is_told_of_before_it_is_full_and_recovers() {
     disk.set_capacity(Some(12 * segment));
     let wal = open(&disk).unwrap();
     let mut written = 0;
-    while wal.look_at_space().unwrap() == Space::Enough {
+    while wal.check_space().unwrap() == Space::Enough {
         Step::Append(0, 1, 4).run(&wal).unwrap();
         written += 4;
     }
@@ -223,7 +223,7 @@ fn a_disk_that_fills_is_told_of_before_it_is_full_and_recovers() {
     Step::Append(0, 1, 4).run(&wal).expect("there is a reserve");
     Step::Purge(0, written - 1).run(&wal).unwrap();
     while wal.reclaim(&EveryThird).unwrap().segments > 0 {}
-    assert_eq!(wal.look_at_space().unwrap(), Space::Enough);
+    assert_eq!(wal.check_space().unwrap(), Space::Enough);
     Step::Append(0, 1, 4).run(&wal).unwrap();
     wal.close();
 }
@@ -231,12 +231,12 @@ fn a_disk_that_fills_is_told_of_before_it_is_full_and_recovers() {
 /// Retains the entries before this index.
 struct Before(u64);
 
-impl Needs for Before {
+impl RetainedHistory for Before {
     fn first(&self, _: u32) -> u64 {
         0
     }
 
-    fn wanted(&self, _: u32, indexes: RangeInclusive<u64>) -> Option<Vec<Part>> {
+    fn retained(&self, _: u32, indexes: RangeInclusive<u64>) -> Option<Vec<Part>> {
         parts(indexes.filter(|index| *index < self.0))
     }
 
@@ -259,8 +259,8 @@ fn old_segments_that_are_wanted_do_not_hide_later_ones_that_are_not() {
     }
     assert!(wal.size().0 < files * 2 / 3, "{files}, {:?}", wal.size());
     for index in 0..600 {
-        let is_there = wal.group(0).read(index).unwrap().is_some();
-        assert!(is_there || (300..=590).contains(&index), "{index}");
+        let exists = wal.group(0).read(index).unwrap().is_some();
+        assert!(exists || (300..=590).contains(&index), "{index}");
     }
     wal.close();
 }
@@ -298,11 +298,11 @@ fn nothing_that_raft_needs_goes() {
     let disk = SimulatedDisk::default();
     let wal = open(&disk).unwrap();
     struct Nothing;
-    impl Needs for Nothing {
+    impl RetainedHistory for Nothing {
         fn first(&self, _: u32) -> u64 {
             u64::MAX
         }
-        fn wanted(&self, _: u32, _: RangeInclusive<u64>) -> Option<Vec<Part>> {
+        fn retained(&self, _: u32, _: RangeInclusive<u64>) -> Option<Vec<Part>> {
             Some(Vec::new())
         }
         fn trim(&self, _: &Bytes, _: &[u32]) -> Option<Bytes> {
@@ -344,8 +344,8 @@ fn what_was_committed_before_a_jump_is_there_after_a_restart() {
     wal.close();
     let wal = open(&disk).unwrap();
     for index in 0..12 {
-        let is_there = wal.group(0).read(index).unwrap().is_some();
-        assert_eq!(is_there, index <= 6, "{index}");
+        let exists = wal.group(0).read(index).unwrap().is_some();
+        assert_eq!(exists, index <= 6, "{index}");
     }
     wal.close();
 }

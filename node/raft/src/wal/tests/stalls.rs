@@ -26,7 +26,7 @@ fn while_the_disk_stalls_entries_are_readable_and_not_acknowledged() {
     let durable = Arc::new(AtomicUsize::new(0));
     let append = |group: u32, index: u64| {
         let durable = durable.clone();
-        let done: Done = Box::new(move |result: io::Result<()>| {
+        let done: OnDurable = Box::new(move |result: io::Result<()>| {
             result.unwrap();
             durable.fetch_add(1, Ordering::AcqRel);
         });
@@ -67,7 +67,7 @@ fn a_disk_that_hangs_is_noticed_wherever_the_writer_is() {
     let disk = SimulatedDisk::default();
     let wal = open(&disk).unwrap();
     Step::Append(0, 1, 1).run(&wal).unwrap();
-    let append = |index: u64, done: Done| {
+    let append = |index: u64, done: OnDurable| {
         let records = records(0, 1, index..index + 1);
         wal.group(0).append(records, done)
     };
@@ -81,7 +81,7 @@ fn a_disk_that_hangs_is_noticed_wherever_the_writer_is() {
         let stall = disk.stall_at(disk.operations() + at);
         append(index, Box::new(drop)).unwrap();
         until("the writer is stuck", || disk.waiting() == 1);
-        assert!(wal.look_at_pace(Duration::ZERO), "operation {at}");
+        assert!(wal.check_stall(Duration::ZERO), "operation {at}");
         drop(stall);
         until("it keeps up again", || !wal.is_stalled());
         wal.sync().unwrap();

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 
 use super::disk::{Disk, DiskFile};
-use super::frame::Place;
+use super::frame::Position;
 use super::segment::SegmentId;
 
 /// The file name, in the directory of the segments.
@@ -20,27 +20,27 @@ const NAME: &str = "synced";
 /// The file size: a segment ID followed by an offset.
 const BYTES: usize = 8;
 /// A position beyond every real one. It records that data was lost.
-const LOSS: Place = Place {
+const LOSS: Position = Position {
     segment: SegmentId(u32::MAX),
     offset: u32::MAX,
 };
 
 /// Reads and updates the `synced` file.
 #[derive(Debug)]
-pub(super) struct Note {
+pub(super) struct SyncMarker {
     /// `None` if the file could not be created. Nothing is recorded in that case.
     file: Option<Arc<dyn DiskFile>>,
     /// The position recorded by the previous run.
-    before: Option<Place>,
+    before: Option<Position>,
     /// Whether durable entries are missing from the log.
     loss: AtomicBool,
 }
 
-impl Note {
+impl SyncMarker {
     /// Reads the file, or creates it if it does not exist.
     pub(super) fn open(disk: &dyn Disk) -> io::Result<Self> {
-        let is_there = disk.list()?.iter().any(|name| name == NAME);
-        let file = if is_there {
+        let exists = disk.list()?.iter().any(|name| name == NAME);
+        let file = if exists {
             Some(disk.open(NAME)?)
         } else {
             let created = disk.create(NAME, BYTES as u64);
@@ -53,11 +53,11 @@ impl Note {
         };
         let mut bytes = [0; BYTES];
         let read = match &file {
-            Some(file) if is_there => file.read_at(0, &mut bytes)?,
+            Some(file) if exists => file.read_at(0, &mut bytes)?,
             _ => 0,
         };
         let word = |at: usize| u32::from_le_bytes(bytes[at..at + 4].try_into().unwrap_or([0; 4]));
-        let before = (read == BYTES).then(|| Place {
+        let before = (read == BYTES).then(|| Position {
             segment: SegmentId(word(0)),
             offset: word(4),
         });
@@ -70,8 +70,8 @@ impl Note {
 
     /// Compares the recovered `end` of the log with the recorded position, and records any loss.
     /// Must be called before anything is written to the log.
-    pub(super) fn check(&self, end: Place) -> io::Result<()> {
-        let is_short = self.before.is_some_and(|noted| end < noted);
+    pub(super) fn check(&self, end: Position) -> io::Result<()> {
+        let is_short = self.before.is_some_and(|recorded| end < recorded);
         if is_short && let Some(file) = &self.file {
             tracing::warn!(
                 "the log ends before its last synced position: acknowledged entries are missing; \
@@ -90,27 +90,30 @@ impl Note {
         self.loss.load(Ordering::Acquire)
     }
 
-    /// Records that everything before `place` is durable.
-    pub(super) fn synced(&self, place: Place) {
+    /// Records that everything before `position` is durable.
+    pub(super) fn synced(&self, position: Position) {
         if self.loss() {
             return;
         }
         if let Some(file) = &self.file
-            && let Err(error) = file.write_at(0, &[encode(place)])
+            && let Err(error) = file.write_at(0, &[encode(position)])
         {
             // A stale position is safe; it only detects fewer losses.
             tracing::debug!(%error, "cannot update the log's `synced` file");
         }
     }
 
-    /// Clears the loss flag, and records that everything before `place` is durable.
-    pub(super) fn mended(&self, place: Place) {
+    /// Clears the loss flag, and records that everything before `position` is durable.
+    pub(super) fn clear_loss(&self, position: Position) {
         self.loss.store(false, Ordering::Release);
-        self.synced(place);
+        self.synced(position);
     }
 }
 
-fn encode(place: Place) -> Bytes {
-    let words = [place.segment.0.to_le_bytes(), place.offset.to_le_bytes()];
+fn encode(position: Position) -> Bytes {
+    let words = [
+        position.segment.0.to_le_bytes(),
+        position.offset.to_le_bytes(),
+    ];
     Bytes::copy_from_slice(&words.concat())
 }

@@ -12,12 +12,12 @@ use super::{Disk, DiskFile};
 
 /// A [`Disk`] that reads real files and silently discards all changes.
 #[derive(Debug)]
-pub(crate) struct UnchangedDisk {
+pub(crate) struct ReadOnlyDisk {
     dir: PathBuf,
     disk: RealDisk,
 }
 
-impl UnchangedDisk {
+impl ReadOnlyDisk {
     /// Opens the existing directory `dir`.
     pub(crate) fn open(dir: &Path) -> io::Result<Self> {
         Ok(Self {
@@ -27,18 +27,18 @@ impl UnchangedDisk {
     }
 }
 
-impl Disk for UnchangedDisk {
+impl Disk for ReadOnlyDisk {
     fn list(&self) -> io::Result<Vec<String>> {
         self.disk.list()
     }
 
     fn create(&self, _name: &str, _len: u64) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(Arc::new(UnchangedFile(None)))
+        Ok(Arc::new(ReadOnlyFile(None)))
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
         let file = File::open(self.dir.join(name))?;
-        Ok(Arc::new(UnchangedFile(Some(RealFile::from(file)))))
+        Ok(Arc::new(ReadOnlyFile(Some(RealFile::from(file)))))
     }
 
     fn rename(&self, _from: &str, _to: &str) -> io::Result<()> {
@@ -60,9 +60,9 @@ impl Disk for UnchangedDisk {
 
 /// A file that discards writes. `None` represents a newly created, empty file.
 #[derive(Debug)]
-struct UnchangedFile(Option<RealFile>);
+struct ReadOnlyFile(Option<RealFile>);
 
-impl DiskFile for UnchangedFile {
+impl DiskFile for ReadOnlyFile {
     fn len(&self) -> io::Result<u64> {
         self.0.as_ref().map_or(Ok(0), RealFile::len)
     }
