@@ -30,7 +30,7 @@ use super::space;
 use super::start;
 use super::state_machine::blocking;
 use crate::peers::{
-    Outside, PeerAddress, PeerContact, PeerHandler, PeerPort, Peers, Serving, Watch,
+    Outside, PeerAddress, PeerContact, PeerHandler, PeerPort, Peers, PortHandle, Prober,
 };
 use crate::wal::{Reclaimed, RetainedHistory, Space, Wal};
 use roomcast_base::opaque::Opaque;
@@ -56,7 +56,7 @@ pub(super) struct Inner {
     pub(super) groups: Vec<Arc<Group>>,
     /// The log that all groups share.
     pub(super) wal: Wal,
-    port: Serving,
+    port: PortHandle,
     /// Keeps other processes out of the data directory.
     lock: Mutex<Option<File>>,
 }
@@ -153,7 +153,7 @@ impl Consensus {
         }
         let rate = config.transfer_bytes_per_second;
         let peers = Peers::new(config.node_id, &config.initial_cluster, rate);
-        let peers = Arc::new(peers.telling(outside.waits).secured(outside.tls));
+        let peers = Arc::new(peers.with_waits(outside.waits).with_tls(outside.tls));
         peers.contacts.load(&config.data_dir);
         let lives = start::begin_life(&config, stored.as_ref()).await?;
         let local = Local::new(&config, &outside.advertised, peers.clone(), lives.clone());
@@ -167,14 +167,14 @@ impl Consensus {
         let port = PeerPort {
             peers: peers.clone(),
             raft: local.clone(),
-            above: handler,
+            handler,
         };
         let port = port.start(listener);
         let token = port.stop.clone();
 
         let (identity, answers) = founding::enter(&config, &local, stored, seeds).await?;
         config.node_id = identity.node_id;
-        peers.is_now(identity.node_id);
+        peers.set_node_id(identity.node_id);
         local.becomes(&identity);
         let reading = || "the log to be read".to_owned();
         let opened = start::open_log(&config, &identity);
@@ -193,7 +193,7 @@ impl Consensus {
         tokio::spawn(members::watch(local.clone(), token.clone()));
         tokio::spawn(clocks::run(groups.clone(), config.timings, token.clone()));
         let first = groups[0].clone();
-        let watch = Watch {
+        let watch = Prober {
             peers,
             members: move || first.members(),
             advertised: outside.advertised,

@@ -23,7 +23,7 @@ use super::rules::rejoin::{self, Needs, SoleVoter};
 use super::state_machine::blocking;
 use super::survey::{ask, survey};
 use super::types::{LeaderId, LogId, Vote, log_id};
-use crate::peers::QUESTION_TIMEOUT;
+use crate::peers::QUERY_TIMEOUT;
 use crate::wal::Wal;
 
 /// How often the disk generation is incremented and sent to the peers.
@@ -69,7 +69,7 @@ async fn check_sole_voter(local: &Local) {
     let gate = &local.lives.gate;
     while gate.is_closed() && !gate.is_in_doubt() {
         let listened = local.listened();
-        let answers = survey(local, QUESTION_TIMEOUT).await;
+        let answers = survey(local, QUERY_TIMEOUT).await;
         let logs = local.log_ends();
         match rejoin::sole_voter(local.disk(&logs), &answers, &local.called_by(), listened) {
             SoleVoter::Wait => sleep(ROUND).await,
@@ -121,7 +121,7 @@ async fn go_on(local: &Arc<Local>) {
             _ = every.tick() => {
                 local.lives.go_on();
                 store(local).await;
-                compare(local, &ask(local, &local.other_voters(), QUESTION_TIMEOUT).await);
+                compare(local, &ask(local, &local.other_voters(), QUERY_TIMEOUT).await);
             }
         }
     }
@@ -136,7 +136,7 @@ fn log_ends(local: &Local) -> Vec<Option<LogId>> {
 pub(super) async fn end(local: &Arc<Local>) {
     local.lives.go_on();
     // A hanging disk must not keep the process alive.
-    timeout(QUESTION_TIMEOUT, store(local)).await.ok();
+    timeout(QUERY_TIMEOUT, store(local)).await.ok();
 }
 
 /// Compares each group's state hashes with those of the peers that responded.
@@ -208,7 +208,7 @@ async fn learn(local: &Local) -> Vec<Furthest> {
     let mut waiting = Waiting::default();
     loop {
         let listened = local.listened();
-        let answers = survey(local, QUESTION_TIMEOUT).await;
+        let answers = survey(local, QUERY_TIMEOUT).await;
         if let Some(other) = meeting::fork(local, &answers) {
             meeting::stop_serving(local, other);
         }

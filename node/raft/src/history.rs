@@ -16,7 +16,7 @@ use super::settings::{
 };
 use super::state_machine::blocking;
 use super::types::{Content, LogEntry};
-use crate::peers::{Class, QUESTION_TIMEOUT};
+use crate::peers::{Class, QUERY_TIMEOUT};
 use crate::wal::{Record, Space, Wal};
 use roomcast_core::ids::{GroupId, NodeId};
 
@@ -253,7 +253,7 @@ impl Consensus {
     async fn ask(&self, member: NodeId, question: &Question<'_>) -> Option<(Vec<LogEntry>, usize)> {
         let (class, limit) = match question.background {
             true => (Class::Bulk, BACKFILL_TIMEOUT),
-            false => (Class::Traffic, QUESTION_TIMEOUT),
+            false => (Class::Traffic, QUERY_TIMEOUT),
         };
         let mut client = self.peers().client(member, class)?;
         let request = pb::ReadEntriesRequest {

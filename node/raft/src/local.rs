@@ -101,7 +101,7 @@ impl Local {
     /// Adopts the identity in the data directory. A member then accepts its cluster's messages.
     pub(super) fn becomes(&self, identity: &Identity) {
         if identity.stage == Stage::Member {
-            self.peers.enter(identity.cluster_id.clone());
+            self.peers.set_cluster_id(identity.cluster_id.clone());
         }
         *self.identity.lock() = Some(identity.clone());
     }
@@ -219,7 +219,9 @@ impl Local {
             // First, because it can end this node's leadership.
             self.lives.asked(own, request);
             self.peers.contacts.heard(from);
-            self.peers.contacts.told(from, request.addresses.clone());
+            self.peers
+                .contacts
+                .record_advertised(from, request.addresses.clone());
         } else if !request.cluster_id.is_empty() && may_claim(request) {
             let addresses = request.addresses.clone();
             self.peers.called_without_cluster(from, addresses);

@@ -18,7 +18,7 @@ use super::rules::meeting::{Side, yields};
 use super::rules::rejoin::forked_from;
 use super::state_machine::blocking;
 use super::survey::{ask, survey};
-use crate::peers::QUESTION_TIMEOUT;
+use crate::peers::QUERY_TIMEOUT;
 use roomcast_base::files::replace_json;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits::NODE_ID_MAX;
@@ -188,7 +188,7 @@ pub(super) async fn watch(local: Arc<Local>, stop: CancellationToken) {
             });
             sleep(LOOK_EVERY).await;
             if is_alarmed || is_called_by_stranger(&local) || round == SURVEY_ROUNDS - 1 {
-                let fork = fork(&local, &survey(&local, QUESTION_TIMEOUT).await);
+                let fork = fork(&local, &survey(&local, QUERY_TIMEOUT).await);
                 // Twice in a row, because a leader's view of its own last change can lag.
                 let was_before = std::mem::replace(&mut was_forked, fork.is_some());
                 if let Some(other) = fork.filter(|_| was_before) {
@@ -198,7 +198,7 @@ pub(super) async fn watch(local: Arc<Local>, stop: CancellationToken) {
                 let mut silent = local.other_members();
                 silent.retain(|member| local.peers.contact(member.id).failure.is_some());
                 if !silent.is_empty() {
-                    ask(&local, &silent, QUESTION_TIMEOUT).await;
+                    ask(&local, &silent, QUERY_TIMEOUT).await;
                 }
             }
         }

@@ -97,7 +97,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
 impl Link {
     fn client(&self, class: Class) -> Result<PeerClient<Channel>, Status> {
-        self.peers.reach(self.target, class)
+        self.peers.try_client(self.target, class)
     }
 
     async fn ask_vote(

@@ -74,7 +74,7 @@ impl Pulse {
 impl Call {
     /// Opening takes a round trip, so it is part of the stream and outlives the first heartbeat.
     fn open(peers: &Peers, target: NodeId) -> Result<Self, Status> {
-        let mut client = peers.reach(target, Class::Control)?;
+        let mut client = peers.try_client(target, Class::Control)?;
         let (requests, queued) = mpsc::channel(UNANSWERED_MAX);
         let opened = async move { client.append(ReceiverStream::new(queued)).await };
         let responses = opened.map_ok(Response::into_inner).try_flatten_stream();

@@ -14,7 +14,7 @@ use super::lives;
 use super::meeting;
 use super::rules::bootstrap::Member;
 use super::state_machine::blocking;
-use crate::peers::{Outside, PeerAddress, Peers, client_over, connect_lazily, innermost};
+use crate::peers::{Outside, PeerAddress, Peers, connect_lazily, peer_client, root_cause};
 use roomcast_core::ids::NodeId;
 
 /// How long the leader may take to admit a node.
@@ -90,14 +90,14 @@ impl Seeds {
 
     async fn ask(&self, peers: &Peers, address: &str) -> Result<pb::AdmitResponse, String> {
         let channel = connect_lazily(address, peers.tls.as_ref());
-        let mut client = client_over(channel.ok_or("the address is not valid")?);
+        let mut client = peer_client(channel.ok_or("the address is not valid")?);
         let request = pb::AdmitRequest {
             address: self.own.clone(),
         };
         let answer = tokio::time::timeout(ADMIT_TIMEOUT, client.admit(request)).await;
         match answer.map_err(|_| "the request timed out")? {
             Ok(answer) => Ok(answer.into_inner()),
-            Err(status) => Err(innermost(&status)),
+            Err(status) => Err(root_cause(&status)),
         }
     }
 }

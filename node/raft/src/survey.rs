@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::local::Local;
 use super::meeting;
 use super::rules::Answers;
-use crate::peers::{PeerAddress, Peers, QUESTION_TIMEOUT, client_over, connect_lazily, innermost};
+use crate::peers::{PeerAddress, Peers, QUERY_TIMEOUT, connect_lazily, peer_client, root_cause};
 use roomcast_core::limits::CALLER_REMEMBERED;
 
 /// The first bytes of an HTTP/2 connection. A peer port with TLS responds to them with an alert.
@@ -138,11 +138,11 @@ pub(super) async fn ask_one(
     limit: Duration,
 ) -> Result<pb::IdentifyResponse, String> {
     let channel = connect_lazily(address, peers.tls.as_ref());
-    let mut client = client_over(channel.ok_or("the address is not valid")?);
+    let mut client = peer_client(channel.ok_or("the address is not valid")?);
     let answer = tokio::time::timeout(limit, client.identify(question)).await;
     match answer.map_err(|_| "the request timed out")? {
         Ok(answer) => Ok(answer.into_inner()),
-        Err(status) => Err(innermost(&status)),
+        Err(status) => Err(root_cause(&status)),
     }
 }
 
@@ -166,10 +166,10 @@ pub(super) async fn unidentified<'a>(
 /// Whether an address sends anything or keeps a connection open. A proxy without a server behind
 /// it accepts the connection, too, but closes it without sending.
 async fn has_server(address: &str) -> bool {
-    let Ok(Ok(mut stream)) = timeout(QUESTION_TIMEOUT, TcpStream::connect(address)).await else {
+    let Ok(Ok(mut stream)) = timeout(QUERY_TIMEOUT, TcpStream::connect(address)).await else {
         return false;
     };
-    let first_byte = timeout(QUESTION_TIMEOUT, async {
+    let first_byte = timeout(QUERY_TIMEOUT, async {
         stream.write_all(HTTP2_PREFACE).await?;
         stream.read_u8().await
     });

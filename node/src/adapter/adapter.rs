@@ -173,7 +173,7 @@ impl Adapter {
         }
         consensus
             .peers()
-            .look_up_in(Arc::new(GatewayDirectory(replicas)));
+            .set_directory(Arc::new(GatewayDirectory(replicas)));
         let node = consensus.node_id();
         let requests = Arc::new(Requests::new(node, start.entropy.bits64()));
         let server_events = ServerEvents::new(node, start.entropy.bits64());

@@ -17,7 +17,7 @@ use crate::consensus::{Consensus, Part};
 use crate::founding::{ROUND, canonical};
 use crate::peers::{
     AppendStream, Class, FollowStream, Outside, PeerAddress, PeerHandler, PeerPort, Peers,
-    QUESTION_TIMEOUT, RaftHandler, Serving, SnapshotStream, Watch,
+    PortHandle, Prober, QUERY_TIMEOUT, RaftHandler, SnapshotStream,
 };
 use crate::progress;
 use crate::survey::ask_one;
@@ -28,7 +28,7 @@ pub(crate) struct Gateway {
     pub(crate) peers: Arc<Peers>,
     /// The groups, indexed by id.
     pub(crate) groups: Vec<Arc<Followed>>,
-    port: Serving,
+    port: PortHandle,
 }
 
 impl Gateway {
@@ -44,7 +44,7 @@ impl Gateway {
             return Err(StartError::Config("a gateway needs seeds".to_owned()));
         }
         let peers = Peers::new(config.node_id, &[], config.transfer_bytes_per_second);
-        let peers = Arc::new(peers.telling(outside.waits).secured(outside.tls));
+        let peers = Arc::new(peers.with_waits(outside.waits).with_tls(outside.tls));
         let groups = Arc::new(Mutex::new(Vec::new()));
         let answers = Answers {
             peers: Arc::clone(&peers),
@@ -53,7 +53,7 @@ impl Gateway {
         let port = PeerPort {
             peers: Arc::clone(&peers),
             raft: Arc::new(answers),
-            above: handler,
+            handler,
         };
         let port = port.start(listener);
 
@@ -81,7 +81,7 @@ impl Gateway {
             };
             progress::told(&peers.waits, what, group.caught_up()).await;
         }
-        let watch = Watch {
+        let watch = Prober {
             peers: Arc::clone(&peers),
             members: move || first.members().into_iter().collect(),
             advertised: outside.advertised,
@@ -138,9 +138,9 @@ async fn find(seeds: &[String], peers: &Peers, advertised: &[String]) -> u32 {
                 from: peers.node_id(),
                 ..pb::IdentifyRequest::default()
             };
-            match ask_one(seed, peers, question, QUESTION_TIMEOUT).await {
+            match ask_one(seed, peers, question, QUERY_TIMEOUT).await {
                 Ok(answer) if answer.stage() == pb::Stage::Member && answer.groups > 0 => {
-                    peers.enter(answer.cluster_id);
+                    peers.set_cluster_id(answer.cluster_id);
                     peers.learn(answer.node_id, seed);
                     learn_others(answer.node_id, peers, advertised).await;
                     return answer.groups;
@@ -172,7 +172,7 @@ async fn learn_others(node: NodeId, peers: &Peers, advertised: &[String]) {
         header: Some(peers.header(node)),
         addresses: advertised.to_vec(),
     };
-    if let Ok(Ok(answer)) = timeout(QUESTION_TIMEOUT, client.contact(question)).await {
+    if let Ok(Ok(answer)) = timeout(QUERY_TIMEOUT, client.contact(question)).await {
         for (node, address) in answer.into_inner().addresses {
             peers.learn(node, &address);
         }

@@ -12,7 +12,7 @@ use tonic::{Status, Streaming};
 use super::feed::TELL_EVERY;
 use super::followed::{Arriving, Followed};
 use super::sources::Sources;
-use crate::peers::{Class, Peers, QUESTION_TIMEOUT};
+use crate::peers::{Class, Peers, QUERY_TIMEOUT};
 use roomcast_core::ids::NodeId;
 
 /// A replica that is silent for this long is considered down.
@@ -135,7 +135,7 @@ impl Pull {
             group: self.followed.id,
             applied,
         };
-        let mut client = self.peers.reach(node, Class::Append)?;
+        let mut client = self.peers.try_client(node, Class::Append)?;
         let begun = timeout(BEGIN_MAX, client.follow(request)).await;
         let begun = begun.map_err(|_| {
             Status::deadline_exceeded("the replica did not open the stream in time")
@@ -155,6 +155,6 @@ pub(super) fn is_up(peers: &Peers, node: NodeId) -> bool {
     let contact = peers.contact(node);
     let is_recent = contact
         .silent
-        .is_some_and(|silent| silent < 2 * QUESTION_TIMEOUT);
+        .is_some_and(|silent| silent < 2 * QUERY_TIMEOUT);
     is_recent && contact.failure.is_none()
 }

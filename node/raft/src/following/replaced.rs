@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::followed::Followed;
 use super::pull::is_up;
 use crate::api::FatalHook;
-use crate::peers::{Peers, QUESTION_TIMEOUT};
+use crate::peers::{Peers, QUERY_TIMEOUT};
 use crate::survey::ask_one;
 
 /// Time between two checks.
@@ -50,7 +50,7 @@ async fn cluster_at(seed: &str, peers: &Peers) -> Option<String> {
         from: peers.node_id(),
         ..pb::IdentifyRequest::default()
     };
-    let answer = ask_one(seed, peers, question, QUESTION_TIMEOUT).await;
+    let answer = ask_one(seed, peers, question, QUERY_TIMEOUT).await;
     let answer = answer.ok()?;
     (answer.stage() == pb::Stage::Member).then_some(answer.cluster_id)
 }

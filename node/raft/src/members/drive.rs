@@ -18,7 +18,7 @@ use super::{joining, removal};
 use crate::api::ChangeError;
 use crate::group::Group;
 use crate::local::Local;
-use crate::peers::QUESTION_TIMEOUT;
+use crate::peers::QUERY_TIMEOUT;
 use crate::rules::change::{LogReport, Roll, pending, read_index};
 use crate::rules::plan::{Seen, plan};
 use crate::survey::ask_members;
@@ -209,7 +209,7 @@ async fn is_current(local: &Local, first: &Group, roll: &Roll) -> bool {
     let Some(index) = ask_read_index(local, first, roll).await else {
         return false;
     };
-    let deadline = Instant::now() + QUESTION_TIMEOUT;
+    let deadline = Instant::now() + QUERY_TIMEOUT;
     while first.applied() < index && Instant::now() < deadline {
         sleep(Duration::from_millis(20)).await;
     }
@@ -222,7 +222,7 @@ async fn ask_read_index(local: &Local, first: &Group, roll: &Roll) -> Option<u64
     let own = LogReport::of(first.status().leading, &local.log_ends()[0]);
     let mut reports = BTreeMap::from([(local.peers.node_id(), own)]);
     let members = local.other_members();
-    let ask = |member| ask_members(local, member, QUESTION_TIMEOUT);
+    let ask = |member| ask_members(local, member, QUERY_TIMEOUT);
     let mut requests: FuturesUnordered<_> = members.chunks(1).map(ask).collect();
     loop {
         if let Some(index) = read_index(&roll.voters, &reports) {

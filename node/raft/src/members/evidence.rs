@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use crate::api::ChangeError;
 use crate::group::Group;
 use crate::local::Local;
-use crate::peers::QUESTION_TIMEOUT;
+use crate::peers::QUERY_TIMEOUT;
 use crate::rules::change::is_safe;
 use crate::space;
 use crate::survey::ask_members;
@@ -37,9 +37,7 @@ pub(super) async fn check(
 ) -> Result<(), ChangeError> {
     let mut others = local.other_members();
     others.retain(|member| voters.contains(&member.id));
-    let responses = ask_members(local, &others, QUESTION_TIMEOUT)
-        .await
-        .into_iter();
+    let responses = ask_members(local, &others, QUERY_TIMEOUT).await.into_iter();
     let healthy = responses.filter(|it| !it.cannot_store && !it.in_doubt);
     let mut healthy: BTreeSet<NodeId> = healthy.map(|it| it.node_id).collect();
     if space::can_store(&group.wal) && !local.lives.gate.is_closed() {

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use super::roll::rolls;
 use crate::consensus::Consensus;
 use crate::local::Local;
-use crate::peers::QUESTION_TIMEOUT;
+use crate::peers::QUERY_TIMEOUT;
 use crate::rules::change::has_vote;
 use crate::rules::plan::awaited_vote;
 use crate::survey::ask_members;
@@ -42,7 +42,7 @@ pub(super) async fn complete_learners(local: &Local) -> BTreeSet<NodeId> {
     let voters = local.started()[0].roll().voters;
     let mut learners = local.other_members();
     learners.retain(|member| !voters.contains(&member.id));
-    let responses = ask_members(local, &learners, QUESTION_TIMEOUT).await;
+    let responses = ask_members(local, &learners, QUERY_TIMEOUT).await;
     let complete = responses
         .iter()
         .filter(|it| it.is_complete && !it.cannot_store);

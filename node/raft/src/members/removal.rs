@@ -13,7 +13,7 @@ use crate::convert::{log_id_to_wire, membership_to_wire};
 use crate::identity::group_dir;
 use crate::local::Local;
 use crate::log_store::LogStore;
-use crate::peers::QUESTION_TIMEOUT;
+use crate::peers::QUERY_TIMEOUT;
 use crate::rules::Answers;
 use crate::rules::rejoin::was_removed;
 use crate::snapshot;
@@ -35,7 +35,7 @@ pub(super) async fn notice(local: &Arc<Local>) {
         if first.status().leading || first.heard.is_within(SILENT_AFTER) {
             continue;
         }
-        let answers = survey(local, QUESTION_TIMEOUT).await;
+        let answers = survey(local, QUERY_TIMEOUT).await;
         if was_removed(local.disk(&local.log_ends()), &answers) {
             tracing::warn!("this node was removed from its cluster; shutting down");
             local.removed.cancel();

@@ -21,21 +21,21 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use super::peers::{Class, Peers, client_over, connect_lazily};
-use super::settings::QUESTION_TIMEOUT;
+use super::peers::{Class, Peers, connect_lazily, peer_client};
+use super::settings::QUERY_TIMEOUT;
 use roomcast_base::files::replace_json;
 use roomcast_base::tls::MemberTls;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits::NODE_ID_MAX;
 
 /// The interval between probes of each member.
-const LOOK_EVERY: Duration = Duration::from_secs(3);
+const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 /// The interval between log lines about an unreachable node.
-const REPEAT_AFTER: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// A leader sends many messages per second, so a node that is silent for this long is not leading.
 const LEADER_SILENT_MAX: Duration = Duration::from_secs(2);
 /// Maximum number of candidate addresses per node.
-const TOLD_MAX: usize = 4;
+const CANDIDATES_MAX: usize = 4;
 /// Round trips that are kept per node. The shortest one counts, so that a new connection or a busy
 /// moment is not reported as a slow link.
 const ROUND_TRIPS_KEPT: usize = 3;
@@ -107,7 +107,7 @@ impl PeerContact {
 pub struct Contacts {
     nodes: Mutex<BTreeMap<NodeId, Contact>>,
     /// Triggers an immediate probe when there is a new candidate address.
-    news: Notify,
+    probe_now: Notify,
     /// Whether address hints from other nodes are ignored.
     #[cfg(test)]
     ignores_hints: std::sync::atomic::AtomicBool,
@@ -122,7 +122,7 @@ struct Contact {
     /// The verified address of a node that has moved.
     found: Option<String>,
     /// Candidate addresses, advertised by the node or reported by other nodes.
-    told: Vec<String>,
+    candidates: Vec<String>,
     /// The round-trip times of the latest probes, oldest first.
     round_trips: Vec<Duration>,
     /// The addresses that the node advertises.
@@ -163,18 +163,18 @@ impl Contacts {
     }
 
     /// Records the addresses that a node advertises. They are probed if its current address fails.
-    pub(crate) fn told(&self, node: NodeId, mut addresses: Vec<String>) {
+    pub(crate) fn record_advertised(&self, node: NodeId, mut addresses: Vec<String>) {
         addresses.retain(|address| address.len() <= ADDRESS_BYTES_MAX);
-        addresses.truncate(TOLD_MAX);
+        addresses.truncate(CANDIDATES_MAX);
         let mut nodes = self.nodes.lock();
         let contact = nodes.entry(node).or_default();
         if addresses.is_empty() {
             return;
         }
         contact.advertises.clone_from(&addresses);
-        if contact.told != addresses {
-            contact.told = addresses;
-            self.news.notify_one();
+        if contact.candidates != addresses {
+            contact.candidates = addresses;
+            self.probe_now.notify_one();
         }
     }
 
@@ -185,12 +185,12 @@ impl Contacts {
         let ignores = &self.ignores_hints;
         ignores.store(true, std::sync::atomic::Ordering::Relaxed);
         for contact in self.nodes.lock().values_mut() {
-            (contact.found, contact.told) = (None, Vec::new());
+            (contact.found, contact.candidates) = (None, Vec::new());
         }
     }
 
     /// Records the address at which a third node reaches `node`.
-    fn hinted(&self, node: NodeId, address: String) {
+    fn record_hint(&self, node: NodeId, address: String) {
         #[cfg(test)]
         if self
             .ignores_hints
@@ -200,15 +200,15 @@ impl Contacts {
         }
         let mut nodes = self.nodes.lock();
         let contact = nodes.entry(node).or_default();
-        let fits = contact.told.len() < TOLD_MAX && address.len() <= ADDRESS_BYTES_MAX;
-        if fits && contact.failure.is_some() && !contact.told.contains(&address) {
-            contact.told.push(address);
-            self.news.notify_one();
+        let fits = contact.candidates.len() < CANDIDATES_MAX && address.len() <= ADDRESS_BYTES_MAX;
+        if fits && contact.failure.is_some() && !contact.candidates.contains(&address) {
+            contact.candidates.push(address);
+            self.probe_now.notify_one();
         }
     }
 
     /// Records the result of a probe.
-    fn asked(&self, node: NodeId, failure: Option<String>) {
+    fn record_probe(&self, node: NodeId, failure: Option<String>) {
         let mut nodes = self.nodes.lock();
         let contact = nodes.entry(node).or_default();
         if failure.is_none() {
@@ -224,7 +224,7 @@ impl Contacts {
         contact.round_trips.into_iter().min().filter(|_| is_known)
     }
 
-    fn measured(&self, node: NodeId, round_trip: Duration) {
+    fn record_round_trip(&self, node: NodeId, round_trip: Duration) {
         let mut nodes = self.nodes.lock();
         let round_trips = &mut nodes.entry(node).or_default().round_trips;
         if round_trips.len() == ROUND_TRIPS_KEPT {
@@ -299,15 +299,15 @@ impl Peers {
 }
 
 /// A successful response to a probe.
-enum Answer {
+enum ProbeResponse {
     /// The intended node responded; it has checked the request header.
-    Named,
+    Verified,
     /// An older version responded. It does not implement the probe, so its ID is unverified.
-    Unnamed,
+    Unverified,
 }
 
 /// The background task that probes the other members.
-pub(crate) struct Watch<Members> {
+pub(crate) struct Prober<Members> {
     pub(crate) peers: Arc<Peers>,
     /// Returns the current members with their addresses from the Raft membership.
     pub(crate) members: Members,
@@ -317,17 +317,17 @@ pub(crate) struct Watch<Members> {
     pub(crate) data_dir: Option<PathBuf>,
 }
 
-impl<Members: Fn() -> Vec<(NodeId, String)>> Watch<Members> {
+impl<Members: Fn() -> Vec<(NodeId, String)>> Prober<Members> {
     pub(crate) async fn run(self, stop: CancellationToken) {
-        let mut every = interval(LOOK_EVERY);
+        let mut every = interval(PROBE_INTERVAL);
         every.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut said, mut known) = (BTreeMap::new(), BTreeSet::new());
+        let (mut logged_at, mut known) = (BTreeMap::new(), BTreeSet::new());
         loop {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
                 _ = every.tick() => {}
-                () = self.peers.contacts.news.notified() => {}
+                () = self.peers.contacts.probe_now.notified() => {}
             }
             let members = (self.members)().into_iter();
             let mut others: Vec<NodeId> = members
@@ -337,15 +337,15 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Watch<Members> {
                 })
                 .collect();
             others.retain(|node| *node != self.peers.node_id());
-            let looks = join_all(others.iter().map(|node| self.look(*node)));
-            let Some(moved) = stop.run_until_cancelled(looks).await else {
+            let probes = join_all(others.iter().map(|node| self.probe(*node)));
+            let Some(moved) = stop.run_until_cancelled(probes).await else {
                 return;
             };
             if moved.contains(&true) {
-                self.keep().await;
+                self.save_addresses().await;
             }
             for node in &others {
-                self.tell(*node, &mut said);
+                self.report(*node, &mut logged_at);
             }
             // Do not report a removed node as down.
             let others = BTreeSet::from_iter(others);
@@ -357,100 +357,100 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Watch<Members> {
     }
 
     /// Probes a node at its current address, then at each candidate. Returns whether it has moved.
-    async fn look(&self, node: NodeId) -> bool {
+    async fn probe(&self, node: NodeId) -> bool {
         let contacts = &self.peers.contacts;
         let client = self.peers.client(node, Class::Control);
-        let asked = Instant::now();
-        let failure = match self.ask(node, client).await {
+        let started = Instant::now();
+        let failure = match self.send_probe(node, client).await {
             Ok(_) => {
-                contacts.measured(node, asked.elapsed());
-                contacts.asked(node, None);
+                contacts.record_round_trip(node, started.elapsed());
+                contacts.record_probe(node, None);
                 return false;
             }
             Err(failure) => failure,
         };
         let before = self.peers.address(node);
-        let mut places = contacts.get(node).told;
-        places.extend(self.peers.given_addresses(node));
-        for place in places {
-            if Some(&place) == before.as_ref() {
+        let mut candidates = contacts.get(node).candidates;
+        candidates.extend(self.peers.static_addresses(node));
+        for candidate in candidates {
+            if Some(&candidate) == before.as_ref() {
                 continue;
             }
-            let client = connect_lazily(&place, self.peers.tls.as_ref()).map(client_over);
-            if let Ok(Answer::Named) = self.ask(node, client).await {
+            let client = connect_lazily(&candidate, self.peers.tls.as_ref()).map(peer_client);
+            if let Ok(ProbeResponse::Verified) = self.send_probe(node, client).await {
                 tracing::info!(
                     node,
                     before,
-                    now = place,
+                    now = candidate,
                     "a node has moved to a new address"
                 );
-                let given = self.peers.given_addresses(node);
-                let found = (given.first() != Some(&place)).then_some(place);
+                let given = self.peers.static_addresses(node);
+                let found = (given.first() != Some(&candidate)).then_some(candidate);
                 contacts.nodes.lock().entry(node).or_default().found = found;
-                contacts.asked(node, None);
+                contacts.record_probe(node, None);
                 return true;
             }
         }
-        contacts.asked(node, Some(failure));
+        contacts.record_probe(node, Some(failure));
         false
     }
 
     /// Sends one probe. The error is a human-readable reason.
-    async fn ask(
+    async fn send_probe(
         &self,
         node: NodeId,
         client: Option<PeerClient<Channel>>,
-    ) -> Result<Answer, String> {
+    ) -> Result<ProbeResponse, String> {
         let mut client = client.ok_or("the address is missing or invalid")?;
         let request = pb::ContactRequest {
             header: Some(self.peers.header(node)),
             addresses: self.advertised.clone(),
         };
-        let answer = tokio::time::timeout(QUESTION_TIMEOUT, client.contact(request)).await;
-        match answer.map_err(|_| "request timed out")? {
-            Ok(answer) => {
+        let response = tokio::time::timeout(QUERY_TIMEOUT, client.contact(request)).await;
+        match response.map_err(|_| "request timed out")? {
+            Ok(response) => {
                 let contacts = &self.peers.contacts;
-                let mut addresses = answer.into_inner().addresses;
+                let mut addresses = response.into_inner().addresses;
                 let dials = addresses.remove(&self.peers.node_id());
                 contacts.nodes.lock().entry(node).or_default().dials = dials;
                 for (other, address) in addresses {
-                    contacts.hinted(other, address);
+                    contacts.record_hint(other, address);
                 }
-                Ok(Answer::Named)
+                Ok(ProbeResponse::Verified)
             }
-            Err(status) if status.code() == Code::Unimplemented => Ok(Answer::Unnamed),
-            Err(status) => Err(innermost(&status)),
+            Err(status) if status.code() == Code::Unimplemented => Ok(ProbeResponse::Unverified),
+            Err(status) => Err(root_cause(&status)),
         }
     }
 
-    async fn keep(&self) {
+    async fn save_addresses(&self) {
         let Some(dir) = self.data_dir.clone() else {
             return;
         };
         let found = self.peers.contacts.all_found();
         let write = move || replace_json(&dir, FILE_NAME, &found);
-        let kept = tokio::task::spawn_blocking(write).await;
-        if let Err(error) = kept.map_err(io::Error::other).flatten() {
+        let saved = tokio::task::spawn_blocking(write).await;
+        if let Err(error) = saved.map_err(io::Error::other).flatten() {
             tracing::warn!(%error, "cannot save the addresses of moved nodes");
         }
     }
 
     /// Reports a node's reachability in the metrics and the server log.
-    fn tell(&self, node: NodeId, said: &mut BTreeMap<NodeId, Instant>) {
+    fn report(&self, node: NodeId, logged_at: &mut BTreeMap<NodeId, Instant>) {
         let contact = self.peers.contact(node);
         let up = contact.failure.is_none();
         roomcast_base::metrics::peer_up(node.to_string()).set(f64::from(u8::from(up)));
         let Some(failure) = contact.failure else {
-            if said.remove(&node).is_some() {
+            if logged_at.remove(&node).is_some() {
                 tracing::info!(node, address = contact.address, "a node responds again");
             }
             return;
         };
-        let is_due = said
+        let is_due = logged_at
             .get(&node)
-            .is_none_or(|at| at.elapsed() >= REPEAT_AFTER);
+            .is_none_or(|at| at.elapsed() >= LOG_INTERVAL);
         if is_due {
-            said.insert(node, Instant::now());
+            logged_at.insert(node, Instant::now());
             let address = contact.address;
             let what = format!("node {node} at {address} to respond ({failure})");
             tracing::warn!(what, "waiting for");
@@ -459,7 +459,7 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Watch<Members> {
 }
 
 /// Returns the root cause of a gRPC status, which holds the transport's own error message.
-pub fn innermost(status: &Status) -> String {
+pub fn root_cause(status: &Status) -> String {
     let mut error: &dyn std::error::Error = status;
     while let Some(source) = error.source() {
         error = source;

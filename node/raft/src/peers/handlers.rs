@@ -26,7 +26,7 @@ pub(crate) trait RaftHandler: Send + Sync + 'static {
     /// Describes this node. The caller may belong to another cluster or to none.
     async fn on_identify(
         &self,
-        question: pb::IdentifyRequest,
+        request: pb::IdentifyRequest,
     ) -> Result<pb::IdentifyResponse, Status>;
     /// Receives entries or heartbeats for one group. Only the first message's header is checked.
     async fn on_append(

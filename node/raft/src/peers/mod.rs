@@ -25,14 +25,14 @@ mod service;
 
 mod port;
 
-pub(crate) use contacts::Watch;
-pub use contacts::innermost;
+pub(crate) use contacts::Prober;
+pub use contacts::root_cause;
 pub use contacts::{Outside, PeerContact, Waits};
 pub(crate) use handlers::{AppendStream, FollowStream, RaftHandler, SnapshotStream};
 pub use handlers::{BackendStream, BackendsStream, PeerHandler, ProposeStream, UpgradeStream};
 pub use peers::PeerAddress;
 pub use peers::{Class, Directory};
-pub(crate) use peers::{Peers, client_over, connect_lazily};
-pub(crate) use port::{PeerPort, Serving};
+pub(crate) use peers::{Peers, connect_lazily, peer_client};
+pub(crate) use port::{PeerPort, PortHandle};
 pub use roomcast_base::tls::MemberTls;
-pub(crate) use settings::QUESTION_TIMEOUT;
+pub(crate) use settings::QUERY_TIMEOUT;

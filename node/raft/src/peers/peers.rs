@@ -19,8 +19,8 @@ use tower::{BoxError, Service, ServiceExt, service_fn};
 use super::bandwidth::Bandwidth;
 use super::contacts::{Contacts, Waits};
 use super::settings::{
-    ANSWERS_WINDOW_BYTES, CONNECT_TIMEOUT, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, SECURED_TIMEOUT,
-    STREAM_WINDOW_BYTES,
+    CLIENT_WINDOW_BYTES, CONNECT_TIMEOUT, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT,
+    STREAM_WINDOW_BYTES, TLS_CONNECT_TIMEOUT,
 };
 use roomcast_base::late::Late;
 use roomcast_base::tls::{MaybeTlsStream, MemberTls};
@@ -78,7 +78,7 @@ pub struct Peers {
     /// Reachability, and the addresses of nodes that have moved.
     pub contacts: Contacts,
     /// Lazily connected channels. A channel is replaced when the node's address changes.
-    links: Mutex<BTreeMap<(NodeId, Class), (String, Channel)>>,
+    channels: Mutex<BTreeMap<(NodeId, Class), (String, Channel)>>,
     /// The rate limit for sending snapshots and history.
     pub bulk: Bandwidth,
     /// The TLS configuration for peer connections, if any.
@@ -99,19 +99,19 @@ impl Peers {
             directory: Late::new(),
             waits: Waits::default(),
             contacts: Contacts::default(),
-            links: Mutex::default(),
+            channels: Mutex::default(),
             bulk: Bandwidth::new(bulk_rate),
             tls: None,
         }
     }
 
     /// Reports to `waits` what this node is waiting for.
-    pub(crate) fn telling(self, waits: Waits) -> Self {
+    pub(crate) fn with_waits(self, waits: Waits) -> Self {
         Self { waits, ..self }
     }
 
     /// Sets the TLS configuration.
-    pub(crate) fn secured(self, tls: Option<MemberTls>) -> Self {
+    pub(crate) fn with_tls(self, tls: Option<MemberTls>) -> Self {
         Self { tls, ..self }
     }
 
@@ -126,13 +126,13 @@ impl Peers {
     }
 
     /// Sets the ID that the cluster assigned. Until then the node exchanges no cluster messages.
-    pub(crate) fn is_now(&self, node_id: NodeId) {
+    pub(crate) fn set_node_id(&self, node_id: NodeId) {
         debug_assert!(self.cluster_id().is_empty() || node_id == self.node_id());
         self.node_id.store(node_id, Ordering::Relaxed);
     }
 
     /// Sets the cluster ID. From now on, requests from this cluster are accepted.
-    pub(crate) fn enter(&self, cluster_id: String) {
+    pub(crate) fn set_cluster_id(&self, cluster_id: String) {
         let id = self.cluster_id.get_or_init(|| cluster_id.clone());
         assert_eq!(*id, cluster_id, "a node's cluster ID cannot change");
     }
@@ -148,7 +148,7 @@ impl Peers {
     }
 
     /// Sets the source of gateway addresses.
-    pub fn look_up_in(&self, directory: Arc<dyn Directory>) {
+    pub fn set_directory(&self, directory: Arc<dyn Directory>) {
         self.directory.set(directory);
     }
 
@@ -164,7 +164,7 @@ impl Peers {
     /// configuration, the membership, or a gateway's registration.
     pub(crate) fn address(&self, node: NodeId) -> Option<String> {
         let found = self.contacts.found(node);
-        let found = found.or_else(|| self.given_addresses(node).into_iter().next());
+        let found = found.or_else(|| self.static_addresses(node).into_iter().next());
         found.or_else(|| {
             let gateways = self.gateways().into_iter();
             let mut found = gateways.filter(|gateway| gateway.id == node);
@@ -173,7 +173,7 @@ impl Peers {
     }
 
     /// Returns a node's addresses from the configuration and the membership, preferred first.
-    pub(crate) fn given_addresses(&self, node: NodeId) -> Vec<String> {
+    pub(crate) fn static_addresses(&self, node: NodeId) -> Vec<String> {
         let configured = self.configured.get(&node).cloned();
         let learned = self.learned.lock().get(&node).cloned();
         // This node never dials itself, so it would not notice that its own entry is out of date.
@@ -238,38 +238,38 @@ impl Peers {
     pub(crate) fn called_without_cluster(&self, from: NodeId, addresses: Vec<String>) {
         if self.cluster_id().is_empty() && from <= NODE_ID_MAX {
             self.contacts.heard(from);
-            self.contacts.told(from, addresses);
+            self.contacts.record_advertised(from, addresses);
         }
     }
 
     /// Returns a lazily connected channel to a node, or `None` if it has no usable address.
     pub(crate) fn channel(&self, node: NodeId, class: Class) -> Option<Channel> {
         let address = self.address(node)?;
-        let mut links = self.links.lock();
-        if let Some((known, channel)) = links.get(&(node, class))
+        let mut channels = self.channels.lock();
+        if let Some((known, channel)) = channels.get(&(node, class))
             && *known == address
         {
             return Some(channel.clone());
         }
         let channel = connect_lazily(&address, self.tls.as_ref())?;
-        links.insert((node, class), (address, channel.clone()));
+        channels.insert((node, class), (address, channel.clone()));
         Some(channel)
     }
 
     /// Returns a gRPC client that uses [`Self::channel`].
     pub fn client(&self, node: NodeId, class: Class) -> Option<PeerClient<Channel>> {
-        self.channel(node, class).map(client_over)
+        self.channel(node, class).map(peer_client)
     }
 
     /// Like [`Self::client`], but returns an error if the node has no address.
-    pub fn reach(&self, node: NodeId, class: Class) -> Result<PeerClient<Channel>, Status> {
+    pub fn try_client(&self, node: NodeId, class: Class) -> Result<PeerClient<Channel>, Status> {
         let unknown = || Status::unavailable(format!("node {node} has no address"));
         self.client(node, class).ok_or_else(unknown)
     }
 
     /// Clears the pool. Each connection closes when its last user drops it.
     pub(crate) fn disconnect(&self) {
-        self.links.lock().clear();
+        self.channels.lock().clear();
     }
 }
 
@@ -283,13 +283,13 @@ pub(crate) fn connect_lazily(address: &str, tls: Option<&MemberTls>) -> Option<C
         }
     };
     let endpoint = endpoint
-        .connect_timeout(tls.map_or(CONNECT_TIMEOUT, |_| SECURED_TIMEOUT))
+        .connect_timeout(tls.map_or(CONNECT_TIMEOUT, |_| TLS_CONNECT_TIMEOUT))
         .tcp_nodelay(true)
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(KEEPALIVE_TIMEOUT)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(ANSWERS_WINDOW_BYTES);
+        .initial_connection_window_size(CLIENT_WINDOW_BYTES);
     Some(match tls {
         None => endpoint.connect_lazy(),
         Some(tls) => endpoint.connect_with_connector_lazy(connector(tls.clone())),
@@ -325,7 +325,7 @@ fn connector(
 }
 
 /// Creates a gRPC client with the message size limits for peers.
-pub(crate) fn client_over(channel: Channel) -> PeerClient<Channel> {
+pub(crate) fn peer_client(channel: Channel) -> PeerClient<Channel> {
     PeerClient::new(channel)
         .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX)
@@ -347,7 +347,7 @@ mod tests {
         let tls = MemberTls::open("test", files, Plaintext::Rejected).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let mut client = client_over(connect_lazily(&address, Some(&tls)).unwrap());
+        let mut client = peer_client(connect_lazily(&address, Some(&tls)).unwrap());
         tokio::spawn(async move { client.vote(pb::VoteRequest::default()).await });
         let (stream, _) = listener.accept().await.unwrap();
         tokio::time::sleep(CONNECT_TIMEOUT.mul_f32(1.3)).await;
@@ -368,7 +368,7 @@ mod tests {
             Err(Code::Unavailable),
             "no cluster yet"
         );
-        peers.enter("c1".to_owned());
+        peers.set_cluster_id("c1".to_owned());
         assert_eq!(code(header("c1", 1, 2)), Ok(1));
         assert_eq!(code(header("c2", 1, 2)), Err(Code::FailedPrecondition));
         assert_eq!(code(header("", 1, 2)), Err(Code::FailedPrecondition));

@@ -21,7 +21,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::handlers::{PeerHandler, RaftHandler};
 use super::peers::Peers;
 use super::settings::{
-    CONNECTION_WINDOW_BYTES, KEEPALIVE_SERVER_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_COUNT_MAX,
+    KEEPALIVE_SERVER_INTERVAL, KEEPALIVE_TIMEOUT, SERVER_WINDOW_BYTES, STREAM_COUNT_MAX,
     STREAM_WINDOW_BYTES,
 };
 use roomcast_base::listener::accept;
@@ -30,8 +30,8 @@ use roomcast_base::tls::MaybeTlsStream;
 use roomcast_core::limits::PEER_MESSAGE_BYTES_MAX;
 
 /// How long to wait for the server task after its connections are told to close.
-const END_TIMEOUT: Duration = Duration::from_secs(2);
-static STRANGERS: LogThrottle = LogThrottle::new();
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+static REJECTIONS: LogThrottle = LogThrottle::new();
 
 /// The gRPC service for other nodes.
 pub(crate) struct PeerPort {
@@ -40,25 +40,25 @@ pub(crate) struct PeerPort {
     /// Handles Raft RPCs.
     pub(crate) raft: Arc<dyn RaftHandler>,
     /// Handles the RPCs of the higher layers.
-    pub(crate) above: Arc<dyn PeerHandler>,
+    pub(crate) handler: Arc<dyn PeerHandler>,
 }
 
 /// A handle to a running peer port. Dropping it stops the port.
 #[derive(Debug)]
-pub(crate) struct Serving {
+pub(crate) struct PortHandle {
     /// Stops the port and any other task that shares this token.
     pub(crate) stop: CancellationToken,
     _stop_on_drop: DropGuard,
     server: Mutex<Option<JoinHandle<()>>>,
 }
 
-impl Serving {
+impl PortHandle {
     /// Stops the port, and waits until all connections are closed.
     pub(crate) async fn end(&self) {
         self.stop.cancel();
         let server = self.server.lock().take();
         if let Some(mut server) = server
-            && timeout(END_TIMEOUT, &mut server).await.is_err()
+            && timeout(STOP_TIMEOUT, &mut server).await.is_err()
         {
             tracing::warn!("the peer port did not stop in time");
             server.abort();
@@ -68,10 +68,10 @@ impl Serving {
 
 impl PeerPort {
     /// Starts serving in a background task.
-    pub(crate) fn start(self, listener: TcpListener) -> Serving {
+    pub(crate) fn start(self, listener: TcpListener) -> PortHandle {
         let stop = CancellationToken::new();
         let server = tokio::spawn(self.serve(listener, stop.clone()));
-        Serving {
+        PortHandle {
             _stop_on_drop: stop.clone().drop_guard(),
             stop,
             server: Mutex::new(Some(server)),
@@ -100,7 +100,7 @@ impl PeerPort {
                         };
                         match link {
                             Ok(link) => serve_connection(link, service).await,
-                            Err(error) => told(remote, &error),
+                            Err(error) => log_rejection(remote, &error),
                         }
                     });
                 }
@@ -112,8 +112,8 @@ impl PeerPort {
 
 /// Logs a rejected connection. The line is throttled, because anyone can connect at any rate. A
 /// misconfigured node also logs the failure on its own side.
-fn told(remote: SocketAddr, error: &io::Error) {
-    STRANGERS.count(&format!("{}: {error}", remote.ip()), |stranger, count| {
+fn log_rejection(remote: SocketAddr, error: &io::Error) {
+    REJECTIONS.count(&format!("{}: {error}", remote.ip()), |stranger, count| {
         tracing::warn!(
             stranger,
             count,
@@ -128,7 +128,7 @@ async fn serve_connection(stream: MaybeTlsStream, service: PeerServer<PeerPort>)
         .keep_alive_interval(KEEPALIVE_SERVER_INTERVAL)
         .keep_alive_timeout(KEEPALIVE_TIMEOUT)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .initial_connection_window_size(SERVER_WINDOW_BYTES)
         .max_concurrent_streams(STREAM_COUNT_MAX)
         // Many forwarded clients can disconnect at once; that is not a reset attack.
         .max_pending_accept_reset_streams(STREAM_COUNT_MAX as usize)

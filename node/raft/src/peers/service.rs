@@ -14,7 +14,7 @@ use super::handlers::{
 use super::port::PeerPort;
 
 /// Splits a stream into its first message, which carries the header, and the rest.
-async fn open<M>(request: Request<Streaming<M>>) -> Result<(M, Streaming<M>), Status> {
+async fn split_first<M>(request: Request<Streaming<M>>) -> Result<(M, Streaming<M>), Status> {
     let mut rest = request.into_inner();
     let first = rest.message().await?;
     let first = first.ok_or_else(|| Status::invalid_argument("the stream is empty"))?;
@@ -22,7 +22,10 @@ async fn open<M>(request: Request<Streaming<M>>) -> Result<(M, Streaming<M>), St
 }
 
 /// Puts the first message back at the front of its stream.
-fn whole<M: Send + 'static>(first: M, rest: Streaming<M>) -> BoxStream<'static, Result<M, Status>> {
+fn prepend<M: Send + 'static>(
+    first: M,
+    rest: Streaming<M>,
+) -> BoxStream<'static, Result<M, Status>> {
     stream::once(async { Ok(first) }).chain(rest).boxed()
 }
 
@@ -40,16 +43,16 @@ impl Peer for PeerPort {
         &self,
         request: Request<pb::IdentifyRequest>,
     ) -> Result<Response<pb::IdentifyResponse>, Status> {
-        let answer = self.raft.on_identify(request.into_inner()).await;
-        answer.map(Response::new)
+        let response = self.raft.on_identify(request.into_inner()).await;
+        response.map(Response::new)
     }
 
     async fn admit(
         &self,
         request: Request<pb::AdmitRequest>,
     ) -> Result<Response<pb::AdmitResponse>, Status> {
-        let answer = self.above.on_admit(request.into_inner()).await;
-        answer.map(Response::new)
+        let response = self.handler.on_admit(request.into_inner()).await;
+        response.map(Response::new)
     }
 
     async fn change_members(
@@ -58,8 +61,8 @@ impl Peer for PeerPort {
     ) -> Result<Response<pb::ChangeMembersResponse>, Status> {
         let request = request.into_inner();
         let from = self.peers.check(request.header.as_ref())?;
-        let answer = self.above.on_change_members(from, request).await;
-        answer.map(Response::new)
+        let response = self.handler.on_change_members(from, request).await;
+        response.map(Response::new)
     }
 
     async fn contact(
@@ -72,7 +75,9 @@ impl Peer for PeerPort {
             self.peers.called_without_cluster(header.from, addresses);
         }
         let from = self.peers.check(request.header.as_ref())?;
-        self.peers.contacts.told(from, request.addresses);
+        self.peers
+            .contacts
+            .record_advertised(from, request.addresses);
         Ok(Response::new(pb::ContactResponse {
             addresses: self.peers.addresses().into_iter().collect(),
         }))
@@ -82,7 +87,7 @@ impl Peer for PeerPort {
         &self,
         request: Request<Streaming<pb::AppendRequest>>,
     ) -> Result<Response<AppendStream>, Status> {
-        let (first, rest) = open(request).await?;
+        let (first, rest) = split_first(request).await?;
         self.peers.check(first.header.as_ref())?;
         self.raft.on_append(first, rest).await.map(Response::new)
     }
@@ -100,15 +105,15 @@ impl Peer for PeerPort {
         &self,
         request: Request<Streaming<pb::SnapshotRequest>>,
     ) -> Result<Response<SnapshotStream>, Status> {
-        let (first, pieces) = open(request).await?;
+        let (first, pieces) = split_first(request).await?;
         let Some(pb::snapshot_request::Step::Offer(offer)) = first.step else {
             return Err(Status::invalid_argument(
                 "a snapshot stream must start with an offer",
             ));
         };
         let from = self.peers.check(offer.header.as_ref())?;
-        let answers = self.raft.on_snapshot(from, offer, pieces).await;
-        answers.map(Response::new)
+        let responses = self.raft.on_snapshot(from, offer, pieces).await;
+        responses.map(Response::new)
     }
 
     async fn transfer_leader(
@@ -117,8 +122,8 @@ impl Peer for PeerPort {
     ) -> Result<Response<pb::TransferLeaderResponse>, Status> {
         let request = request.into_inner();
         self.peers.check(request.header.as_ref())?;
-        let answer = self.raft.on_transfer_leader(request).await;
-        answer.map(Response::new)
+        let response = self.raft.on_transfer_leader(request).await;
+        response.map(Response::new)
     }
 
     async fn read_entries(
@@ -127,8 +132,8 @@ impl Peer for PeerPort {
     ) -> Result<Response<pb::ReadEntriesResponse>, Status> {
         let request = request.into_inner();
         self.peers.check(request.header.as_ref())?;
-        let answer = self.raft.on_read_entries(request).await;
-        answer.map(Response::new)
+        let response = self.raft.on_read_entries(request).await;
+        response.map(Response::new)
     }
 
     async fn follow(
@@ -144,11 +149,11 @@ impl Peer for PeerPort {
         &self,
         request: Request<Streaming<pb::ProposeRequest>>,
     ) -> Result<Response<ProposeStream>, Status> {
-        let (first, rest) = open(request).await?;
+        let (first, rest) = split_first(request).await?;
         let from = self.peers.check(first.header.as_ref())?;
-        let (group, proposals) = (first.group, whole(first, rest));
-        let answers = self.above.on_propose(from, group, proposals).await;
-        answers.map(Response::new)
+        let (group, proposals) = (first.group, prepend(first, rest));
+        let responses = self.handler.on_propose(from, group, proposals).await;
+        responses.map(Response::new)
     }
 
     async fn renew(
@@ -157,17 +162,20 @@ impl Peer for PeerPort {
     ) -> Result<Response<pb::RenewResponse>, Status> {
         let request = request.into_inner();
         let from = self.peers.check(request.header.as_ref())?;
-        self.above.on_renew(from, request).await.map(Response::new)
+        self.handler
+            .on_renew(from, request)
+            .await
+            .map(Response::new)
     }
 
     async fn relay(
         &self,
         request: Request<Streaming<pb::RelayRequest>>,
     ) -> Result<Response<pb::RelayResponse>, Status> {
-        let (first, rest) = open(request).await?;
+        let (first, rest) = split_first(request).await?;
         let from = self.peers.check(first.header.as_ref())?;
-        let answer = self.above.on_relay(from, whole(first, rest)).await;
-        answer.map(Response::new)
+        let response = self.handler.on_relay(from, prepend(first, rest)).await;
+        response.map(Response::new)
     }
 
     async fn forward(
@@ -176,27 +184,27 @@ impl Peer for PeerPort {
     ) -> Result<Response<pb::ForwardResponse>, Status> {
         let request = request.into_inner();
         let from = self.peers.check(request.header.as_ref())?;
-        let answer = self.above.on_forward(from, request).await;
-        answer.map(Response::new)
+        let response = self.handler.on_forward(from, request).await;
+        response.map(Response::new)
     }
 
     async fn upgrade(
         &self,
         request: Request<Streaming<pb::UpgradeRequest>>,
     ) -> Result<Response<UpgradeStream>, Status> {
-        let (first, rest) = open(request).await?;
+        let (first, rest) = split_first(request).await?;
         let from = self.peers.check(first.header.as_ref())?;
-        let answers = self.above.on_upgrade(from, first.sid, rest.boxed()).await;
-        answers.map(Response::new)
+        let responses = self.handler.on_upgrade(from, first.sid, rest.boxed()).await;
+        responses.map(Response::new)
     }
 
     async fn backends(
         &self,
         request: Request<Streaming<pb::BackendsSeen>>,
     ) -> Result<Response<BackendsStream>, Status> {
-        let (first, rest) = open(request).await?;
+        let (first, rest) = split_first(request).await?;
         let from = self.peers.check(first.header.as_ref())?;
-        let lists = self.above.on_backends(from, whole(first, rest)).await;
+        let lists = self.handler.on_backends(from, prepend(first, rest)).await;
         lists.map(Response::new)
     }
 
@@ -204,11 +212,11 @@ impl Peer for PeerPort {
         &self,
         request: Request<Streaming<pb::BackendRequest>>,
     ) -> Result<Response<BackendStream>, Status> {
-        let (first, rest) = open(request).await?;
+        let (first, rest) = split_first(request).await?;
         let from = self.peers.check(first.header.as_ref())?;
         let (backend, steps) = (first.backend_id, rest.boxed());
-        let answers = self.above.on_serve_backend(from, backend, steps).await;
-        answers.map(Response::new)
+        let responses = self.handler.on_serve_backend(from, backend, steps).await;
+        responses.map(Response::new)
     }
 
     async fn ask(
@@ -217,6 +225,6 @@ impl Peer for PeerPort {
     ) -> Result<Response<pb::AskResponse>, Status> {
         let request = request.into_inner();
         let from = self.peers.check(request.header.as_ref())?;
-        self.above.on_ask(from, request).await.map(Response::new)
+        self.handler.on_ask(from, request).await.map(Response::new)
     }
 }

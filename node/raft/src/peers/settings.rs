@@ -7,7 +7,7 @@ use std::time::Duration;
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The connect timeout with TLS. Starting nodes perform many handshakes at once, and a shorter
 /// timeout would make busy nodes repeat them.
-pub(super) const SECURED_TIMEOUT: Duration = Duration::from_secs(4);
+pub(super) const TLS_CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 /// The client sends an HTTP/2 ping after this much silence. Without pings, a partition would leave
 /// the connection dead permanently. Heartbeats and lease renewals are more frequent, so they make
 /// pings unnecessary on a busy connection.
@@ -17,7 +17,7 @@ pub(super) const KEEPALIVE_SERVER_INTERVAL: Duration = Duration::from_secs(3);
 /// The connection is closed if a ping gets no response within this time.
 pub(super) const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout for a short query to one peer, such as identify or read entries.
-pub(crate) const QUESTION_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The flow-control window of one stream.
 pub(super) const STREAM_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
@@ -25,8 +25,8 @@ pub(super) const STREAM_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
 pub(super) const STREAM_COUNT_MAX: u32 =
     1024 + roomcast_core::limits::FORWARDS_IN_FLIGHT_MAX as u32;
 /// The server's flow-control window for one connection.
-pub(super) const CONNECTION_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
+pub(super) const SERVER_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 /// The client's flow-control window for one connection. A stream full of small unread messages,
 /// such as a backend's operations, must not end the connection. See the API port's window in
 /// [`roomcast_core::limits`].
-pub(super) const ANSWERS_WINDOW_BYTES: u32 = 64 * 1024 * 1024;
+pub(super) const CLIENT_WINDOW_BYTES: u32 = 64 * 1024 * 1024;

@@ -7,7 +7,7 @@ use roomcast_proto::peer as pb;
 use tokio::time::Instant;
 
 use super::{Cluster, GROUPS, until};
-use crate::peers::{client_over, connect_lazily};
+use crate::peers::{connect_lazily, peer_client};
 use crate::{ENTRY_BYTES_MAX, ProposeError, ReadError, Timings};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -183,7 +183,7 @@ async fn one_node_is_a_whole_cluster() {
 async fn messages_with_a_wrong_header_are_refused() {
     let mut cluster = Cluster::running(3).await;
     let consensus = &cluster.node(0).consensus;
-    let mut client = client_over(connect_lazily(&cluster.seats[1].address, None).unwrap());
+    let mut client = peer_client(connect_lazily(&cluster.seats[1].address, None).unwrap());
     let right = consensus.header(2);
     let mut renew = async |header: pb::Header| {
         let request = pb::RenewRequest {

@@ -100,7 +100,7 @@ async fn an_address_is_believed_when_its_node_answers_there() {
     let silent = silent.local_addr().unwrap().to_string();
     let node = cluster.node(0);
     let peers = &node.consensus.inner().unwrap().local.peers;
-    peers.contacts.told(3, vec![other, silent]);
+    peers.contacts.record_advertised(3, vec![other, silent]);
     until("it is missed", || contact(node, 3).failure.is_some()).await;
     assert_eq!(contact(node, 3).address, old);
     cluster.kill_all().await;

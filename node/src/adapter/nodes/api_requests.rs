@@ -63,6 +63,6 @@ impl Adapter {
 fn request_error(node: NodeId, status: &Status) -> NodeRequestError {
     match status.code() {
         Code::Unimplemented => NodeRequestError::Unsupported(node),
-        _ => NodeRequestError::NoResponse(node, roomcast_raft::peers::innermost(status)),
+        _ => NodeRequestError::NoResponse(node, roomcast_raft::peers::root_cause(status)),
     }
 }

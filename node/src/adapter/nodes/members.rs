@@ -20,7 +20,7 @@ use crate::adapter::log::proposer::encode;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits::NODE_ID_MAX;
 use roomcast_raft::ChangeError;
-use roomcast_raft::peers::{Class, PeerAddress, innermost};
+use roomcast_raft::peers::{Class, PeerAddress, root_cause};
 use roomcast_state::{GivenNode, LEVEL_OF_GATEWAYS};
 
 /// How long a request may wait for a leader, and for a majority.
@@ -117,8 +117,8 @@ impl Adapter {
         let unavailable =
             |what: String| MembersError::Unavailable(format!("node {leader}: {what}"));
         let peers = self.consensus().peers();
-        let client = peers.reach(leader, Class::Control);
-        let mut client = client.map_err(|status| unavailable(innermost(&status)))?;
+        let client = peers.try_client(leader, Class::Control);
+        let mut client = client.map_err(|status| unavailable(root_cause(&status)))?;
         let request = ChangeMembersRequest {
             header: Some(peers.header(leader)),
             change: Some(change),
@@ -128,7 +128,7 @@ impl Adapter {
             Ok(Err(status)) if status.code() == Code::FailedPrecondition => {
                 Err(MembersError::Refused(status.message().to_owned()))
             }
-            Ok(Err(status)) => Err(unavailable(innermost(&status))),
+            Ok(Err(status)) => Err(unavailable(root_cause(&status))),
             Err(_) => Err(unavailable("the request timed out".to_owned())),
         }
     }
