@@ -42,14 +42,14 @@ pub(crate) struct Group {
 
 impl Group {
     /// Summarizes the group for the backup header.
-    pub(crate) fn place(&self) -> pb::Group {
-        let place = events::place(&self.state);
+    pub(crate) fn summary(&self) -> pb::Group {
+        let summary = events::summary(&self.state);
         // Where two logs diverge, one of them has a new leader's blank entry. So the first entry
         // after the committed ones never has different events in two logs; later entries may.
-        let unconfirmed = place.index.saturating_sub(self.committed + 1);
+        let unconfirmed = summary.index.saturating_sub(self.committed + 1);
         pb::Group {
             unconfirmed,
-            ..place
+            ..summary
         }
     }
 }
@@ -105,7 +105,7 @@ impl Disk {
             let mut needed = needed.into_iter().peekable();
             while needed.peek().is_some() {
                 let page = self.page(group, &mut needed)?;
-                let entries = events::keep(&of.state, page);
+                let entries = events::replayable(&of.state, page);
                 let entries = entries.map_err(|error| BackupError::State {
                     group,
                     reason: error.to_string(),
@@ -145,7 +145,7 @@ impl Disk {
     fn header(&self) -> pb::Header {
         pb::Header {
             of_a_disk: true,
-            groups: self.groups.iter().map(Group::place).collect(),
+            groups: self.groups.iter().map(Group::summary).collect(),
             ..new_header(&Entropy::from_os(), self.cluster_id(), self.node_id())
         }
     }
@@ -153,18 +153,18 @@ impl Disk {
 
 /// Rebuilds a group's state by applying all entries after its snapshot.
 fn read_group(node: &StoppedNode, group: GroupId) -> Result<Group, BackupError> {
-    let wrong = |reason: String| BackupError::State { group, reason };
+    let invalid = |reason: String| BackupError::State { group, reason };
     let snapshot = node.snapshot(group)?;
     let behind = node.behind(group, snapshot.as_ref().map(|(end, _)| *end))?;
     let mut state = match &snapshot {
-        Some((_, state)) => GroupState::decode(state).map_err(|e| wrong(e.to_string()))?,
+        Some((_, state)) => GroupState::decode(state).map_err(|e| invalid(e.to_string()))?,
         None => GroupState::new(),
     };
     let mut last = None;
     for index in behind {
         if let Some(command) = node.command(group, index)? {
             let applied = state.apply_encoded(index, &command);
-            applied.map_err(|error| wrong(format!("entry {index}: {error}")))?;
+            applied.map_err(|error| invalid(format!("entry {index}: {error}")))?;
             last = Some(command);
         }
     }

@@ -14,10 +14,10 @@ use roomcast_state::GroupState;
 /// The state refers to an event that its log entry does not contain.
 #[derive(Debug, thiserror::Error)]
 #[error("entry {0} does not contain the events that the group's state refers to")]
-pub(super) struct Other(u64);
+pub(super) struct MissingEvents(u64);
 
 /// Summarizes a group for the backup header.
-pub(super) fn place(view: &GroupState) -> pb::Group {
+pub(super) fn summary(view: &GroupState) -> pb::Group {
     let counts = view.counts();
     pb::Group {
         index: view.position().index,
@@ -29,10 +29,10 @@ pub(super) fn place(view: &GroupState) -> pb::Group {
 
 /// Reduces entries to their replayable events. The entries must be in ascending order, and each
 /// must contain such an event.
-pub(super) fn keep(
+pub(super) fn replayable(
     view: &GroupState,
     commands: Vec<(u64, Bytes)>,
-) -> Result<Vec<pb::Entry>, Other> {
+) -> Result<Vec<pb::Entry>, MissingEvents> {
     let (Some((first, _)), Some((last, _))) = (commands.first(), commands.last()) else {
         return Ok(Vec::new());
     };
@@ -44,7 +44,7 @@ pub(super) fn keep(
         events = rest;
         let own = own.iter().filter(|event| event.position.index == index);
         let numbers: Vec<u32> = own.map(|event| event.position.op).collect();
-        let command = kept::keep(&command, &numbers).ok_or(Other(index))?;
+        let command = kept::keep(&command, &numbers).ok_or(MissingEvents(index))?;
         Ok(pb::Entry { index, command })
     });
     entries.collect()

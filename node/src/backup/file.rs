@@ -76,7 +76,7 @@ pub enum FileError {
 #[derive(Default)]
 pub(super) struct Encoder {
     all: Xxh3,
-    begun: bool,
+    has_magic: bool,
 }
 
 impl Encoder {
@@ -87,10 +87,10 @@ impl Encoder {
             Part::Entries(entries) => (3, entries.encode_to_vec().into()),
             Part::GroupEnd(end) => (4, end.encode_to_vec().into()),
             Part::End => (5, Bytes::new()),
-            Part::Failed(words) => (6, Bytes::copy_from_slice(words.as_bytes())),
+            Part::Failed(reason) => (6, Bytes::copy_from_slice(reason.as_bytes())),
         };
         let mut out = BytesMut::with_capacity(MAGIC.len() + HEAD_BYTES + payload.len() + 8);
-        if !std::mem::replace(&mut self.begun, true) {
+        if !std::mem::replace(&mut self.has_magic, true) {
             out.put_slice(MAGIC);
         }
         out.put_u8(kind);
@@ -171,8 +171,8 @@ impl<R: Read> Reader<R> {
             4 => Part::GroupEnd(pb::GroupEnd::decode(payload).map_err(damaged)?),
             5 => Part::End,
             6 => {
-                let words = String::from_utf8_lossy(&payload).into_owned();
-                return Err(FileError::Failed(words));
+                let reason = String::from_utf8_lossy(&payload).into_owned();
+                return Err(FileError::Failed(reason));
             }
             _ => return Err(FileError::Damaged(self.at)),
         })

@@ -23,8 +23,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 pub(crate) use disk::Disk;
 pub(crate) use file::FileError;
-pub(crate) use node::of_node;
-pub(crate) use restore::{Founding, Restored, restore};
+pub(crate) use node::stream;
+pub(crate) use restore::{NewCluster, Restored, restore};
 
 use roomcast_proto::backup::{Group, Header};
 
@@ -88,13 +88,13 @@ pub(crate) fn describe(header: &Header) -> String {
 pub(crate) fn recover(
     disk: &Disk,
     dir: &std::path::Path,
-    founding: &Founding,
+    cluster: &NewCluster,
 ) -> Result<Restored, BackupError> {
     // Connect the backup to the restore with a pipe instead of a file.
     let (reads, mut writes) = io::pipe().map_err(BackupError::Write)?;
     std::thread::scope(|scope| {
         let written = scope.spawn(move || disk.write(&mut writes));
-        let restored = restore(reads, disk.reserved(dir), founding);
+        let restored = restore(reads, disk.reserved(dir), cluster);
         match written.join() {
             Ok(Err(error)) if !disk::is_closed(&error) => Err(error),
             Ok(_) => restored,

@@ -25,18 +25,18 @@ use roomcast_state::GroupState;
 ///
 /// # Errors
 /// A human-readable reason why a backup is not possible now.
-pub(crate) async fn of_node(
+pub(crate) async fn stream(
     adapter: &Arc<Adapter>,
 ) -> Result<impl Stream<Item = io::Result<Bytes>> + Send + use<>, String> {
     let held = adapter.pin_events().await?;
-    let (parts, taken) = mpsc::channel(limits::BACKUP_PARTS_QUEUED_MAX);
+    let (parts, receiver) = mpsc::channel(limits::BACKUP_PARTS_QUEUED_MAX);
     let sender = Sender {
         adapter: Arc::clone(adapter),
         encoder: Encoder::default(),
         parts,
     };
     tokio::spawn(sender.run(held));
-    Ok(ReceiverStream::new(taken).map(Ok))
+    Ok(ReceiverStream::new(receiver).map(Ok))
 }
 
 struct Sender {
@@ -46,7 +46,7 @@ struct Sender {
 }
 
 /// The reason why a backup was aborted.
-enum Ended {
+enum Aborted {
     /// The client disconnected or stopped reading.
     Reader,
     /// This node failed, for the given human-readable reason.
@@ -59,10 +59,10 @@ impl Sender {
         tracing::info!(node, "backup started");
         match self.send_all(&held).await {
             Ok(()) => tracing::info!(node, "backup complete"),
-            Err(Ended::Reader) => {
+            Err(Aborted::Reader) => {
                 tracing::warn!(node, "backup aborted: the client stopped reading")
             }
-            Err(Ended::Node(reason)) => {
+            Err(Aborted::Node(reason)) => {
                 tracing::warn!(node, reason, "backup failed");
                 // If the client has disconnected, it does not need the reason.
                 self.send(&Part::Failed(reason)).await.ok();
@@ -70,7 +70,7 @@ impl Sender {
         }
     }
 
-    async fn send_all(&mut self, held: &PinnedEvents) -> Result<(), Ended> {
+    async fn send_all(&mut self, held: &PinnedEvents) -> Result<(), Aborted> {
         self.send(&Part::Header(self.header(&held.views))).await?;
         for (group, view) in (0..).zip(&held.views) {
             self.send_state(view).await?;
@@ -85,14 +85,14 @@ impl Sender {
         let consensus = self.adapter.consensus();
         let (cluster_id, node_id) = (consensus.cluster_id(), consensus.node_id());
         pb::Header {
-            groups: views.iter().map(events::place).collect(),
+            groups: views.iter().map(events::summary).collect(),
             ..new_header(self.adapter.entropy(), cluster_id, node_id)
         }
     }
 
-    async fn send_state(&mut self, view: &GroupState) -> Result<(), Ended> {
+    async fn send_state(&mut self, view: &GroupState) -> Result<(), Aborted> {
         let view = view.clone();
-        let mut state = aside(move || view.encode()).await?;
+        let mut state = blocking(move || view.encode()).await?;
         while !state.is_empty() {
             let piece = state.split_to(state.len().min(limits::BACKUP_PAGE_BYTES));
             self.send(&Part::State(piece)).await?;
@@ -100,9 +100,9 @@ impl Sender {
         Ok(())
     }
 
-    async fn send_events(&mut self, group: GroupId, view: &GroupState) -> Result<(), Ended> {
+    async fn send_events(&mut self, group: GroupId, view: &GroupState) -> Result<(), Aborted> {
         let needed = view.clone();
-        let needed = aside(move || needed.needed_entries()).await?;
+        let needed = blocking(move || needed.needed_entries()).await?;
         let mut rest = needed.as_slice();
         if let Some(last) = rest.last()
             && !self.adapter.groups()[group as usize]
@@ -110,7 +110,7 @@ impl Sender {
                 .reaches(*last)
                 .await
         {
-            return Err(Ended::Node(format!("group {group} has stopped")));
+            return Err(Aborted::Node(format!("group {group} has stopped")));
         }
         while !rest.is_empty() {
             let consensus = self.adapter.consensus();
@@ -118,7 +118,7 @@ impl Sender {
             let page = page.await.map_err(|error| unreadable(group, &error))?;
             rest = &rest[page.len()..];
             let view = view.clone();
-            let entries = aside(move || events::keep(&view, page)).await?;
+            let entries = blocking(move || events::replayable(&view, page)).await?;
             let entries = entries.map_err(|error| unreadable(group, &error))?;
             for page in events::pages(entries) {
                 self.send(&Part::Entries(page)).await?;
@@ -127,7 +127,7 @@ impl Sender {
         Ok(())
     }
 
-    async fn send(&mut self, part: &Part) -> Result<(), Ended> {
+    async fn send(&mut self, part: &Part) -> Result<(), Aborted> {
         let bytes = self.encoder.encode(part);
         let len = bytes.len();
         self.adapter.consensus().peers().bulk.take(len).await;
@@ -137,19 +137,21 @@ impl Sender {
                 roomcast_base::metrics::transfer_sent_bytes("backup").increment(len as u64);
                 Ok(())
             }
-            Ok(Err(_)) | Err(_) => Err(Ended::Reader),
+            Ok(Err(_)) | Err(_) => Err(Aborted::Reader),
         }
     }
 }
 
-fn unreadable(group: GroupId, error: &dyn std::error::Error) -> Ended {
-    Ended::Node(format!(
+fn unreadable(group: GroupId, error: &dyn std::error::Error) -> Aborted {
+    Aborted::Node(format!(
         "cannot read an event of group {group} from this or any other node: {error}"
     ))
 }
 
 /// Runs slow work on the blocking thread pool.
-async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Ended> {
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Aborted> {
     let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(|error| Ended::Node(error.to_string()))
+    done.map_err(|error| Aborted::Node(error.to_string()))
 }

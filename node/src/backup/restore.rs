@@ -25,13 +25,13 @@ const RESTORE_VERSION: u32 = 2;
 
 /// Describes the new cluster.
 #[derive(Debug, Clone)]
-pub(crate) struct Founding {
+pub(crate) struct NewCluster {
     /// The node whose data directory is created.
     pub(crate) node_id: NodeId,
     /// All initial members, including this node.
     pub(crate) members: Vec<PeerAddress>,
     /// The random cluster token, which must be equal on all members.
-    pub(crate) word: String,
+    pub(crate) token: String,
 }
 
 /// The result of a restore.
@@ -49,25 +49,25 @@ pub(crate) struct Restored {
 /// Creates a node's data directory from a backup. A failure leaves no partial data. Blocks.
 pub(crate) fn restore(
     from: impl Read,
-    place: Reserved,
-    founding: &Founding,
+    reserved: Reserved,
+    cluster: &NewCluster,
 ) -> Result<Restored, BackupError> {
     let (mut reader, header) = Reader::open(from)?;
     let groups = u32::try_from(header.groups.len()).unwrap_or_default();
     if groups == 0 {
         return Err(FileError::NotABackup.into());
     }
-    let cluster_id = cluster_id(&header, founding);
+    let cluster_id = cluster_id(&header, cluster);
     let founded = Founded {
         cluster_id: cluster_id.clone(),
-        node_id: founding.node_id,
-        members: founding.members.clone(),
+        node_id: cluster.node_id,
+        members: cluster.members.clone(),
         groups,
     };
-    let mut directory = NewDirectory::begin(place, &founded)?;
+    let mut directory = NewDirectory::begin(reserved, &founded)?;
     let mut lacking = 0;
     for (group, of) in (0..).zip(&header.groups) {
-        let group = Restoring {
+        let group = GroupRestore {
             group,
             last: of.index,
             shared_through: of.index.saturating_sub(of.unconfirmed),
@@ -88,15 +88,15 @@ pub(crate) fn restore(
     })
 }
 
-fn cluster_id(header: &pb::Header, founding: &Founding) -> String {
-    let members = canonical(&founding.members);
+fn cluster_id(header: &pb::Header, cluster: &NewCluster) -> String {
+    let members = canonical(&cluster.members);
     let id: String = header.id.iter().map(|byte| format!("{byte:02x}")).collect();
-    let text = format!("{}\n{id}\n{members}\n{RESTORE_VERSION}", founding.word);
+    let text = format!("{}\n{id}\n{members}\n{RESTORE_VERSION}", cluster.token);
     format!("{:032x}", xxh3_128(text.as_bytes()))
 }
 
 /// The restore of one group.
-struct Restoring<'a> {
+struct GroupRestore<'a> {
     group: GroupId,
     /// The last entry in the backup.
     last: u64,
@@ -105,7 +105,7 @@ struct Restoring<'a> {
     header: &'a pb::Header,
 }
 
-impl Restoring<'_> {
+impl GroupRestore<'_> {
     /// Restores the group from its parts, and returns the number of lost entries.
     fn restore(
         self,
@@ -113,20 +113,20 @@ impl Restoring<'_> {
         directory: &mut NewDirectory,
     ) -> Result<u64, BackupError> {
         let group = self.group;
-        let wrong = |reason: String| BackupError::State { group, reason };
+        let invalid = |reason: String| BackupError::State { group, reason };
         // Moving the state to the new cluster's log advances it by one entry.
         let last = self.last + 1;
         directory.begin_group(group, last)?;
         let (bytes, mut part) = state(reader)?;
-        let mut state = GroupState::decode(&bytes).map_err(|e| wrong(e.to_string()))?;
+        let mut state = GroupState::decode(&bytes).map_err(|e| invalid(e.to_string()))?;
         drop(bytes);
         if state.position().index != self.last {
-            return Err(wrong(
+            return Err(invalid(
                 "the state's index does not match the backup header".to_owned(),
             ));
         }
         let mut missing: BTreeSet<u64> = state.needed_entries().into_iter().collect();
-        let said = loop {
+        let declared_missing = loop {
             match part {
                 Part::Entries(entries) => {
                     let entries = entries.entries.into_iter();
@@ -141,15 +141,15 @@ impl Restoring<'_> {
             }
             part = reader.next()?;
         };
-        if missing.len() as u64 != said {
-            return Err(wrong("events are missing from the backup".to_owned()));
+        if missing.len() as u64 != declared_missing {
+            return Err(invalid("events are missing from the backup".to_owned()));
         }
         if !missing.is_empty() {
             state.lose_entries(&missing);
         }
         state.begin_restored_log(self.shared_through, self.header.taken_ms);
         directory.add_state(group, last, &state.encode())?;
-        Ok(said)
+        Ok(declared_missing)
     }
 }
 

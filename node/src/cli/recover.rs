@@ -10,7 +10,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use super::Failure;
 use super::restore::{describe_cluster, invalid_flag, members, random_cluster_token, wait};
 use super::settings::{self, SOURCES_HELP, SettingFlags};
-use crate::backup::{self, Disk, Founding};
+use crate::backup::{self, Disk, NewCluster};
 use crate::config::RecoverConfig;
 use roomcast_raft::peers::PeerAddress;
 
@@ -67,10 +67,10 @@ pub(super) fn run(args: &Args) -> Result<String, Failure> {
         )?;
         return Ok(output);
     }
-    let founding = Founding {
+    let founding = NewCluster {
         node_id: disk.node_id(),
         members: vec![own(&config, &disk)?],
-        word: random_cluster_token(),
+        token: random_cluster_token(),
     };
     let restored = backup::recover(&disk, &config.data_dir, &founding)?;
     write!(output, "\n\n{dir} now holds a new cluster")?;
@@ -120,7 +120,7 @@ fn report(dir: &str, disk: &Disk) -> String {
     );
     let mut lacking = 0;
     for (number, group) in disk.groups().iter().enumerate() {
-        let place = group.place();
+        let place = group.summary();
         let (term, index) = group.end.map_or((0, 0), |end| (end.term, end.index));
         let written = group.written_ms.map_or("never".to_owned(), |ms| {
             let at = UNIX_EPOCH + Duration::from_millis(ms.min(backup::LAST_DATE_MS));

@@ -277,7 +277,7 @@ impl AdminSource for NodeHandle {
     }
 
     async fn backup(&self) -> Result<BackupStream, AdminError> {
-        let backup = crate::backup::of_node(self.started()?).await;
+        let backup = crate::backup::stream(self.started()?).await;
         Ok(Box::pin(backup.map_err(AdminError::Unavailable)?))
     }
 }

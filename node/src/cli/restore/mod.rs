@@ -9,7 +9,7 @@ use std::io::{BufReader, Read};
 
 use super::Failure;
 use super::settings::{self, SOURCES_HELP, SettingFlags};
-use crate::backup::{self, BackupError, Founding, Restored};
+use crate::backup::{self, BackupError, NewCluster, Restored};
 use crate::config::{InitialCluster, NodeIdentity, host_port};
 use roomcast_core::ids::{Entropy, NodeId};
 use roomcast_raft::offline::{Reserved, founders};
@@ -73,10 +73,10 @@ pub(super) fn run(args: &Args) -> Result<String, Failure> {
         return Err(invalid_flag(NEW_CLUSTER, "is too short", expected));
     }
     let (node_id, members) = new_membership(&node)?;
-    let founding = Founding {
+    let founding = NewCluster {
         node_id,
         members,
-        word: word.cloned().unwrap_or_else(random_cluster_token),
+        token: word.cloned().unwrap_or_else(random_cluster_token),
     };
     let from = args.from.as_ref().expect("clap requires this flag");
     let file: Box<dyn Read> = match from.as_str() {
@@ -99,7 +99,7 @@ pub(super) fn run(args: &Args) -> Result<String, Failure> {
         output.push_str(&format!(
             "\nnext, restore {} from the same file with --{NEW_CLUSTER} {}, then start all nodes",
             others.join(" and "),
-            founding.word
+            founding.token
         ));
     }
     Ok(output)
@@ -139,7 +139,7 @@ pub(super) fn random_cluster_token() -> String {
 }
 
 /// Describes the new cluster group by group, and warns about data that may be missing.
-pub(super) fn describe_cluster(restored: &Restored, founding: &Founding) -> String {
+pub(super) fn describe_cluster(restored: &Restored, founding: &NewCluster) -> String {
     let members = founding.members.iter().map(|of| of.id.to_string());
     let members: Vec<String> = members.collect();
     let mut output = format!(
