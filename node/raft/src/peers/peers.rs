@@ -296,11 +296,12 @@ pub(crate) fn connect_lazily(address: &str, tls: Option<&MemberTls>) -> Option<C
     })
 }
 
+type Io = TokioIo<MaybeTlsStream>;
+
 /// Builds a connector that dials like tonic's default one and then performs the TLS handshake.
 fn connector(
     tls: MemberTls,
-) -> impl Service<Uri, Response = TokioIo<MaybeTlsStream>, Error = BoxError, Future: Send> + Send + 'static
-{
+) -> impl Service<Uri, Response = Io, Error = BoxError, Future: Send> + Send + 'static {
     let mut tcp = HttpConnector::new();
     tcp.set_nodelay(true);
     tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));

@@ -130,7 +130,7 @@ pub(super) struct UnverifiedHeader {
 }
 
 impl UnverifiedHeader {
-    /// Parses a header. Do not trust the result until [`UnverifiedHeader::verify`] has checked the payload.
+    /// Parses a header. Do not trust the result until [`Self::verify`] has checked the payload.
     pub(super) fn read(header: &[u8; HEADER_BYTES]) -> Self {
         let u32_at =
             |at: usize| u32::from_le_bytes(header[at..at + 4].try_into().unwrap_or([0; 4]));

@@ -51,11 +51,12 @@ mod disk;
 mod tests;
 
 /// Advice for operators, appended to errors about a missing or damaged log.
-pub(crate) const RECOVERY_ADVICE: &str = "Replace the data directory with a complete copy of any age (do not copy over the existing \
-     files); the node then catches up from its peers. Or replace the node: run `roomcast \
-     remove-node ID`, then `roomcast add-node HOST:PORT`, which prints how to start the new node. \
-     If a majority of the disks is lost, bootstrap a new cluster: `roomcast restore` uses a \
-     backup, and `roomcast recover` uses the best remaining disk";
+pub(crate) const RECOVERY_ADVICE: &str = "Replace the data directory with a complete copy of any \
+     age (do not copy over the existing files); the node then catches up from its peers. Or \
+     replace the node: run `roomcast remove-node ID`, then `roomcast add-node HOST:PORT`, which \
+     prints how to start the new node. If a majority of the disks is lost, bootstrap a new \
+     cluster: `roomcast restore` uses a backup, and `roomcast recover` uses the best remaining \
+     disk";
 
 pub(crate) use index::{EntryId, Record, SavedVote};
 pub(crate) use log::{GroupLog, OnDurable, Options, Wal, is_empty};
