@@ -91,7 +91,7 @@ pub use serve::{Mode, ServeConfig};
 pub use sources::{Lookup, Sources};
 pub use tls::{CertificateFiles, MemberFiles, TlsConfig};
 pub use tokens::ApiTokens;
-pub(crate) use tokens::Holder;
+pub(crate) use tokens::Principal;
 pub(crate) use variables::{UnknownVariable, unknown_variables};
 pub(crate) use webhooks::secrets as webhook_secrets;
 pub use webhooks::{Webhook, WebhookSecret, WebhooksConfig};

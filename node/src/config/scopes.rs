@@ -26,7 +26,7 @@ impl Scope {
     ];
 
     /// The scope's name in token files, errors and metrics.
-    pub(crate) const fn word(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Publish => "publish",
             Self::Read => "read",
@@ -55,8 +55,8 @@ impl Scopes {
             return Some(Self::ALL);
         }
         let mut scopes = Self(0);
-        for word in text.split(',') {
-            let scope = Scope::ALL.into_iter().find(|scope| scope.word() == word)?;
+        for name in text.split(',') {
+            let scope = Scope::ALL.into_iter().find(|scope| scope.name() == name)?;
             scopes.0 |= scope.bit();
         }
         Some(scopes)

@@ -36,12 +36,12 @@ struct ApiToken {
     token: String,
     /// The line has no name and no scopes, so the token has all scopes.
     is_plain: bool,
-    holder: Arc<Holder>,
+    principal: Arc<Principal>,
 }
 
 /// The owner of a token, and the token's scopes.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Holder {
+pub(crate) struct Principal {
     /// The name in logs, errors and metrics. An unnamed token is named after its line number.
     pub(crate) name: String,
     pub(crate) scopes: Scopes,
@@ -111,27 +111,27 @@ impl ApiTokens {
     }
 
     /// Looks up the owner of a token. The timing reveals only the lengths of the known tokens.
-    pub(crate) fn holder(&self, token: &str) -> Option<&Arc<Holder>> {
+    pub(crate) fn principal(&self, token: &str) -> Option<&Arc<Principal>> {
         let mut found = None;
         for known in &*self.known {
             if same(known.token.as_bytes(), token.as_bytes()) {
-                found = Some(&known.holder);
+                found = Some(&known.principal);
             }
         }
         found
     }
 
     /// The first token that has `scope`, for use in a request. Falls back to the first token.
-    pub(crate) fn one_for(&self, scope: Scope) -> &str {
+    pub(crate) fn token_for(&self, scope: Scope) -> &str {
         let mut good = self.known.iter();
-        let good = good.find(|known| known.holder.scopes.has(scope));
+        let good = good.find(|known| known.principal.scopes.has(scope));
         good.or(self.known.first())
             .map_or("", |known| known.token.as_str())
     }
 
     /// The number of tokens with limited scopes, and the number with all scopes.
     pub(crate) fn counts(&self) -> (usize, usize) {
-        let good = |known: &&ApiToken| known.holder.scopes == Scopes::ALL;
+        let good = |known: &&ApiToken| known.principal.scopes == Scopes::ALL;
         let plain = self.known.iter().filter(good).count();
         (self.known.len() - plain, plain)
     }
@@ -163,7 +163,7 @@ fn read_line(line: &str, number: u32) -> Result<ApiToken, String> {
     Ok(ApiToken {
         token: token.to_owned(),
         is_plain: words.len() == 1,
-        holder: Arc::new(Holder { name, scopes }),
+        principal: Arc::new(Principal { name, scopes }),
     })
 }
 
@@ -194,20 +194,24 @@ mod tests {
         let (old, new) = ("0123456789abcdef", "fedcba9876543210f");
         let tokens = ApiTokens::parse(&format!("\n{old}\r\n  {new}\n\n{old}")).unwrap();
         for token in [old, new] {
-            let holder = tokens.holder(token).unwrap();
-            assert!(Scope::ALL.into_iter().all(|scope| holder.scopes.has(scope)));
+            let principal = tokens.principal(token).unwrap();
+            assert!(
+                Scope::ALL
+                    .into_iter()
+                    .all(|scope| principal.scopes.has(scope))
+            );
         }
-        assert_eq!(tokens.holder(new).unwrap().name, "line 3");
+        assert_eq!(tokens.principal(new).unwrap().name, "line 3");
         for other in [
             "",
             "0123456789abcdeF",
             "0123456789abcdef0",
             "0123456789abcde",
         ] {
-            assert_eq!(tokens.holder(other), None, "{other}");
+            assert_eq!(tokens.principal(other), None, "{other}");
         }
         assert_eq!(format!("{tokens:?}"), "ApiTokens(3)");
-        assert_eq!(tokens.one_for(Scope::Read), old);
+        assert_eq!(tokens.token_for(Scope::Read), old);
     }
 
     #[test]
@@ -217,13 +221,13 @@ mod tests {
             billing publish,read new-0123456789abcdef\n";
         let tokens = ApiTokens::parse(text).unwrap();
         for token in ["0123456789abcdef", "new-0123456789abcdef"] {
-            let billing = tokens.holder(token).unwrap();
+            let billing = tokens.principal(token).unwrap();
             assert_eq!(billing.name, "billing");
             assert!(billing.scopes.has(Scope::Publish) && !billing.scopes.has(Scope::Operate));
         }
-        assert_eq!(tokens.holder("billing"), None);
-        assert_eq!(tokens.one_for(Scope::Read), "0123456789abcdef");
-        assert_eq!(tokens.one_for(Scope::Operate), "fedcba9876543210");
+        assert_eq!(tokens.principal("billing"), None);
+        assert_eq!(tokens.token_for(Scope::Read), "0123456789abcdef");
+        assert_eq!(tokens.token_for(Scope::Operate), "fedcba9876543210");
         assert_eq!(tokens.counts(), (2, 1));
     }
 

@@ -15,7 +15,7 @@ use super::error::HttpError;
 use super::scopes::{Rule, rule};
 use super::until::until;
 use crate::api::messages;
-use crate::config::{ApiOpen, ApiTokens, Holder, Scope};
+use crate::config::{ApiOpen, ApiTokens, Principal, Scope};
 use crate::socketio::{Code, Refusal};
 use roomcast_base::logging::LogThrottle;
 use roomcast_base::metrics;
@@ -63,7 +63,7 @@ enum AccessMode {
 }
 
 /// The authenticated caller and its token. `None` if no tokens are configured.
-type Caller = Option<(Arc<Holder>, String)>;
+type Caller = Option<(Arc<Principal>, String)>;
 
 impl ApiAuth {
     /// Uses a fixed access mode, whose tokens never change.
@@ -96,8 +96,8 @@ impl ApiAuth {
             AccessMode::Closed => false,
             AccessMode::Tokens(tokens) => {
                 let tokens = tokens.borrow();
-                let holder = tokens.holder(token);
-                holder.is_some_and(|holder| holder.scopes.has(scope))
+                let principal = tokens.principal(token);
+                principal.is_some_and(|principal| principal.scopes.has(scope))
             }
         }
     }
@@ -167,7 +167,7 @@ impl ApiAuth {
         let known = self.authorize(request.headers(), rule.scope)?;
         let _permit = self.permit()?;
         log_request(known.as_ref(), &request, rule.scope);
-        let (AccessMode::Tokens(tokens), Some((holder, token)), true) =
+        let (AccessMode::Tokens(tokens), Some((principal, token)), true) =
             (&self.mode, known, rule.is_stream)
         else {
             return Ok(next.run(request).await);
@@ -179,7 +179,7 @@ impl ApiAuth {
         let over = revoked();
         let over = async move {
             over.await;
-            let by = &holder.name;
+            let by = &principal.name;
             tracing::info!(
                 by,
                 path,
@@ -210,7 +210,7 @@ fn authenticate(
     tokens: &ApiTokens,
     headers: &HeaderMap,
     scope: Scope,
-) -> Result<(Arc<Holder>, String), Refusal> {
+) -> Result<(Arc<Principal>, String), Refusal> {
     let unknown = |message| {
         metrics::api_refusals("-", "unauthenticated").increment(1);
         messages::unauthenticated(message)
@@ -225,26 +225,26 @@ fn authenticate(
         let token = text[BEARER.len()..].trim();
         scheme.eq_ignore_ascii_case(BEARER).then_some(token)
     });
-    let known = token.and_then(|token| Some((tokens.holder(token)?, token)));
-    let Some((holder, token)) = known else {
+    let known = token.and_then(|token| Some((tokens.principal(token)?, token)));
+    let Some((principal, token)) = known else {
         return Err(unknown("the API token is not known to this node"));
     };
-    if !holder.scopes.has(scope) {
-        let (name, word) = (&holder.name, scope.word());
+    if !principal.scopes.has(scope) {
+        let (name, word) = (&principal.name, scope.name());
         metrics::api_refusals(name.clone(), word).increment(1);
         return Err(Refusal::forbidden(format!(
             "the token {name} lacks the scope {word}"
         )));
     }
-    Ok((Arc::clone(holder), token.to_owned()))
+    Ok((Arc::clone(principal), token.to_owned()))
 }
 
 /// Completes when `token` no longer grants `scope`.
 async fn revoked(mut tokens: watch::Receiver<ApiTokens>, token: String, scope: Scope) {
     while tokens.changed().await.is_ok() {
         let tokens = tokens.borrow_and_update();
-        let holder = tokens.holder(&token);
-        if !holder.is_some_and(|holder| holder.scopes.has(scope)) {
+        let principal = tokens.principal(&token);
+        if !principal.is_some_and(|principal| principal.scopes.has(scope)) {
             return;
         }
     }
@@ -263,8 +263,8 @@ fn revoked_trailers() -> HeaderMap {
 
 /// Logs who makes a request. Admin commands and backend connections are logged individually. Socket
 /// operations are logged once a minute, with a count.
-fn log_request(known: Option<&(Arc<Holder>, String)>, request: &Request, scope: Scope) {
-    let by = known.map_or("anybody", |(holder, _)| &holder.name);
+fn log_request(known: Option<&(Arc<Principal>, String)>, request: &Request, scope: Scope) {
+    let by = known.map_or("anybody", |(principal, _)| &principal.name);
     let path = request.uri().path();
     match scope {
         Scope::Operate if request.method() == Method::GET => {

@@ -178,7 +178,7 @@ impl ApiClient {
         };
         let tokens = ApiTokens::read(path);
         let tokens = tokens.map_err(|(wrong, right)| OperatorError::Token { wrong, right })?;
-        Ok(Some(tokens.one_for(scope).to_owned()))
+        Ok(Some(tokens.token_for(scope).to_owned()))
     }
 }
 

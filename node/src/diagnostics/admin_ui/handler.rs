@@ -84,7 +84,7 @@ impl Handler for AdminUi {
         };
         let who = socket.auth()["username"].as_str().unwrap_or_default();
         if !self.is_granted(socket.auth(), scope) {
-            let scope = scope.word();
+            let scope = scope.name();
             return tracing::warn!(
                 who,
                 scope,

@@ -78,7 +78,7 @@ fn the_document_tells_the_scope_that_each_path_wants() {
     for (path, methods) in document["paths"].as_object().unwrap() {
         for operation in methods.as_object().unwrap().values() {
             let wanted = operation["security"].as_array().unwrap().last().unwrap();
-            assert_eq!(wanted["token"][0], rule(path).scope.word(), "{path}");
+            assert_eq!(wanted["token"][0], rule(path).scope.name(), "{path}");
         }
     }
 }

@@ -38,7 +38,7 @@ const SOON: Duration = Duration::from_secs(10);
 
 /// For each scope, one token with only that scope and one with all others.
 fn tokens() -> ApiTokens {
-    let words = Scope::ALL.map(Scope::word);
+    let words = Scope::ALL.map(Scope::name);
     let lines = words.map(|word| {
         let others: Vec<&str> = words.into_iter().filter(|other| *other != word).collect();
         let others = others.join(",");
@@ -168,7 +168,7 @@ async fn a_token_opens_what_its_scopes_say_and_nothing_else() {
     let (_changes, auth) = auth(ApiOpen::NONE);
     let router = node(&auth);
     for rule in RULES {
-        let (path, own) = (rule.path, rule.scope.word());
+        let (path, own) = (rule.path, rule.scope.name());
         assert_eq!(refusal(&router, path, Some(own)).await, None, "{path}");
         let without = refusal(&router, path, Some(&format!("no-{own}"))).await;
         let lacks = format!("the token no-{own} lacks the scope {own}");
