@@ -75,9 +75,28 @@ impl ApiListener {
     }
 }
 
+/// Programs written against the first release pass the listener to `axum::serve`.
+#[doc(hidden)]
+impl axum::serve::Listener for ApiListener {
+    type Io = Permitted;
+    type Addr = SocketAddr;
+
+    async fn accept(&mut self) -> (Permitted, SocketAddr) {
+        assert!(
+            self.tls.is_none(),
+            "axum::serve cannot serve a listener with TLS; use roomcast::api::serve"
+        );
+        Self::accept(self).await
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.inner.local_addr()
+    }
+}
+
 /// A connection that releases its permit when it is dropped.
 #[derive(Debug)]
-pub(super) struct Permitted {
+pub struct Permitted {
     stream: TcpStream,
     _permit: OwnedSemaphorePermit,
 }
