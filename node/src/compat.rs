@@ -9,6 +9,8 @@ pub use crate::backend::webhook;
 pub use crate::client_port as server;
 pub use roomcast_base::{metrics, rates, shutdown};
 pub use roomcast_core::{ids, limits};
+pub use roomcast_engine as engine;
+pub use roomcast_raft as raft;
 pub use roomcast_state as state;
 
 /// The checks behind `roomcast check`.
@@ -33,5 +35,3 @@ pub mod process {
 
     pub use crate::app::logging::start_log;
 }
-pub use roomcast_engine as engine;
-pub use roomcast_raft as raft;

@@ -1,7 +1,7 @@
-//! Roomcast: a clustered realtime server for stock Socket.IO clients.
+//! Roomcast: a clustered realtime server for unmodified Socket.IO clients.
 //!
-//! An application is a [`Server`] with [`Namespace`]s; what runs in them gets [`Socket`]s, and an
-//! [`Io`] reaches the whole cluster:
+//! An application is a [`Server`] with [`Namespace`]s. Handlers receive a [`Socket`]. An [`Io`]
+//! reaches the sockets of the whole cluster:
 //!
 //! ```
 //! use roomcast::{Namespace, ServeConfig, Server, Socket};
@@ -25,33 +25,36 @@
 //! # }
 //! ```
 //!
-//! `docs/rust.md` has the table of what Socket.IO's server offers, and ours.
+//! `docs/rust.md` maps the API of Socket.IO's server to this one.
 //!
-//! The modules stand here by floors, the lowest first. ARCHITECTURE.md says what each floor owns,
-//! and that a module imports only what is below it.
+//! # Stability
+//!
+//! The documented items are the supported API; `node/api.txt` lists them. Hidden items are
+//! internal. Those that an earlier release documented keep working, but new programs should not
+//! use them. ARCHITECTURE.md describes the internal modules and crates.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-mod auth;
-pub mod config;
-
+#[doc(hidden)]
 pub mod adapter;
-
-mod backup;
-mod diagnostics;
-pub mod socketio;
-
-pub mod pubsub;
-
+#[doc(hidden)]
 pub mod api;
-pub mod backend;
-pub mod client_port;
-mod dispatch;
-
+#[doc(hidden)]
 pub mod app;
+mod auth;
+#[doc(hidden)]
+pub mod backend;
+mod backup;
+#[doc(hidden)]
 pub mod cli;
-
+#[doc(hidden)]
+pub mod client_port;
 mod compat;
+pub mod config;
+mod diagnostics;
+mod dispatch;
+pub mod pubsub;
+pub mod socketio;
 #[cfg(test)]
 mod testing;
 

@@ -11,6 +11,7 @@ pub(crate) mod messages;
 pub mod operations;
 
 // Released paths.
+#[doc(hidden)]
 pub use self::http::{
     Access, AdminError, AdminSource, ApiListener, BackendReport, BackupStream, CONNECTIONS_MAX,
     Extra, GatewayReport, GroupReport, NamespaceReport, NodeReport, PeerReport, SnapshotReport,

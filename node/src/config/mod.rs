@@ -23,6 +23,7 @@
 //! also needs a line in `replicated` and in [`ClusterSettings::to_proto`].
 
 mod key;
+#[doc(hidden)]
 pub mod keys;
 
 mod sources;
@@ -33,6 +34,7 @@ mod reader;
 
 mod error;
 mod pairs;
+#[doc(hidden)]
 pub mod parse;
 
 mod dev;
@@ -70,6 +72,7 @@ mod tests;
 pub use crate::auth::policy::{Grants, Permissions, Right, Rights, TooMany};
 pub use api_open::ApiOpen;
 pub use backends::{BackendConfig, Fit, NamespacePattern, Policy};
+#[doc(hidden)]
 pub use dev::DevConfig;
 pub(crate) use dev::is_passed;
 pub use error::{ConfigError, ConfigErrors, Origin};
@@ -79,6 +82,7 @@ pub use identity::{InitialCluster, Member, NodeIdentity as Place};
 pub use jwt::{JwtConfig, TokenCookie};
 pub(crate) use jwt::{is_safe_source, jwt_public_keys, jwt_secrets, jwt_signing_secret};
 pub use observing::ObservingConfig;
+#[doc(hidden)]
 pub use offline::RecoverConfig;
 pub use proxies::TrustedProxies;
 pub use rates::{CountedAddresses, RatesConfig};

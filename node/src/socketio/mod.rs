@@ -77,9 +77,11 @@ pub use ack::Ack;
 pub use arguments::{ArgumentError, Binary};
 pub(crate) use broadcast::Class;
 pub use broadcast::{Broadcast, Unlogged};
+#[doc(hidden)]
 pub use client::{Clients, Door};
 pub use extensions::Extensions;
 pub use follow::{Follow, FollowOptions, Followed, What};
+#[doc(hidden)]
 pub use gate::Gate;
 pub(crate) use handler::ServedBy;
 pub use handler::{
@@ -92,7 +94,9 @@ pub use namespace::{
     ExpireHandler, FromEvent, FromFn, FromFnLayer, IntoOutcome, Namespace, NamespaceError, Next,
     Outcome, Reply, Routes, ServerHandler, from_fn,
 };
-pub use namespaces::{Namespaces, Opener};
+pub use namespaces::Namespaces;
+#[doc(hidden)]
+pub use namespaces::Opener;
 pub(crate) use operation::{AckTiming, OperationResult};
 pub use operation::{Operation, OperationError};
 pub use query::{HistoryFrom, HistoryPage, RemoteSocket};

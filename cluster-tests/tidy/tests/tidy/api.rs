@@ -21,6 +21,9 @@ pub(super) const CRATES: [(&str, &str); 8] = [
 /// The libraries that applications depend on.
 const PUBLIC: [&str; 3] = ["roomcast", "roomcast_client", "roomcast_proto"];
 
+/// Released items that a macro now generates, so that [`Surface`] does not see them.
+const FROM_MACROS: [&str; 1] = ["roomcast::config::keys::KEYS"];
+
 /// If this variable is set, the listings are written instead of compared.
 const REWRITE: &str = "ROOMCAST_REWRITE_PAGES";
 
@@ -95,7 +98,7 @@ fn every_released_path_still_exists() {
     let today = exports(&root(), &PUBLIC)
         .into_iter()
         .map(|export| export.path);
-    let today: BTreeSet<String> = today.collect();
+    let today: BTreeSet<String> = today.chain(FROM_MACROS.map(str::to_owned)).collect();
     let mut complaints = Vec::new();
     for (folder, paths) in released() {
         let release = folder.file_name().unwrap().display();

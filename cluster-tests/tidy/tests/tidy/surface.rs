@@ -33,6 +33,7 @@ struct Definition {
     parent: Id,
     root: Id,
     signature: String,
+    is_private: bool,
     is_exhaustive: bool,
     /// For a type alias: the path of the aliased type.
     alias: Option<Vec<String>>,
@@ -186,6 +187,7 @@ fn describe(item: &Item) -> Option<(&[Attribute], &Visibility, &syn::Ident, Defi
         _ => return None,
     };
     found.signature = signature;
+    found.is_private = !is_public(visibility);
     found.members.extend(derived(attrs));
     if has_attribute(attrs, "non_exhaustive") {
         found.is_exhaustive = false;
@@ -332,10 +334,7 @@ impl Surface {
                 found.push((name.name.clone(), name.is_hidden, None));
             } else {
                 // A re-export does not publish a private module that shares the item's name.
-                let is_shared = ids.len() > 1;
-                let ids = ids
-                    .into_iter()
-                    .filter(|id| !is_shared || self.items[*id].signature != "mod");
+                let ids = ids.into_iter().filter(|id| !self.items[*id].is_private);
                 found.extend(ids.map(|id| (name.name.clone(), name.is_hidden, Some(id))));
             }
         }
