@@ -71,7 +71,7 @@ define install-venv
 @$(@D)/bin/pip install -q --disable-pip-version-check -r $<
 endef
 
-.PHONY: help run example quick build test verify fix deny unit cluster interop rust-client balancers chart e2e-k8s static \
+.PHONY: help run example quick build test check generate lint verify fix deny unit cluster interop rust-client balancers chart e2e-k8s static \
 	guard image-files image dist page page-backend page-console page-polling page-stream picture bench peers flood restarts soak fuzz api-fuzz autobahn npm \
 	example-stream operations bench-programs release test-programs first-version
 
@@ -119,15 +119,23 @@ test: ## Everything that must hold before a change lands (.ci/run adds soak)
 	@$(MAKE) -j1 unit guard cluster chart
 	@echo "make test: all passed"
 
+check: lint ## The fast check before a commit: Rust formatting, clippy, unit tests and the repository checks
+	$(UNIT) --lib --test tidy --test state -- --test-threads=$(UNIT_THREADS)
+
+generate: ## Rewrite the generated files: API listings, alert rules, and the tables of alerts and metrics
+	ROOMCAST_REWRITE_PAGES=1 $(UNIT) --lib --test tidy -- diagnostics::prometheus api::the_documented
+
+lint:
+	$(CARGO) fmt --all --check
+	$(CARGO) clippy --workspace --all-targets -- -D warnings
+
 test-programs: verify
 	$(CARGO) test --workspace --no-run
 
 first-version:
 	@.ci/released >/dev/null
 
-verify: $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/node_modules $(NODE_BACKEND)/dist/ready $(PYTHON_CHECKS)/ready ## Formatting, lints, types; changes nothing
-	$(CARGO) fmt --all --check
-	$(CARGO) clippy --workspace --all-targets -- -D warnings
+verify: lint $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/node_modules $(NODE_BACKEND)/dist/ready $(PYTHON_CHECKS)/ready ## Formatting, lints, types; changes nothing
 	@for script in $(DEMO)/*.js $(DEMO)/*.mjs $(STREAM)/*.mjs; do node --check $$script || exit 1; done
 	$(SCRIPT_CHECKS)/node_modules/.bin/eslint -c $(SCRIPT_CHECKS)/eslint.config.mjs $(DEMO)/client.js $(DEMO)/client.test.mjs \
 		$(PEER_NODE)/server.mjs $(CONSOLE)/*.js $(CONSOLE)/test/console.mjs
@@ -168,8 +176,8 @@ guard: ## Count the instructions of hot paths: none may take 10 % more than befo
 	@.ci/need "valgrind --version" valgrind
 	@.ci/guard $(UNIT) --lib
 
-cluster: build first-version interop ## Tests with real nodes, stock clients and kill -9
-	ROOMCAST_BIN=$(BIN) CARGO="$(CARGO)" .ci/cluster $(CLUSTER_THREADS)
+cluster: build first-version interop ## Tests with real nodes, real clients and kill -9; ONLY=resume:: selects tests
+	ROOMCAST_BIN=$(BIN) CARGO="$(CARGO)" .ci/cluster $(CLUSTER_THREADS) $(ONLY)
 
 interop: $(INTEROP)/node_modules $(INTEROP_VENV)/ready $(API_VENV)/ready $(EXAMPLE_VENV)/ready $(OTLP_VENV)/ready $(NODE_BACKEND)/dist/ready rust-client balancers ## Fetch what the tests put around the nodes: clients of npm, PyPI and crates.io, balancers
 
@@ -194,7 +202,7 @@ $(API_VENV)/ready: $(INTEROP)/api/requirements.txt
 
 api-fuzz: build $(API_VENV)/ready ## Fuzz the HTTP API from its own document, EXAMPLES for each operation
 	ROOMCAST_BIN=$(BIN) API_FUZZ_EXAMPLES=$(EXAMPLES) \
-		$(CARGO) test -p roomcast-cluster-tests --test api_fuzz -- --nocapture
+		$(CARGO) test -p roomcast-cluster-tests --test cluster api_fuzz:: -- --nocapture
 
 rust-client:
 	@.ci/need "pkg-config --exists openssl && cc --version" build-essential pkg-config libssl-dev
@@ -219,7 +227,7 @@ static: $(if $(GUIDED),$(GUIDE))
 	$(call build-static,$(if $(GUIDED),-C profile-use=$(GUIDE)))
 
 # A build that counts its branches goes through the bench. What no load reaches is compiled for size, so they are many.
-$(GUIDE): Cargo.toml Cargo.lock $(shell find node/src proto/src proto/proto -type f) | bench-programs
+$(GUIDE): Cargo.toml Cargo.lock $(shell find node/src node/*/src proto/src proto/proto -type f) | bench-programs
 	@.ci/profdata --version >/dev/null
 	$(call build-static,-C profile-generate)
 	@rm -rf $(@D)
@@ -304,7 +312,7 @@ soak: $(INTEROP)/node_modules ## Random kills, membership changes and reconnects
 	ROOMCAST_BIN=$(BIN) MINUTES=$(MINUTES) $(TARGET)/debug/soak
 
 operations: build ## Run the commands of docs/operations.md as printed, TIMES in a row
-	ROOMCAST_BIN=$(BIN) ROUNDS=$(TIMES) $(CARGO) test -p roomcast-cluster-tests --test operations -- --nocapture
+	ROOMCAST_BIN=$(BIN) ROUNDS=$(TIMES) $(CARGO) test -p roomcast-cluster-tests --test cluster operations::the -- --nocapture
 
 fuzz: ## Fuzz every decoder, one after the other, SECONDS each (proto/fuzz/README.md)
 	@$(CARGO) fuzz --version >/dev/null 2>&1 \
