@@ -15,7 +15,8 @@ pub struct Authority {
 
 /// A certificate for `localhost` and its key.
 pub struct Issued {
-    pub(crate) der: Vec<u8>,
+    /// The certificate in DER form.
+    pub der: Vec<u8>,
     pub(crate) pem: String,
     pub(crate) key: String,
 }

@@ -28,7 +28,7 @@ fn trust(authority: &Authority) -> Trust {
 }
 
 /// Checks that a client with this trust store can exchange data with the port.
-async fn speaks(port: &TlsPort, trust: &Trust, host: &str) -> Result<(), String> {
+async fn round_trip(port: &TlsPort, trust: &Trust, host: &str) -> Result<(), String> {
     let (near, far) = connection(&listener().await).await;
     let address = format!("{host}:1");
     let (secured, accepted) = tokio::join!(trust.secure(&address, near), port.accept(far));
@@ -51,10 +51,12 @@ async fn a_changed_certificate_is_shown_to_who_comes_then_and_a_wrong_one_is_not
     let stop = CancellationToken::new();
     let watching = tokio::spawn(port.clone().watch(stop.clone()));
     let (old, new_trust) = (trust(&old), trust(&new));
-    assert_eq!(speaks(&port, &old, "localhost").await, Ok(()));
-    let other_name = speaks(&port, &old, "a.example").await.unwrap_err();
+    assert_eq!(round_trip(&port, &old, "localhost").await, Ok(()));
+    let other_name = round_trip(&port, &old, "a.example").await.unwrap_err();
     assert!(other_name.contains("not valid for name"), "{other_name}");
-    let unknown = speaks(&port, &new_trust, "localhost").await.unwrap_err();
+    let unknown = round_trip(&port, &new_trust, "localhost")
+        .await
+        .unwrap_err();
     assert!(unknown.contains("invalid peer certificate"), "{unknown}");
 
     let (near, far) = connection(&listener().await).await;
@@ -67,11 +69,11 @@ async fn a_changed_certificate_is_shown_to_who_comes_then_and_a_wrong_one_is_not
     let issued = new.issue();
     std::fs::write(directory.path().join("tls.crt"), &issued.pem).unwrap();
     tokio::time::sleep(Duration::from_secs(3)).await;
-    assert_eq!(speaks(&port, &old, "localhost").await, Ok(()));
+    assert_eq!(round_trip(&port, &old, "localhost").await, Ok(()));
     issued.write(directory.path());
     for tries in 0.. {
         assert!(tries < 200, "the new certificate is not shown");
-        if speaks(&port, &new_trust, "localhost").await.is_ok() {
+        if round_trip(&port, &new_trust, "localhost").await.is_ok() {
             break;
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -91,7 +93,7 @@ async fn an_expired_certificate_keeps_nobody_from_starting_and_clients_see_it() 
     let expired = authority.issue_until(rcgen::date_time_ymd(2001, 1, 1));
     let files = expired.write(directory.path());
     let port = TlsPort::open("client", "client-tls-cert-file", files, CLIENT_PROTOCOLS).unwrap();
-    let refused = speaks(&port, &trust(&authority), "localhost").await;
+    let refused = round_trip(&port, &trust(&authority), "localhost").await;
     let refused = refused.unwrap_err();
     assert!(refused.contains("expired"), "{refused}");
 }

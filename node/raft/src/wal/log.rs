@@ -401,8 +401,8 @@ impl GroupLog {
         let mut lacking = Vec::new();
         for some in indexes.chunks(LOOKUPS_PER_LOCK) {
             let entries = self.index().lock();
-            let not_here = |index: &u64| entries.slot(*index).is_none();
-            lacking.extend(some.iter().copied().filter(not_here));
+            let is_missing = |index: &u64| entries.slot(*index).is_none();
+            lacking.extend(some.iter().copied().filter(is_missing));
         }
         lacking
     }

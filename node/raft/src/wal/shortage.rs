@@ -60,7 +60,7 @@ fn ballast_file() -> String {
 
 impl Shared {
     /// Releases the ballast or the cached open files. Returns false if nothing was released.
-    pub(super) fn relieve(&self, shortage: Shortage) -> bool {
+    pub(super) fn release_reserve(&self, shortage: Shortage) -> bool {
         match shortage {
             Shortage::DiskSpace => {
                 self.has_ballast.swap(false, Ordering::AcqRel)

@@ -106,7 +106,7 @@ impl Wal {
         if now != before {
             self.shared.space.space.store(now as u8, Ordering::Release);
             match self.disk_problem() {
-                Some(disk_problem) => tracing::warn!(?before, ?now, "{disk_problem}"),
+                Some(problem) => tracing::warn!(?before, ?now, "{problem}"),
                 None => tracing::info!(
                     free,
                     ?before,

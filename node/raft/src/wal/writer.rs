@@ -153,7 +153,7 @@ impl Writer {
             let Some(shortage) = Shortage::of(&error) else {
                 return Err(error);
             };
-            if self.shared.relieve(shortage) {
+            if self.shared.release_reserve(shortage) {
                 continue;
             }
             if self.shared.fails_on_shortage.load(Ordering::Acquire) {

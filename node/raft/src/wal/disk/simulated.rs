@@ -167,7 +167,7 @@ impl SimulatedDisk {
     }
 
     /// Sets whether opening a file fails. Files that are already open keep working.
-    pub(crate) fn refuse_files(&self, refused: bool) {
+    pub(crate) fn set_out_of_files(&self, refused: bool) {
         self.0.lock().no_files = refused;
     }
 

@@ -61,7 +61,7 @@ fn what_was_durable_survives_a_crash_at_any_operation() {
     run(&whole, &script);
     let operations = whole.operations();
     assert!(operations > 150, "{operations}");
-    let (mut cuts, mut gone_on) = (0, 0);
+    let (mut cuts, mut continued) = (0, 0);
     for at in 0..operations {
         let disk = SimulatedDisk::default();
         disk.crash_at(at);
@@ -76,15 +76,20 @@ fn what_was_durable_survives_a_crash_at_any_operation() {
                 !wal.has_loss(),
                 "{context}: nothing that was told is missing"
             );
-            gone_on += usize::from(goes_on(&wal, &rebooted, allowed[found].clone(), &context));
+            continued += usize::from(accepts_appends(
+                &wal,
+                &rebooted,
+                allowed[found].clone(),
+                &context,
+            ));
         }
     }
     assert!(cuts > operations / 2);
-    assert_eq!(gone_on, operations * 6);
+    assert_eq!(continued, operations * 6);
 }
 
 /// Checks that a recovered log accepts appends and keeps them across a clean restart.
-fn goes_on(wal: &Wal, disk: &SimulatedDisk, mut now: Vec<Expected>, context: &str) -> bool {
+fn accepts_appends(wal: &Wal, disk: &SimulatedDisk, mut now: Vec<Expected>, context: &str) -> bool {
     for group in 0..GROUPS {
         let step = Step::Append(group, 20, 3);
         now = step.expect(&now).pop().unwrap();

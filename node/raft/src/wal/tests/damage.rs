@@ -63,7 +63,7 @@ fn a_bit_that_flips_while_the_log_is_open_is_not_served() {
                     let group = u32::try_from(group).unwrap();
                     if let Ok(Some(record)) = wal.group(group).read(index) {
                         let whole = payload(group, term, index);
-                        let is_trimmed = || trimmed(&whole, &[wanted_bytes(index)]);
+                        let is_trimmed = || trimmed(&whole, &[retained_bytes(index)]);
                         let is_valid = record.payload == whole;
                         assert!(is_valid || Some(record.payload) == is_trimmed());
                     }

@@ -96,7 +96,7 @@ enum Step {
 }
 
 /// The length of the retained prefix of an entry.
-fn wanted_bytes(index: u64) -> u32 {
+fn retained_bytes(index: u64) -> u32 {
     70 + u32::try_from(index % 7).unwrap() * 10
 }
 
@@ -104,8 +104,8 @@ fn wanted_bytes(index: u64) -> u32 {
 fn parts(indexes: impl Iterator<Item = u64>) -> Option<Vec<Part>> {
     let part = |index| Part {
         index,
-        number: wanted_bytes(index),
-        bytes: wanted_bytes(index),
+        number: retained_bytes(index),
+        bytes: retained_bytes(index),
     };
     Some(indexes.map(part).collect())
 }
@@ -200,8 +200,8 @@ impl Step {
             Self::Jump(group, term, index) => {
                 let log = &mut after[group as usize];
                 // Entries purged earlier are committed, so they remain, whether backfilled or not.
-                let given_up = log.purged.map_or(0, |id| id.index + 1);
-                log.entries.split_off(&given_up);
+                let purged_below = log.purged.map_or(0, |id| id.index + 1);
+                log.entries.split_off(&purged_below);
                 log.purged = Some(EntryId { term, index });
             }
             Self::Backfill(group, term, first, count) => {
@@ -241,19 +241,19 @@ impl Expected {
                 kind: 1,
                 payload: payload(group, term, index),
             });
-            let given_up = index < marks.first();
-            let needed = !given_up || EveryThird::history(index);
+            let is_purged = index < marks.first();
+            let needed = !is_purged || EveryThird::history(index);
             // A jump may leave committed history, which the model has cleared.
-            let may_stay = found.is_none() && !needed || expected.is_none() && given_up;
+            let may_stay = found.is_none() && !needed || expected.is_none() && is_purged;
             // An archived entry contains only its retained part.
             let is_trimmed = || {
-                let payload = trimmed(&expected.as_ref()?.payload, &[wanted_bytes(index)])?;
+                let payload = trimmed(&expected.as_ref()?.payload, &[retained_bytes(index)])?;
                 Some(Record {
                     payload,
                     ..expected.clone()?
                 })
             };
-            let may_be_trimmed = given_up && found.is_some() && found == is_trimmed();
+            let may_be_trimmed = is_purged && found.is_some() && found == is_trimmed();
             if found != expected && !may_stay && !may_be_trimmed {
                 return Err(format!(
                     "group {group}, entry {index}: {found:?}, not {expected:?}"

@@ -20,7 +20,7 @@ fn until(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 /// Opens a log for which a fatal error fails the test.
-fn open_for_good(disk: &SimulatedDisk) -> Wal {
+fn open_infallible(disk: &SimulatedDisk) -> Wal {
     open_with(disk, SEGMENT_BYTES)
 }
 
@@ -84,7 +84,7 @@ fn fill(wal: &Wal, durable: &Arc<AtomicUsize>, disk_problem: &str) -> u64 {
 }
 
 /// Asserts that all appended entries become durable and survive a crash.
-fn assert_goes_on(disk: &SimulatedDisk, wal: &Wal, durable: &AtomicUsize, given: u64) {
+fn assert_resumes(disk: &SimulatedDisk, wal: &Wal, durable: &AtomicUsize, given: u64) {
     until("all is durable", || {
         durable.load(Ordering::Acquire) as u64 == given
     });
@@ -101,27 +101,27 @@ fn assert_goes_on(disk: &SimulatedDisk, wal: &Wal, durable: &AtomicUsize, given:
 #[test]
 fn a_full_disk_makes_the_log_wait_and_not_end() {
     let disk = SimulatedDisk::default();
-    let wal = open_for_good(&disk);
+    let wal = open_infallible(&disk);
     wal.sync().unwrap();
     disk.set_capacity(Some(used(&disk) + 3 * u64::from(SEGMENT_BYTES)));
     let durable = Arc::new(AtomicUsize::new(0));
     let given = fill(&wal, &durable, "disk is full");
     assert!((durable.load(Ordering::Acquire) as u64) < given);
     disk.set_capacity(None);
-    assert_goes_on(&disk, &wal, &durable, given);
+    assert_resumes(&disk, &wal, &durable, given);
     wal.close();
 }
 
 #[test]
 fn without_open_files_the_log_waits_and_does_not_end() {
     let disk = SimulatedDisk::default();
-    let wal = open_for_good(&disk);
+    let wal = open_infallible(&disk);
     wal.sync().unwrap();
-    disk.refuse_files(true);
+    disk.set_out_of_files(true);
     let durable = Arc::new(AtomicUsize::new(0));
     let given = fill(&wal, &durable, "open files");
-    disk.refuse_files(false);
-    assert_goes_on(&disk, &wal, &durable, given);
+    disk.set_out_of_files(false);
+    assert_resumes(&disk, &wal, &durable, given);
     wal.close();
 }
 
@@ -158,7 +158,7 @@ fn a_log_opens_on_a_full_disk_and_can_make_room_there() {
 #[test]
 fn a_node_that_ends_does_not_wait_for_room() {
     let disk = SimulatedDisk::default();
-    let wal = open_for_good(&disk);
+    let wal = open_infallible(&disk);
     wal.sync().unwrap();
     disk.set_capacity(Some(used(&disk)));
     let log = wal.group(0);
@@ -174,7 +174,7 @@ fn a_node_that_ends_does_not_wait_for_room() {
 #[test]
 fn more_than_may_wait_for_a_disk_that_hangs_is_told_at_once() {
     let disk = SimulatedDisk::default();
-    let wal = open_for_good(&disk);
+    let wal = open_infallible(&disk);
     wal.sync().unwrap();
     let stall = disk.stall();
     let large = Bytes::from(vec![7; 4 << 20]);

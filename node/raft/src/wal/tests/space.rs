@@ -30,9 +30,9 @@ impl RetainedHistory for Mixed {
 }
 
 /// The retained part of an entry, which is all that remains after trimming.
-fn wanted_of(index: u64) -> Bytes {
+fn retained_part(index: u64) -> Bytes {
     let whole = payload(0, 1, index);
-    trimmed(&whole, &[wanted_bytes(index)]).unwrap_or(whole)
+    trimmed(&whole, &[retained_bytes(index)]).unwrap_or(whole)
 }
 
 #[test]
@@ -52,7 +52,7 @@ fn a_little_that_is_kept_long_does_not_pin_the_rest() {
         };
         while wal.reclaim(&history).unwrap().segments > 0 {}
         let wanted = || (0..next).filter(|index| history.history(*index));
-        let bytes: usize = wanted().map(|index| wanted_of(index).len()).sum();
+        let bytes: usize = wanted().map(|index| retained_part(index).len()).sum();
         if round > 10 {
             #[allow(clippy::cast_precision_loss)]
             let ratio = wal.size().1 as f64 / bytes as f64;
@@ -60,7 +60,7 @@ fn a_little_that_is_kept_long_does_not_pin_the_rest() {
         }
         for index in wanted() {
             let read = wal.group(0).read(index).unwrap().unwrap();
-            assert!(read.payload.starts_with(&wanted_of(index)));
+            assert!(read.payload.starts_with(&retained_part(index)));
         }
     }
     println!("worst ratio of disk to wanted bytes: {worst:.2}");
@@ -112,7 +112,7 @@ fn archives_hold_what_is_wanted_of_an_entry_and_are_not_written_again() {
     let wal = open(&disk).unwrap();
     for index in (0..200).step_by(16) {
         let read = wal.group(0).read(index).unwrap().unwrap();
-        assert!(read.payload.starts_with(&wanted_of(index)), "{index}");
+        assert!(read.payload.starts_with(&retained_part(index)), "{index}");
     }
     wal.close();
 }
@@ -148,7 +148,7 @@ fn small_archives_are_made_one_as_long_as_all_of_them_is_wanted() {
     let wal = open(&disk).unwrap();
     for index in (0..next).step_by(60) {
         let read = wal.group(0).read(index).unwrap().unwrap();
-        assert!(read.payload.starts_with(&wanted_of(index)), "{index}");
+        assert!(read.payload.starts_with(&retained_part(index)), "{index}");
     }
     wal.close();
 }
@@ -176,9 +176,9 @@ fn a_single_segment_of_which_little_is_wanted_goes() {
 }
 
 /// Retention is unknown for entries from this index onward.
-struct Unjudged(u64);
+struct UnknownFrom(u64);
 
-impl RetainedHistory for Unjudged {
+impl RetainedHistory for UnknownFrom {
     fn first(&self, _: u32) -> u64 {
         self.0
     }
@@ -200,7 +200,7 @@ fn what_nobody_can_judge_yet_stays() {
         Step::Append(0, 1, 10).run(&wal).unwrap();
     }
     Step::Purge(0, 195).run(&wal).unwrap();
-    while wal.reclaim(&Unjudged(120)).unwrap().segments > 0 {}
+    while wal.reclaim(&UnknownFrom(120)).unwrap().segments > 0 {}
     assert!(wal.group(0).read(50).unwrap().is_none());
     for index in 120..200 {
         assert!(wal.group(0).read(index).unwrap().is_some(), "{index}");
