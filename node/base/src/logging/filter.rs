@@ -1,89 +1,72 @@
-//! What of the log is shown: `ROOMCAST_LOG`, checked, because a filter that fits nothing hides
-//! errors too.
+//! Parses and validates the log filter in `ROOMCAST_LOG`.
+//!
+//! A misspelled filter would match nothing and hide errors too, so it is rejected.
 
 use tracing_subscriber::EnvFilter;
 
-use super::LOG_VARIABLE;
+use super::{LOG_VARIABLE, moved};
 
-/// Where nothing else is said. openraft tells every change of its state at `info`, and logs what it
-/// answers to a change of members as an error: whoever asked says what becomes of it.
+/// The directives that precede the user's. openraft logs every change of its state at `info`. It
+/// also logs a rejected membership change as an error, although the caller reports the outcome.
 const BASE: &str = "error,openraft=error,openraft::raft::api::management=off";
 const DEFAULT: &str = "info";
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
-/// Other crates that log here; a filter may name them alone.
-const CRATES: [&str; 10] = [
+/// The crates that log in this process. A directive may name one without a level.
+const CRATES: [&str; 13] = [
     "h2",
     "hyper",
     "hyper_util",
     "mio",
     "openraft",
     "roomcast",
+    "roomcast_base",
+    "roomcast_engine",
+    "roomcast_raft",
     "rustls",
     "tokio",
     "tonic",
     "tower",
 ];
 
-/// Where lines of a module have gone, by the beginnings of its path: a filter that names the old
-/// place means both.
-const MOVED: [(&str, &str); 8] = [
-    ("server", "client_port"),
-    ("server", "listener"),
-    ("raft", "peers"),
-    ("raft", "listener"),
-    ("adapter::", "adapter::log::"),
-    ("adapter::", "adapter::delivery::"),
-    ("adapter::", "adapter::nodes::"),
-    ("adapter::", "adapter::upkeep::"),
-];
-
-/// A log filter that cannot be read, or that fits nothing.
+/// A log filter that cannot be parsed or that matches nothing.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{LOG_VARIABLE} `{filter}` is no log filter ({wrong}); right would be: error, warn, info, \
+    "{LOG_VARIABLE} `{filter}` is not a valid log filter ({problem}); expected: error, warn, info, \
      debug or trace, or a list such as info,roomcast::raft=debug"
 )]
 pub struct LogError {
-    /// What was given.
     filter: String,
-    /// What was wrong with it.
-    wrong: String,
+    problem: String,
 }
 
-/// The filter that somebody gave, on top of what is always said; empty: the default one.
+/// Builds the filter from the user's directives. An empty text gives the default filter.
 pub(super) fn read(given: &str) -> Result<EnvFilter, LogError> {
-    let refuse = |wrong: String| LogError {
+    let reject = |problem: String| LogError {
         filter: given.to_owned(),
-        wrong,
+        problem,
     };
     let directives = given.split(',').map(str::trim);
     let directives: Vec<_> = directives.filter(|text| !text.is_empty()).collect();
     for directive in &directives {
-        check(directive).map_err(refuse)?;
+        check(directive).map_err(reject)?;
     }
     let filter = match directives.as_slice() {
         [] => format!("{BASE},{DEFAULT}"),
         ["off" | "OFF"] => "off".to_owned(),
-        given => {
-            // First, so that whoever names the new one has the last word.
-            let moved = given.iter().flat_map(|directive| moved(directive));
-            let all: Vec<_> = moved.chain(given.iter().map(ToString::to_string)).collect();
-            format!("{BASE},{}", all.join(","))
-        }
+        given => format!("{BASE},{}", moved::with_current_paths(given).join(",")),
     };
-    EnvFilter::try_new(filter).map_err(|error| refuse(error.to_string()))
+    EnvFilter::try_new(filter).map_err(|error| reject(error.to_string()))
 }
 
-/// Takes out all that openraft says.
+/// Suppresses all of openraft's log lines.
 pub(super) fn hush_consensus(filter: &mut EnvFilter) {
     let silence = "openraft=off".parse().expect("a directive");
     *filter = std::mem::take(filter).add_directive(silence);
 }
 
-/// A word alone is a level or the name of a module; what is neither would be taken for a module
-/// without a word to say.
+/// Checks one directive. `EnvFilter` would take an unknown word for a module that never logs.
 fn check(directive: &str) -> Result<(), String> {
-    // Filters of spans have commas of their own.
+    // A span filter can contain commas, so this may be only a part of one.
     if directive.contains(['[', ']', '{', '}']) {
         return Ok(());
     }
@@ -98,104 +81,110 @@ fn check(directive: &str) -> Result<(), String> {
     if let Some(level) = level
         && !is_level(level)
     {
-        return Err(format!("`{level}` is no level"));
+        return Err(format!("`{level}` is not a level"));
     }
     let (first, rest) = target.split_once("::").unwrap_or((target, ""));
     let module = rest.split("::").next().unwrap_or_default();
     match level {
         None if is_level(target) => Ok(()),
-        _ if first == "roomcast" && !module.is_empty() && !is_module(module) => {
+        _ if first == "roomcast" && !module.is_empty() && !moved::is_module(module) => {
             Err(format!("roomcast has no module `{module}`"))
         }
-        None if !CRATES.contains(&first) => Err(format!("`{target}` is no level and no module")),
+        None if !CRATES.contains(&first) => {
+            Err(format!("`{target}` is neither a level nor a module"))
+        }
         _ => Ok(()),
     }
-}
-
-/// The same for the modules that say now what this one said.
-fn moved(directive: &str) -> impl Iterator<Item = String> {
-    let path = directive.strip_prefix("roomcast::").unwrap_or_default();
-    MOVED.iter().filter_map(move |(old, now)| {
-        let rest = path.strip_prefix(old)?;
-        let is_whole = old.ends_with(':') || rest.is_empty() || rest.starts_with([':', '=']);
-        is_whole.then(|| format!("roomcast::{now}{rest}"))
-    })
-}
-
-/// Whether this crate has a module of this name, or had one.
-fn is_module(name: &str) -> bool {
-    let modules = include_str!("../../../src/lib.rs")
-        .lines()
-        .filter_map(|line| {
-            let line = line.strip_suffix(';')?;
-            line.strip_prefix("pub ")
-                .unwrap_or(line)
-                .strip_prefix("mod ")
-        });
-    let old = MOVED.iter().map(|(old, _)| *old);
-    modules.chain(old).any(|module| module == name)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// What is in force, in the order of letters.
-    fn shown(given: &str) -> String {
+    /// The level that applies to a target: that of the longest directive that matches it.
+    fn level(given: &str, target: &str) -> String {
         let filter = read(given).unwrap().to_string();
-        let mut directives: Vec<_> = filter.split(',').collect();
-        directives.retain(|directive| *directive != "openraft::raft::api::management=off");
-        directives.sort_unstable();
-        directives.join(",")
+        let directives = filter
+            .split(',')
+            .map(|text| text.split_once('=').unwrap_or(("", text)));
+        let matching = directives.filter(|(prefix, _)| target.starts_with(prefix));
+        matching
+            .max_by_key(|(prefix, _)| prefix.len())
+            .unwrap()
+            .1
+            .to_owned()
     }
 
     #[test]
     fn openraft_is_quiet_unless_it_is_named() {
-        for (given, filter) in [
-            ("", "info,openraft=error"),
-            ("info", "info,openraft=error"),
-            ("INFO", "info,openraft=error"),
-            (
-                "warn, roomcast::raft=debug,",
-                "openraft=error,roomcast::listener=debug,roomcast::peers=debug,\
-                 roomcast::raft=debug,warn",
-            ),
-            (
-                "roomcast::raft=debug",
-                "error,openraft=error,roomcast::listener=debug,roomcast::peers=debug,\
-                 roomcast::raft=debug",
-            ),
-            (
-                "info,roomcast::server=debug",
-                "info,openraft=error,roomcast::client_port=debug,roomcast::listener=debug,\
-                 roomcast::server=debug",
-            ),
-            (
-                "info,roomcast::adapter::lease=debug",
-                "info,openraft=error,roomcast::adapter::delivery::lease=debug,\
-                 roomcast::adapter::lease=debug,roomcast::adapter::log::lease=debug,\
-                 roomcast::adapter::nodes::lease=debug,roomcast::adapter::upkeep::lease=debug",
-            ),
-            ("info,openraft=debug", "info,openraft=debug"),
-            ("off", "off"),
+        for (given, ours, openraft) in [
+            ("", "info", "error"),
+            ("INFO", "info", "error"),
+            ("warn, roomcast::app=debug,", "debug", "error"),
+            ("info,openraft=debug", "info", "debug"),
+            ("off", "off", "off"),
         ] {
-            assert_eq!(shown(given), filter, "{given:?}");
+            assert_eq!(level(given, "roomcast::app"), ours, "{given:?}");
+            assert_eq!(level(given, "openraft::core"), openraft, "{given:?}");
         }
+    }
+
+    #[test]
+    fn the_filters_of_earlier_releases_select_the_same_code() {
+        for (old, target) in [
+            ("roomcast", "roomcast_raft::consensus"),
+            ("roomcast::raft", "roomcast_raft::consensus"),
+            ("roomcast::raft", "roomcast_raft::peers::port"),
+            ("roomcast::raft", "roomcast_base::listener"),
+            (
+                "roomcast::raft::founding",
+                "roomcast_raft::startup::bootstrap",
+            ),
+            ("roomcast::wal", "roomcast_raft::wal::writer"),
+            (
+                "roomcast::engine::polling",
+                "roomcast_engine::polling::sink",
+            ),
+            ("roomcast::server", "roomcast::client_port::port"),
+            (
+                "roomcast::adapter::retention",
+                "roomcast::adapter::maintenance::retention",
+            ),
+            ("roomcast::api::gate", "roomcast::api::http::auth"),
+            ("roomcast::app", "roomcast::diagnostics::exposure"),
+            ("roomcast::tokens", "roomcast::auth::tokens::provider"),
+        ] {
+            let given = format!("warn,{old}=debug");
+            assert_eq!(level(&given, target), "debug", "{given}");
+            let other = if old == "roomcast" {
+                "hyper"
+            } else {
+                "roomcast::pubsub"
+            };
+            assert_eq!(level(&given, other), "warn", "{given}");
+        }
+    }
+
+    #[test]
+    fn a_narrower_directive_overrides_a_translated_one() {
+        let given = "roomcast::peers=warn,roomcast::raft=debug,roomcast::raft::startup=info";
+        assert_eq!(level(given, "roomcast_raft::peers::port"), "warn");
+        assert_eq!(level(given, "roomcast_raft::startup::bootstrap"), "info");
+        assert_eq!(level(given, "roomcast_raft::group"), "debug");
     }
 
     #[test]
     fn a_filter_that_fits_nothing_is_refused_in_words() {
         for (given, wrong) in [
-            ("warnn", "`warnn` is no level and no module"),
-            ("loud", "`loud` is no level and no module"),
-            ("info,loud", "`loud` is no level and no module"),
-            ("roomcast=loud", "`loud` is no level"),
+            ("warnn", "`warnn` is neither a level nor a module"),
+            ("loud", "`loud` is neither a level nor a module"),
+            ("info,loud", "`loud` is neither a level nor a module"),
+            ("roomcast=loud", "`loud` is not a level"),
             ("roomcast::rafft=debug", "roomcast has no module `rafft`"),
             ("info,roomcast::rafft", "roomcast has no module `rafft`"),
         ] {
             let error = read(given).unwrap_err().to_string();
-            let words =
-                format!("ROOMCAST_LOG `{given}` is no log filter ({wrong}); right would be");
+            let words = format!("ROOMCAST_LOG `{given}` is not a valid log filter ({wrong})");
             assert!(error.starts_with(&words), "{error}");
         }
         assert!(read("info,an_application=debug").is_ok());

@@ -1,9 +1,11 @@
 //! Sets up the server log.
 //!
 //! - `filter`: parses the log filter.
+//! - `moved`: translates filters that name modules of earlier releases.
 //! - `throttle`: throttles repeated log lines.
 
 mod filter;
+mod moved;
 mod throttle;
 
 pub use filter::LogError;
