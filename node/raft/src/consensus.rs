@@ -6,11 +6,15 @@
 use std::fs::File;
 use std::io;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use roomcast_proto::peer as pb;
+use roomcast_proto::peer::peer_client::PeerClient;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
+use tonic::transport::Channel;
 
 use super::api::{
     Config, GroupStatus, ProposeError, ReadError, SnapshotError, StartError, StateMachine,
@@ -30,7 +34,7 @@ use super::space;
 use super::start;
 use super::state_machine::blocking;
 use crate::peers::{
-    Outside, PeerAddress, PeerContact, PeerHandler, PeerPort, Peers, PortHandle, Prober,
+    Class, Outside, PeerAddress, PeerContact, PeerHandler, PeerPort, Peers, PortHandle, Prober,
 };
 use crate::wal::{Reclaimed, RetainedHistory, Space, Wal};
 use roomcast_base::opaque::Opaque;
@@ -422,6 +426,117 @@ impl Consensus {
         leader.filter(|leader| self.is_gateway() || self.peers().may_lead(*leader))
     }
 
+    /// Transfers a group's leadership to a voter.
+    ///
+    /// Does nothing if this node is not the leader, or if [`Self::transfer_obstacle`] returns a
+    /// reason. The target may still reject the transfer; [`Self::watch`] shows the outcome.
+    ///
+    /// # Errors
+    /// The group is stopped.
+    pub async fn transfer_leader(&self, group: GroupId, to: NodeId) -> Result<(), ProposeError> {
+        match self.group(group) {
+            Some(group) => group.hand_to(to).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Returns why a node cannot take over a group that this node leads: it is this node, is not a
+    /// voter, or does not respond.
+    #[must_use]
+    pub fn transfer_obstacle(&self, group: GroupId, to: NodeId) -> Option<String> {
+        self.group(group)?.obstacle(to)
+    }
+
+    /// The nodes that could take over a group that this one leads.
+    #[must_use]
+    pub fn successors(&self, group: GroupId) -> Vec<NodeId> {
+        let group = self.group(group);
+        group.map_or_else(Vec::new, |group| group.successors())
+    }
+
+    /// The voters of a group.
+    #[must_use]
+    pub fn voters(&self, group: GroupId) -> Vec<NodeId> {
+        let voters = self.group(group).map(|group| group.voters());
+        let voters = voters.into_iter().flatten();
+        voters.map(|(id, _)| id).collect()
+    }
+
+    /// The successors that lag so far behind that the group would have to wait for them.
+    #[must_use]
+    pub fn behind(&self, group: GroupId) -> Vec<NodeId> {
+        let group = self.group(group);
+        group.map_or_else(Vec::new, |group| group.behind())
+    }
+
+    /// Describes the problem with this node's disk, or returns `None` if it has room and keeps up.
+    #[must_use]
+    pub fn disk_trouble(&self) -> Option<String> {
+        self.inner()?.wal.disk_problem()
+    }
+
+    /// Whether this node's disk accepts the entries of a group's leader. If it does not, the node
+    /// falls further and further behind.
+    #[must_use]
+    pub fn takes_entries(&self, group: GroupId) -> bool {
+        let Some(inner) = self.inner() else {
+            return true;
+        };
+        let wal = &inner.wal;
+        let is_in_step = || self.status(group).leading || wal.may_overdraw(group);
+        !wal.is_stalled() && (wal.space() > Space::Exhausted || is_in_step())
+    }
+
+    /// Whether this node's disk has stopped completing writes.
+    pub fn is_stalled(&self) -> bool {
+        self.inner().is_some_and(|inner| inner.wal.is_stalled())
+    }
+
+    /// Records whether the leader of a group has just reported that it rejects new events.
+    pub fn leader_rejects_events(&self, group: GroupId, rejects: bool) {
+        if let Some(inner) = self.inner() {
+            let until = rejects.then(|| Instant::now() + space::OVERDRAFT_FOR);
+            inner.wal.allow_overdraft(group, until);
+        }
+    }
+
+    /// Describes why this node's data is not trusted at present: its disk may be old, or its state
+    /// has diverged from the other nodes'.
+    #[must_use]
+    pub fn doubt(&self) -> Option<String> {
+        let inner = self.inner()?;
+        let gate = &inner.local.lives.gate;
+        if gate.superseded_by.get().is_some() {
+            return self.other_cluster();
+        }
+        if let Some(what) = gate.waiting() {
+            return Some(match gate.is_in_doubt() {
+                true => format!("this node's disk may be out of date: it waits for {what}"),
+                false => format!("this node is the only voter: it waits for {what}"),
+            });
+        }
+        let differs = inner.groups.iter().find(|group| group.agreement.differs());
+        differs.map(|group| {
+            format!(
+                "this node's state of group {} has diverged from the other nodes",
+                group.id
+            )
+        })
+    }
+
+    /// Describes the other cluster that this node has met, if there is one.
+    pub fn other_cluster(&self) -> Option<String> {
+        meeting::describe(&self.inner()?.local)
+    }
+
+    /// Reports that a group's leader has not confirmed for a while that this node is current. A
+    /// gateway then switches to another replica, unless the gateway itself is the one that lags.
+    pub fn suspect(&self, group: GroupId) {
+        if let Part::Gateway(gateway) = &*self.part {
+            gateway.group(group).doubt();
+        }
+    }
+
     /// The connections to the other nodes.
     pub fn peers(&self) -> &Peers {
         match &*self.part {
@@ -443,6 +558,30 @@ impl Consensus {
         inner.local.peers.disconnect();
         inner.port.end().await;
         drop(inner.lock.lock().take());
+    }
+}
+
+/// Methods that only applications built on the first release call.
+#[doc(hidden)]
+impl Consensus {
+    #[must_use]
+    pub fn header(&self, to: NodeId) -> pb::Header {
+        self.peers().header(to)
+    }
+
+    #[must_use]
+    pub fn peer_client(&self, node: NodeId) -> Option<PeerClient<Channel>> {
+        self.peers().client(node, Class::Traffic)
+    }
+
+    #[must_use]
+    pub fn forward_client(&self, node: NodeId) -> Option<PeerClient<Channel>> {
+        self.peers().client(node, Class::Forward)
+    }
+
+    #[must_use]
+    pub fn backend_client(&self, node: NodeId) -> Option<PeerClient<Channel>> {
+        self.peers().client(node, Class::Backend)
     }
 }
 

@@ -11,7 +11,7 @@ use super::local::Local;
 use super::rules::bootstrap::{Candidate, Step, decide};
 use super::rules::{Answers, Listened};
 use super::seeds::Seeds;
-use super::survey::{configured, survey, unidentified};
+use super::survey::{configured, survey, survey_with, unidentified};
 use crate::peers::{PeerAddress, QUERY_TIMEOUT, Waits};
 
 /// The pause between two rounds of requests.
@@ -66,8 +66,8 @@ async fn find_cluster(
     loop {
         // Taken before the requests, so that they include the address of every caller.
         let listened = local.listened();
-        let answers = survey(local, QUERY_TIMEOUT).await;
         let configured = configured(local, QUERY_TIMEOUT).await;
+        let answers = survey_with(local, &configured, QUERY_TIMEOUT).await;
         // Until then, an address without a response prevents a bootstrap anyway.
         let unidentified = match listened {
             Listened::ForStartingNodes => unidentified(&configured, &answers).await,

@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
 use openraft::raft::ClientWriteResult;
+use openraft::{Instant as _, Raft, ServerState};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
@@ -40,6 +40,10 @@ use roomcast_core::ids::{GroupId, NodeId};
 
 /// How often a snapshot request is repeated while an older snapshot is being built.
 const SNAPSHOT_RETRY: Duration = Duration::from_millis(500);
+
+/// How many entries a voter may lack and still take over. It receives them within milliseconds, and
+/// the group waits for that.
+const BEHIND_MAX: u64 = 512;
 
 /// One Raft group on a member.
 pub(crate) struct Group {
@@ -387,6 +391,62 @@ impl Group {
     pub(super) fn membership(&self) -> Arc<StoredMembership> {
         let metrics = self.raft.metrics();
         metrics.borrow_watched().membership_config.clone()
+    }
+
+    /// Returns why a node cannot take over from this leader. The check matters because a leader
+    /// accepts no entries from the start of a transfer until the next election ends.
+    pub(crate) fn obstacle(&self, to: NodeId) -> Option<String> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        if metrics.state != ServerState::Leader {
+            return None;
+        }
+        let (own, group) = (metrics.id, self.id);
+        if to == own {
+            return Some(format!("node {to} already leads group {group}"));
+        }
+        if !metrics.membership_config.voter_ids().any(|id| id == to) {
+            return Some(format!("node {to} is not a voter of group {group}"));
+        }
+        let heard = metrics.heartbeat.as_ref().and_then(|all| all.get(&to));
+        let heard = heard.and_then(|at| at.as_ref()).map(|at| at.elapsed());
+        let is_alive = heard.is_some_and(|ago| ago < self.lease);
+        (!is_alive).then(|| format!("node {to} does not respond to the leader of group {group}"))
+    }
+
+    /// The voters that respond to this leader but lag far behind.
+    pub(crate) fn behind(&self) -> Vec<NodeId> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let last = metrics.last_log_index.unwrap_or_default();
+        let matched = metrics.replication.iter().flatten();
+        let behind = matched.filter(|(_, has)| {
+            let has = Option::as_ref(has).map_or(0, |id| id.index);
+            has + BEHIND_MAX < last
+        });
+        let mut behind: Vec<NodeId> = behind.map(|(id, _)| *id).collect();
+        drop(metrics);
+        behind.retain(|id| self.obstacle(*id).is_none());
+        behind
+    }
+
+    /// The nodes that can take over leadership, starting with the next higher id.
+    pub(crate) fn successors(&self) -> Vec<NodeId> {
+        let own = self.raft.metrics().borrow_watched().id;
+        let mut others: Vec<NodeId> = self.voters().into_iter().map(|(id, _)| id).collect();
+        others.retain(|id| self.obstacle(*id).is_none());
+        others.sort_unstable_by_key(|id| (*id < own, *id));
+        others
+    }
+
+    /// Transfers leadership, if this node is the leader and the target can take over.
+    pub(crate) async fn hand_to(&self, to: NodeId) -> Result<(), ProposeError> {
+        if let Some(reason) = self.obstacle(to) {
+            tracing::warn!(group = self.id, to, reason, "not transferring leadership");
+            return Ok(());
+        }
+        let transfer = self.raft.trigger().transfer_leader(to).await;
+        transfer.map_err(|_| ProposeError::Stopped)
     }
 
     /// The last entry in the log.

@@ -12,7 +12,6 @@ use openraft::raft::VoteRequest;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::consensus::Consensus;
 use super::founding::{ROUND, Waiting};
 use super::gate::Gate;
 use super::group::Group;
@@ -260,31 +259,5 @@ async fn pass(group: &Group, furthest: &Furthest) -> Result<(), String> {
     match answer.vote_granted || group.term() >= furthest.term {
         true => Ok(()),
         false => Err(format!("{answer}")),
-    }
-}
-
-impl Consensus {
-    /// Describes why this node's data is not trusted at present: its disk may be old, or its state
-    /// has diverged from the other nodes'.
-    #[must_use]
-    pub fn doubt(&self) -> Option<String> {
-        let inner = self.inner()?;
-        let gate = &inner.local.lives.gate;
-        if gate.superseded_by.get().is_some() {
-            return self.other_cluster();
-        }
-        if let Some(what) = gate.waiting() {
-            return Some(match gate.is_in_doubt() {
-                true => format!("this node's disk may be out of date: it waits for {what}"),
-                false => format!("this node is the only voter: it waits for {what}"),
-            });
-        }
-        let differs = inner.groups.iter().find(|group| group.agreement.differs());
-        differs.map(|group| {
-            format!(
-                "this node's state of group {} has diverged from the other nodes",
-                group.id
-            )
-        })
     }
 }

@@ -22,7 +22,6 @@ mod api;
 mod settings;
 
 mod consensus;
-mod first_release;
 
 mod rules;
 
@@ -59,7 +58,6 @@ mod transfer;
 
 mod history;
 
-mod handover;
 mod space;
 
 mod members;

@@ -270,7 +270,8 @@ fn may_claim(request: &pb::IdentifyRequest) -> bool {
     request.dialed_member || request.cluster.as_ref().is_none_or(|it| it.voters == 0)
 }
 
-fn log_end(group: &Group) -> pb::LogEnd {
+/// What this node reports about its log of one group.
+pub(super) fn log_end(group: &Group) -> pb::LogEnd {
     let membership = group.membership();
     pb::LogEnd {
         term: group.term(),

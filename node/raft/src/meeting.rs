@@ -11,7 +11,6 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::api::StartError;
-use super::consensus::Consensus;
 use super::local::Local;
 use super::rules::Answers;
 use super::rules::meeting::{Side, yields};
@@ -219,17 +218,14 @@ async fn store(local: &Local, other: &pb::OtherCluster) -> bool {
     written.is_ok()
 }
 
-impl Consensus {
-    /// A description of the other cluster that this node has met, if there is one.
-    pub fn other_cluster(&self) -> Option<String> {
-        let local = &self.inner()?.local;
-        if let Some(other) = local.lives.gate.superseded_by.get() {
-            return Some(describe_superseded(local, other));
-        }
-        let other = recent(local)?;
-        Some(format!(
-            "the node at {} belongs to another cluster, {}",
-            other.address, other.cluster_id
-        ))
+/// Describes the other cluster that this node has met, if there is one.
+pub(super) fn describe(local: &Local) -> Option<String> {
+    if let Some(other) = local.lives.gate.superseded_by.get() {
+        return Some(describe_superseded(local, other));
     }
+    let other = recent(local)?;
+    Some(format!(
+        "the node at {} belongs to another cluster, {}",
+        other.address, other.cluster_id
+    ))
 }

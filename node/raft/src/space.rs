@@ -5,7 +5,7 @@
 //! The exception is a leader that rejects new events itself, which happens when all disks are low.
 //! Its followers then keep up with it, because only committed entries can free space.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
@@ -16,18 +16,16 @@ use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::consensus::Consensus;
 use super::group::Group;
 use super::state_machine::blocking;
 use crate::wal::{Space, Wal};
-use roomcast_core::ids::GroupId;
 use roomcast_core::limits;
 
 /// How often the disk is checked. Segments are preallocated, so writes between two checks already
 /// have their space.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// How long a leader's report that it rejects new events stays valid. Each renewal repeats it.
-const OVERDRAFT_FOR: Duration = Duration::from_secs(10);
+pub(super) const OVERDRAFT_FOR: Duration = Duration::from_secs(10);
 /// Events never take the last free bytes of a follower: a snapshot needs them to free space.
 const OVERDRAFT_FLOOR_BYTES: u64 = 4 << 20;
 
@@ -130,39 +128,6 @@ fn has_events(command: &Bytes) -> bool {
 /// tells a lagging node which events it may delete, so even an exhausted disk takes one that fits.
 pub(super) fn has_room_for_snapshot(wal: &Wal, bytes: u64) -> bool {
     wal.space() > Space::Exhausted || bytes <= wal.free_and_reserve().0 / 2
-}
-
-impl Consensus {
-    /// Describes the problem with this node's disk, or returns `None` if it has room and keeps up.
-    #[must_use]
-    pub fn disk_trouble(&self) -> Option<String> {
-        self.inner()?.wal.disk_problem()
-    }
-
-    /// Whether this node's disk accepts the entries of a group's leader. If it does not, the node
-    /// falls further and further behind.
-    #[must_use]
-    pub fn takes_entries(&self, group: GroupId) -> bool {
-        let Some(inner) = self.inner() else {
-            return true;
-        };
-        let wal = &inner.wal;
-        let is_in_step = || self.status(group).leading || wal.may_overdraw(group);
-        !wal.is_stalled() && (wal.space() > Space::Exhausted || is_in_step())
-    }
-
-    /// Whether this node's disk has stopped completing writes.
-    pub fn is_stalled(&self) -> bool {
-        self.inner().is_some_and(|inner| inner.wal.is_stalled())
-    }
-
-    /// Records whether the leader of a group has just reported that it rejects new events.
-    pub fn leader_rejects_events(&self, group: GroupId, rejects: bool) {
-        if let Some(inner) = self.inner() {
-            let until = rejects.then(|| Instant::now() + OVERDRAFT_FOR);
-            inner.wal.allow_overdraft(group, until);
-        }
-    }
 }
 
 #[cfg(test)]

@@ -23,8 +23,17 @@ const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Asks every address that this node can know: its members, its configuration, every address of
 /// each seed's name, and recent callers. After that it asks the members that the responses name.
 pub(super) async fn survey(local: &Local, limit: Duration) -> Answers {
+    survey_with(local, &configured(local, limit).await, limit).await
+}
+
+/// Like [`survey`], for a caller that has already resolved the [`configured`] addresses.
+pub(super) async fn survey_with(
+    local: &Local,
+    configured: &[PeerAddress],
+    limit: Duration,
+) -> Answers {
     let mut known = local.other_members();
-    known.extend(configured(local, limit).await);
+    known.extend_from_slice(configured);
     for (id, addresses) in local.peers.contacts.callers(CALLER_REMEMBERED) {
         known.extend(
             addresses

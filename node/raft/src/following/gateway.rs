@@ -13,7 +13,6 @@ use tonic::{Status, Streaming};
 use super::followed::Followed;
 use super::{pull, replaced};
 use crate::api::{Config, StartError, StateMachine};
-use crate::consensus::{Consensus, Part};
 use crate::founding::{ROUND, canonical};
 use crate::peers::{
     AppendStream, Class, FollowStream, Outside, PeerAddress, PeerHandler, PeerPort, Peers,
@@ -116,16 +115,6 @@ impl Gateway {
 pub fn gateway_id(entropy: &Entropy) -> NodeId {
     const UPPER_HALF: NodeId = 1 << 23;
     UPPER_HALF | (entropy.bits64() % UPPER_HALF)
-}
-
-impl Consensus {
-    /// Reports that a group's leader has not confirmed for a while that this node is current. A
-    /// gateway then switches to another replica, unless the gateway itself is the one that lags.
-    pub fn suspect(&self, group: GroupId) {
-        if let Part::Gateway(gateway) = &*self.part {
-            gateway.group(group).doubt();
-        }
-    }
 }
 
 /// Polls the seeds until one has a cluster, joins that cluster, and returns its number of groups.

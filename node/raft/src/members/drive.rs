@@ -12,12 +12,10 @@ use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::evidence::change_voters;
-use super::roll::rolls;
-use super::{joining, removal};
+use super::{change_voters, joining, removal, rolls};
 use crate::api::ChangeError;
 use crate::group::Group;
-use crate::local::Local;
+use crate::local::{Local, log_end};
 use crate::peers::QUERY_TIMEOUT;
 use crate::rules::change::{LogReport, Roll, pending, read_index};
 use crate::rules::plan::{Seen, plan};
@@ -219,7 +217,7 @@ async fn is_current(local: &Local, first: &Group, roll: &Roll) -> bool {
 /// Asks every member, because a leader that finishes its own removal has no vote. Does not wait
 /// for silent members after a majority has responded.
 async fn ask_read_index(local: &Local, first: &Group, roll: &Roll) -> Option<u64> {
-    let own = LogReport::of(first.status().leading, &local.log_ends()[0]);
+    let own = LogReport::of(first.status().leading, &log_end(first));
     let mut reports = BTreeMap::from([(local.peers.node_id(), own)]);
     let members = local.other_members();
     let ask = |member| ask_members(local, member, QUERY_TIMEOUT);

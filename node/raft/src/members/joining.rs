@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::roll::rolls;
-use crate::consensus::Consensus;
+use super::rolls;
 use crate::local::Local;
 use crate::peers::QUERY_TIMEOUT;
 use crate::rules::change::has_vote;
@@ -47,13 +46,4 @@ pub(super) async fn complete_learners(local: &Local) -> BTreeSet<NodeId> {
         .iter()
         .filter(|it| it.is_complete && !it.cannot_store);
     complete.map(|it| it.node_id).collect()
-}
-
-impl Consensus {
-    /// What this node waits for before it reports ready. The text completes "waits for".
-    pub fn awaited_vote(&self) -> Option<String> {
-        let local = &self.inner()?.local;
-        let awaited = local.awaited_vote.lock().clone()?;
-        (!has_vote(self.node_id(), &rolls(local))).then_some(awaited)
-    }
 }

@@ -1,47 +1,98 @@
-//! Membership changes (docs/design.md, "Members"). Group 0 decides: its leader adds and removes
-//! nodes on request, and assigns votes automatically. The leader of each other group follows it.
+//! Membership changes (docs/design.md, "Members").
 //!
-//! - `roll`: the membership of one group, and single changes to it.
-//! - `evidence`: the check before a change of voters.
-//! - `drive`: the steps that leaders take automatically.
-//! - `joining`: when a node that has started may report ready.
+//! - `reconcile`: the steps that leaders take automatically.
+//! - `readiness`: when a node that has started may report ready.
 //! - `removal`: how a node learns that it was removed.
-//! - `by_hand`: changes to all groups by one node that leads them all.
+//!
+//! This file has the requests ([`Consensus::add_node`], [`Consensus::remove_node`]), the quorum
+//! check, and the single steps that call openraft.
+//!
+//! Group 0 decides: its leader adds and removes nodes on request, and promotes learners
+//! automatically. The leader of each other group follows it.
+//!
+//! A change of voters cannot be undone without a majority of the new voters. [`set_voters`]
+//! therefore checks every such change, in every group, immediately before it is made.
 
-mod by_hand;
 mod drive;
-mod evidence;
 mod joining;
 mod removal;
-mod roll;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::{ClientWriteError, RaftError};
+use openraft::{ChangeMembers, Instant as _};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::api::ChangeError;
-use super::consensus::{Consensus, Inner, Part};
-use super::group::Group;
-use super::rules::change::{Roll, has_vote, pending};
-use super::rules::plan::stands_in_for;
-use crate::peers::PeerAddress;
+use crate::api::ChangeError;
+use crate::consensus::{Consensus, Inner, Part};
+use crate::group::Group;
+use crate::local::Local;
+use crate::peers::{PeerAddress, QUERY_TIMEOUT};
+use crate::rules::change::{Roll, has_vote, is_safe, pending};
+use crate::rules::plan::stands_in_for;
+use crate::space;
+use crate::survey::ask_members;
+use crate::types::{PeerNode, TypeConfig};
 use roomcast_core::ids::{GroupId, NodeId};
 
-use by_hand::not_here;
 pub(super) use drive::watch;
 pub(super) use removal::check_removed;
-use roll::rolls;
 
+/// How long one group may take to commit one step. After that, the step is reconsidered.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the new voters may take to store an entry.
+const STORE_DEADLINE: Duration = Duration::from_secs(3);
+const STORE_POLL: Duration = Duration::from_millis(10);
 /// How long all groups may take to commit one step of a change.
 const COMMIT_DEADLINE: Duration = Duration::from_secs(10);
 const COMMIT_POLL: Duration = Duration::from_millis(50);
 
 impl Consensus {
-    /// Adds a node as a learner, if this node leads group 0. Returns after every group has it.
-    pub async fn admit(&self, node: PeerAddress) -> Result<(), ChangeError> {
+    /// Adds a voter. This node must lead group 0.
+    ///
+    /// The node joins as a learner, and is promoted after it has caught up with the log of group 0.
+    /// Returns after every group has committed its vote. The new node needs an empty data directory
+    /// and an id that was never used.
+    ///
+    /// `roomcast add-node` only adds a learner, which the leader promotes automatically.
+    ///
+    /// # Errors
+    /// See [`ChangeError`]. The node may remain a learner; repeating the call continues from there.
+    pub async fn add_node(&self, node: &PeerAddress) -> Result<(), ChangeError> {
+        let inner = self.inner().ok_or_else(not_here)?;
+        self.add_learner(node.clone()).await?;
+        let first = inner.first_led()?;
+        let index = first.applied();
+        while !first.stored(index).contains(&node.id) {
+            if !inner.first_led()?.roll().nodes.contains_key(&node.id) {
+                return Err(ChangeError::Refused {
+                    group: 0,
+                    reason: format!("node {} was removed before it had caught up", node.id),
+                });
+            }
+            sleep(COMMIT_POLL).await;
+        }
+        inner.committed(|rolls| pending(rolls).is_empty()).await?;
+        {
+            let _turn = first.changing.lock().await;
+            let mut voters = inner.first_led()?.roll().voters;
+            if voters.insert(node.id) {
+                change_voters(&inner.local, first, voters).await?;
+            }
+        }
+        inner.committed(|rolls| has_vote(node.id, rolls)).await
+    }
+
+    /// Adds a learner, and returns after every group has committed it. This node must lead group 0.
+    ///
+    /// # Errors
+    /// See [`ChangeError`].
+    #[doc(hidden)]
+    pub async fn add_learner(&self, node: PeerAddress) -> Result<(), ChangeError> {
         let inner = self.inner().ok_or_else(not_here)?;
         let turn = inner.group(0).changing.lock().await;
         let first = inner.first_led()?;
@@ -63,10 +114,16 @@ impl Consensus {
         inner.committed(|rolls| rolls.iter().all(has_it)).await
     }
 
-    /// Removes a node, if this node leads group 0. Returns after every group has committed that.
-    /// The node first loses its vote in every group, and keeps running until then. A leader that is
-    /// to be removed transfers its leadership first, and the caller asks the next one.
-    pub async fn dismiss(&self, node: NodeId) -> Result<(), ChangeError> {
+    /// Removes a node, and returns after every group has committed that. This node must lead
+    /// group 0. The id is never used again.
+    ///
+    /// The node first loses its vote in every group, and keeps running until then.
+    ///
+    /// # Errors
+    /// [`ChangeError::Refused`] if the remaining voters would have no working majority.
+    /// [`ChangeError::NotLeader`] if the call must be repeated at the leader. That includes the
+    /// removal of this node itself, which first transfers its leadership.
+    pub async fn remove_node(&self, node: NodeId) -> Result<(), ChangeError> {
         let inner = self.inner().ok_or_else(not_here)?;
         let first = inner.first_led()?;
         if node == self.node_id() && first.roll().voters.len() > 1 {
@@ -80,9 +137,9 @@ impl Consensus {
             let _turn = first.changing.lock().await;
             let mut voters = inner.first_led()?.roll().voters;
             if voters.remove(&node) {
-                evidence::change_voters(&inner.local, first, voters).await?;
+                change_voters(&inner.local, first, voters).await?;
             }
-            // `drive` does the rest, also if the caller stops waiting.
+            // `reconcile` does the rest, also if the caller stops waiting.
             inner.local.leaving.lock().insert(node);
         }
         let is_gone = |rolls: &[Roll]| {
@@ -127,6 +184,13 @@ impl Consensus {
         stands_in_for(self.node_id(), &self.group(0)?.roll())
     }
 
+    /// What this node waits for before it reports ready. The text completes "waits for".
+    pub fn awaited_vote(&self) -> Option<String> {
+        let local = &self.inner()?.local;
+        let awaited = local.awaited_vote.lock().clone()?;
+        (!has_vote(self.node_id(), &rolls(local))).then_some(awaited)
+    }
+
     /// Waits until the cluster has removed this node.
     pub async fn removed(&self) {
         match self.inner() {
@@ -142,6 +206,19 @@ impl Consensus {
             let known = &inner.local.is_complete;
             known.store(is_complete, Ordering::Relaxed);
         }
+    }
+}
+
+/// The membership of every group, indexed by group id.
+fn rolls(local: &Local) -> Vec<Roll> {
+    local.started().iter().map(|group| group.roll()).collect()
+}
+
+/// The error on a gateway, or on a node that has just stopped leading group 0.
+fn not_here() -> ChangeError {
+    ChangeError::NotLeader {
+        group: 0,
+        leader: None,
     }
 }
 
@@ -196,29 +273,189 @@ impl Inner {
     }
 }
 
+/// Makes exactly these members voters in a group that this node leads, if the quorum check passes.
+async fn change_voters(
+    local: &Local,
+    group: &Group,
+    voters: BTreeSet<NodeId>,
+) -> Result<(), ChangeError> {
+    check_quorum(local, group, &voters).await?;
+    group.give_votes(voters).await
+}
+
+/// Requires that a majority of these voters has healthy disks and stores an entry written now.
+async fn check_quorum(
+    local: &Local,
+    group: &Group,
+    voters: &BTreeSet<NodeId>,
+) -> Result<(), ChangeError> {
+    let mut others = local.other_members();
+    others.retain(|member| voters.contains(&member.id));
+    let responses = ask_members(local, &others, QUERY_TIMEOUT).await.into_iter();
+    let healthy = responses.filter(|it| !it.cannot_store && !it.in_doubt);
+    let mut healthy: BTreeSet<NodeId> = healthy.map(|it| it.node_id).collect();
+    if space::can_store(&group.wal) && !local.lives.gate.is_closed() {
+        healthy.insert(local.peers.node_id());
+    }
+    if !is_safe(voters, &healthy) {
+        return Err(unsafe_change(group, voters, &healthy));
+    }
+    let index = group.write_blank().await?;
+    let deadline = Instant::now() + STORE_DEADLINE;
+    loop {
+        let stored = &group.stored(index) & &healthy;
+        if is_safe(voters, &stored) {
+            return Ok(());
+        }
+        if Instant::now() >= deadline {
+            return Err(unsafe_change(group, voters, &stored));
+        }
+        sleep(STORE_POLL).await;
+    }
+}
+
+fn unsafe_change(group: &Group, voters: &BTreeSet<NodeId>, able: &BTreeSet<NodeId>) -> ChangeError {
+    let unable = Vec::from_iter(voters.difference(able));
+    let reason = match voters.is_empty() {
+        true => "the last voter cannot be removed: that would leave no majority".to_owned(),
+        false => format!(
+            "the remaining voters {:?} would have no majority: nodes {unable:?} cannot store an \
+             entry now (they are down or behind, or their disks are full or in doubt)",
+            Vec::from_iter(voters)
+        ),
+    };
+    ChangeError::Refused {
+        group: group.id,
+        reason,
+    }
+}
+
+impl Group {
+    /// The newest membership in this node's log.
+    fn roll(&self) -> Roll {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let effective = &metrics.membership_config;
+        let configs = effective.get_joint_config();
+        let committed = &metrics.committed_membership_config;
+        let is_committed = effective.log_id() == committed.log_id();
+        let in_all = |id: &NodeId| {
+            committed
+                .get_joint_config()
+                .iter()
+                .all(|it| it.contains(id))
+        };
+        let address = |(id, node): (&NodeId, &PeerNode)| (*id, node.address.clone());
+        Roll {
+            // In a joint configuration, the last set is the target.
+            voters: configs.last().cloned().unwrap_or_default(),
+            committed_voters: committed.voter_ids().filter(in_all).collect(),
+            nodes: effective.nodes().map(address).collect(),
+            is_settled: is_committed && configs.len() == 1,
+        }
+    }
+
+    /// The ids of the learners.
+    pub(crate) fn without_vote(&self) -> Vec<NodeId> {
+        let roll = self.roll();
+        let nodes = roll.nodes.into_keys();
+        nodes.filter(|id| !roll.voters.contains(id)).collect()
+    }
+
+    /// The time since each member last responded to this leader. Omits members that never have.
+    fn silences(&self) -> BTreeMap<NodeId, Duration> {
+        let metrics = self.raft.metrics();
+        let heard = metrics.borrow_watched().heartbeat.clone();
+        let heard = heard.into_iter().flatten();
+        heard
+            .filter_map(|(id, at)| Some((id, at?.elapsed())))
+            .collect()
+    }
+
+    /// The members that have stored this leader's log up to an index.
+    fn stored(&self, index: u64) -> BTreeSet<NodeId> {
+        let matched = self.matched().into_iter();
+        let stored = matched.filter(|(_, matched)| *matched >= index);
+        stored.map(|(id, _)| id).collect()
+    }
+
+    /// Commits an empty entry, and returns its index.
+    async fn write_blank(&self) -> Result<u64, ChangeError> {
+        let written = self.within_timeout(self.raft.write_blank()).await?;
+        Ok(written.log_id.index)
+    }
+
+    /// Records the addresses of these members. A node that is not a member becomes a learner.
+    async fn set_addresses(&self, nodes: BTreeMap<NodeId, String>) -> Result<(), ChangeError> {
+        let nodes = nodes.into_iter();
+        let nodes = nodes.map(|(id, address)| (id, PeerNode { address }));
+        let change = ChangeMembers::SetNodes(nodes.collect());
+        self.change_membership(change).await
+    }
+
+    /// Makes exactly these members voters, without a quorum check. Other voters become learners.
+    async fn give_votes(&self, voters: BTreeSet<NodeId>) -> Result<(), ChangeError> {
+        let change = ChangeMembers::ReplaceAllVoters(voters);
+        self.change_membership(change).await
+    }
+
+    /// Removes learners from the membership.
+    async fn forget(&self, nodes: BTreeSet<NodeId>) -> Result<(), ChangeError> {
+        let change = ChangeMembers::RemoveNodes(nodes);
+        self.change_membership(change).await
+    }
+
+    async fn change_membership(
+        &self,
+        change: ChangeMembers<NodeId, PeerNode>,
+    ) -> Result<(), ChangeError> {
+        let changed = self.raft.change_membership(change, true);
+        self.within_timeout(changed).await.map(drop)
+    }
+
+    async fn within_timeout<T>(
+        &self,
+        write: impl Future<Output = Result<T, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>>,
+    ) -> Result<T, ChangeError> {
+        let group = self.id;
+        let reason = match timeout(CHANGE_TIMEOUT, write).await {
+            Ok(Ok(outcome)) => return Ok(outcome),
+            Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {
+                let leader = forward.leader_id;
+                return Err(ChangeError::NotLeader { group, leader });
+            }
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => {
+                "no majority has confirmed the change in time; it may still be committed".to_owned()
+            }
+        };
+        Err(ChangeError::Refused { group, reason })
+    }
+}
+
 #[cfg(test)]
 pub(super) mod test {
     use super::*;
 
     /// The check before a removal.
     pub(crate) async fn spared(at: &Consensus, node: NodeId) -> Result<(), ChangeError> {
-        let inner = at.inner().expect("it has groups");
+        let inner = at.inner().expect("the node is a member");
         let mut voters = inner.group(0).roll().voters;
         voters.remove(&node);
-        evidence::check(&inner.local, inner.group(0), &voters).await
+        check_quorum(&inner.local, inner.group(0), &voters).await
     }
 
     /// The leader of group 0 gives up its vote, as when it finishes its own removal.
     pub(crate) async fn demote_leader(at: &Consensus) -> Result<(), ChangeError> {
-        let first = at.inner().expect("it has groups").group(0);
+        let first = at.inner().expect("the node is a member").group(0);
         let mut voters = first.roll().voters;
         voters.remove(&at.node_id());
         first.give_votes(voters).await
     }
 
-    /// Who votes, by group.
+    /// The voters of each group.
     pub(crate) fn votes(consensus: &Consensus) -> Vec<Vec<NodeId>> {
-        let inner = consensus.inner().expect("it has groups");
+        let inner = consensus.inner().expect("the node is a member");
         let voters = inner.groups.iter().map(|group| group.roll().voters);
         voters.map(|voters| voters.into_iter().collect()).collect()
     }

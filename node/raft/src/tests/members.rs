@@ -37,7 +37,12 @@ async fn every_group_comes_after_the_first_one() {
         };
         loop {
             let leader = cluster.leader(0).await;
-            match cluster.node(leader).consensus.admit(address.clone()).await {
+            match cluster
+                .node(leader)
+                .consensus
+                .add_learner(address.clone())
+                .await
+            {
                 Ok(()) => break,
                 Err(ChangeError::NotLeader { .. }) => {}
                 Err(error) => panic!("{error}"),
@@ -65,16 +70,22 @@ async fn every_group_comes_after_the_first_one() {
     let leader = cluster.leader(0).await;
     let gone = cluster.seats[leader].id;
     let removed = cluster.node(leader).consensus.clone();
-    let dismissed = async {
+    let removal = async {
         loop {
             let leader = cluster.leader(0).await;
-            if cluster.node(leader).consensus.dismiss(gone).await.is_ok() {
+            if cluster
+                .node(leader)
+                .consensus
+                .remove_node(gone)
+                .await
+                .is_ok()
+            {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(LIMIT, dismissed).await.unwrap();
+    tokio::time::timeout(LIMIT, removal).await.unwrap();
     tokio::time::timeout(LIMIT, removed.removed())
         .await
         .expect("it notices");
@@ -95,11 +106,8 @@ async fn who_is_removed_is_missed_by_no_group() {
     let goes = 1 - stays;
     let (own, gone) = (cluster.seats[stays].id, cluster.seats[goes].id);
     cluster.hand_over(1, goes).await;
-    let dismissed = cluster.node(stays).consensus.dismiss(gone);
-    tokio::time::timeout(LIMIT, dismissed)
-        .await
-        .unwrap()
-        .unwrap();
+    let removal = cluster.node(stays).consensus.remove_node(gone);
+    tokio::time::timeout(LIMIT, removal).await.unwrap().unwrap();
     cluster.kill(goes).await;
     assert_eq!(votes(&cluster.node(stays).consensus), [[own], [own]]);
     for group in 0..GROUPS {
@@ -123,5 +131,25 @@ async fn a_change_of_leaders_is_not_taken_for_a_lost_majority() {
         matches!(answer, Err(ChangeError::NotLeader { .. })),
         "{answer:?}"
     );
+    cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removal_that_leaves_no_working_majority_is_rejected() {
+    let mut cluster = Cluster::running(3).await;
+    let leader = cluster.lasting_leader(0).await;
+    let (down, up) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.hand_over(1, leader).await;
+    cluster.kill(down).await;
+
+    let consensus = &cluster.node(leader).consensus;
+    let outcome = consensus.remove_node(cluster.seats[up].id).await;
+    let Err(ChangeError::Refused { reason, .. }) = outcome else {
+        panic!("{outcome:?}");
+    };
+    assert!(reason.contains("would have no majority"), "{reason}");
+    assert_eq!(votes(consensus), [[1, 2, 3], [1, 2, 3]]);
+    cluster.propose(0, "after").await;
+    cluster.applied(0, 1).await;
     cluster.kill_all().await;
 }

@@ -217,7 +217,12 @@ async fn a_sole_voter_that_ran_from_an_old_disk_stops_and_removes_no_node() {
         cluster.seats.push(Seat::new(id, dir).await);
         cluster.nodes.push(None);
         let (leader, new) = (cluster.leader(0).await, cluster.members().pop().unwrap());
-        cluster.node(leader).consensus.admit(new).await.unwrap();
+        cluster
+            .node(leader)
+            .consensus
+            .add_learner(new)
+            .await
+            .unwrap();
     }
     for place in [1, 2] {
         cluster.start_one(place).await.unwrap();

@@ -91,6 +91,7 @@ impl Adapter {
         self.change_members(Change::Remove(node)).await.map(drop)
     }
 
+    /// Sends a change to the leader of group 0, and retries while there is none.
     async fn change_members(&self, change: Change) -> Result<NodeId, MembersError> {
         let deadline = Instant::now() + DEADLINE;
         loop {
@@ -137,19 +138,21 @@ impl Adapter {
     async fn carry_out(&self, change: &Change) -> Result<NodeId, MembersError> {
         match change {
             Change::Add(new) => self.take_in(new).await,
-            Change::Remove(node) => {
-                // Record the highest id first, or it could be assigned again after the removal.
-                let members = self.consensus().members().into_iter();
-                let highest = members.map(|member| member.id).max().unwrap_or_default();
-                if self.groups()[0].view().given_node().node < highest {
-                    self.give(highest).await?;
-                }
-                self.consensus().dismiss(*node).await?;
-                Ok(*node)
-            }
+            Change::Remove(node) => self.remove_node_as_leader(*node).await.map(|()| *node),
         }
     }
 
+    async fn remove_node_as_leader(&self, node: NodeId) -> Result<(), MembersError> {
+        // Record the highest id first, or it could be assigned again after the removal.
+        let members = self.consensus().members().into_iter();
+        let highest = members.map(|member| member.id).max().unwrap_or_default();
+        if self.groups()[0].view().given_node().node < highest {
+            self.give(highest).await?;
+        }
+        Ok(self.consensus().remove_node(node).await?)
+    }
+
+    /// Assigns an id and adds a learner. The leader promotes it after it has caught up.
     async fn take_in(&self, new: &NewMember) -> Result<NodeId, MembersError> {
         let NewMember { node_id, address } = new.clone();
         let host = address.rsplit_once(':').map_or("", |(host, _)| host);
@@ -191,7 +194,9 @@ impl Adapter {
             wanted => wanted,
         };
         self.give(id).await?;
-        self.consensus().admit(PeerAddress { id, address }).await?;
+        self.consensus()
+            .add_learner(PeerAddress { id, address })
+            .await?;
         Ok(id)
     }
 
