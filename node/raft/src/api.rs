@@ -327,7 +327,7 @@ pub enum ProposeError {
     /// Another node is the leader, or no leader is known.
     #[error("this node does not lead the group")]
     NotLeader(Option<NodeId>),
-    /// The command is longer than [`super::ENTRY_BYTES_MAX`].
+    /// The command is longer than [`crate::ENTRY_BYTES_MAX`].
     #[error("the command exceeds the maximum size of a log entry")]
     TooLarge,
     /// The node is shutting down, or the group has failed.

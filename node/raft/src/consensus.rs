@@ -16,26 +16,26 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tonic::transport::Channel;
 
-use super::api::{
+use crate::api::{
     Config, GroupStatus, ProposeError, ReadError, SnapshotError, StartError, StateMachine,
 };
-use super::clocks;
-use super::following::Gateway;
-use super::founding;
-use super::group::Group;
-use super::healing;
-use super::identity::{self, Identity};
-use super::local::Local;
-use super::meeting;
-use super::members;
-use super::progress;
-use super::seeds::{Seeds, set_aside};
-use super::space;
-use super::start;
-use super::state_machine::blocking;
+use crate::following::Gateway;
+use crate::group::Group;
+use crate::local::LocalNode;
+use crate::members;
 use crate::peers::{
     Class, Outside, PeerAddress, PeerContact, PeerHandler, PeerPort, Peers, PortHandle, Prober,
 };
+use crate::safety::catch_up;
+use crate::safety::other_cluster;
+use crate::startup;
+use crate::startup::bootstrap;
+use crate::startup::progress;
+use crate::startup::seeds::{Seeds, set_aside};
+use crate::storage::identity::{self, Identity};
+use crate::storage::space;
+use crate::storage::state_machine::blocking;
+use crate::ticker;
 use crate::wal::{Reclaimed, RetainedHistory, Space, Wal};
 use roomcast_base::opaque::Opaque;
 use roomcast_core::ids::{GroupId, NodeId};
@@ -43,19 +43,20 @@ use roomcast_core::ids::{GroupId, NodeId};
 /// A handle to a node's Raft groups. Clones share the groups.
 #[derive(Clone)]
 pub struct Consensus {
-    pub(super) part: Opaque<Part>,
+    pub(super) role: Opaque<Role>,
 }
 
 /// How a node takes part in the groups.
-pub(super) enum Part {
+pub(super) enum Role {
     /// A voter or learner, which stores the logs.
-    Member(Arc<Inner>),
+    Member(Arc<MemberState>),
     /// A gateway, which has only the states.
     Gateway(Arc<Gateway>),
 }
 
-pub(super) struct Inner {
-    pub(super) local: Arc<Local>,
+/// The groups, log and peer port of a voter or learner.
+pub(super) struct MemberState {
+    pub(super) local: Arc<LocalNode>,
     /// The groups, indexed by id.
     pub(super) groups: Vec<Arc<Group>>,
     /// The log that all groups share.
@@ -65,7 +66,7 @@ pub(super) struct Inner {
     lock: Mutex<Option<File>>,
 }
 
-impl Inner {
+impl MemberState {
     pub(super) fn group(&self, group: GroupId) -> &Arc<Group> {
         let group = self.groups.get(group as usize);
         group.expect("the group id is below group_count()")
@@ -110,9 +111,9 @@ impl Consensus {
     ) -> Result<Self, StartError> {
         if config.is_gateway {
             let gateway = Gateway::start(config, outside, listener, machine, handler).await?;
-            let part = Part::Gateway(Arc::new(gateway));
+            let role = Role::Gateway(Arc::new(gateway));
             return Ok(Self {
-                part: Opaque::new(part),
+                role: Opaque::new(role),
             });
         }
         let Some(seeds) = Seeds::of(&config, &outside)? else {
@@ -148,25 +149,30 @@ impl Consensus {
         machine: &(impl Fn(GroupId) -> Arc<dyn StateMachine> + Send),
         handler: Arc<dyn PeerHandler>,
     ) -> Result<Self, StartError> {
-        start::check(&config, seeds)?;
+        startup::check(&config, seeds)?;
         let lock = identity::lock(&config.data_dir)?;
         let stored = Identity::load(&config.data_dir)?;
         match seeds {
-            Some(seeds) => seeds.place(&mut config, stored.as_ref()),
-            None => start::check_owner(&config, stored.as_ref())?,
+            Some(seeds) => seeds.configure(&mut config, stored.as_ref()),
+            None => startup::check_owner(&config, stored.as_ref())?,
         }
         let rate = config.transfer_bytes_per_second;
         let peers = Peers::new(config.node_id, &config.initial_cluster, rate);
         let peers = Arc::new(peers.with_waits(outside.waits).with_tls(outside.tls));
         peers.contacts.load(&config.data_dir);
-        let lives = start::begin_life(&config, stored.as_ref()).await?;
-        let local = Local::new(&config, &outside.advertised, peers.clone(), lives.clone());
+        let generations = startup::begin_generation(&config, stored.as_ref()).await?;
+        let local = LocalNode::new(
+            &config,
+            &outside.advertised,
+            peers.clone(),
+            generations.clone(),
+        );
         let local = Arc::new(local);
         // Before the peer port is served: a node that lost its disk must meet members, or it would
         // take part in a bootstrap.
         if let Some(stored) = &stored {
-            meeting::load(&local)?;
-            local.becomes(stored);
+            other_cluster::load(&local)?;
+            local.set_identity(stored);
         }
         let port = PeerPort {
             peers: peers.clone(),
@@ -176,26 +182,26 @@ impl Consensus {
         let port = port.start(listener);
         let token = port.stop.clone();
 
-        let (identity, answers) = founding::enter(&config, &local, stored, seeds).await?;
+        let (identity, responses) = bootstrap::enter(&config, &local, stored, seeds).await?;
         config.node_id = identity.node_id;
         peers.set_node_id(identity.node_id);
-        local.becomes(&identity);
+        local.set_identity(&identity);
         let reading = || "the log to be read".to_owned();
-        let opened = start::open_log(&config, &identity);
-        let wal = progress::told(&peers.waits, reading, opened).await;
-        members::check_removed(&local, wal.as_ref().ok(), &answers).await?;
+        let opened = startup::open_log(&config, &identity);
+        let wal = progress::with_progress(&peers.waits, reading, opened).await;
+        members::check_removed(&local, wal.as_ref().ok(), &responses).await?;
         let wal = wal?;
         if wal.has_loss() {
-            lives.gate.shut();
+            generations.barrier.close();
         }
         let groups = start_groups(&config, &identity, &wal, &local, machine).await?;
-        healing::allow_elections(&lives.gate, &groups, identity.initialized);
+        catch_up::allow_elections(&generations.barrier, &groups, identity.initialized);
         local.groups.get_or_init(|| groups.clone());
-        tokio::spawn(meeting::watch(local.clone(), token.clone()));
+        tokio::spawn(other_cluster::watch(local.clone(), token.clone()));
         tokio::spawn(space::watch(wal.clone(), token.clone()));
-        tokio::spawn(healing::watch(local.clone(), wal.clone(), token.clone()));
+        tokio::spawn(catch_up::watch(local.clone(), wal.clone(), token.clone()));
         tokio::spawn(members::watch(local.clone(), token.clone()));
-        tokio::spawn(clocks::run(groups.clone(), config.timings, token.clone()));
+        tokio::spawn(ticker::run(groups.clone(), config.timings, token.clone()));
         let first = groups[0].clone();
         let watch = Prober {
             peers,
@@ -204,7 +210,7 @@ impl Consensus {
             data_dir: Some(config.data_dir),
         };
         tokio::spawn(watch.run(token));
-        let inner = Inner {
+        let state = MemberState {
             local,
             groups,
             wal,
@@ -212,33 +218,33 @@ impl Consensus {
             lock: Mutex::new(Some(lock)),
         };
         Ok(Self {
-            part: Opaque::new(Part::Member(Arc::new(inner))),
+            role: Opaque::new(Role::Member(Arc::new(state))),
         })
     }
 
     /// Returns the state of a member, or `None` on a gateway.
-    pub(super) fn inner(&self) -> Option<&Arc<Inner>> {
-        match &*self.part {
-            Part::Member(inner) => Some(inner),
-            Part::Gateway(_) => None,
+    pub(super) fn member_state(&self) -> Option<&Arc<MemberState>> {
+        match &*self.role {
+            Role::Member(state) => Some(state),
+            Role::Gateway(_) => None,
         }
     }
 
     /// Returns a group, or `None` on a gateway.
     pub(super) fn group(&self, group: GroupId) -> Option<&Arc<Group>> {
-        Some(self.inner()?.group(group))
+        Some(self.member_state()?.group(group))
     }
 
     /// Whether this node is a gateway, which follows the groups without a vote or a disk.
     #[must_use]
     pub fn is_gateway(&self) -> bool {
-        matches!(*self.part, Part::Gateway(_))
+        matches!(*self.role, Role::Gateway(_))
     }
 
     /// Whether this node took part in the cluster's bootstrap.
     pub fn is_founder(&self) -> bool {
-        self.inner()
-            .is_some_and(|inner| inner.local.is_founder(self.node_id()))
+        self.member_state()
+            .is_some_and(|state| state.local.is_founder(self.node_id()))
     }
 
     /// This node's id.
@@ -256,9 +262,9 @@ impl Consensus {
     /// The number of groups. Ids start at 0, and methods that take an id panic for an unknown one.
     #[must_use]
     pub fn group_count(&self) -> u32 {
-        let count = match &*self.part {
-            Part::Member(inner) => inner.groups.len(),
-            Part::Gateway(gateway) => gateway.groups.len(),
+        let count = match &*self.role {
+            Role::Member(state) => state.groups.len(),
+            Role::Gateway(gateway) => gateway.groups.len(),
         };
         u32::try_from(count).expect("the number of groups fits in a u32")
     }
@@ -266,29 +272,29 @@ impl Consensus {
     /// The current status of a group.
     #[must_use]
     pub fn status(&self, group: GroupId) -> GroupStatus {
-        match &*self.part {
-            Part::Member(inner) => inner.group(group).status(),
-            Part::Gateway(gateway) => gateway.group(group).status(),
+        match &*self.role {
+            Role::Member(state) => state.group(group).status(),
+            Role::Gateway(gateway) => gateway.group(group).status(),
         }
     }
 
     /// Subscribes to a group's status. `applied` and `first` may lag behind [`Self::status`].
     #[must_use]
     pub fn watch(&self, group: GroupId) -> watch::Receiver<GroupStatus> {
-        match &*self.part {
-            Part::Member(inner) => inner.group(group).watch(),
-            Part::Gateway(gateway) => gateway.group(group).watch(),
+        match &*self.role {
+            Role::Member(state) => state.group(group).watch(),
+            Role::Gateway(gateway) => gateway.group(group).watch(),
         }
     }
 
     /// Waits until the entry at `index` is applied. Returns false if the group stops first.
     pub async fn reaches(&self, group: GroupId, index: u64) -> bool {
-        match &*self.part {
-            Part::Member(inner) => {
-                let mut applied = inner.group(group).told.clone();
+        match &*self.role {
+            Role::Member(state) => {
+                let mut applied = state.group(group).applied_watch.clone();
                 applied.wait_for(|applied| *applied >= index).await.is_ok()
             }
-            Part::Gateway(gateway) => {
+            Role::Gateway(gateway) => {
                 let mut status = gateway.group(group).watch();
                 let reached = status.wait_for(|status| status.applied >= index);
                 reached.await.is_ok()
@@ -321,9 +327,9 @@ impl Consensus {
         group: GroupId,
         indexes: &[u64],
     ) -> Result<Vec<(u64, Bytes)>, ReadError> {
-        match &*self.part {
-            Part::Member(inner) => inner.group(group).read(indexes).await,
-            Part::Gateway(gateway) => gateway.group(group).read(indexes),
+        match &*self.role {
+            Role::Member(state) => state.group(group).read(indexes).await,
+            Role::Gateway(gateway) => gateway.group(group).read(indexes),
         }
     }
 
@@ -354,10 +360,10 @@ impl Consensus {
         &self,
         needs: impl RetainedHistory + Send + Sync + 'static,
     ) -> io::Result<Reclaimed> {
-        let Some(inner) = self.inner() else {
+        let Some(state) = self.member_state() else {
             return Ok(Reclaimed::default());
         };
-        let wal = inner.wal.clone();
+        let wal = state.wal.clone();
         blocking(move || wal.reclaim(&needs)).await
     }
 
@@ -370,9 +376,9 @@ impl Consensus {
     /// Returns the size of the log on disk and in memory, in bytes.
     #[must_use]
     pub fn log_size(&self) -> (u64, usize) {
-        match &*self.part {
-            Part::Member(inner) => (inner.wal.size().1, inner.wal.memory_bytes()),
-            Part::Gateway(gateway) => (0, gateway.groups.iter().map(|g| g.recent_bytes()).sum()),
+        match &*self.role {
+            Role::Member(state) => (state.wal.size().1, state.wal.memory_bytes()),
+            Role::Gateway(gateway) => (0, gateway.groups.iter().map(|g| g.recent_bytes()).sum()),
         }
     }
 
@@ -380,16 +386,16 @@ impl Consensus {
     /// let retention free space are written in any case.
     #[must_use]
     pub fn has_space(&self) -> bool {
-        let space = self.inner().map(|inner| inner.wal.space());
+        let space = self.member_state().map(|state| state.wal.space());
         space.is_none_or(|space| space == Space::Enough)
     }
 
     /// All members, by id, at the addresses this node would dial.
     #[must_use]
     pub fn members(&self) -> Vec<PeerAddress> {
-        let members = match &*self.part {
-            Part::Member(inner) => inner.group(0).members(),
-            Part::Gateway(gateway) => gateway.group(0).members().into_iter().collect(),
+        let members = match &*self.role {
+            Role::Member(state) => state.group(0).members(),
+            Role::Gateway(gateway) => gateway.group(0).members().into_iter().collect(),
         };
         let peers = self.peers();
         let member = |(id, address)| PeerAddress {
@@ -401,9 +407,9 @@ impl Consensus {
 
     /// The ids of all other nodes, both members and gateways.
     pub fn others(&self) -> Vec<NodeId> {
-        let members: Vec<NodeId> = match &*self.part {
-            Part::Member(inner) => inner.group(0).member_ids(),
-            Part::Gateway(gateway) => gateway.group(0).members().into_keys().collect(),
+        let members: Vec<NodeId> = match &*self.role {
+            Role::Member(state) => state.group(0).member_ids(),
+            Role::Gateway(gateway) => gateway.group(0).members().into_keys().collect(),
         };
         let gateways = self.peers().gateways().into_iter().map(|node| node.id);
         let nodes = members.into_iter().chain(gateways);
@@ -435,7 +441,7 @@ impl Consensus {
     /// The group is stopped.
     pub async fn transfer_leader(&self, group: GroupId, to: NodeId) -> Result<(), ProposeError> {
         match self.group(group) {
-            Some(group) => group.hand_to(to).await,
+            Some(group) => group.transfer_leader(to).await,
             None => Ok(()),
         }
     }
@@ -444,7 +450,7 @@ impl Consensus {
     /// voter, or does not respond.
     #[must_use]
     pub fn transfer_obstacle(&self, group: GroupId, to: NodeId) -> Option<String> {
-        self.group(group)?.obstacle(to)
+        self.group(group)?.transfer_obstacle(to)
     }
 
     /// The nodes that could take over a group that this one leads.
@@ -472,31 +478,32 @@ impl Consensus {
     /// Describes the problem with this node's disk, or returns `None` if it has room and keeps up.
     #[must_use]
     pub fn disk_trouble(&self) -> Option<String> {
-        self.inner()?.wal.disk_problem()
+        self.member_state()?.wal.disk_problem()
     }
 
     /// Whether this node's disk accepts the entries of a group's leader. If it does not, the node
     /// falls further and further behind.
     #[must_use]
     pub fn takes_entries(&self, group: GroupId) -> bool {
-        let Some(inner) = self.inner() else {
+        let Some(state) = self.member_state() else {
             return true;
         };
-        let wal = &inner.wal;
+        let wal = &state.wal;
         let is_in_step = || self.status(group).leading || wal.may_overdraw(group);
         !wal.is_stalled() && (wal.space() > Space::Exhausted || is_in_step())
     }
 
     /// Whether this node's disk has stopped completing writes.
     pub fn is_stalled(&self) -> bool {
-        self.inner().is_some_and(|inner| inner.wal.is_stalled())
+        self.member_state()
+            .is_some_and(|state| state.wal.is_stalled())
     }
 
     /// Records whether the leader of a group has just reported that it rejects new events.
     pub fn leader_rejects_events(&self, group: GroupId, rejects: bool) {
-        if let Some(inner) = self.inner() {
+        if let Some(state) = self.member_state() {
             let until = rejects.then(|| Instant::now() + space::OVERDRAFT_FOR);
-            inner.wal.allow_overdraft(group, until);
+            state.wal.allow_overdraft(group, until);
         }
     }
 
@@ -504,19 +511,22 @@ impl Consensus {
     /// has diverged from the other nodes'.
     #[must_use]
     pub fn doubt(&self) -> Option<String> {
-        let inner = self.inner()?;
-        let gate = &inner.local.lives.gate;
-        if gate.superseded_by.get().is_some() {
+        let state = self.member_state()?;
+        let barrier = &state.local.generations.barrier;
+        if barrier.superseded_by.get().is_some() {
             return self.other_cluster();
         }
-        if let Some(what) = gate.waiting() {
-            return Some(match gate.is_in_doubt() {
+        if let Some(what) = barrier.waiting() {
+            return Some(match barrier.is_in_doubt() {
                 true => format!("this node's disk may be out of date: it waits for {what}"),
                 false => format!("this node is the only voter: it waits for {what}"),
             });
         }
-        let differs = inner.groups.iter().find(|group| group.agreement.differs());
-        differs.map(|group| {
+        let has_diverged = state
+            .groups
+            .iter()
+            .find(|group| group.divergence.has_diverged());
+        has_diverged.map(|group| {
             format!(
                 "this node's state of group {} has diverged from the other nodes",
                 group.id
@@ -526,38 +536,38 @@ impl Consensus {
 
     /// Describes the other cluster that this node has met, if there is one.
     pub fn other_cluster(&self) -> Option<String> {
-        meeting::describe(&self.inner()?.local)
+        other_cluster::describe(&self.member_state()?.local)
     }
 
     /// Reports that a group's leader has not confirmed for a while that this node is current. A
     /// gateway then switches to another replica, unless the gateway itself is the one that lags.
     pub fn suspect(&self, group: GroupId) {
-        if let Part::Gateway(gateway) = &*self.part {
-            gateway.group(group).doubt();
+        if let Role::Gateway(gateway) = &*self.role {
+            gateway.group(group).suspect_source();
         }
     }
 
     /// The connections to the other nodes.
     pub fn peers(&self) -> &Peers {
-        match &*self.part {
-            Part::Member(inner) => &inner.local.peers,
-            Part::Gateway(gateway) => &gateway.peers,
+        match &*self.role {
+            Role::Member(state) => &state.local.peers,
+            Role::Gateway(gateway) => &gateway.peers,
         }
     }
 
     /// Stops all groups without transferring leadership, closes the peer connections, and unlocks
     /// the data directory. All appended entries are on disk afterwards.
     pub async fn shutdown(&self) {
-        let inner = match &*self.part {
-            Part::Member(inner) => inner,
-            Part::Gateway(gateway) => return gateway.shutdown().await,
+        let state = match &*self.role {
+            Role::Member(state) => state,
+            Role::Gateway(gateway) => return gateway.shutdown().await,
         };
-        stop_groups(&inner.groups, &inner.wal).await;
-        inner.port.stop.cancel();
-        healing::end(&inner.local).await;
-        inner.local.peers.disconnect();
-        inner.port.end().await;
-        drop(inner.lock.lock().take());
+        stop_groups(&state.groups, &state.wal).await;
+        state.port.stop.cancel();
+        catch_up::end(&state.local).await;
+        state.local.peers.disconnect();
+        state.port.end().await;
+        drop(state.lock.lock().take());
     }
 }
 
@@ -590,13 +600,13 @@ async fn start_groups(
     config: &Config,
     identity: &Identity,
     wal: &Wal,
-    local: &Local,
+    local: &LocalNode,
     machine: &(impl Fn(GroupId) -> Arc<dyn StateMachine> + Send),
 ) -> Result<Vec<Arc<Group>>, StartError> {
     let mut groups = Vec::new();
     for id in 0..identity.groups {
-        let (lives, peers) = (local.lives.clone(), local.peers.clone());
-        match Group::start(id, config, wal, lives, peers, machine(id)).await {
+        let (generations, peers) = (local.generations.clone(), local.peers.clone());
+        match Group::start(id, config, wal, generations, peers, machine(id)).await {
             Ok(group) => groups.push(Arc::new(group)),
             Err(e) => {
                 stop_groups(&groups, wal).await;
@@ -604,7 +614,7 @@ async fn start_groups(
             }
         }
     }
-    if let Err(e) = start::initialize(config, identity, &groups).await {
+    if let Err(e) = startup::initialize(config, identity, &groups).await {
         stop_groups(&groups, wal).await;
         return Err(e);
     }

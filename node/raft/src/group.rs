@@ -16,25 +16,25 @@ use openraft::{Instant as _, Raft, ServerState};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
-use super::agreement::Agreement;
-use super::api::{
+use crate::api::{
     Config, GroupStatus, ProposeError, ReadError, SnapshotError, StartError, StateMachine,
 };
-use super::clocks::Heard;
-use super::gate::Gate;
-use super::identity::{create_durably, group_dir};
-use super::install;
-use super::lives::Lives;
-use super::log_store::LogStore;
-use super::network::Network;
-use super::progress;
-use super::settings::{ENTRY_BYTES_MAX, raft_config, vote_timeout};
-use super::snapshot::{SnapshotFile, SnapshotStore};
-use super::state_machine::{Machine, blocking};
-use super::transfer::{Arriving, Sendings};
-use super::types::{LogEntry, LogId, Proposal, StoredMembership, TypeConfig, Vote};
-use super::watcher::Watcher;
+use crate::network::client::Network;
 use crate::peers::Peers;
+use crate::safety::barrier::VoteBarrier;
+use crate::safety::divergence::Divergence;
+use crate::safety::generation::Generations;
+use crate::settings::{ENTRY_BYTES_MAX, raft_config, vote_timeout};
+use crate::startup::progress;
+use crate::status::StatusPublisher;
+use crate::storage::identity::{create_durably, group_dir};
+use crate::storage::install;
+use crate::storage::log_store::LogStore;
+use crate::storage::snapshot::{SnapshotFile, SnapshotStore};
+use crate::storage::state_machine::{Machine, blocking};
+use crate::ticker::LeaderContact;
+use crate::transfer::{OutgoingSnapshots, PartialSnapshot};
+use crate::types::{LogEntry, LogId, Proposal, StoredMembership, TypeConfig, Vote};
 use crate::wal::{Space, Wal};
 use roomcast_core::ids::{GroupId, NodeId};
 
@@ -43,7 +43,7 @@ const SNAPSHOT_RETRY: Duration = Duration::from_millis(500);
 
 /// How many entries a voter may lack and still take over. It receives them within milliseconds, and
 /// the group waits for that.
-const BEHIND_MAX: u64 = 512;
+const TRANSFER_LAG_MAX: u64 = 512;
 
 /// One Raft group on a member.
 pub(crate) struct Group {
@@ -52,15 +52,15 @@ pub(crate) struct Group {
     pub(super) state: Arc<dyn StateMachine>,
     pub(super) log: LogStore,
     /// Detects that this node's state has diverged from the other nodes'.
-    pub(crate) agreement: Arc<Agreement>,
+    pub(crate) divergence: Arc<Divergence>,
     /// The log of all groups, used to check the free disk space.
     pub(crate) wal: Wal,
     /// When this node last heard from the group's leader.
-    pub(crate) heard: Arc<Heard>,
+    pub(crate) heard: Arc<LeaderContact>,
     /// Decides whether this node may lead.
-    gate: Arc<Gate>,
+    barrier: Arc<VoteBarrier>,
     /// Held during a membership change of this group.
-    pub(super) changing: tokio::sync::Mutex<()>,
+    pub(super) change_lock: tokio::sync::Mutex<()>,
     /// Serializes snapshot installs.
     installs: Arc<tokio::sync::Mutex<()>>,
     /// The last applied index. It can be ahead of `status`.
@@ -75,11 +75,11 @@ pub(crate) struct Group {
     /// The snapshots that this node has created or received.
     pub(super) snapshots: Arc<SnapshotStore>,
     /// The last applied index, for tasks that wait for it to advance.
-    pub(super) told: watch::Receiver<u64>,
+    pub(super) applied_watch: watch::Receiver<u64>,
     /// The snapshot that this node is receiving.
-    pub(crate) arriving: Arriving,
+    pub(crate) partial_snapshot: PartialSnapshot,
     /// The snapshots that this node is sending.
-    sendings: Arc<Sendings>,
+    transfers: Arc<OutgoingSnapshots>,
 }
 
 async fn open_snapshots(data_dir: PathBuf, id: GroupId) -> io::Result<Arc<SnapshotStore>> {
@@ -97,50 +97,50 @@ impl Group {
         id: GroupId,
         config: &Config,
         wal: &Wal,
-        lives: Arc<Lives>,
+        generations: Arc<Generations>,
         peers: Arc<Peers>,
         state: Arc<dyn StateMachine>,
     ) -> Result<Self, StartError> {
         let failed = |reason: String| StartError::Group { group: id, reason };
-        let agreement = Arc::<Agreement>::default();
-        let mut log = LogStore::new(wal.group(id), agreement.clone());
+        let divergence = Arc::<Divergence>::default();
+        let mut log = LogStore::new(wal.group(id), divergence.clone());
         let snapshots = open_snapshots(config.data_dir.clone(), id).await;
         let snapshots = snapshots.map_err(|e| failed(e.to_string()))?;
         let newest = snapshots.current().and_then(|file| file.meta.last_log_id);
-        let begun = log.begin_behind(newest).await;
+        let begun = log.start_after(newest).await;
         begun.map_err(|e| failed(e.to_string()))?;
-        let sendings = Arc::new(Sendings::default());
+        let transfers = Arc::new(OutgoingSnapshots::default());
         let machine = Machine::new(
             state.clone(),
             snapshots.clone(),
-            sendings.clone(),
-            agreement.clone(),
+            transfers.clone(),
+            divergence.clone(),
         );
-        let told = machine.told();
+        let applied_watch = machine.applied_watch();
         let network = Network {
             peers: peers.clone(),
             group: id,
             vote_timeout: vote_timeout(&config.timings),
-            sendings: sendings.clone(),
-            lives: lives.clone(),
+            transfers: transfers.clone(),
+            generations: generations.clone(),
         };
         let mut raft_config = raft_config(&config.timings)?;
-        // `healing::allow_elections` enables elections later.
+        // `catch_up::allow_elections` enables elections later.
         Arc::make_mut(&mut raft_config).enable_elect = false;
         let end = log.end().1.map_or(0, |last| last.index);
         let replayed = || {
-            let applied = agreement.applied.load(Ordering::Relaxed);
+            let applied = divergence.applied.load(Ordering::Relaxed);
             format!("group {id} to replay its log: entry {applied} of {end}")
         };
         let raft = Raft::new(config.node_id, raft_config, network, log.clone(), machine);
-        let raft = progress::told(&peers.waits, replayed, raft).await;
+        let raft = progress::with_progress(&peers.waits, replayed, raft).await;
         let raft = raft.map_err(|e| failed(e.to_string()))?;
         // After this call the metrics have the membership of the log.
         let running = raft.with_raft_state(|_| ()).await;
         running.map_err(|e| failed(e.to_string()))?;
         let (publish, status) = watch::channel(GroupStatus::default());
         let stopping = Arc::new(AtomicBool::new(false));
-        let watcher = Watcher {
+        let publisher = StatusPublisher {
             id,
             log: log.clone(),
             publish,
@@ -148,23 +148,23 @@ impl Group {
             stopping: stopping.clone(),
             on_fatal: config.on_fatal.clone(),
         };
-        tokio::spawn(watcher.run(raft.metrics(), raft.server_metrics()));
+        tokio::spawn(publisher.run(raft.metrics(), raft.server_metrics()));
         let snapshot_timeout = config.timings.install_snapshot;
         Ok(Self {
             id,
             state,
             raft,
-            arriving: Arriving::new(snapshots.clone()),
+            partial_snapshot: PartialSnapshot::new(snapshots.clone()),
             snapshots,
-            told,
-            sendings,
+            applied_watch,
+            transfers,
             log,
-            applied: agreement.applied.clone(),
-            agreement,
+            applied: divergence.applied.clone(),
+            divergence,
             wal: wal.clone(),
             heard: Arc::default(),
-            gate: lives.gate.clone(),
-            changing: tokio::sync::Mutex::default(),
+            barrier: generations.barrier.clone(),
+            change_lock: tokio::sync::Mutex::default(),
             installs: Arc::default(),
             status,
             stopping,
@@ -178,7 +178,7 @@ impl Group {
         let mut status = *self.status.borrow();
         status.applied = self.applied();
         status.first = self.log.first();
-        if status.leading && !self.gate.takes_entries() {
+        if status.leading && !self.barrier.accepts_entries() {
             (status.leading, status.leader) = (false, None);
         }
         status
@@ -195,7 +195,7 @@ impl Group {
         if command.len() > ENTRY_BYTES_MAX {
             return Err(ProposeError::TooLarge);
         }
-        if !self.gate.takes_entries() {
+        if !self.barrier.accepts_entries() {
             return Err(ProposeError::NotLeader(None));
         }
         let (accepted, index) = oneshot::channel();
@@ -236,7 +236,7 @@ impl Group {
         }
     }
 
-    /// Reads those of the commands that this node has; see [`LogStore::some_commands`].
+    /// Reads those of the commands that this node has; see [`LogStore::present_commands`].
     pub(crate) async fn read_some(
         &self,
         indexes: Vec<u64>,
@@ -249,7 +249,7 @@ impl Group {
         let known = end.unwrap_or(indexes.len());
         let count = indexes.len();
         blocking(move || {
-            let (found, looked_at) = log.some_commands(&indexes[..known], bytes_max)?;
+            let (found, looked_at) = log.present_commands(&indexes[..known], bytes_max)?;
             let looked_at = if looked_at == known { count } else { looked_at };
             Ok((found, looked_at))
         })
@@ -266,10 +266,10 @@ impl Group {
     pub(crate) async fn snapshot(&self) -> Result<u64, SnapshotError> {
         let wanted = self.applied();
         let deadline = Instant::now() + self.snapshot_timeout;
-        let refused = self.snapshots.refused();
+        let skipped = self.snapshots.skipped();
         let mut metrics = self.raft.metrics();
         while Instant::now() < deadline {
-            if self.snapshots.refused() != refused {
+            if self.snapshots.skipped() != skipped {
                 return Err(SnapshotError::NoRoom);
             }
             // Copy the value, because openraft's core would block on the metrics' lock.
@@ -278,9 +278,9 @@ impl Group {
             if let Some(made) = made
                 && made >= wanted
             {
-                let arriving = self.arriving.clone();
+                let partial_snapshot = self.partial_snapshot.clone();
                 let forgotten = blocking(move || {
-                    arriving.forget_upto(newest);
+                    partial_snapshot.forget_upto(newest);
                     Ok(())
                 });
                 forgotten.await.map_err(|_| SnapshotError::Stopped)?;
@@ -307,9 +307,9 @@ impl Group {
     /// Installs a leader's snapshot and returns this node's vote. The install continues if the
     /// caller is cancelled.
     pub(crate) async fn install(&self, vote: Vote, file: SnapshotFile) -> Result<Vote, String> {
-        let (raft, turns) = (self.raft.clone(), self.installs.clone());
+        let (raft, installs) = (self.raft.clone(), self.installs.clone());
         let installed = tokio::spawn(async move {
-            let _turn = turns.lock().await;
+            let _guard = installs.lock().await;
             install::install(&raft, vote, file).await
         });
         installed.await.map_err(|e| e.to_string())?
@@ -331,9 +331,9 @@ impl Group {
     /// be followed by another one, forever.
     pub(crate) async fn purge(&self, upto: u64) -> Result<(), SnapshotError> {
         let upto = match self.wal.space() {
-            Space::Enough => self.sendings.hold(upto, &self.matched()),
+            Space::Enough => self.transfers.hold(upto, &self.matched()),
             Space::Low | Space::Exhausted => {
-                self.sendings.let_go();
+                self.transfers.clear();
                 upto
             }
         };
@@ -366,7 +366,7 @@ impl Group {
 
     /// The members and their addresses, from the newest membership in the log.
     pub(crate) fn members(&self) -> Vec<(NodeId, String)> {
-        let membership = self.membership();
+        let membership = self.stored_membership();
         let members = membership.nodes();
         members
             .map(|(id, node)| (*id, node.address.clone()))
@@ -375,12 +375,15 @@ impl Group {
 
     /// The ids of the members, without copying their addresses.
     pub(crate) fn member_ids(&self) -> Vec<NodeId> {
-        self.membership().nodes().map(|(id, _)| *id).collect()
+        self.stored_membership()
+            .nodes()
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     /// The voters and their addresses.
     pub(crate) fn voters(&self) -> Vec<(NodeId, String)> {
-        let membership = self.membership();
+        let membership = self.stored_membership();
         let voters: Vec<NodeId> = membership.voter_ids().collect();
         let mut members = self.members();
         members.retain(|(id, _)| voters.contains(id));
@@ -388,14 +391,14 @@ impl Group {
     }
 
     /// The newest membership in the log.
-    pub(super) fn membership(&self) -> Arc<StoredMembership> {
+    pub(super) fn stored_membership(&self) -> Arc<StoredMembership> {
         let metrics = self.raft.metrics();
         metrics.borrow_watched().membership_config.clone()
     }
 
     /// Returns why a node cannot take over from this leader. The check matters because a leader
     /// accepts no entries from the start of a transfer until the next election ends.
-    pub(crate) fn obstacle(&self, to: NodeId) -> Option<String> {
+    pub(crate) fn transfer_obstacle(&self, to: NodeId) -> Option<String> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         if metrics.state != ServerState::Leader {
@@ -422,11 +425,11 @@ impl Group {
         let matched = metrics.replication.iter().flatten();
         let behind = matched.filter(|(_, has)| {
             let has = Option::as_ref(has).map_or(0, |id| id.index);
-            has + BEHIND_MAX < last
+            has + TRANSFER_LAG_MAX < last
         });
         let mut behind: Vec<NodeId> = behind.map(|(id, _)| *id).collect();
         drop(metrics);
-        behind.retain(|id| self.obstacle(*id).is_none());
+        behind.retain(|id| self.transfer_obstacle(*id).is_none());
         behind
     }
 
@@ -434,14 +437,14 @@ impl Group {
     pub(crate) fn successors(&self) -> Vec<NodeId> {
         let own = self.raft.metrics().borrow_watched().id;
         let mut others: Vec<NodeId> = self.voters().into_iter().map(|(id, _)| id).collect();
-        others.retain(|id| self.obstacle(*id).is_none());
+        others.retain(|id| self.transfer_obstacle(*id).is_none());
         others.sort_unstable_by_key(|id| (*id < own, *id));
         others
     }
 
     /// Transfers leadership, if this node is the leader and the target can take over.
-    pub(crate) async fn hand_to(&self, to: NodeId) -> Result<(), ProposeError> {
-        if let Some(reason) = self.obstacle(to) {
+    pub(crate) async fn transfer_leader(&self, to: NodeId) -> Result<(), ProposeError> {
+        if let Some(reason) = self.transfer_obstacle(to) {
             tracing::warn!(group = self.id, to, reason, "not transferring leadership");
             return Ok(());
         }

@@ -7,21 +7,21 @@ use std::io;
 use bytes::Bytes;
 use roomcast_proto::peer as pb;
 
-use super::api::ReadError;
-use super::consensus::{Consensus, Part};
-use super::convert::entry_from_wire;
-use super::log_store::to_record;
-use super::settings::{
-    BACKFILL_STORE_BYTES, BACKFILL_TIMEOUT, PAGE_ENTRY_COUNT_MAX, QUESTION_ENTRY_COUNT_MAX,
-};
-use super::state_machine::blocking;
-use super::types::{Content, LogEntry};
+use crate::api::ReadError;
+use crate::consensus::{Consensus, Role};
+use crate::network::convert::entry_from_wire;
 use crate::peers::{Class, QUERY_TIMEOUT};
+use crate::settings::{
+    BACKFILL_ENTRY_COUNT_MAX, BACKFILL_STORE_BYTES, BACKFILL_TIMEOUT, PAGE_ENTRY_COUNT_MAX,
+};
+use crate::storage::log_store::to_record;
+use crate::storage::state_machine::blocking;
+use crate::types::{Content, LogEntry};
 use crate::wal::{Record, Space, Wal};
 use roomcast_core::ids::{GroupId, NodeId};
 
 /// How many remote entries a reader requests at once. Each may have the maximum size.
-const ELSEWHERE_ENTRY_COUNT: usize = 16;
+const REMOTE_ENTRY_COUNT: usize = 16;
 
 /// The result of a backfill.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub struct Backfilled {
 }
 
 /// Buffers fetched entries and writes them to this node's log.
-struct Filling {
+struct Backfill {
     wal: Wal,
     group: GroupId,
     /// Entries that are not stored yet.
@@ -42,7 +42,7 @@ struct Filling {
     stored: Backfilled,
 }
 
-impl Filling {
+impl Backfill {
     async fn take(&mut self, entries: Vec<LogEntry>) -> io::Result<()> {
         for entry in entries {
             let record = to_record(entry);
@@ -71,7 +71,7 @@ impl Filling {
 }
 
 /// A request for entries to one member.
-struct Question<'a> {
+struct EntryRequest<'a> {
     group: GroupId,
     indexes: &'a [u64],
     background: bool,
@@ -97,21 +97,21 @@ impl Consensus {
         // A member asks the leader first, because it has applied the most. A gateway asks it last,
         // to spare it the work.
         members.sort_by_key(|&id| (Some(id) == leader) == self.is_gateway());
-        let mut found: BTreeMap<u64, Bytes> = self.here(group, indexes).await?;
+        let mut found: BTreeMap<u64, Bytes> = self.read_local(group, indexes).await?;
         for member in members {
             let mut rest = indexes.to_vec();
             rest.retain(|index| !found.contains_key(index));
             if rest.is_empty() {
                 break;
             }
-            let question = Question {
+            let request = EntryRequest {
                 group,
                 indexes: &rest,
                 background: false,
             };
-            let entries = self.ask_all(member, &question).await.into_iter();
+            let entries = self.ask_all(member, &request).await.into_iter();
             let entries: Vec<_> = entries.filter_map(command).collect();
-            if let Part::Gateway(gateway) = &*self.part {
+            if let Role::Gateway(gateway) = &*self.role {
                 gateway.group(group).remember(&entries);
             }
             found.extend(entries);
@@ -122,11 +122,15 @@ impl Consensus {
     }
 
     /// Reads those of the commands that this node has.
-    async fn here(&self, group: GroupId, indexes: &[u64]) -> io::Result<BTreeMap<u64, Bytes>> {
-        let here = match &*self.part {
-            Part::Gateway(gateway) => gateway.group(group).read_some(indexes),
-            Part::Member(inner) => {
-                let group = inner.group(group);
+    async fn read_local(
+        &self,
+        group: GroupId,
+        indexes: &[u64],
+    ) -> io::Result<BTreeMap<u64, Bytes>> {
+        let here = match &*self.role {
+            Role::Gateway(gateway) => gateway.group(group).read_some(indexes),
+            Role::Member(state) => {
+                let group = state.group(group);
                 let (here, _) = group.read_some(indexes.to_vec(), usize::MAX).await?;
                 here.into_iter().filter_map(command).collect()
             }
@@ -149,17 +153,17 @@ impl Consensus {
         let Some(here) = self.group(group) else {
             // A gateway keeps no history.
             return self
-                .read_anywhere(group, &asked[..asked.len().min(ELSEWHERE_ENTRY_COUNT)])
+                .read_anywhere(group, &asked[..asked.len().min(REMOTE_ENTRY_COUNT)])
                 .await;
         };
         let (here, looked_at) = here.read_some(asked.to_vec(), bytes_max).await?;
         let mut found: BTreeMap<u64, Bytes> = here.into_iter().filter_map(command).collect();
         let mut holes = asked[..looked_at].to_vec();
         holes.retain(|index| !found.contains_key(index));
-        if let Some(later) = holes.get(ELSEWHERE_ENTRY_COUNT) {
+        if let Some(later) = holes.get(REMOTE_ENTRY_COUNT) {
             // This entry and all later ones are left for the next call.
             found.split_off(later);
-            holes.truncate(ELSEWHERE_ENTRY_COUNT);
+            holes.truncate(REMOTE_ENTRY_COUNT);
         }
         if !holes.is_empty() {
             found.extend(self.read_anywhere(group, &holes).await?);
@@ -186,15 +190,15 @@ impl Consensus {
     /// # Errors
     /// A disk operation failed.
     pub async fn backfill(&self, group: GroupId, indexes: &[u64]) -> io::Result<Backfilled> {
-        let Some(inner) = self.inner() else {
+        let Some(state) = self.member_state() else {
             return Ok(Backfilled::default());
         };
         let leader = self.status(group).leader;
         let mut members = self.other_members();
         // Ask the leader last, because it is the busiest.
         members.sort_by_key(|&id| Some(id) == leader);
-        let mut filling = Filling {
-            wal: inner.wal.clone(),
+        let mut backfill = Backfill {
+            wal: state.wal.clone(),
             group,
             waiting: Vec::new(),
             waiting_bytes: 0,
@@ -204,26 +208,26 @@ impl Consensus {
         for member in members {
             let mut lacking = Vec::new();
             let mut asked = rest.as_slice();
-            while !asked.is_empty() && inner.wal.space() == Space::Enough {
-                let question = Question {
+            while !asked.is_empty() && state.wal.space() == Space::Enough {
+                let request = EntryRequest {
                     group,
-                    indexes: &asked[..asked.len().min(QUESTION_ENTRY_COUNT_MAX)],
+                    indexes: &asked[..asked.len().min(BACKFILL_ENTRY_COUNT_MAX)],
                     background: true,
                 };
-                let Some((entries, looked_at)) = self.ask(member, &question).await else {
+                let Some((entries, looked_at)) = self.ask(member, &request).await else {
                     break;
                 };
                 let (answered, later) = asked.split_at(looked_at.clamp(1, asked.len()));
                 let found: BTreeSet<u64> = entries.iter().map(|e| e.log_id.index).collect();
                 lacking.extend(answered.iter().filter(|index| !found.contains(index)));
-                filling.take(entries).await?;
+                backfill.take(entries).await?;
                 asked = later;
             }
             lacking.extend_from_slice(asked);
             rest = lacking;
         }
-        filling.store().await?;
-        Ok(filling.stored)
+        backfill.store().await?;
+        Ok(backfill.stored)
     }
 
     fn other_members(&self) -> Vec<NodeId> {
@@ -232,13 +236,13 @@ impl Consensus {
     }
 
     /// Fetches the requested entries that a member has. Stops early if the member stops responding.
-    async fn ask_all(&self, member: NodeId, question: &Question<'_>) -> Vec<LogEntry> {
+    async fn ask_all(&self, member: NodeId, request: &EntryRequest<'_>) -> Vec<LogEntry> {
         let mut found = Vec::new();
-        let mut rest = question.indexes;
+        let mut rest = request.indexes;
         while !rest.is_empty() {
-            let page = Question {
+            let page = EntryRequest {
                 indexes: rest,
-                ..*question
+                ..*request
             };
             let Some((entries, looked_at)) = self.ask(member, &page).await else {
                 break;
@@ -250,21 +254,25 @@ impl Consensus {
     }
 
     /// Fetches one page of entries. Also returns how many of the indexes the member has examined.
-    async fn ask(&self, member: NodeId, question: &Question<'_>) -> Option<(Vec<LogEntry>, usize)> {
-        let (class, limit) = match question.background {
+    async fn ask(
+        &self,
+        member: NodeId,
+        request: &EntryRequest<'_>,
+    ) -> Option<(Vec<LogEntry>, usize)> {
+        let (class, limit) = match request.background {
             true => (Class::Bulk, BACKFILL_TIMEOUT),
             false => (Class::Traffic, QUERY_TIMEOUT),
         };
         let mut client = self.peers().client(member, class)?;
-        let request = pb::ReadEntriesRequest {
+        let message = pb::ReadEntriesRequest {
             header: Some(self.peers().header(member)),
-            group: question.group,
-            indexes: question.indexes.to_vec(),
-            background: question.background,
+            group: request.group,
+            indexes: request.indexes.to_vec(),
+            background: request.background,
         };
-        let group = question.group;
-        let answer = match tokio::time::timeout(limit, client.read_entries(request)).await {
-            Ok(Ok(answer)) => answer.into_inner(),
+        let group = request.group;
+        let response = match tokio::time::timeout(limit, client.read_entries(message)).await {
+            Ok(Ok(response)) => response.into_inner(),
             Ok(Err(status)) => {
                 tracing::debug!(member, group, error = %status,
                     "cannot read entries from a member");
@@ -272,11 +280,14 @@ impl Consensus {
             }
             Err(_) => return None,
         };
-        let asked: BTreeSet<u64> = question.indexes.iter().copied().collect();
+        let asked: BTreeSet<u64> = request.indexes.iter().copied().collect();
         let wanted = |entry: &LogEntry| asked.contains(&entry.log_id.index);
-        let entries = answer.entries.into_iter();
+        let entries = response.entries.into_iter();
         let entries = entries.map_while(|entry| entry_from_wire(entry).ok());
-        Some((entries.filter(wanted).collect(), answer.looked_at as usize))
+        Some((
+            entries.filter(wanted).collect(),
+            response.looked_at as usize,
+        ))
     }
 }
 

@@ -1,76 +1,55 @@
-//! Consensus: several Raft groups per node. The only module that names openraft. It knows nothing
-//! of commands and states: to it they are bytes. It never decides when to make a snapshot or to
-//! purge.
+//! Runs the Raft groups of a node. This is the only crate that uses openraft.
 //!
-//! The road of a proposal: [`Consensus::propose`] - openraft's core - `log_store` (fdatasync) and
-//! `network` (one pipelined stream per peer and group) - commit - `state_machine` - the
-//! [`StateMachine`] of the floor above.
+//! - `api`: the configuration, traits and errors for the layers above.
+//! - `consensus`: [`Consensus`], the handle to all groups.
+//! - `group`: one Raft group.
+//! - `status`: derives a group's status from openraft's metrics.
+//! - `ticker`: one timer for all groups.
+//! - `history`: reads and backfills entries from other members.
+//! - `local`: this node's identity and shared state.
+//! - `settings`: limits, timeouts and openraft's configuration.
+//! - `types`: openraft's type configuration.
+//! - `startup`: bootstrapping or joining a cluster.
+//! - `storage`: the log store, the state machine and snapshots.
+//! - `network`: Raft's messages between nodes.
+//! - `transfer`: resumable snapshot transfers.
+//! - `members`: membership changes.
+//! - `safety`: protection against old disks, a second cluster, and diverged states.
+//! - `rules`: the pure decisions behind `startup`, `members` and `safety`.
+//! - `following`: replication to gateways.
+//! - `offline`: access to the data directory of a stopped node.
+//! - `wal`: the write-ahead log that all groups share.
+//! - `peers`: addresses of and connections to the other nodes.
 //!
-//! In reading order: what there is for the floors above; the pure rules of membership; how a node
-//! starts and comes into its cluster; one group, its log and its state; what nodes say to each
-//! other for it, and clocks that rest meanwhile; gateways, which follow without a log; snapshots
-//! and history on their way; leadership that is handed over, also because a disk is full; members
-//! that come and go; disks that may be old ones, other clusters, and states that differ; data
-//! directories without a node.
+//! A proposal goes from [`Consensus::propose`] to openraft, which writes it to
+//! `storage::log_store` and replicates it through `network::client`. After the commit,
+//! `storage::state_machine` passes it to the caller's [`StateMachine`].
+//!
+//! The crate does not apply commands or decode states itself. The caller also decides when to
+//! create a snapshot and when to purge the log.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-pub mod peers;
-mod wal;
-
 mod api;
-mod settings;
-
 mod consensus;
-
-mod rules;
-
-mod local;
-mod start;
-mod survey;
-
-mod founding;
-mod identity;
-mod progress;
-mod seeds;
-
-mod group;
-mod types;
-mod watcher;
-
-mod log_store;
-mod state_machine;
-
-mod answers;
-mod convert;
-mod network;
-mod pulse;
-mod service;
-
 mod following;
-
-mod clocks;
-
-mod snapshot;
-
-mod install;
-mod transfer;
-
+mod group;
 mod history;
-
-mod space;
-
+mod local;
 mod members;
-
-mod lives;
-
-mod gate;
-mod healing;
-mod meeting;
-
-mod agreement;
-
+mod network;
 pub mod offline;
+pub mod peers;
+mod rules;
+mod safety;
+mod settings;
+mod startup;
+mod status;
+mod storage;
+mod ticker;
+mod transfer;
+mod types;
+mod wal;
 
 #[cfg(test)]
 mod tests;
@@ -87,7 +66,7 @@ pub use api::{
 pub use consensus::Consensus;
 pub use following::gateway_id;
 pub use history::Backfilled;
-pub use identity::stored_groups;
 #[doc(hidden)]
 pub use roomcast_core::limits::PEER_MESSAGE_BYTES_MAX as MESSAGE_BYTES_MAX;
 pub use settings::ENTRY_BYTES_MAX;
+pub use storage::identity::stored_groups;

@@ -13,22 +13,22 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::api::{Config, Timings};
-use super::convert::{log_id_to_wire, membership_to_wire};
-use super::founding::canonical;
-use super::group::Group;
-use super::identity::{Identity, Stage};
-use super::lives::Lives;
-use super::meeting::{self, Meeting};
-use super::rules::Listened;
-use super::rules::rejoin::Disk;
-use super::space;
+use crate::api::{Config, Timings};
+use crate::group::Group;
+use crate::network::convert::{log_id_to_wire, membership_to_wire};
 use crate::peers::{PeerAddress, Peers};
+use crate::rules::Listened;
+use crate::rules::rejoin::Disk;
+use crate::safety::generation::Generations;
+use crate::safety::other_cluster::{self, Meeting};
+use crate::startup::bootstrap::canonical;
+use crate::storage::identity::{Identity, Stage};
+use crate::storage::space;
 use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_core::limits::{CALLER_REMEMBERED, NODE_ID_MAX, STARTING_NODES_WAIT};
 
 /// The state that the start-up code, the peer service and the `Consensus` handle share.
-pub(crate) struct Local {
+pub(crate) struct LocalNode {
     /// The other nodes, and our cluster's id.
     pub(crate) peers: Arc<Peers>,
     /// `--initial-cluster`, or the founders if the node has seeds.
@@ -50,7 +50,7 @@ pub(crate) struct Local {
     /// Set once all groups have started.
     pub(crate) groups: OnceLock<Vec<Arc<Group>>>,
     /// Detects that this node runs on an old disk.
-    pub(crate) lives: Arc<Lives>,
+    pub(crate) generations: Arc<Generations>,
     /// Another cluster that this node has met recently.
     pub(super) meeting: Mutex<Option<Meeting>>,
     /// The nodes that this one is removing, as long as it leads group 0.
@@ -63,13 +63,13 @@ pub(crate) struct Local {
     pub(crate) removed: CancellationToken,
 }
 
-impl Local {
-    /// Creates the state of a node without an identity; see [`Self::becomes`].
+impl LocalNode {
+    /// Creates the state of a node without an identity; see [`Self::set_identity`].
     pub(super) fn new(
         config: &Config,
         advertised: &[String],
         peers: Arc<Peers>,
-        lives: Arc<Lives>,
+        generations: Arc<Generations>,
     ) -> Self {
         let mut advertised = advertised.to_vec();
         if advertised.is_empty() {
@@ -89,7 +89,7 @@ impl Local {
             timings: config.timings,
             listens_since: Instant::now(),
             groups: OnceLock::new(),
-            lives,
+            generations,
             meeting: Mutex::default(),
             leaving: Mutex::default(),
             awaited_vote: Mutex::new(Some("its vote in every group".to_owned())),
@@ -99,7 +99,7 @@ impl Local {
     }
 
     /// Adopts the identity in the data directory. A member then accepts its cluster's messages.
-    pub(super) fn becomes(&self, identity: &Identity) {
+    pub(super) fn set_identity(&self, identity: &Identity) {
         if identity.stage == Stage::Member {
             self.peers.set_cluster_id(identity.cluster_id.clone());
         }
@@ -173,7 +173,7 @@ impl Local {
         self.started().iter().map(|group| log_end(group)).collect()
     }
 
-    /// The input of [`super::rules::rejoin`].
+    /// The input of [`crate::rules::rejoin`].
     pub(super) fn disk<'a>(&'a self, logs: &'a [pb::LogEnd]) -> Disk<'a> {
         Disk {
             node_id: self.peers.node_id(),
@@ -189,7 +189,7 @@ impl Local {
         let first = self.started().first();
         let voters = first.map(|first| first.voters()).unwrap_or_default();
         // A disk in doubt, or a newcomer that replays the first entries, has an old membership.
-        let is_old = self.lives.gate.is_in_doubt()
+        let is_old = self.generations.barrier.is_in_doubt()
             || matches!(voters[..], [(only, _)] if only != self.peers.node_id());
         let voters = if is_old { 0 } else { voters.len() };
         let recently: Duration = self.timings.election_max * 2;
@@ -199,7 +199,7 @@ impl Local {
             founder_tokens: origin.founder_tokens,
             voters: u32::try_from(voters).unwrap_or(u32::MAX),
             has_quorum: first.is_some_and(is_led),
-            superseded_by: self.lives.gate.superseded_by.get().cloned(),
+            superseded_by: self.generations.barrier.superseded_by.get().cloned(),
         })
     }
 
@@ -217,7 +217,7 @@ impl Local {
         let is_ours = !cluster_id.is_empty() && request.cluster_id == cluster_id;
         if is_ours && from != own {
             // First, because it can end this node's leadership.
-            self.lives.asked(own, request);
+            self.generations.on_request(own, request);
             self.peers.contacts.heard(from);
             self.peers
                 .contacts
@@ -226,7 +226,7 @@ impl Local {
             let addresses = request.addresses.clone();
             self.peers.called_without_cluster(from, addresses);
         }
-        meeting::on_request(self, request);
+        other_cluster::on_request(self, request);
 
         let has = |nodes: Vec<(NodeId, String)>| nodes.iter().any(|(id, _)| *id == from);
         let is_member = groups.iter().any(|group| has(group.members()));
@@ -238,7 +238,7 @@ impl Local {
             Stage::Member => pb::Stage::Member,
         });
         let members = self.other_members().into_iter();
-        let gate = &self.lives.gate;
+        let barrier = &self.generations.barrier;
         Ok(pb::IdentifyResponse {
             node_id: own,
             cluster_id: identity.iter().map(|it| it.cluster_id.as_str()).collect(),
@@ -249,16 +249,16 @@ impl Local {
                 .as_ref()
                 .map_or(self.bootstrap_groups, |it| it.groups),
             leads,
-            lives: is_ours.then(|| self.lives.tell(from)),
+            lives: is_ours.then(|| self.generations.for_peer(from)),
             log_ends: self.log_ends(),
-            was_removed: leads && is_ours && !is_member && !gate.is_closed(),
+            was_removed: leads && is_ours && !is_member && !barrier.is_closed(),
             may_be_empty: is_member && !votes,
             is_complete: self.is_complete.load(Ordering::Relaxed),
             cluster: self.cluster(),
             addresses: self.advertised.clone(),
             members: members.map(|member| (member.id, member.address)).collect(),
             token: identity.map_or(0, |it| it.token),
-            in_doubt: gate.is_in_doubt(),
+            in_doubt: barrier.is_in_doubt(),
             cannot_store: groups.first().is_some_and(|it| !space::can_store(&it.wal)),
         })
     }
@@ -272,11 +272,11 @@ fn may_claim(request: &pb::IdentifyRequest) -> bool {
 
 /// What this node reports about its log of one group.
 pub(super) fn log_end(group: &Group) -> pb::LogEnd {
-    let membership = group.membership();
+    let membership = group.stored_membership();
     pb::LogEnd {
         term: group.term(),
         last: group.last().as_ref().map(log_id_to_wire),
-        hashes: group.agreement.hashes(),
+        hashes: group.divergence.hashes(),
         membership: Some(membership_to_wire(membership.membership())),
         membership_log_id: membership.log_id().as_ref().map(log_id_to_wire),
     }

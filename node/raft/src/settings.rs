@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use openraft::SnapshotPolicy;
 
-use super::api::{StartError, Timings};
+use crate::api::{StartError, Timings};
 use roomcast_core::limits::PEER_MESSAGE_BYTES_MAX;
 
 /// The maximum size of the command in one entry (docs/design.md, "P11: bounded").
@@ -44,7 +44,7 @@ pub(crate) const APPEND_TIMEOUT: Duration = Duration::from_secs(3);
 /// The timeout of a backfill request. The peer responds at its bulk rate limit.
 pub(crate) const BACKFILL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of entries in a backfill request.
-pub(crate) const QUESTION_ENTRY_COUNT_MAX: usize = 4096;
+pub(crate) const BACKFILL_ENTRY_COUNT_MAX: usize = 4096;
 /// Fetched entries are stored in batches of this size. It exceeds a page, to create fewer files.
 pub(crate) const BACKFILL_STORE_BYTES: usize = 8 * 1024 * 1024;
 

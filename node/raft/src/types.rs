@@ -32,7 +32,7 @@ pub(crate) type LeaderId = leader_id_std::LeaderId<u64, NodeId>;
 pub(crate) type CommittedLeaderId = alias::CommittedLeaderIdOf<TypeConfig>;
 pub(crate) type LogId = alias::LogIdOf<TypeConfig>;
 pub(crate) type Vote = alias::VoteOf<TypeConfig>;
-pub(crate) type Membership = openraft::Membership<NodeId, PeerNode>;
+pub(crate) type RaftMembership = openraft::Membership<NodeId, PeerNode>;
 pub(crate) type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
 pub(crate) type RpcError = openraft::errors::RPCError<TypeConfig>;
@@ -79,7 +79,7 @@ pub(crate) enum Payload {
     /// A command. The lock only makes it `Sync` and is never contended.
     Proposal(Mutex<Proposal>),
     /// A membership change.
-    Membership(Membership),
+    Membership(RaftMembership),
 }
 
 impl fmt::Debug for Payload {
@@ -111,11 +111,11 @@ impl RaftPayload for Payload {
         Self::Proposal(Mutex::new(proposal))
     }
 
-    fn with_membership(self, membership: Membership) -> Self {
+    fn with_membership(self, membership: RaftMembership) -> Self {
         Self::Membership(membership)
     }
 
-    fn get_membership(&self) -> Option<Membership> {
+    fn get_membership(&self) -> Option<RaftMembership> {
         match self {
             Self::Membership(membership) => Some(membership.clone()),
             Self::Blank | Self::Proposal(_) => None,
@@ -131,7 +131,7 @@ pub(crate) enum Content {
     /// An encoded command.
     Command(Bytes),
     /// A membership, shared because entries are cloned often.
-    Membership(Arc<Membership>),
+    Membership(Arc<RaftMembership>),
 }
 
 impl fmt::Debug for Content {
@@ -195,7 +195,7 @@ impl RaftEntry for LogEntry {
         self.log_id = new;
     }
 
-    fn get_membership(&self) -> Option<Membership> {
+    fn get_membership(&self) -> Option<RaftMembership> {
         match &self.content {
             Content::Membership(membership) => Some(membership.as_ref().clone()),
             Content::Blank | Content::Command(_) => None,

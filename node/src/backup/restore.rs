@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::BackupError;
 use super::file::{FileError, Part, Reader};
 use roomcast_core::ids::{GroupId, NodeId};
-use roomcast_raft::offline::{Founded, NewDirectory, Reserved, canonical};
+use roomcast_raft::offline::{InitialCluster, NewDirectory, Reserved, canonical};
 use roomcast_raft::peers::PeerAddress;
 use roomcast_state::GroupState;
 
@@ -58,7 +58,7 @@ pub(crate) fn restore(
         return Err(FileError::NotABackup.into());
     }
     let cluster_id = cluster_id(&header, cluster);
-    let founded = Founded {
+    let founded = InitialCluster {
         cluster_id: cluster_id.clone(),
         node_id: cluster.node_id,
         members: cluster.members.clone(),

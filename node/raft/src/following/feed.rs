@@ -16,19 +16,19 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tonic::Status;
 
 use crate::api::GroupStatus;
-use crate::convert::entry_to_wire;
 use crate::group::Group;
+use crate::network::convert::entry_to_wire;
 use crate::peers::Peers;
 use crate::settings::SNAPSHOT_CHUNK_BYTES;
-use crate::snapshot::SnapshotFile;
-use crate::state_machine::blocking;
+use crate::storage::snapshot::SnapshotFile;
+use crate::storage::state_machine::blocking;
 use crate::types::{Content, LogEntry};
 use roomcast_base::metrics;
 use roomcast_core::ids::NodeId;
 
 /// The maximum interval between status messages. A gateway that hears nothing switches to another
 /// replica.
-pub(super) const TELL_EVERY: Duration = Duration::from_secs(1);
+pub(super) const REPORT_EVERY: Duration = Duration::from_secs(1);
 /// How long this replica may take to catch up with a gateway that comes from a faster one.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 
@@ -47,8 +47,8 @@ pub(crate) struct Feed {
     /// No entry has been sent since the last snapshot.
     is_new: bool,
     /// The leader and term that were reported last, and when.
-    told: Option<(Option<NodeId>, u64)>,
-    told_at: Instant,
+    reported: Option<(Option<NodeId>, u64)>,
+    reported_at: Instant,
     sent_bytes: Counter,
 }
 
@@ -60,7 +60,7 @@ impl Feed {
         gateway: NodeId,
         has: u64,
     ) -> Result<Self, Status> {
-        let mut applied = group.told.clone();
+        let mut applied = group.applied_watch.clone();
         let reached = applied.wait_for(|applied| *applied >= has.max(1));
         if !matches!(timeout(CATCH_UP_MAX, reached).await, Ok(Ok(_))) {
             return Err(Status::out_of_range("this replica is behind the gateway"));
@@ -74,12 +74,12 @@ impl Feed {
             sent: has,
             state: None,
             is_new: false,
-            told: None,
-            told_at: Instant::now(),
+            reported: None,
+            reported_at: Instant::now(),
             sent_bytes: metrics::follow_sent_bytes(group.id.to_string()),
         };
         if has == 0 {
-            feed.begin_anew().await?;
+            feed.queue_snapshot().await?;
         }
         Ok(feed)
     }
@@ -100,7 +100,7 @@ impl Feed {
 
     async fn next(&mut self) -> Result<Step, Status> {
         loop {
-            if let Some(standing) = self.news() {
+            if let Some(standing) = self.status_report() {
                 return Ok(Step::Standing(standing));
             }
             if let Some((file, at)) = self.state.take() {
@@ -125,7 +125,7 @@ impl Feed {
             if self.is_new {
                 return Err(Status::unavailable("the log after the snapshot was purged"));
             }
-            self.begin_anew().await?;
+            self.queue_snapshot().await?;
         }
     }
 
@@ -145,7 +145,7 @@ impl Feed {
     }
 
     /// Queues the newest snapshot, and creates one first if there is none.
-    async fn begin_anew(&mut self) -> Result<(), Status> {
+    async fn queue_snapshot(&mut self) -> Result<(), Status> {
         let snapshots = &self.group.snapshots;
         if snapshots.current().is_none() {
             let made = self.group.snapshot().await;
@@ -182,13 +182,13 @@ impl Feed {
     }
 
     /// Returns the group's status if it has changed or a report is due.
-    fn news(&mut self) -> Option<pb::Standing> {
+    fn status_report(&mut self) -> Option<pb::Standing> {
         let status = *self.status.borrow_and_update();
         let now = Some((status.leader, status.term));
-        if self.told == now && self.told_at.elapsed() < TELL_EVERY {
+        if self.reported == now && self.reported_at.elapsed() < REPORT_EVERY {
             return None;
         }
-        (self.told, self.told_at) = (now, Instant::now());
+        (self.reported, self.reported_at) = (now, Instant::now());
         let peers = &self.peers;
         let members = self.group.members().into_iter();
         Some(pb::Standing {
@@ -204,12 +204,12 @@ impl Feed {
 
     /// Waits for a new entry, a new leader, or the next status report.
     async fn wait(&mut self) -> Result<(), Status> {
-        let told = self.told;
-        let other = |status: &GroupStatus| Some((status.leader, status.term)) != told;
+        let reported = self.reported;
+        let other = |status: &GroupStatus| Some((status.leader, status.term)) != reported;
         let is_open = tokio::select! {
             changed = self.applied.changed() => changed.is_ok(),
             changed = self.status.wait_for(other) => changed.is_ok(),
-            () = sleep_until(self.told_at + TELL_EVERY) => true,
+            () = sleep_until(self.reported_at + REPORT_EVERY) => true,
         };
         match is_open {
             true => Ok(()),

@@ -12,19 +12,19 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::recent::Recent;
 use crate::api::{Committed, GroupStatus, ReadError, StateMachine};
-use crate::convert::entry_from_wire;
+use crate::network::convert::entry_from_wire;
 use crate::types::Content;
 use roomcast_core::ids::{GroupId, NodeId};
 
 /// The state, status and recent entries of one group on a gateway.
-pub(crate) struct Followed {
+pub(crate) struct FollowedGroup {
     pub(crate) id: GroupId,
     machine: Arc<dyn StateMachine>,
     status: watch::Sender<GroupStatus>,
     source: Mutex<Source>,
     recent: Mutex<Recent>,
     /// Notified when the source may be stale.
-    pub(super) doubt: Notify,
+    pub(super) suspect_source: Notify,
 }
 
 /// The last status report of the replica that the gateway follows.
@@ -41,15 +41,15 @@ pub(super) struct Source {
 
 /// The chunks of a snapshot that have been received so far.
 #[derive(Debug, Default)]
-pub(super) struct Arriving(Vec<u8>);
+pub(super) struct SnapshotBuffer(Vec<u8>);
 
-impl Arriving {
+impl SnapshotBuffer {
     pub(super) fn is_begun(&self) -> bool {
         !self.0.is_empty()
     }
 }
 
-impl Followed {
+impl FollowedGroup {
     pub(super) fn new(id: GroupId, machine: Arc<dyn StateMachine>, recent_bytes: usize) -> Self {
         Self {
             id,
@@ -57,7 +57,7 @@ impl Followed {
             status: watch::Sender::default(),
             source: Mutex::default(),
             recent: Mutex::new(Recent::new(recent_bytes)),
-            doubt: Notify::new(),
+            suspect_source: Notify::new(),
         }
     }
 
@@ -82,22 +82,22 @@ impl Followed {
     }
 
     /// Whether this node has applied everything that its source last reported.
-    pub(super) fn is_level(&self) -> bool {
+    pub(super) fn has_caught_up(&self) -> bool {
         self.status().applied >= self.source.lock().applied
     }
 
     /// Waits until this node has a state and has caught up with its source's last report.
     pub(super) async fn caught_up(&self) {
         let mut status = self.watch();
-        while self.status().applied == 0 || !self.is_level() {
+        while self.status().applied == 0 || !self.has_caught_up() {
             // The sender lives as long as `self`.
             status.changed().await.ok();
         }
     }
 
     /// Reports that the source may be stale, because the leader has not confirmed it for a while.
-    pub(crate) fn doubt(&self) {
-        self.doubt.notify_one();
+    pub(crate) fn suspect_source(&self) {
+        self.suspect_source.notify_one();
     }
 
     /// Reads commands from memory, in the requested order. Returns all or none.
@@ -135,11 +135,11 @@ impl Followed {
     }
 
     /// Records the replica that is followed from now on.
-    pub(super) fn begins(&self, node: NodeId) {
+    pub(super) fn set_source(&self, node: NodeId) {
         self.source.lock().node = Some(node);
     }
 
-    pub(super) fn stands(&self, standing: pb::Standing) {
+    pub(super) fn set_status(&self, standing: pb::Standing) {
         let leader = Some(standing.leader).filter(|leader| *leader != 0);
         let mut source = self.source.lock();
         (source.applied, source.members) =
@@ -186,10 +186,10 @@ impl Followed {
     /// Adds a snapshot chunk, and restores the state after the last one.
     pub(super) async fn restore(
         &self,
-        arriving: &mut Arriving,
+        buffer: &mut SnapshotBuffer,
         piece: pb::StatePiece,
     ) -> Result<(), Status> {
-        let Arriving(bytes) = arriving;
+        let SnapshotBuffer(bytes) = buffer;
         bytes.extend_from_slice(&piece.data);
         if (bytes.len() as u64) < piece.length {
             return Ok(());
@@ -217,7 +217,7 @@ impl Followed {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::convert::entry_to_wire;
+    use crate::network::convert::entry_to_wire;
     use crate::tests::Memory;
     use crate::types::{LogEntry, log_id};
 
@@ -241,7 +241,7 @@ mod tests {
     #[tokio::test]
     async fn entries_are_applied_without_a_gap_or_not_at_all() {
         let machine = Arc::new(Memory::default());
-        let followed = Followed::new(0, Arc::<Memory>::clone(&machine), 1 << 20);
+        let followed = FollowedGroup::new(0, Arc::<Memory>::clone(&machine), 1 << 20);
         followed.apply(entries(1..5)).await.unwrap();
         assert_eq!((followed.status().applied, machine.count()), (4, 3));
         assert!(followed.apply(entries(6..8)).await.is_err(), "5 is missing");
@@ -262,7 +262,7 @@ mod tests {
     #[tokio::test]
     async fn a_state_counts_when_it_is_whole() {
         let machine = Arc::new(Memory::default());
-        let followed = Followed::new(0, Arc::<Memory>::clone(&machine), 1 << 20);
+        let followed = FollowedGroup::new(0, Arc::<Memory>::clone(&machine), 1 << 20);
         followed.apply(entries(1..5)).await.unwrap();
         let state = machine.freeze().encode();
         let piece = |data: &[u8]| pb::StatePiece {
@@ -272,17 +272,12 @@ mod tests {
             data: Bytes::copy_from_slice(data),
         };
         let (head, tail) = state.split_at(7);
-        let mut arriving = Arriving::default();
-        followed.restore(&mut arriving, piece(head)).await.unwrap();
+        let mut buffer = SnapshotBuffer::default();
+        followed.restore(&mut buffer, piece(head)).await.unwrap();
         assert_eq!(followed.status().applied, 4);
-        assert!(
-            followed
-                .restore(&mut arriving, piece(&state))
-                .await
-                .is_err()
-        );
-        followed.restore(&mut arriving, piece(head)).await.unwrap();
-        followed.restore(&mut arriving, piece(tail)).await.unwrap();
+        assert!(followed.restore(&mut buffer, piece(&state)).await.is_err());
+        followed.restore(&mut buffer, piece(head)).await.unwrap();
+        followed.restore(&mut buffer, piece(tail)).await.unwrap();
         assert_eq!(
             (followed.status().applied, *machine.restored.lock()),
             (40, 1)

@@ -10,23 +10,23 @@ use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 use tonic::{Status, Streaming};
 
-use super::followed::Followed;
+use super::followed::FollowedGroup;
 use super::{pull, replaced};
 use crate::api::{Config, StartError, StateMachine};
-use crate::founding::{ROUND, canonical};
+use crate::network::survey::ask_one;
 use crate::peers::{
     AppendStream, Class, FollowStream, Outside, PeerAddress, PeerHandler, PeerPort, Peers,
     PortHandle, Prober, QUERY_TIMEOUT, RaftHandler, SnapshotStream,
 };
-use crate::progress;
-use crate::survey::ask_one;
+use crate::startup::bootstrap::{ROUND, canonical};
+use crate::startup::progress;
 use roomcast_core::ids::{Entropy, GroupId, NodeId};
 
 /// A node that follows every group and stores no log.
 pub(crate) struct Gateway {
     pub(crate) peers: Arc<Peers>,
     /// The groups, indexed by id.
-    pub(crate) groups: Vec<Arc<Followed>>,
+    pub(crate) groups: Vec<Arc<FollowedGroup>>,
     port: PortHandle,
 }
 
@@ -45,20 +45,20 @@ impl Gateway {
         let peers = Peers::new(config.node_id, &[], config.transfer_bytes_per_second);
         let peers = Arc::new(peers.with_waits(outside.waits).with_tls(outside.tls));
         let groups = Arc::new(Mutex::new(Vec::new()));
-        let answers = Answers {
+        let raft_handler = GatewayHandler {
             peers: Arc::clone(&peers),
             groups: Arc::clone(&groups),
         };
         let port = PeerPort {
             peers: Arc::clone(&peers),
-            raft: Arc::new(answers),
+            raft: Arc::new(raft_handler),
             handler,
         };
         let port = port.start(listener);
 
         let count = find(&config.seeds, &peers, &outside.advertised).await;
         let recent = config.log_cache_bytes_max / count as usize;
-        let followed = (0..count).map(|id| Arc::new(Followed::new(id, machine(id), recent)));
+        let followed = (0..count).map(|id| Arc::new(FollowedGroup::new(id, machine(id), recent)));
         let followed: Vec<_> = followed.collect();
         groups.lock().clone_from(&followed);
         for group in &followed {
@@ -78,7 +78,7 @@ impl Gateway {
                 let (id, has, all) = (group.id, group.status().applied, group.source().applied);
                 format!("group {id} to catch up: entry {has} of {all}")
             };
-            progress::told(&peers.waits, what, group.caught_up()).await;
+            progress::with_progress(&peers.waits, what, group.caught_up()).await;
         }
         let watch = Prober {
             peers: Arc::clone(&peers),
@@ -94,7 +94,7 @@ impl Gateway {
         })
     }
 
-    pub(crate) fn group(&self, group: GroupId) -> &Arc<Followed> {
+    pub(crate) fn group(&self, group: GroupId) -> &Arc<FollowedGroup> {
         let group = self.groups.get(group as usize);
         group.expect("the group id is below group_count()")
     }
@@ -119,20 +119,20 @@ pub fn gateway_id(entropy: &Entropy) -> NodeId {
 
 /// Polls the seeds until one has a cluster, joins that cluster, and returns its number of groups.
 async fn find(seeds: &[String], peers: &Peers, advertised: &[String]) -> u32 {
-    let mut said = String::new();
+    let mut logged = String::new();
     loop {
         let mut missing = Vec::new();
         for seed in seeds {
-            let question = pb::IdentifyRequest {
+            let request = pb::IdentifyRequest {
                 from: peers.node_id(),
                 ..pb::IdentifyRequest::default()
             };
-            match ask_one(seed, peers, question, QUERY_TIMEOUT).await {
-                Ok(answer) if answer.stage() == pb::Stage::Member && answer.groups > 0 => {
-                    peers.set_cluster_id(answer.cluster_id);
-                    peers.learn(answer.node_id, seed);
-                    learn_others(answer.node_id, peers, advertised).await;
-                    return answer.groups;
+            match ask_one(seed, peers, request, QUERY_TIMEOUT).await {
+                Ok(response) if response.stage() == pb::Stage::Member && response.groups > 0 => {
+                    peers.set_cluster_id(response.cluster_id);
+                    peers.learn(response.node_id, seed);
+                    learn_others(response.node_id, peers, advertised).await;
+                    return response.groups;
                 }
                 Ok(_) => missing.push(format!("{seed} has no cluster yet")),
                 Err(error) => missing.push(format!("{seed}: {error}")),
@@ -142,10 +142,10 @@ async fn find(seeds: &[String], peers: &Peers, advertised: &[String]) -> u32 {
             "one of the seeds to have a cluster ({})",
             missing.join("; ")
         );
-        if what != said {
+        if what != logged {
             tracing::info!(what, "waiting for");
             peers.waits.set(&what);
-            said = what;
+            logged = what;
         }
         sleep(ROUND).await;
     }
@@ -157,21 +157,21 @@ async fn learn_others(node: NodeId, peers: &Peers, advertised: &[String]) {
     let Some(mut client) = peers.client(node, Class::Control) else {
         return;
     };
-    let question = pb::ContactRequest {
+    let request = pb::ContactRequest {
         header: Some(peers.header(node)),
         addresses: advertised.to_vec(),
     };
-    if let Ok(Ok(answer)) = timeout(QUERY_TIMEOUT, client.contact(question)).await {
-        for (node, address) in answer.into_inner().addresses {
+    if let Ok(Ok(response)) = timeout(QUERY_TIMEOUT, client.contact(request)).await {
+        for (node, address) in response.into_inner().addresses {
             peers.learn(node, &address);
         }
     }
 }
 
 /// Handles Raft requests on a gateway: responds to `Identify` and rejects all others.
-struct Answers {
+struct GatewayHandler {
     peers: Arc<Peers>,
-    groups: Arc<Mutex<Vec<Arc<Followed>>>>,
+    groups: Arc<Mutex<Vec<Arc<FollowedGroup>>>>,
 }
 
 fn no_log() -> Status {
@@ -179,7 +179,7 @@ fn no_log() -> Status {
 }
 
 #[async_trait]
-impl RaftHandler for Answers {
+impl RaftHandler for GatewayHandler {
     async fn on_identify(
         &self,
         _question: pb::IdentifyRequest,
@@ -224,7 +224,7 @@ impl RaftHandler for Answers {
         &self,
         _from: NodeId,
         _offer: pb::SnapshotOffer,
-        _pieces: Streaming<pb::SnapshotRequest>,
+        _chunks: Streaming<pb::SnapshotRequest>,
     ) -> Result<SnapshotStream, Status> {
         Err(no_log())
     }

@@ -9,8 +9,8 @@ use roomcast_proto::peer::follow_response::Step;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Status, Streaming};
 
-use super::feed::TELL_EVERY;
-use super::followed::{Arriving, Followed};
+use super::feed::REPORT_EVERY;
+use super::followed::{FollowedGroup, SnapshotBuffer};
 use super::sources::Sources;
 use crate::peers::{Class, Peers, QUERY_TIMEOUT};
 use roomcast_core::ids::NodeId;
@@ -18,14 +18,14 @@ use roomcast_core::ids::NodeId;
 /// A replica that is silent for this long is considered down.
 const SILENT_MAX: Duration = Duration::from_millis(2500);
 /// The timeout for a snapshot chunk, which shares the replica's rate limit for bulk data.
-const PIECE_MAX: Duration = Duration::from_secs(30);
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for opening a stream. The replica may first have to catch up with the gateway, or
 /// create a snapshot.
 const BEGIN_MAX: Duration = Duration::from_secs(10);
 /// How long a replica is followed before the gateway leaves it for being stale or the leader.
 const PATIENCE: Duration = Duration::from_millis(1500);
 /// After a stream has lasted this long, replicas that failed earlier may be tried again.
-const FORGIVE_AFTER: Duration = Duration::from_secs(30);
+const RESET_AFTER: Duration = Duration::from_secs(30);
 /// The pause after all replicas have failed.
 const PAUSE: Duration = Duration::from_millis(200);
 /// A gateway that has heard from no replica for this long requests a new snapshot. An operator may
@@ -33,10 +33,10 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// leases have expired by then, so this disconnects no client.
 const FORGET_AFTER: Duration = Duration::from_secs(5);
 
-const _: () = assert!(SILENT_MAX.as_millis() > 2 * TELL_EVERY.as_millis());
+const _: () = assert!(SILENT_MAX.as_millis() > 2 * REPORT_EVERY.as_millis());
 
 /// Runs until the task is dropped.
-pub(super) async fn run(followed: Arc<Followed>, peers: Arc<Peers>) {
+pub(super) async fn run(followed: Arc<FollowedGroup>, peers: Arc<Peers>) {
     let mut sources = Sources::new(peers.node_id(), followed.id);
     let mut pull = Pull {
         followed,
@@ -52,8 +52,8 @@ pub(super) async fn run(followed: Arc<Followed>, peers: Arc<Peers>) {
         };
         let began = Instant::now();
         let ended = pull.follow(node, &sources).await;
-        if began.elapsed() > FORGIVE_AFTER {
-            sources.forgive();
+        if began.elapsed() > RESET_AFTER {
+            sources.reset();
         }
         let group = pull.followed.id;
         match ended {
@@ -68,7 +68,7 @@ pub(super) async fn run(followed: Arc<Followed>, peers: Arc<Peers>) {
 }
 
 struct Pull {
-    followed: Arc<Followed>,
+    followed: Arc<FollowedGroup>,
     peers: Arc<Peers>,
     /// When any replica last sent a message.
     heard: Instant,
@@ -87,11 +87,11 @@ impl Pull {
     async fn follow(&mut self, node: NodeId, sources: &Sources) -> Result<(), Status> {
         let mut steps = self.begin(node).await?;
         let (began, followed) = (Instant::now(), Arc::clone(&self.followed));
-        followed.begins(node);
-        let mut arriving = Arriving::default();
+        followed.set_source(node);
+        let mut buffer = SnapshotBuffer::default();
         loop {
-            let silent_max = match arriving.is_begun() {
-                true => PIECE_MAX,
+            let silent_max = match buffer.is_begun() {
+                true => CHUNK_TIMEOUT,
                 false => SILENT_MAX,
             };
             let step = tokio::select! {
@@ -99,8 +99,8 @@ impl Pull {
                 step = timeout(silent_max, steps.message()) => {
                     step.map_err(|_| Status::deadline_exceeded("the replica is silent"))??
                 }
-                () = followed.doubt.notified() => {
-                    if began.elapsed() > PATIENCE && followed.is_level() {
+                () = followed.suspect_source.notified() => {
+                    if began.elapsed() > PATIENCE && followed.has_caught_up() {
                         return Err(Status::aborted("the replica may be partitioned"));
                     }
                     continue;
@@ -113,12 +113,12 @@ impl Pull {
                         self.peers.learn(*member, address);
                     }
                     let leads = standing.leader == node;
-                    followed.stands(standing);
+                    followed.set_status(standing);
                     if leads && began.elapsed() > PATIENCE && self.has_better(node, sources) {
                         return Ok(());
                     }
                 }
-                Step::State(piece) => followed.restore(&mut arriving, piece).await?,
+                Step::State(piece) => followed.restore(&mut buffer, piece).await?,
                 Step::Entries(next) => followed.apply(next).await?,
             }
             self.heard = Instant::now();

@@ -8,11 +8,11 @@ use futures_util::future::join_all;
 use roomcast_proto::peer as pb;
 use tokio::time::sleep;
 
-use super::followed::Followed;
+use super::followed::FollowedGroup;
 use super::pull::is_up;
 use crate::api::FatalHook;
+use crate::network::survey::ask_one;
 use crate::peers::{Peers, QUERY_TIMEOUT};
-use crate::survey::ask_one;
 
 /// Time between two checks.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
@@ -22,7 +22,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(2);
 pub(super) async fn watch(
     seeds: Vec<String>,
     peers: Arc<Peers>,
-    first: Arc<Followed>,
+    first: Arc<FollowedGroup>,
     on_fatal: FatalHook,
 ) {
     loop {
@@ -46,13 +46,13 @@ pub(super) async fn watch(
 
 /// The id of the cluster that a seed is a member of.
 async fn cluster_at(seed: &str, peers: &Peers) -> Option<String> {
-    let question = pb::IdentifyRequest {
+    let request = pb::IdentifyRequest {
         from: peers.node_id(),
         ..pb::IdentifyRequest::default()
     };
-    let answer = ask_one(seed, peers, question, QUERY_TIMEOUT).await;
-    let answer = answer.ok()?;
-    (answer.stage() == pb::Stage::Member).then_some(answer.cluster_id)
+    let response = ask_one(seed, peers, request, QUERY_TIMEOUT).await;
+    let response = response.ok()?;
+    (response.stage() == pb::Stage::Member).then_some(response.cluster_id)
 }
 
 /// A cluster that has more of the responding seeds than the gateway's own cluster.
@@ -68,15 +68,15 @@ mod tests {
 
     #[test]
     fn only_a_cluster_with_more_seeds_replaces_the_own_one() {
-        for (answers, expected) in [
+        for (responses, expected) in [
             (&[][..], None),
             (&["own"], None),
             (&["new", "own"], None),
             (&["new"], Some("new")),
             (&["own", "new", "new"], Some("new")),
         ] {
-            let clusters: Vec<String> = answers.iter().map(|id| (*id).to_owned()).collect();
-            assert_eq!(successor("own", &clusters), expected, "{answers:?}");
+            let clusters: Vec<String> = responses.iter().map(|id| (*id).to_owned()).collect();
+            assert_eq!(successor("own", &clusters), expected, "{responses:?}");
         }
     }
 }

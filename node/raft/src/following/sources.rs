@@ -50,7 +50,7 @@ impl Sources {
     }
 
     /// Forgets all failures.
-    pub(super) fn forgive(&mut self) {
+    pub(super) fn reset(&mut self) {
         self.failed.clear();
     }
 

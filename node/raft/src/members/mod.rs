@@ -13,8 +13,8 @@
 //! A change of voters cannot be undone without a majority of the new voters. [`set_voters`]
 //! therefore checks every such change, in every group, immediately before it is made.
 
-mod drive;
-mod joining;
+mod readiness;
+mod reconcile;
 mod removal;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,18 +28,18 @@ use openraft::{ChangeMembers, Instant as _};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::api::ChangeError;
-use crate::consensus::{Consensus, Inner, Part};
+use crate::consensus::{Consensus, MemberState, Role};
 use crate::group::Group;
-use crate::local::Local;
+use crate::local::LocalNode;
+use crate::network::survey::ask_members;
 use crate::peers::{PeerAddress, QUERY_TIMEOUT};
-use crate::rules::change::{Roll, has_vote, is_safe, pending};
+use crate::rules::change::{Membership, has_vote, is_safe, pending};
 use crate::rules::plan::stands_in_for;
-use crate::space;
-use crate::survey::ask_members;
+use crate::storage::space;
 use crate::types::{PeerNode, TypeConfig};
 use roomcast_core::ids::{GroupId, NodeId};
 
-pub(super) use drive::watch;
+pub(super) use reconcile::watch;
 pub(super) use removal::check_removed;
 
 /// How long one group may take to commit one step. After that, the step is reconsidered.
@@ -63,12 +63,13 @@ impl Consensus {
     /// # Errors
     /// See [`ChangeError`]. The node may remain a learner; repeating the call continues from there.
     pub async fn add_node(&self, node: &PeerAddress) -> Result<(), ChangeError> {
-        let inner = self.inner().ok_or_else(not_here)?;
+        let state = self.member_state().ok_or_else(not_leader)?;
         self.add_learner(node.clone()).await?;
-        let first = inner.first_led()?;
+        let first = state.led_group_zero()?;
         let index = first.applied();
-        while !first.stored(index).contains(&node.id) {
-            if !inner.first_led()?.roll().nodes.contains_key(&node.id) {
+        while !first.stored_by(index).contains(&node.id) {
+            let members = state.led_group_zero()?.membership().nodes;
+            if !members.contains_key(&node.id) {
                 return Err(ChangeError::Refused {
                     group: 0,
                     reason: format!("node {} was removed before it had caught up", node.id),
@@ -76,15 +77,15 @@ impl Consensus {
             }
             sleep(COMMIT_POLL).await;
         }
-        inner.committed(|rolls| pending(rolls).is_empty()).await?;
+        state.wait_until(|all| pending(all).is_empty()).await?;
         {
-            let _turn = first.changing.lock().await;
-            let mut voters = inner.first_led()?.roll().voters;
+            let _guard = first.change_lock.lock().await;
+            let mut voters = state.led_group_zero()?.membership().voters;
             if voters.insert(node.id) {
-                change_voters(&inner.local, first, voters).await?;
+                set_voters(&state.local, first, voters).await?;
             }
         }
-        inner.committed(|rolls| has_vote(node.id, rolls)).await
+        state.wait_until(|all| has_vote(node.id, all)).await
     }
 
     /// Adds a learner, and returns after every group has committed it. This node must lead group 0.
@@ -93,25 +94,25 @@ impl Consensus {
     /// See [`ChangeError`].
     #[doc(hidden)]
     pub async fn add_learner(&self, node: PeerAddress) -> Result<(), ChangeError> {
-        let inner = self.inner().ok_or_else(not_here)?;
-        let turn = inner.group(0).changing.lock().await;
-        let first = inner.first_led()?;
+        let state = self.member_state().ok_or_else(not_leader)?;
+        let guard = state.group(0).change_lock.lock().await;
+        let first = state.led_group_zero()?;
         // Remove learners that were added at this address earlier but never learned their id.
-        let roll = first.roll();
-        let stale = roll.nodes.iter().filter(|(id, address)| {
-            !roll.voters.contains(id) && **address == node.address && **id != node.id
+        let membership = first.membership();
+        let stale = membership.nodes.iter().filter(|(id, address)| {
+            !membership.voters.contains(id) && **address == node.address && **id != node.id
         });
         let stale: BTreeSet<NodeId> = stale.map(|(id, _)| *id).collect();
         if !stale.is_empty() {
-            first.forget(stale).await?;
+            first.remove_learners(stale).await?;
         }
         roomcast_base::metrics::members_changed("added").increment(1);
         first
             .set_addresses([(node.id, node.address)].into())
             .await?;
-        drop(turn);
-        let has_it = |roll: &Roll| roll.is_settled && roll.nodes.contains_key(&node.id);
-        inner.committed(|rolls| rolls.iter().all(has_it)).await
+        drop(guard);
+        let has_it = |it: &Membership| it.is_settled && it.nodes.contains_key(&node.id);
+        state.wait_until(|all| all.iter().all(has_it)).await
     }
 
     /// Removes a node, and returns after every group has committed that. This node must lead
@@ -124,36 +125,34 @@ impl Consensus {
     /// [`ChangeError::NotLeader`] if the call must be repeated at the leader. That includes the
     /// removal of this node itself, which first transfers its leadership.
     pub async fn remove_node(&self, node: NodeId) -> Result<(), ChangeError> {
-        let inner = self.inner().ok_or_else(not_here)?;
-        let first = inner.first_led()?;
-        if node == self.node_id() && first.roll().voters.len() > 1 {
+        let state = self.member_state().ok_or_else(not_leader)?;
+        let first = state.led_group_zero()?;
+        if node == self.node_id() && first.membership().voters.len() > 1 {
             if let Some(next) = first.successors().first() {
-                first.hand_to(*next).await.ok();
+                first.transfer_leader(*next).await.ok();
             }
-            return Err(not_here());
+            return Err(not_leader());
         }
-        inner.committed(|rolls| pending(rolls).is_empty()).await?;
+        state.wait_until(|all| pending(all).is_empty()).await?;
         {
-            let _turn = first.changing.lock().await;
-            let mut voters = inner.first_led()?.roll().voters;
+            let _guard = first.change_lock.lock().await;
+            let mut voters = state.led_group_zero()?.membership().voters;
             if voters.remove(&node) {
-                change_voters(&inner.local, first, voters).await?;
+                set_voters(&state.local, first, voters).await?;
             }
             // `reconcile` does the rest, also if the caller stops waiting.
-            inner.local.leaving.lock().insert(node);
+            state.local.leaving.lock().insert(node);
         }
-        let is_gone = |rolls: &[Roll]| {
-            let mut rolls = rolls.iter();
-            rolls.all(|roll| roll.is_settled && !roll.nodes.contains_key(&node))
-        };
+        let lacks_it = |it: &Membership| it.is_settled && !it.nodes.contains_key(&node);
+        let is_gone = |all: &[Membership]| all.iter().all(lacks_it);
         // The next leader of group 0 does not know of the removal, so the caller has to repeat it.
-        let is_deposed = |rolls: &[Roll]| {
-            !inner.local.leaving.lock().contains(&node) && rolls[0].nodes.contains_key(&node)
+        let is_deposed = |memberships: &[Membership]| {
+            !state.local.leaving.lock().contains(&node) && memberships[0].nodes.contains_key(&node)
         };
-        let outcome = inner.committed(|rolls| is_gone(rolls) || is_deposed(rolls));
+        let outcome = state.wait_until(|all| is_gone(all) || is_deposed(all));
         outcome.await?;
-        match first.roll().nodes.contains_key(&node) {
-            true => Err(not_here()),
+        match first.membership().nodes.contains_key(&node) {
+            true => Err(not_leader()),
             false => Ok(()),
         }
     }
@@ -161,90 +160,96 @@ impl Consensus {
     /// The members whose vote is not committed in every group, as far as this node knows.
     #[must_use]
     pub fn without_vote(&self) -> Vec<NodeId> {
-        match &*self.part {
-            Part::Member(inner) => {
-                let rolls = rolls(&inner.local);
-                let members = rolls[0].nodes.keys().copied();
-                members.filter(|id| !has_vote(*id, &rolls)).collect()
+        match &*self.role {
+            Role::Member(state) => {
+                let memberships = memberships(&state.local);
+                let members = memberships[0].nodes.keys().copied();
+                members.filter(|id| !has_vote(*id, &memberships)).collect()
             }
-            Part::Gateway(gateway) => gateway.group(0).without_vote(),
+            Role::Gateway(gateway) => gateway.group(0).without_vote(),
         }
     }
 
     /// A description of the membership change that is not committed in every group, if there is
     /// one.
     pub fn pending_change(&self) -> Option<String> {
-        describe_pending(&rolls(&self.inner()?.local))
+        describe_pending(&memberships(&self.member_state()?.local))
     }
 
     /// Returns the lost voter that this learner replaces, because it runs at that voter's address.
     /// Until the learner is promoted, the cluster tolerates one failure less.
     #[must_use]
     pub fn stands_in_for(&self) -> Option<NodeId> {
-        stands_in_for(self.node_id(), &self.group(0)?.roll())
+        stands_in_for(self.node_id(), &self.group(0)?.membership())
     }
 
     /// What this node waits for before it reports ready. The text completes "waits for".
     pub fn awaited_vote(&self) -> Option<String> {
-        let local = &self.inner()?.local;
+        let local = &self.member_state()?.local;
         let awaited = local.awaited_vote.lock().clone()?;
-        (!has_vote(self.node_id(), &rolls(local))).then_some(awaited)
+        (!has_vote(self.node_id(), &memberships(local))).then_some(awaited)
     }
 
     /// Waits until the cluster has removed this node.
     pub async fn removed(&self) {
-        match self.inner() {
-            Some(inner) => inner.local.removed.cancelled().await,
+        match self.member_state() {
+            Some(state) => state.local.removed.cancelled().await,
             None => std::future::pending().await,
         }
     }
 
     /// Records whether this node has all retained events and holds its leases. A learner is
     /// promoted only then.
-    pub fn is_complete(&self, is_complete: bool) {
-        if let Some(inner) = self.inner() {
-            let known = &inner.local.is_complete;
+    pub fn set_complete(&self, is_complete: bool) {
+        if let Some(state) = self.member_state() {
+            let known = &state.local.is_complete;
             known.store(is_complete, Ordering::Relaxed);
         }
     }
 }
 
 /// The membership of every group, indexed by group id.
-fn rolls(local: &Local) -> Vec<Roll> {
-    local.started().iter().map(|group| group.roll()).collect()
+fn memberships(local: &LocalNode) -> Vec<Membership> {
+    local
+        .started()
+        .iter()
+        .map(|group| group.membership())
+        .collect()
 }
 
 /// The error on a gateway, or on a node that has just stopped leading group 0.
-fn not_here() -> ChangeError {
+fn not_leader() -> ChangeError {
     ChangeError::NotLeader {
         group: 0,
         leader: None,
     }
 }
 
-fn describe_pending(rolls: &[Roll]) -> Option<String> {
-    let groups = pending(rolls);
-    let members: Vec<&NodeId> = rolls[0].nodes.keys().collect();
+fn describe_pending(memberships: &[Membership]) -> Option<String> {
+    let groups = pending(memberships);
+    let members: Vec<&NodeId> = memberships[0].nodes.keys().collect();
     (!groups.is_empty()).then(|| {
         format!(
             "the change to members {members:?} with voters {:?} is not committed in groups \
              {groups:?}",
-            Vec::from_iter(&rolls[0].voters)
+            Vec::from_iter(&memberships[0].voters)
         )
     })
 }
 
-impl Inner {
+impl MemberState {
     /// Waits until the memberships of the groups fulfil a condition.
-    async fn committed(&self, holds: impl Fn(&[Roll]) -> bool) -> Result<(), ChangeError> {
+    async fn wait_until(&self, holds: impl Fn(&[Membership]) -> bool) -> Result<(), ChangeError> {
         let deadline = Instant::now() + COMMIT_DEADLINE;
         loop {
-            let rolls = rolls(&self.local);
-            if holds(&rolls) {
+            let memberships = memberships(&self.local);
+            if holds(&memberships) {
                 return Ok(());
             }
-            if let Some(change) = describe_pending(&rolls).filter(|_| Instant::now() >= deadline) {
-                let late = pending(&rolls).first().copied().unwrap_or_default();
+            if let Some(change) =
+                describe_pending(&memberships).filter(|_| Instant::now() >= deadline)
+            {
+                let late = pending(&memberships).first().copied().unwrap_or_default();
                 return Err(ChangeError::Refused {
                     group: GroupId::try_from(late).unwrap_or_default(),
                     reason: format!(
@@ -254,13 +259,14 @@ impl Inner {
                 });
             }
             if Instant::now() >= deadline + COMMIT_DEADLINE {
-                return Err(not_here());
+                return Err(not_leader());
             }
             sleep(COMMIT_POLL).await;
         }
     }
 
-    fn first_led(&self) -> Result<&Arc<Group>, ChangeError> {
+    /// Returns group 0 if this node leads it.
+    fn led_group_zero(&self) -> Result<&Arc<Group>, ChangeError> {
         let first = self.group(0);
         let status = first.status();
         match status.leading {
@@ -274,18 +280,18 @@ impl Inner {
 }
 
 /// Makes exactly these members voters in a group that this node leads, if the quorum check passes.
-async fn change_voters(
-    local: &Local,
+async fn set_voters(
+    local: &LocalNode,
     group: &Group,
     voters: BTreeSet<NodeId>,
 ) -> Result<(), ChangeError> {
     check_quorum(local, group, &voters).await?;
-    group.give_votes(voters).await
+    group.set_voters_unchecked(voters).await
 }
 
 /// Requires that a majority of these voters has healthy disks and stores an entry written now.
 async fn check_quorum(
-    local: &Local,
+    local: &LocalNode,
     group: &Group,
     voters: &BTreeSet<NodeId>,
 ) -> Result<(), ChangeError> {
@@ -294,7 +300,7 @@ async fn check_quorum(
     let responses = ask_members(local, &others, QUERY_TIMEOUT).await.into_iter();
     let healthy = responses.filter(|it| !it.cannot_store && !it.in_doubt);
     let mut healthy: BTreeSet<NodeId> = healthy.map(|it| it.node_id).collect();
-    if space::can_store(&group.wal) && !local.lives.gate.is_closed() {
+    if space::can_store(&group.wal) && !local.generations.barrier.is_closed() {
         healthy.insert(local.peers.node_id());
     }
     if !is_safe(voters, &healthy) {
@@ -303,7 +309,7 @@ async fn check_quorum(
     let index = group.write_blank().await?;
     let deadline = Instant::now() + STORE_DEADLINE;
     loop {
-        let stored = &group.stored(index) & &healthy;
+        let stored = &group.stored_by(index) & &healthy;
         if is_safe(voters, &stored) {
             return Ok(());
         }
@@ -332,7 +338,7 @@ fn unsafe_change(group: &Group, voters: &BTreeSet<NodeId>, able: &BTreeSet<NodeI
 
 impl Group {
     /// The newest membership in this node's log.
-    fn roll(&self) -> Roll {
+    fn membership(&self) -> Membership {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let effective = &metrics.membership_config;
@@ -346,7 +352,7 @@ impl Group {
                 .all(|it| it.contains(id))
         };
         let address = |(id, node): (&NodeId, &PeerNode)| (*id, node.address.clone());
-        Roll {
+        Membership {
             // In a joint configuration, the last set is the target.
             voters: configs.last().cloned().unwrap_or_default(),
             committed_voters: committed.voter_ids().filter(in_all).collect(),
@@ -357,13 +363,13 @@ impl Group {
 
     /// The ids of the learners.
     pub(crate) fn without_vote(&self) -> Vec<NodeId> {
-        let roll = self.roll();
-        let nodes = roll.nodes.into_keys();
-        nodes.filter(|id| !roll.voters.contains(id)).collect()
+        let membership = self.membership();
+        let nodes = membership.nodes.into_keys();
+        nodes.filter(|id| !membership.voters.contains(id)).collect()
     }
 
     /// The time since each member last responded to this leader. Omits members that never have.
-    fn silences(&self) -> BTreeMap<NodeId, Duration> {
+    fn time_since_response(&self) -> BTreeMap<NodeId, Duration> {
         let metrics = self.raft.metrics();
         let heard = metrics.borrow_watched().heartbeat.clone();
         let heard = heard.into_iter().flatten();
@@ -373,7 +379,7 @@ impl Group {
     }
 
     /// The members that have stored this leader's log up to an index.
-    fn stored(&self, index: u64) -> BTreeSet<NodeId> {
+    fn stored_by(&self, index: u64) -> BTreeSet<NodeId> {
         let matched = self.matched().into_iter();
         let stored = matched.filter(|(_, matched)| *matched >= index);
         stored.map(|(id, _)| id).collect()
@@ -394,13 +400,13 @@ impl Group {
     }
 
     /// Makes exactly these members voters, without a quorum check. Other voters become learners.
-    async fn give_votes(&self, voters: BTreeSet<NodeId>) -> Result<(), ChangeError> {
+    async fn set_voters_unchecked(&self, voters: BTreeSet<NodeId>) -> Result<(), ChangeError> {
         let change = ChangeMembers::ReplaceAllVoters(voters);
         self.change_membership(change).await
     }
 
     /// Removes learners from the membership.
-    async fn forget(&self, nodes: BTreeSet<NodeId>) -> Result<(), ChangeError> {
+    async fn remove_learners(&self, nodes: BTreeSet<NodeId>) -> Result<(), ChangeError> {
         let change = ChangeMembers::RemoveNodes(nodes);
         self.change_membership(change).await
     }
@@ -438,25 +444,25 @@ pub(super) mod test {
     use super::*;
 
     /// The check before a removal.
-    pub(crate) async fn spared(at: &Consensus, node: NodeId) -> Result<(), ChangeError> {
-        let inner = at.inner().expect("the node is a member");
-        let mut voters = inner.group(0).roll().voters;
+    pub(crate) async fn check_removal(at: &Consensus, node: NodeId) -> Result<(), ChangeError> {
+        let state = at.member_state().expect("the node is a member");
+        let mut voters = state.group(0).membership().voters;
         voters.remove(&node);
-        check_quorum(&inner.local, inner.group(0), &voters).await
+        check_quorum(&state.local, state.group(0), &voters).await
     }
 
     /// The leader of group 0 gives up its vote, as when it finishes its own removal.
     pub(crate) async fn demote_leader(at: &Consensus) -> Result<(), ChangeError> {
-        let first = at.inner().expect("the node is a member").group(0);
-        let mut voters = first.roll().voters;
+        let first = at.member_state().expect("the node is a member").group(0);
+        let mut voters = first.membership().voters;
         voters.remove(&at.node_id());
-        first.give_votes(voters).await
+        first.set_voters_unchecked(voters).await
     }
 
     /// The voters of each group.
     pub(crate) fn votes(consensus: &Consensus) -> Vec<Vec<NodeId>> {
-        let inner = consensus.inner().expect("the node is a member");
-        let voters = inner.groups.iter().map(|group| group.roll().voters);
+        let state = consensus.member_state().expect("the node is a member");
+        let voters = state.groups.iter().map(|group| group.membership().voters);
         voters.map(|voters| voters.into_iter().collect()).collect()
     }
 }

@@ -9,24 +9,24 @@ use roomcast_proto::peer as pb;
 use tokio::time::sleep;
 
 use crate::api::StartError;
-use crate::convert::{log_id_to_wire, membership_to_wire};
-use crate::identity::group_dir;
-use crate::local::Local;
-use crate::log_store::LogStore;
+use crate::local::LocalNode;
+use crate::network::convert::{log_id_to_wire, membership_to_wire};
+use crate::network::survey::survey;
 use crate::peers::QUERY_TIMEOUT;
-use crate::rules::Answers;
+use crate::rules::PeerResponses;
 use crate::rules::rejoin::was_removed;
-use crate::snapshot;
-use crate::state_machine::blocking;
-use crate::survey::survey;
-use crate::types::{Content, LogId, Membership};
+use crate::storage::identity::group_dir;
+use crate::storage::log_store::LogStore;
+use crate::storage::snapshot;
+use crate::storage::state_machine::blocking;
+use crate::types::{Content, LogId, RaftMembership};
 use crate::wal::Wal;
 
 /// A leader sends several heartbeats per second, so this is a long silence.
 const SILENT_AFTER: Duration = Duration::from_secs(2);
 
-/// Waits until this node is no longer a member, and then signals `Local::removed`.
-pub(super) async fn notice(local: &Arc<Local>) {
+/// Waits until this node is no longer a member, and then signals `LocalNode::removed`.
+pub(super) async fn wait_for_removal(local: &Arc<LocalNode>) {
     loop {
         sleep(SILENT_AFTER).await;
         let Some(first) = local.started().first() else {
@@ -35,8 +35,8 @@ pub(super) async fn notice(local: &Arc<Local>) {
         if first.status().leading || first.heard.is_within(SILENT_AFTER) {
             continue;
         }
-        let answers = survey(local, QUERY_TIMEOUT).await;
-        if was_removed(local.disk(&local.log_ends()), &answers) {
+        let responses = survey(local, QUERY_TIMEOUT).await;
+        if was_removed(local.disk(&local.log_ends()), &responses) {
             tracing::warn!("this node was removed from its cluster; shutting down");
             local.removed.cancel();
             return;
@@ -47,17 +47,17 @@ pub(super) async fn notice(local: &Arc<Local>) {
 /// A node that its cluster has removed does not start; its log is closed then. A leader's report
 /// is compared with the membership in the node's own log, if that is readable.
 pub(crate) async fn check_removed(
-    local: &Local,
+    local: &LocalNode,
     wal: Option<&Wal>,
-    answers: &Answers,
+    responses: &PeerResponses,
 ) -> Result<(), StartError> {
-    if !was_removed(local.disk(&[]), answers) {
+    if !was_removed(local.disk(&[]), responses) {
         return Ok(());
     }
     if let Some(wal) = wal {
         let (read, dir) = (wal.clone(), local.data_dir.clone());
         let logs = Vec::from_iter(blocking(move || last_membership(&read, &dir)).await);
-        if !was_removed(local.disk(&logs), answers) {
+        if !was_removed(local.disk(&logs), responses) {
             return Ok(());
         }
         let wal = wal.clone();
@@ -72,7 +72,7 @@ pub(crate) async fn check_removed(
 
 /// The newest membership of group 0, before the group has started. Blocks.
 fn last_membership(wal: &Wal, dir: &Path) -> io::Result<pb::LogEnd> {
-    let report = |id: Option<&LogId>, membership: &Membership| pb::LogEnd {
+    let report = |id: Option<&LogId>, membership: &RaftMembership| pb::LogEnd {
         membership: Some(membership_to_wire(membership)),
         membership_log_id: id.map(log_id_to_wire),
         ..pb::LogEnd::default()

@@ -1,23 +1,23 @@
 //! Access to data directories while no node is running.
 //!
 //! - `stopped`: reads the directory of a stopped node.
-//! - `founded`: builds a directory for a restored or recovered cluster.
+//! - `new_directory`: builds a directory for a restored or recovered cluster.
 
 mod stopped;
 
-mod founded;
+mod new_directory;
 
-pub use founded::{Founded, NewDirectory, Reserved};
+pub use new_directory::{InitialCluster, NewDirectory, Reserved};
 pub use stopped::{LogEnd, StoppedNode};
 
-pub use super::founding::canonical;
-pub use super::seeds::founders;
+pub use crate::startup::bootstrap::canonical;
+pub use crate::startup::seeds::founders;
 
 use std::io;
 use std::path::PathBuf;
 
-use super::api::StartError;
-use super::identity::Identity;
+use crate::api::StartError;
+use crate::storage::identity::Identity;
 use crate::wal;
 use roomcast_core::limits;
 

@@ -10,11 +10,11 @@ use bytes::Bytes;
 
 use super::{OfflineError, log_options};
 use crate::api::StartError;
-use crate::identity::{self, Identity, Stage, group_dir, log_dir};
-use crate::lives;
-use crate::log_store::LogStore;
 use crate::peers::PeerAddress;
-use crate::snapshot;
+use crate::safety::generation;
+use crate::storage::identity::{self, Identity, Stage, group_dir, log_dir};
+use crate::storage::log_store::LogStore;
+use crate::storage::snapshot;
 use crate::types::Content;
 use crate::wal::{self, Wal};
 use roomcast_core::ids::{GroupId, NodeId};
@@ -82,7 +82,7 @@ impl StoppedNode {
     /// Whether the disk may be out of date: the log has lost durable data, or the directory is a
     /// copy.
     pub fn may_be_old(&self) -> bool {
-        self.wal.has_loss() || lives::is_in_doubt(&self.dir)
+        self.wal.has_loss() || generation::is_in_doubt(&self.dir)
     }
 
     /// The directory's lock, for a caller that replaces its content.

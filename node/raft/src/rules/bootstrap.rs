@@ -7,7 +7,7 @@
 
 use roomcast_proto::peer as pb;
 
-use super::{Answer, Listened};
+use super::{Listened, PeerResponse};
 use crate::peers::PeerAddress;
 use roomcast_core::ids::NodeId;
 
@@ -63,8 +63,8 @@ pub(crate) enum Step<'a> {
 pub(crate) type Member<'a> = (&'a str, &'a pb::IdentifyResponse);
 
 /// Decides from the answers of every address that this node knows.
-pub(crate) fn decide<'a>(me: Candidate<'_>, answers: &'a [Answer]) -> Step<'a> {
-    let members = members_of_one_cluster(me.configured, answers);
+pub(crate) fn decide<'a>(me: Candidate<'_>, responses: &'a [PeerResponse]) -> Step<'a> {
+    let members = members_of_one_cluster(me.configured, responses);
     if !members.is_empty() {
         return join(me, members);
     }
@@ -82,12 +82,12 @@ pub(crate) fn decide<'a>(me: Candidate<'_>, answers: &'a [Answer]) -> Step<'a> {
         );
     }
     let others = me.founders.iter().filter(|peer| peer.id != me.node_id);
-    let others: Result<Vec<_>, _> = others.map(|peer| founder(me, peer, answers)).collect();
+    let others: Result<Vec<_>, _> = others.map(|peer| founder(me, peer, responses)).collect();
     let others = match others {
         Ok(others) => others,
         Err(obstacle) => return Step::Wait(obstacle),
     };
-    if !me.listened.is_enough_for(answers) {
+    if !me.listened.is_enough_for(responses) {
         return Step::Wait("calls from the members of an existing cluster".to_owned());
     }
     if let Some((address, error)) = me.unidentified {
@@ -118,41 +118,46 @@ pub(crate) fn decide<'a>(me: Candidate<'_>, answers: &'a [Answer]) -> Step<'a> {
 /// earlier owner of this address. Of several clusters, one that serves wins, and then the oldest.
 fn members_of_one_cluster<'a>(
     configured: &[PeerAddress],
-    answers: &'a [Answer],
+    responses: &'a [PeerResponse],
 ) -> Vec<Member<'a>> {
-    let mut members: Vec<Member<'_>> = answers
+    let mut members: Vec<Member<'_>> = responses
         .iter()
-        .filter_map(|(peer, answer)| Some((peer.address.as_str(), answer.as_ref().ok()?)))
-        .filter(|(_, answer)| answer.stage() == pb::Stage::Member)
+        .filter_map(|(peer, response)| Some((peer.address.as_str(), response.as_ref().ok()?)))
+        .filter(|(_, response)| response.stage() == pb::Stage::Member)
         .collect();
-    let rank = |answer: &pb::IdentifyResponse| match &answer.cluster {
+    let rank = |response: &pb::IdentifyResponse| match &response.cluster {
         Some(it) => (it.superseded_by.is_some(), !it.has_quorum, it.created_ms),
-        None => (false, !answer.leads, 0),
+        None => (false, !response.leads, 0),
     };
     let is_configured = |address: &str| configured.iter().any(|peer| peer.address == address);
-    let wanted = members.iter().filter(|(address, answer)| {
-        let mut listed = answer.members.values();
+    let wanted = members.iter().filter(|(address, response)| {
+        let mut listed = response.members.values();
         configured.is_empty() || is_configured(address) || listed.any(|it| is_configured(it))
     });
-    let best = wanted.map(|(_, answer)| *answer).min_by_key(|it| rank(it));
-    members.retain(|(_, answer)| best.is_some_and(|best| best.cluster_id == answer.cluster_id));
+    let best = wanted
+        .map(|(_, response)| *response)
+        .min_by_key(|it| rank(it));
+    members.retain(|(_, response)| best.is_some_and(|best| best.cluster_id == response.cluster_id));
     members
 }
 
 fn join<'a>(me: Candidate<'_>, members: Vec<Member<'a>>) -> Step<'a> {
     let find = |which: &dyn Fn(&pb::IdentifyResponse) -> bool| {
-        members.iter().copied().find(|(_, answer)| which(answer))
+        members
+            .iter()
+            .copied()
+            .find(|(_, response)| which(response))
     };
     if let Some(token) = me.ready
-        && let Some((_, member)) = find(&|answer| was_bootstrapped_with(answer, token))
+        && let Some((_, member)) = find(&|response| was_bootstrapped_with(response, token))
     {
         return Step::Enter(member);
     }
     if me.uses_seeds {
         return Step::Apply(members);
     }
-    let leader = find(&|answer| answer.leads);
-    if let Some((_, member)) = find(&|answer| answer.knows_sender) {
+    let leader = find(&|response| response.leads);
+    if let Some((_, member)) = find(&|response| response.knows_sender) {
         // Only the leader knows for sure that the id has no vote.
         let was_unknown = me.unknown_to == Some(member.cluster_id.as_str());
         if was_unknown || leader.is_some_and(|(_, leader)| leader.may_be_empty) {
@@ -187,12 +192,14 @@ fn was_bootstrapped_with(member: &pb::IdentifyResponse, token: u64) -> bool {
 fn founder<'a>(
     me: Candidate<'_>,
     peer: &PeerAddress,
-    answers: &'a [Answer],
+    responses: &'a [PeerResponse],
 ) -> Result<&'a pb::IdentifyResponse, String> {
     let PeerAddress { id, address } = peer;
-    let answer = answers.iter().find(|(asked, _)| asked.address == *address);
-    let answer = match answer.map(|(_, answer)| answer) {
-        Some(Ok(answer)) => answer,
+    let response = responses
+        .iter()
+        .find(|(asked, _)| asked.address == *address);
+    let response = match response.map(|(_, response)| response) {
+        Some(Ok(response)) => response,
         Some(Err(error)) => return Err(format!("node {id} at {address} to respond ({error})")),
         None => {
             return Err(format!(
@@ -200,23 +207,23 @@ fn founder<'a>(
             ));
         }
     };
-    if answer.node_id != *id {
-        let found = answer.node_id;
+    if response.node_id != *id {
+        let found = response.node_id;
         return Err(format!(
             "{address} to be node {id}: node {found} responds there"
         ));
     }
-    if answer.initial_cluster != me.initial_cluster {
+    if response.initial_cluster != me.initial_cluster {
         return Err(format!(
             "node {id} to have the same initial cluster: it has {}, this node has {}",
-            answer.initial_cluster, me.initial_cluster
+            response.initial_cluster, me.initial_cluster
         ));
     }
-    if answer.groups != me.groups {
+    if response.groups != me.groups {
         return Err(format!(
             "node {id} to have the same number of groups: it has {}, this node has {}",
-            answer.groups, me.groups
+            response.groups, me.groups
         ));
     }
-    Ok(answer)
+    Ok(response)
 }

@@ -8,7 +8,7 @@ use roomcast_core::ids::NodeId;
 
 /// The membership of one group, as one node's log has it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Roll {
+pub(crate) struct Membership {
     /// The voters; during a change, the voters after it.
     pub(crate) voters: BTreeSet<NodeId>,
     /// The nodes that vote in every configuration of the last committed membership.
@@ -19,9 +19,9 @@ pub(crate) struct Roll {
     pub(crate) is_settled: bool,
 }
 
-impl Roll {
+impl Membership {
     /// Whether two groups have committed the same voters and learners.
-    pub(crate) fn is_like(&self, other: &Self) -> bool {
+    pub(crate) fn has_same_members(&self, other: &Self) -> bool {
         let are_settled = self.is_settled && other.is_settled;
         are_settled && self.voters == other.voters && self.nodes.keys().eq(other.nodes.keys())
     }
@@ -29,17 +29,17 @@ impl Roll {
 
 /// The groups that have not committed the membership of group 0. A change is finished when there
 /// are none.
-pub(crate) fn pending(groups: &[Roll]) -> Vec<usize> {
+pub(crate) fn pending(groups: &[Membership]) -> Vec<usize> {
     let numbers = 0..groups.len();
     numbers
-        .filter(|group| !groups[*group].is_like(&groups[0]))
+        .filter(|group| !groups[*group].has_same_members(&groups[0]))
         .collect()
 }
 
 /// Whether a node's vote is committed in every group.
-pub(crate) fn has_vote(node: NodeId, groups: &[Roll]) -> bool {
+pub(crate) fn has_vote(node: NodeId, groups: &[Membership]) -> bool {
     let mut groups = groups.iter();
-    groups.all(|roll| roll.committed_voters.contains(&node))
+    groups.all(|membership| membership.committed_voters.contains(&node))
 }
 
 /// Whether a group may move to these voters, given the nodes that have just stored a new entry and

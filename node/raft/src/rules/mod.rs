@@ -23,10 +23,10 @@ use crate::peers::PeerAddress;
 
 /// The response from an address, or why there is none. The id beside the address is the node that
 /// was expected there (0 if unknown). Only the id in the response identifies the responder.
-pub(super) type Answer = (PeerAddress, Result<pb::IdentifyResponse, String>);
+pub(super) type PeerResponse = (PeerAddress, Result<pb::IdentifyResponse, String>);
 
 /// The results of one round of requests.
-pub(super) type Answers = Vec<Answer>;
+pub(super) type PeerResponses = Vec<PeerResponse>;
 
 /// How long a node has listened for calls from the members of an existing cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,8 +41,8 @@ pub(super) enum Listened {
 
 impl Listened {
     /// Whether a node may act on having heard of no cluster. A silent address takes longer.
-    fn is_enough_for(self, answers: &[Answer]) -> bool {
-        match first_silent(answers) {
+    fn is_enough_for(self, responses: &[PeerResponse]) -> bool {
+        match first_silent(responses) {
             Some(_) => self == Self::ForStartingNodes,
             None => self >= Self::ForRunningNodes,
         }
@@ -50,14 +50,14 @@ impl Listened {
 }
 
 /// The first address that did not respond, with the reason.
-fn first_silent(answers: &[Answer]) -> Option<(&PeerAddress, &String)> {
-    let mut answers = answers.iter();
-    answers.find_map(|(peer, answer)| Some((peer, answer.as_ref().err()?)))
+fn first_silent(responses: &[PeerResponse]) -> Option<(&PeerAddress, &String)> {
+    let mut responses = responses.iter();
+    responses.find_map(|(peer, response)| Some((peer, response.as_ref().err()?)))
 }
 
 /// The responses that arrived.
-fn responses(answers: &[Answer]) -> impl Iterator<Item = &pb::IdentifyResponse> {
-    answers
+fn received(responses: &[PeerResponse]) -> impl Iterator<Item = &pb::IdentifyResponse> {
+    responses
         .iter()
-        .filter_map(|(_, answer)| answer.as_ref().ok())
+        .filter_map(|(_, response)| response.as_ref().ok())
 }

@@ -6,13 +6,13 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-use super::change::{Roll, has_vote, pending};
+use super::change::{Membership, has_vote, pending};
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits::{VOTER_GONE_AFTER, VOTER_SILENT_AFTER, VOTERS_MAX};
 
 /// A member, as seen by the leader of group 0.
 #[derive(Debug, Clone)]
-pub(crate) struct Seen {
+pub(crate) struct MemberView {
     pub(crate) id: NodeId,
     pub(crate) address: String,
     pub(crate) votes: bool,
@@ -28,27 +28,27 @@ pub(crate) struct Change {
     /// The voters after the change.
     pub(crate) voters: BTreeSet<NodeId>,
     /// The nodes that are removed from the cluster.
-    pub(crate) forgotten: BTreeSet<NodeId>,
+    pub(crate) removed: BTreeSet<NodeId>,
 }
 
 /// The next change, if there is one to make.
-pub(crate) fn plan(members: &[Seen]) -> Option<Change> {
+pub(crate) fn plan(members: &[MemberView]) -> Option<Change> {
     let voters: BTreeSet<NodeId> = ids(members, |member| member.votes);
-    let ready = |member: &&Seen| !member.votes && member.is_complete && is_there(member);
-    let ready: Vec<&Seen> = members.iter().filter(ready).collect();
+    let ready = |member: &&MemberView| !member.votes && member.is_complete && is_responsive(member);
+    let ready: Vec<&MemberView> = members.iter().filter(ready).collect();
     let newcomer = ready.first()?;
     let gone = |after: Duration| {
         let voters = members.iter().filter(|member| member.votes);
         voters.filter(move |member| member.silent >= after)
     };
     // A learner at the address of an unreachable voter is its new disk or machine.
-    let replaces = |old: &Seen| ready.iter().find(|new| new.address == old.address);
+    let replaces = |old: &MemberView| ready.iter().find(|new| new.address == old.address);
     let mut replaced = gone(VOTER_SILENT_AFTER);
     let replaced = replaced.find_map(|old| Some((old.id, replaces(old)?.id)));
     let change = if let Some((old, new)) = replaced {
         Change {
             voters: exchanged(&voters, old, new),
-            forgotten: [old].into(),
+            removed: [old].into(),
         }
     } else if let Some(old) = gone(VOTER_GONE_AFTER).next() {
         // The voter becomes a learner, and is the spare if it returns.
@@ -59,7 +59,7 @@ pub(crate) fn plan(members: &[Seen]) -> Option<Change> {
     } else {
         let room = VOTERS_MAX.saturating_sub(voters.len());
         // A learner at a voter's address waits to replace that voter.
-        let waits = |new: &Seen| {
+        let waits = |new: &MemberView| {
             let mut voters = members.iter().filter(|member| member.votes);
             voters.any(|old| old.address == new.address)
         };
@@ -84,7 +84,7 @@ pub(crate) fn plan(members: &[Seen]) -> Option<Change> {
 /// when no vote is due to it. `complete` lists the learners that have everything.
 pub(crate) fn awaited_vote(
     node: NodeId,
-    groups: &[Roll],
+    groups: &[Membership],
     complete: &BTreeSet<NodeId>,
 ) -> Option<String> {
     if has_vote(node, groups) {
@@ -100,7 +100,7 @@ pub(crate) fn awaited_vote(
     if !complete.contains(&node) {
         return Some("a copy of all retained events".to_owned());
     }
-    let members = first.nodes.iter().map(|(id, address)| Seen {
+    let members = first.nodes.iter().map(|(id, address)| MemberView {
         id: *id,
         address: address.clone(),
         votes: first.voters.contains(id),
@@ -112,26 +112,26 @@ pub(crate) fn awaited_vote(
 }
 
 /// The voter at whose address this learner runs.
-pub(crate) fn stands_in_for(node: NodeId, roll: &Roll) -> Option<NodeId> {
-    let address = roll.nodes.get(&node)?;
-    let mut voters = roll.voters.iter().copied();
-    let lost = voters.find(|id| roll.nodes.get(id) == Some(address));
-    lost.filter(|_| !roll.voters.contains(&node))
+pub(crate) fn stands_in_for(node: NodeId, membership: &Membership) -> Option<NodeId> {
+    let address = membership.nodes.get(&node)?;
+    let mut voters = membership.voters.iter().copied();
+    let lost = voters.find(|id| membership.nodes.get(id) == Some(address));
+    lost.filter(|_| !membership.voters.contains(&node))
 }
 
 /// Whether more than half of these nodes respond.
-fn has_majority(members: &[Seen], voters: &BTreeSet<NodeId>) -> bool {
-    let there = ids(members, |member| {
-        voters.contains(&member.id) && is_there(member)
+fn has_majority(members: &[MemberView], voters: &BTreeSet<NodeId>) -> bool {
+    let responsive = ids(members, |member| {
+        voters.contains(&member.id) && is_responsive(member)
     });
-    there.len() * 2 > voters.len()
+    responsive.len() * 2 > voters.len()
 }
 
-fn is_there(member: &Seen) -> bool {
+fn is_responsive(member: &MemberView) -> bool {
     member.silent < VOTER_SILENT_AFTER
 }
 
-fn ids(members: &[Seen], which: impl Fn(&Seen) -> bool) -> BTreeSet<NodeId> {
+fn ids(members: &[MemberView], which: impl Fn(&MemberView) -> bool) -> BTreeSet<NodeId> {
     let chosen = members.iter().filter(|member| which(member));
     chosen.map(|member| member.id).collect()
 }
@@ -148,8 +148,8 @@ mod tests {
     const GONE: Duration = VOTER_GONE_AFTER;
     const SILENT: Duration = VOTER_SILENT_AFTER;
 
-    fn voter(id: NodeId, silent: Duration) -> Seen {
-        Seen {
+    fn voter(id: NodeId, silent: Duration) -> MemberView {
+        MemberView {
             id,
             address: format!("h{id}:1"),
             votes: true,
@@ -158,28 +158,28 @@ mod tests {
         }
     }
 
-    fn newcomer(id: NodeId, address: &str) -> Seen {
-        Seen {
+    fn newcomer(id: NodeId, address: &str) -> MemberView {
+        MemberView {
             address: address.to_owned(),
             votes: false,
             ..voter(id, Duration::ZERO)
         }
     }
 
-    fn voters(count: u64) -> Vec<Seen> {
+    fn voters(count: u64) -> Vec<MemberView> {
         (1..=count).map(|id| voter(id, Duration::ZERO)).collect()
     }
 
-    fn planned(members: &[Seen]) -> Option<(Vec<NodeId>, Vec<NodeId>)> {
+    fn planned(members: &[MemberView]) -> Option<(Vec<NodeId>, Vec<NodeId>)> {
         let list = |ids: BTreeSet<NodeId>| ids.into_iter().collect();
-        plan(members).map(|change| (list(change.voters), list(change.forgotten)))
+        plan(members).map(|change| (list(change.voters), list(change.removed)))
     }
 
     #[test]
     fn votes_are_given_to_an_odd_number_at_once() {
         let grown = |count, more: u64| {
             let new = (0..more).map(|n| newcomer(100 + n, "new:1"));
-            let members: Vec<Seen> = voters(count).into_iter().chain(new).collect();
+            let members: Vec<MemberView> = voters(count).into_iter().chain(new).collect();
             planned(&members).map(|(voters, _)| voters.len())
         };
         for (count, more, then) in [

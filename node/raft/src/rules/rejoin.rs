@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use roomcast_proto::peer as pb;
 
-use super::{Answer, Listened, first_silent, responses};
+use super::{Listened, PeerResponse, first_silent, received};
 use roomcast_core::ids::NodeId;
 
 /// The term and index of an entry. Positions compare as Raft compares the ends of logs.
@@ -25,7 +25,7 @@ pub(crate) struct Disk<'a> {
 
 /// What a node must have of a group before it votes again.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Needs {
+pub(crate) struct Needs {
     /// The highest term in which it may have voted.
     pub(crate) term: u64,
     /// A log that ends here has every acknowledged entry.
@@ -35,11 +35,13 @@ pub struct Needs {
 /// The other nodes of this cluster that have reported their logs, by id.
 type Witnesses<'a> = BTreeMap<NodeId, &'a pb::IdentifyResponse>;
 
-fn witnesses<'a>(disk: Disk<'_>, answers: &'a [Answer]) -> Witnesses<'a> {
-    responses(answers)
-        .filter(|answer| answer.cluster_id == disk.cluster_id && answer.node_id != disk.node_id)
-        .filter(|answer| answer.log_ends.len() == disk.logs.len())
-        .map(|answer| (answer.node_id, answer))
+fn witnesses<'a>(disk: Disk<'_>, responses: &'a [PeerResponse]) -> Witnesses<'a> {
+    received(responses)
+        .filter(|response| {
+            response.cluster_id == disk.cluster_id && response.node_id != disk.node_id
+        })
+        .filter(|response| response.log_ends.len() == disk.logs.len())
+        .map(|response| (response.node_id, response))
         .collect()
 }
 
@@ -53,7 +55,7 @@ fn membership_at(log: &pb::LogEnd) -> Position {
 
 /// The log that has the newest membership of a group.
 fn newest<'a>(group: usize, disk: Disk<'a>, witnesses: &Witnesses<'a>) -> &'a pb::LogEnd {
-    let logs = witnesses.values().map(|answer| &answer.log_ends[group]);
+    let logs = witnesses.values().map(|response| &response.log_ends[group]);
     logs.fold(&disk.logs[group], |newest, log| {
         match membership_at(log) > membership_at(newest) {
             true => log,
@@ -78,32 +80,32 @@ fn lists(log: &pb::LogEnd, node: NodeId) -> bool {
 /// What a node whose disk is in doubt needs of each group. The error completes "waiting for".
 pub(crate) fn needs(
     disk: Disk<'_>,
-    answers: &[Answer],
+    responses: &[PeerResponse],
     called_by: &[NodeId],
     listened: Listened,
 ) -> Result<Vec<Needs>, String> {
-    let witnesses = witnesses(disk, answers);
+    let witnesses = witnesses(disk, responses);
     let of_group = |group: usize| {
         let newest = newest(group, disk, &witnesses);
         let mut configs = configs(newest);
         // Version 0.1 reports no membership. If it is unknown here, it may have a vote by now.
         let unlisted = witnesses
             .iter()
-            .filter(|(id, answer)| answer.cluster.is_none() && !lists(newest, **id));
+            .filter(|(id, response)| response.cluster.is_none() && !lists(newest, **id));
         configs.extend(unlisted.map(|(id, _)| BTreeSet::from([*id])));
         if configs.is_empty() {
             return Err("a member to report the current membership".to_owned());
         }
         let voters: BTreeSet<NodeId> = configs.iter().flatten().copied().collect();
         if voters.iter().all(|voter| *voter == disk.node_id) {
-            alone(&witnesses, answers, called_by, listened)?;
+            alone(&witnesses, responses, called_by, listened)?;
         }
         for config in &configs {
             if let Some(node) = missing_voter(disk.node_id, config, &witnesses) {
-                return Err(describe_missing(node, answers));
+                return Err(describe_missing(node, responses));
             }
         }
-        let log = |answer: &&pb::IdentifyResponse| answer.log_ends[group].clone();
+        let log = |response: &&pb::IdentifyResponse| response.log_ends[group].clone();
         // A learner cannot be elected, so an entry that only learners have would never arrive.
         let of_voters = voters.iter().filter_map(|id| witnesses.get(id)).map(log);
         let terms = witnesses.values().map(|it| it.log_ends[group].term);
@@ -119,11 +121,11 @@ pub(crate) fn needs(
 /// membership. It needs a response from every address and every caller instead.
 fn alone(
     witnesses: &Witnesses<'_>,
-    answers: &[Answer],
+    responses: &[PeerResponse],
     called_by: &[NodeId],
     listened: Listened,
 ) -> Result<(), String> {
-    if let Some((peer, error)) = first_silent(answers) {
+    if let Some((peer, error)) = first_silent(responses) {
         return Err(format!(
             "{} to report whether the cluster has grown since this copy was made ({error}); if no \
              node will run there, remove the address from the configuration, or create the file \
@@ -132,7 +134,7 @@ fn alone(
         ));
     }
     if let Some(node) = called_by.iter().find(|id| !witnesses.contains_key(id)) {
-        return Err(describe_missing(*node, answers));
+        return Err(describe_missing(*node, responses));
     }
     match listened {
         Listened::ForStartingNodes => Ok(()),
@@ -151,12 +153,12 @@ fn missing_voter(own: NodeId, config: &BTreeSet<NodeId>, witnesses: &Witnesses) 
     others.find(|id| !witnesses.contains_key(id))
 }
 
-fn describe_missing(node: NodeId, answers: &[Answer]) -> String {
-    let Some((peer, answer)) = answers.iter().find(|(peer, _)| peer.id == node) else {
+fn describe_missing(node: NodeId, responses: &[PeerResponse]) -> String {
+    let Some((peer, response)) = responses.iter().find(|(peer, _)| peer.id == node) else {
         return format!("node {node} to report its log");
     };
-    let reason = match answer {
-        Ok(answer) if answer.node_id != node => "another node responds there",
+    let reason = match response {
+        Ok(response) if response.node_id != node => "another node responds there",
         Ok(_) => "it has not read its log, or belongs to another cluster",
         Err(error) => error,
     };
@@ -179,11 +181,11 @@ pub(crate) enum SoleVoter {
 /// bounded, because a silent address is no evidence against the disk.
 pub(crate) fn sole_voter(
     disk: Disk<'_>,
-    answers: &[Answer],
+    responses: &[PeerResponse],
     called_by: &[NodeId],
     listened: Listened,
 ) -> SoleVoter {
-    let witnesses = witnesses(disk, answers);
+    let witnesses = witnesses(disk, responses);
     let has_grown = (0..disk.logs.len()).any(|group| {
         let newest = newest(group, disk, &witnesses);
         let mut voters = configs(newest).into_iter().flatten();
@@ -193,7 +195,7 @@ pub(crate) fn sole_voter(
     let is_unknown = |id: &NodeId| !witnesses.contains_key(id) && !lists(&disk.logs[0], *id);
     if has_grown {
         SoleVoter::Doubt
-    } else if listened.is_enough_for(answers) && !called_by.iter().any(is_unknown) {
+    } else if listened.is_enough_for(responses) && !called_by.iter().any(is_unknown) {
         SoleVoter::Lead
     } else {
         SoleVoter::Wait
@@ -205,7 +207,7 @@ pub(crate) fn sole_voter(
 /// led in this run.
 pub(crate) fn forked_from<'a>(
     disk: Disk<'_>,
-    answers: &'a [Answer],
+    responses: &'a [PeerResponse],
     leads: bool,
 ) -> Option<&'a pb::IdentifyResponse> {
     let alone = [BTreeSet::from([disk.node_id])];
@@ -217,22 +219,24 @@ pub(crate) fn forked_from<'a>(
         let has_passed = position(own.last.as_ref()) >= membership_at(other);
         configs(own) == alone && has_grown && is_later && (leads || has_passed)
     };
-    let mut witnesses = witnesses(disk, answers).into_values();
+    let mut witnesses = witnesses(disk, responses).into_values();
     witnesses.find(|peer| disk.logs.iter().zip(&peer.log_ends).any(has_forked))
 }
 
 /// Whether a leader reports that this node was removed, and no later membership lists the node.
 /// `disk.logs` is empty if the node cannot read its log.
-pub(crate) fn was_removed(disk: Disk<'_>, answers: &[Answer]) -> bool {
-    let ours = || responses(answers).filter(|answer| answer.cluster_id == disk.cluster_id);
-    let logs = ours().filter_map(|answer| answer.log_ends.first());
+pub(crate) fn was_removed(disk: Disk<'_>, responses: &[PeerResponse]) -> bool {
+    let ours = || received(responses).filter(|response| response.cluster_id == disk.cluster_id);
+    let logs = ours().filter_map(|response| response.log_ends.first());
     let listing = logs
         .chain(disk.logs.first())
         .filter(|log| lists(log, disk.node_id));
     let last_listed = listing.filter_map(membership_at).max();
-    ours().filter(|answer| answer.was_removed).any(|leader| {
-        let at = leader.log_ends.first().and_then(membership_at);
-        // Version 0.1 reports no membership.
-        leader.cluster.is_none() || at > last_listed
-    })
+    ours()
+        .filter(|response| response.was_removed)
+        .any(|leader| {
+            let at = leader.log_ends.first().and_then(membership_at);
+            // Version 0.1 reports no membership.
+            leader.cluster.is_none() || at > last_listed
+        })
 }

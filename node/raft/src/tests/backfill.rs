@@ -32,8 +32,8 @@ impl RetainedHistory for Wanted {
 }
 
 /// Deletes the entries of group 0 outside a range, as far as they fill whole files.
-async fn keep(cluster: &Cluster, place: usize, range: Range<u64>) {
-    let consensus = &cluster.node(place).consensus;
+async fn keep(cluster: &Cluster, slot: usize, range: Range<u64>) {
+    let consensus = &cluster.node(slot).consensus;
     let before = consensus.log_size().0;
     for _ in 0..4 {
         consensus.reclaim(Wanted(range.clone())).await.unwrap();
@@ -54,7 +54,7 @@ async fn what_a_snapshot_leaves_out_is_read_from_whoever_has_it_and_then_from_he
     // Each of the others has what the other lacks, and both lack the middle.
     keep(&cluster, others[0], 0..first + 40).await;
     keep(&cluster, others[1], first + 60..last).await;
-    let place_of = |range: Range<usize>| -> (Vec<u64>, Vec<(u64, Bytes)>) {
+    let index_of = |range: Range<usize>| -> (Vec<u64>, Vec<(u64, Bytes)>) {
         let some = commands[range].to_vec();
         (some.iter().map(|(index, _)| *index).collect(), some)
     };
@@ -66,8 +66,8 @@ async fn what_a_snapshot_leaves_out_is_read_from_whoever_has_it_and_then_from_he
     let begins = || node.consensus.status(0).first > last;
     until("its log begins behind the snapshot", begins).await;
 
-    let (mut ends, mut exact) = place_of(20..30);
-    let (late, late_exact) = place_of(80..90);
+    let (mut ends, mut exact) = index_of(20..30);
+    let (late, late_exact) = index_of(80..90);
     ends.extend(late);
     exact.extend(late_exact);
     assert!(node.consensus.read(0, &ends).await.is_err());
@@ -80,11 +80,11 @@ async fn what_a_snapshot_leaves_out_is_read_from_whoever_has_it_and_then_from_he
         read.extend(page);
     }
     assert!(read == exact);
-    let (middle, _) = place_of(44..47);
+    let (middle, _) = index_of(44..47);
     let refused = node.consensus.read_anywhere(0, &middle).await.unwrap_err();
     assert!(matches!(refused, ReadError::Hole { .. }), "nobody has it");
 
-    let (all, _) = place_of(10..101);
+    let (all, _) = index_of(10..101);
     let lacking = node.consensus.lacking(0, all.clone()).await.unwrap();
     let stored = node.consensus.backfill(0, &lacking).await.unwrap();
     let holes = node.consensus.lacking(0, all).await.unwrap();
@@ -94,8 +94,8 @@ async fn what_a_snapshot_leaves_out_is_read_from_whoever_has_it_and_then_from_he
     assert_eq!(node.consensus.read(0, &ends).await.unwrap(), exact);
 
     // The entries are now local, so they survive a restart and the loss of the other nodes.
-    for place in others {
-        cluster.kill(place).await;
+    for slot in others {
+        cluster.kill(slot).await;
     }
     for _ in 0..2 {
         let consensus = &cluster.node(behind).consensus;

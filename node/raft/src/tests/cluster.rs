@@ -29,7 +29,7 @@ async fn all_nodes_apply_a_leaders_proposals_in_their_order() {
         .propose(0, Bytes::from_static(b"x"))
         .await
         .unwrap_err();
-    let leader_id = cluster.seats[leader].id;
+    let leader_id = cluster.specs[leader].id;
     assert_eq!(refused, ProposeError::NotLeader(Some(leader_id)));
 
     let indexes: Vec<u64> = cluster.node(0).states[0]
@@ -77,7 +77,7 @@ async fn an_entry_of_the_largest_size_is_replicated() {
 /// With a heartbeat of half a second, a follower that waited for it would lag that long.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_reaches_idle_followers_at_once() {
-    let mut cluster = Cluster::seats(3).await;
+    let mut cluster = Cluster::specs(3).await;
     cluster.timings = Timings {
         heartbeat: Duration::from_millis(500),
         election_min: Duration::from_millis(1500),
@@ -91,7 +91,7 @@ async fn a_commit_reaches_idle_followers_at_once() {
         tokio::time::sleep(Duration::from_millis(70)).await;
         cluster.propose(0, &format!("c{round}")).await;
         cluster.applied(0, round + 1).await;
-        let at = |place: usize| cluster.node(place).states[0].last_at.lock().unwrap();
+        let at = |slot: usize| cluster.node(slot).states[0].last_at.lock().unwrap();
         let slowest = (0..3).map(at).max().unwrap();
         lags.push(slowest.saturating_duration_since(at(leader)));
     }
@@ -129,7 +129,7 @@ async fn leadership_moves_on_request() {
     let mut cluster = Cluster::running(3).await;
     let old = cluster.leader(1).await;
     let new = (old + 1) % 3;
-    let to = cluster.seats[new].id;
+    let to = cluster.specs[new].id;
     let mut watched = cluster.node(new).consensus.watch(1);
     let consensus = &cluster.node(old).consensus;
     // A new leader has not heard from every node yet.
@@ -148,7 +148,7 @@ async fn leadership_moves_on_request() {
 async fn leadership_is_handed_only_to_a_node_that_can_take_it() {
     let mut cluster = Cluster::running(3).await;
     let leader = cluster.lasting_leader(0).await;
-    let ids = cluster.seats.iter().map(|seat| seat.id);
+    let ids = cluster.specs.iter().map(|spec| spec.id);
     let ids: Vec<_> = ids.collect();
     let (gone, alive) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.kill(gone).await;
@@ -183,7 +183,7 @@ async fn one_node_is_a_whole_cluster() {
 async fn messages_with_a_wrong_header_are_refused() {
     let mut cluster = Cluster::running(3).await;
     let consensus = &cluster.node(0).consensus;
-    let mut client = peer_client(connect_lazily(&cluster.seats[1].address, None).unwrap());
+    let mut client = peer_client(connect_lazily(&cluster.specs[1].address, None).unwrap());
     let right = consensus.header(2);
     let mut renew = async |header: pb::Header| {
         let request = pb::RenewRequest {
@@ -193,7 +193,7 @@ async fn messages_with_a_wrong_header_are_refused() {
         client
             .renew(request)
             .await
-            .map(|answer| answer.into_inner().renewed[0].incarnation)
+            .map(|response| response.into_inner().renewed[0].incarnation)
     };
     assert_eq!(
         renew(right.clone()).await.unwrap(),

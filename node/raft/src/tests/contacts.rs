@@ -2,7 +2,7 @@
 
 use tokio::net::TcpListener;
 
-use super::{Cluster, Node, Seat, start, until};
+use super::{Cluster, Node, NodeSpec, start, until};
 use crate::PeerContact;
 use roomcast_core::ids::NodeId;
 
@@ -11,10 +11,10 @@ fn contact(node: &Node, id: NodeId) -> PeerContact {
     all.find(|contact| contact.id == id).expect("a member")
 }
 
-impl Seat {
+impl NodeSpec {
     /// Moves to a port that no other node knows.
     async fn move_away(&mut self) {
-        let moved = Seat::new(self.id, self.dir.clone()).await;
+        let moved = NodeSpec::new(self.id, self.dir.clone()).await;
         *self = moved;
     }
 }
@@ -31,7 +31,7 @@ async fn who_is_missing_is_known_and_does_not_lead() {
     .await;
     let leader = cluster.leader(0).await;
     let (other, last) = ((leader + 1) % 3, (leader + 2) % 3);
-    let id = cluster.seats[leader].id;
+    let id = cluster.specs[leader].id;
     until("the leader is known", || {
         cluster.node(last).consensus.leader(0) == Some(id)
     })
@@ -41,14 +41,14 @@ async fn who_is_missing_is_known_and_does_not_lead() {
 
     let rest = cluster.node(last);
     until("both are missed", || {
-        [other, leader].iter().all(|place| {
-            let missed = contact(rest, cluster.seats[*place].id);
+        [other, leader].iter().all(|slot| {
+            let missed = contact(rest, cluster.specs[*slot].id);
             missed.failure.is_some_and(|why| why.contains("refused"))
         })
     })
     .await;
     until("it leads no more", || rest.consensus.leader(0).is_none()).await;
-    assert_eq!(contact(rest, cluster.seats[last].id).failure, None);
+    assert_eq!(contact(rest, cluster.specs[last].id).failure, None);
 
     cluster.start_one(leader).await.unwrap();
     let rest = cluster.node(last);
@@ -63,8 +63,8 @@ async fn a_node_that_has_moved_is_found_and_stays_found() {
     cluster.propose(0, "before").await;
     cluster.applied(0, 1).await;
     cluster.kill(2).await;
-    cluster.seats[2].move_away().await;
-    let moved = cluster.seats[2].address.clone();
+    cluster.specs[2].move_away().await;
+    let moved = cluster.specs[2].address.clone();
 
     // Only the node's own configuration has the new address.
     cluster.start_one(2).await.unwrap();
@@ -78,7 +78,7 @@ async fn a_node_that_has_moved_is_found_and_stays_found() {
     cluster.assert_equal(0);
 
     cluster.kill_all().await;
-    let alone = start(&cluster.seats[0], before, cluster.timings).await;
+    let alone = start(&cluster.specs[0], before, cluster.timings).await;
     let alone = alone.unwrap();
     until("it knows the members", || {
         alone.consensus.contacts().len() == 3
@@ -92,14 +92,14 @@ async fn a_node_that_has_moved_is_found_and_stays_found() {
 async fn an_address_is_believed_when_its_node_answers_there() {
     let mut cluster = Cluster::running(3).await;
     let (old, other) = (
-        cluster.seats[2].address.clone(),
-        cluster.seats[1].address.clone(),
+        cluster.specs[2].address.clone(),
+        cluster.specs[1].address.clone(),
     );
     cluster.kill(2).await;
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let silent = silent.local_addr().unwrap().to_string();
     let node = cluster.node(0);
-    let peers = &node.consensus.inner().unwrap().local.peers;
+    let peers = &node.consensus.member_state().unwrap().local.peers;
     peers.contacts.record_advertised(3, vec![other, silent]);
     until("it is missed", || contact(node, 3).failure.is_some()).await;
     assert_eq!(contact(node, 3).address, old);

@@ -4,7 +4,7 @@ use std::os::unix::fs::symlink;
 
 use super::Cluster;
 use crate::SnapshotError;
-use crate::identity::group_dir;
+use crate::storage::identity::group_dir;
 
 /// openraft stops a group whose snapshot fails, which would stop the node.
 #[tokio::test(flavor = "multi_thread")]
@@ -12,7 +12,7 @@ async fn a_snapshot_without_room_ends_nothing_and_is_made_later() {
     let mut cluster = Cluster::running(1).await;
     cluster.propose(0, "one").await;
     cluster.applied(0, 1).await;
-    let snapshots = group_dir(&cluster.seats[0].dir, 0).join("snapshots");
+    let snapshots = group_dir(&cluster.specs[0].dir, 0).join("snapshots");
     symlink("/dev/full", snapshots.join("snap-0.tmp")).unwrap();
     let consensus = cluster.node(0).consensus.clone();
     let refused = consensus.snapshot(0).await;

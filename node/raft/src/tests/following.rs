@@ -13,7 +13,7 @@ use crate::{Config, Consensus, Outside, ProposeError, ReadError, StateMachine};
 
 /// Starts a gateway, and returns it with its state of group 0.
 async fn gateway(cluster: &Cluster) -> (Consensus, Arc<Memory>) {
-    let seeds = cluster.seats.iter().map(|seat| seat.address.clone());
+    let seeds = cluster.specs.iter().map(|spec| spec.address.clone());
     let config = Config {
         is_gateway: true,
         seeds: seeds.collect(),
@@ -63,7 +63,7 @@ async fn a_gateway_has_every_command_in_order_whoever_dies() {
     );
     assert_eq!(*state.restored.lock(), 1, "it went on where it was");
 
-    let leader = cluster.seats[cluster.leader(0).await].id;
+    let leader = cluster.specs[cluster.leader(0).await].id;
     until("it knows the leader", || {
         gateway.status(0).leader == Some(leader)
     })
@@ -94,8 +94,8 @@ async fn whom_the_log_has_left_behind_gets_the_state_anew() {
     let index = consensus.snapshot(0).await.unwrap();
     consensus.purge(0, index).await.unwrap();
     until("the log is purged", || consensus.status(0).first > index).await;
-    let inner = consensus.inner().unwrap();
-    let feed = Feed::begin(inner.group(0), &inner.local.peers, 900, 2).await;
+    let member_state = consensus.member_state().unwrap();
+    let feed = Feed::begin(member_state.group(0), &member_state.local.peers, 900, 2).await;
     let mut steps = feed.unwrap().steps();
     let mut next = async || steps.next().await.unwrap().unwrap().step.unwrap();
     assert!(matches!(next().await, Step::Standing(_)), "first of all");
@@ -114,7 +114,13 @@ async fn whom_the_log_has_left_behind_gets_the_state_anew() {
             other => panic!("{other:?}"),
         }
     }
-    let ahead = Feed::begin(inner.group(0), &inner.local.peers, 900, index + 100).await;
+    let ahead = Feed::begin(
+        member_state.group(0),
+        &member_state.local.peers,
+        900,
+        index + 100,
+    )
+    .await;
     assert!(ahead.is_err(), "it has more than this node");
     drop(steps);
     cluster.kill_all().await;

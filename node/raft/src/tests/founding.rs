@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::super::founding::canonical;
-use super::{Cluster, GROUPS, LIMIT, PeerAddress, Seat, start, until};
+use super::{Cluster, GROUPS, LIMIT, NodeSpec, PeerAddress, start, until};
 use crate::StartError;
+use crate::startup::bootstrap::canonical;
 
 #[test]
 fn equal_lists_have_equal_text() {
@@ -17,20 +17,20 @@ fn equal_lists_have_equal_text() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_cluster_is_founded_before_every_founding_member_answers() {
-    let mut cluster = Cluster::seats(3).await;
+    let mut cluster = Cluster::specs(3).await;
     let (members, timings) = (cluster.members(), cluster.timings);
-    let seats = cluster.seats.clone();
-    let early = |seat: Seat| {
+    let specs = cluster.specs.clone();
+    let early = |spec: NodeSpec| {
         let members = members.clone();
-        tokio::spawn(async move { start(&seat, members, timings).await })
+        tokio::spawn(async move { start(&spec, members, timings).await })
     };
-    let (one, two) = (early(seats[0].clone()), early(seats[1].clone()));
+    let (one, two) = (early(specs[0].clone()), early(specs[1].clone()));
     tokio::time::sleep(Duration::from_millis(1500)).await;
     assert!(!one.is_finished() && !two.is_finished());
     cluster.start_one(2).await.unwrap();
-    for (place, started) in [(0, one), (1, two)] {
+    for (slot, started) in [(0, one), (1, two)] {
         let node = tokio::time::timeout(LIMIT, started).await.unwrap().unwrap();
-        cluster.nodes[place] = Some(node.unwrap());
+        cluster.nodes[slot] = Some(node.unwrap());
     }
     let id = cluster.node(0).consensus.cluster_id().to_owned();
     assert_eq!(id.len(), 32);
@@ -48,7 +48,7 @@ async fn no_cluster_is_founded_before_every_founding_member_answers() {
 async fn a_node_that_lost_its_disk_is_refused_with_what_to_do() {
     let mut cluster = Cluster::running(3).await;
     cluster.kill(2).await;
-    std::fs::remove_dir_all(&cluster.seats[2].dir).unwrap();
+    std::fs::remove_dir_all(&cluster.specs[2].dir).unwrap();
     let refused = cluster.start_one(2).await.unwrap_err();
     assert!(matches!(
         refused,
@@ -69,20 +69,20 @@ async fn a_lost_disk_is_noticed_in_a_cluster_that_starts() {
     cluster.propose(0, "kept").await;
     cluster.applied(0, 1).await;
     cluster.kill_all().await;
-    std::fs::remove_dir_all(&cluster.seats[0].dir).unwrap();
+    std::fs::remove_dir_all(&cluster.specs[0].dir).unwrap();
     let members = cluster.members();
     let starts = cluster
-        .seats
+        .specs
         .iter()
-        .map(|seat| start(seat, members.clone(), cluster.timings));
+        .map(|spec| start(spec, members.clone(), cluster.timings));
     let mut started = futures_util::future::join_all(starts).await.into_iter();
     let refused = started.next().unwrap().err().unwrap();
     assert!(
         matches!(refused, StartError::KnownIdEmptyDir { node: 1, .. }),
         "{refused}"
     );
-    for (place, node) in started.enumerate() {
-        cluster.nodes[place + 1] = Some(node.unwrap());
+    for (slot, node) in started.enumerate() {
+        cluster.nodes[slot + 1] = Some(node.unwrap());
     }
     cluster.leader(0).await;
     cluster.applied(0, 1).await;
@@ -92,12 +92,12 @@ async fn a_lost_disk_is_noticed_in_a_cluster_that_starts() {
 #[tokio::test(flavor = "multi_thread")]
 async fn data_of_another_node_or_process_is_refused_and_a_stranger_stops_no_start() {
     let mut cluster = Cluster::running(1).await;
-    let mut other = Cluster::seats(2).await;
+    let mut other = Cluster::specs(2).await;
     other.start_all().await;
 
-    let seat = cluster.seats[0].clone();
+    let spec = cluster.specs[0].clone();
     let members = cluster.members();
-    let elsewhere = Seat::new(1, seat.dir.clone()).await;
+    let elsewhere = NodeSpec::new(1, spec.dir.clone()).await;
     let twice = start(&elsewhere, members.clone(), cluster.timings)
         .await
         .err()
@@ -105,13 +105,13 @@ async fn data_of_another_node_or_process_is_refused_and_a_stranger_stops_no_star
     assert!(matches!(twice, StartError::Locked(_)), "{twice}");
     cluster.kill(0).await;
 
-    let seat5 = Seat {
+    let seat5 = NodeSpec {
         id: 5,
-        ..seat.clone()
+        ..spec.clone()
     };
     let five = PeerAddress {
         id: 5,
-        address: seat.address.clone(),
+        address: spec.address.clone(),
     };
     let renamed = start(&seat5, vec![five], cluster.timings)
         .await
@@ -132,9 +132,9 @@ async fn data_of_another_node_or_process_is_refused_and_a_stranger_stops_no_star
     let mut mixed = members;
     mixed.push(PeerAddress {
         id: 2,
-        address: other.seats[1].address.clone(),
+        address: other.specs[1].address.clone(),
     });
-    let beside = start(&seat, mixed, cluster.timings)
+    let beside = start(&spec, mixed, cluster.timings)
         .await
         .unwrap()
         .consensus;
@@ -159,7 +159,7 @@ async fn data_of_another_node_or_process_is_refused_and_a_stranger_stops_no_star
     );
     beside.shutdown().await;
 
-    std::fs::remove_dir_all(seat.dir.join("log")).unwrap();
+    std::fs::remove_dir_all(spec.dir.join("log")).unwrap();
     let halved = cluster.start_one(0).await.unwrap_err();
     assert!(matches!(halved, StartError::LogMissing(_)), "{halved}");
     other.kill_all().await;
@@ -171,15 +171,15 @@ async fn a_node_that_was_added_takes_part_and_one_that_was_removed_does_not_coun
     for group in 0..GROUPS {
         cluster.propose(group, "before").await;
     }
-    let new = Seat::new(4, cluster.seats[0].dir.with_file_name("node4")).await;
+    let new = NodeSpec::new(4, cluster.specs[0].dir.with_file_name("node4")).await;
     let address = PeerAddress {
         id: 4,
         address: new.address.clone(),
     };
     let mut known = cluster.members();
     known.push(address.clone());
-    let (seat, timings) = (new.clone(), cluster.timings);
-    let joining = tokio::spawn(async move { start(&seat, known, timings).await });
+    let (spec, timings) = (new.clone(), cluster.timings);
+    let joining = tokio::spawn(async move { start(&spec, known, timings).await });
     // If the node were added before it has asked, it would seem to have lost its disk.
     until("it has asked", || new.waits.what().contains("to be added")).await;
     tokio::time::sleep(Duration::from_millis(800)).await;
@@ -187,7 +187,7 @@ async fn a_node_that_was_added_takes_part_and_one_that_was_removed_does_not_coun
 
     // One node leads both groups.
     let leader = cluster.lasting_leader(0).await;
-    cluster.hand_over(1, leader).await;
+    cluster.transfer_leader(1, leader).await;
     cluster.lasting_leader(1).await;
     let adding = cluster.node(leader).consensus.add_node(&address);
     tokio::time::timeout(LIMIT, adding).await.unwrap().unwrap();
@@ -196,15 +196,15 @@ async fn a_node_that_was_added_takes_part_and_one_that_was_removed_does_not_coun
         .unwrap()
         .unwrap()
         .unwrap();
-    cluster.seats.push(new);
+    cluster.specs.push(new);
     cluster.nodes.push(Some(node));
     cluster.propose(0, "after").await;
     cluster.applied(0, 2).await;
     cluster.assert_equal(0);
     assert_eq!(cluster.node(leader).consensus.members().len(), 4);
 
-    let gone = (0..3).find(|place| *place != leader).unwrap();
-    let gone_id = cluster.seats[gone].id;
+    let gone = (0..3).find(|slot| *slot != leader).unwrap();
+    let gone_id = cluster.specs[gone].id;
     cluster.kill(gone).await;
     let removing = cluster.node(leader).consensus.remove_node(gone_id);
     tokio::time::timeout(LIMIT, removing)

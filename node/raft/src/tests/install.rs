@@ -15,7 +15,7 @@ use openraft::raft::AppendEntriesRequest;
 
 use super::link::{Links, linked};
 use super::{Cluster, Frozen, LIMIT, until};
-use crate::snapshot::{SnapshotFile, SnapshotStore};
+use crate::storage::snapshot::{SnapshotFile, SnapshotStore};
 use crate::types::{Content, LogEntry, SnapshotMeta, StoredMembership, Vote, log_id};
 use crate::{FrozenState, ProposeError};
 
@@ -63,10 +63,10 @@ async fn disturb(cluster: &Cluster, links: &Links, rounds: usize) {
         links.cut(away, false);
         // The third node is asked to lead while the second one is sent its snapshot.
         let leader = cluster.leader(0).await;
-        if let Some(to) = (0..3).find(|place| ![away, leader].contains(place))
+        if let Some(to) = (0..3).find(|slot| ![away, leader].contains(slot))
             && round % 3 == 1
         {
-            let to = cluster.seats[to].id;
+            let to = cluster.specs[to].id;
             let moved = cluster.node(leader).consensus.transfer_leader(0, to).await;
             println!("round {round}: leadership moves: {moved:?}");
         }

@@ -80,9 +80,9 @@ pub(super) struct Links(pub(super) BTreeMap<(usize, usize), Link>);
 
 impl Links {
     /// Cuts or restores every link from and to a node.
-    pub(super) fn cut(&self, place: usize, cut: bool) {
+    pub(super) fn cut(&self, slot: usize, cut: bool) {
         for ((from, to), link) in &self.0 {
-            if *from == place || *to == place {
+            if *from == slot || *to == slot {
                 link.cut.send_replace(cut);
             }
         }
@@ -100,14 +100,14 @@ pub(super) async fn linked() -> (Cluster, Links, JoinSet<()>) {
         // The advertised address must not let peers bypass the links.
         NOWHERE.clone_into(&mut members[from].address);
         for to in (0..3).filter(|to| *to != from) {
-            let link = link(cluster.seats[to].address.clone(), &mut tasks).await;
+            let link = link(cluster.specs[to].address.clone(), &mut tasks).await;
             members[to] = PeerAddress {
                 id: members[to].id,
                 address: link.address.clone(),
             };
             links.insert((from, to), link);
         }
-        let node = start(&cluster.seats[from], members, cluster.timings)
+        let node = start(&cluster.specs[from], members, cluster.timings)
             .await
             .unwrap();
         node.consensus.peers().contacts.ignore_hints();

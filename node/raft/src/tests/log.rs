@@ -7,10 +7,10 @@ use bytes::Bytes;
 use openraft::RaftLogReader;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 
-use super::super::agreement::Agreement;
-use super::super::log_store::LogStore;
-use super::super::settings::{ENTRY_BYTES_MAX, PAGE_BYTES};
-use super::super::types::{Content, LeaderId, LogEntry, Vote, log_id};
+use crate::safety::divergence::Divergence;
+use crate::settings::{ENTRY_BYTES_MAX, PAGE_BYTES};
+use crate::storage::log_store::LogStore;
+use crate::types::{Content, LeaderId, LogEntry, Vote, log_id};
 use crate::wal::{self, Wal};
 
 fn open(dir: &std::path::Path) -> Wal {
@@ -90,10 +90,10 @@ async fn a_log_that_ends_before_a_snapshot_begins_behind_it() {
         .blocking_append((0..6).map(|n| entry(5, n)))
         .await
         .unwrap();
-    store.begin_behind(None).await.unwrap();
-    store.begin_behind(Some(log_id(5, 4))).await.unwrap();
+    store.start_after(None).await.unwrap();
+    store.start_after(Some(log_id(5, 4))).await.unwrap();
     assert_eq!(store.first(), 0, "it is in the log");
-    store.begin_behind(Some(log_id(4, 40))).await.unwrap();
+    store.start_after(Some(log_id(4, 40))).await.unwrap();
     assert_eq!(store.first(), 41);
     store.blocking_append([entry(6, 41)]).await.unwrap();
 }
@@ -107,8 +107,8 @@ async fn a_second_leader_of_a_term_is_not_followed() {
     };
     let dir = tempfile::tempdir().unwrap();
     let wal = open(dir.path());
-    let agreement = Arc::<Agreement>::default();
-    let mut store = LogStore::new(wal.group(0), agreement.clone());
+    let divergence = Arc::<Divergence>::default();
+    let mut store = LogStore::new(wal.group(0), divergence.clone());
     assert!(store.may_follow(&vote(4, 3, true)), "nothing is here");
     store.blocking_append([entry(3, 0)]).await.unwrap();
     store.save_vote(&vote(4, 1, false)).await.unwrap();
@@ -120,28 +120,31 @@ async fn a_second_leader_of_a_term_is_not_followed() {
     for allowed in [vote(4, 1, true), vote(5, 3, true), vote(4, 3, false)] {
         assert!(store.may_follow(&allowed), "{allowed}");
     }
-    assert!(!agreement.differs());
+    assert!(!divergence.has_diverged());
     assert!(!store.may_follow(&vote(4, 3, true)));
-    assert!(agreement.differs(), "this node has what the others forgot");
+    assert!(
+        divergence.has_diverged(),
+        "this node has what the others forgot"
+    );
 }
 
 #[tokio::test]
 async fn a_leader_that_replaces_what_is_applied_is_noticed() {
     let dir = tempfile::tempdir().unwrap();
     let wal = open(dir.path());
-    let agreement = Arc::<Agreement>::default();
-    agreement.applied.store(3, Ordering::Release);
-    let mut store = LogStore::new(wal.group(0), agreement.clone());
+    let divergence = Arc::<Divergence>::default();
+    divergence.applied.store(3, Ordering::Release);
+    let mut store = LogStore::new(wal.group(0), divergence.clone());
     store
         .blocking_append((0..6).map(|n| entry(5, n)))
         .await
         .unwrap();
     store.truncate_after(Some(log_id(5, 3))).await.unwrap();
-    assert!(!agreement.differs(), "nobody had committed it");
+    assert!(!divergence.has_diverged(), "nobody had committed it");
     store.truncate_after(Some(log_id(5, 2))).await.unwrap();
-    assert!(agreement.differs());
-    let agreement = Arc::<Agreement>::default();
-    let mut store = LogStore::new(wal.group(0), agreement.clone());
-    store.begin_behind(Some(log_id(4, 2))).await.unwrap();
-    assert!(agreement.differs(), "a snapshot of what was replaced");
+    assert!(divergence.has_diverged());
+    let divergence = Arc::<Divergence>::default();
+    let mut store = LogStore::new(wal.group(0), divergence.clone());
+    store.start_after(Some(log_id(4, 2))).await.unwrap();
+    assert!(divergence.has_diverged(), "a snapshot of what was replaced");
 }

@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
-use super::super::members::test::{demote_leader, spared, votes};
-use super::{Cluster, GROUPS, LIMIT, Seat, start, until};
+use super::{Cluster, GROUPS, LIMIT, NodeSpec, start, until};
 use crate::ChangeError;
+use crate::members::test::{check_removal, demote_leader, votes};
 use crate::peers::PeerAddress;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_group_follows_a_leader_of_group_0_that_has_no_vote() {
     let cluster = Cluster::running(3).await;
     for group in 1..GROUPS {
-        cluster.hand_over(group, 0).await;
+        cluster.transfer_leader(group, 0).await;
     }
-    cluster.hand_over(0, 2).await;
+    cluster.transfer_leader(0, 2).await;
     demote_leader(&cluster.node(2).consensus).await.unwrap();
     until("every group has the voters of group 0", || {
         let groups = votes(&cluster.node(0).consensus);
@@ -30,7 +30,7 @@ async fn every_group_comes_after_the_first_one() {
     }
     // Two learners join and are promoted together.
     for id in [4, 5] {
-        let new = Seat::new(id, cluster.seats[0].dir.with_file_name(format!("node{id}"))).await;
+        let new = NodeSpec::new(id, cluster.specs[0].dir.with_file_name(format!("node{id}"))).await;
         let address = PeerAddress {
             id,
             address: new.address.clone(),
@@ -48,12 +48,12 @@ async fn every_group_comes_after_the_first_one() {
                 Err(error) => panic!("{error}"),
             }
         }
-        cluster.seats.push(new);
+        cluster.specs.push(new);
         cluster.nodes.push(None);
     }
-    for place in [3, 4] {
-        cluster.start_one(place).await.unwrap();
-        cluster.node(place).consensus.is_complete(true);
+    for slot in [3, 4] {
+        cluster.start_one(slot).await.unwrap();
+        cluster.node(slot).consensus.set_complete(true);
     }
     let all = |cluster: &Cluster, expected: &[u64]| {
         let mut groups = cluster
@@ -68,7 +68,7 @@ async fn every_group_comes_after_the_first_one() {
 
     // The leader can be removed too.
     let leader = cluster.leader(0).await;
-    let gone = cluster.seats[leader].id;
+    let gone = cluster.specs[leader].id;
     let removed = cluster.node(leader).consensus.clone();
     let removal = async {
         loop {
@@ -92,7 +92,7 @@ async fn every_group_comes_after_the_first_one() {
     cluster.kill(leader).await;
     let rest: Vec<u64> = (1..=5).filter(|id| *id != gone).collect();
     until("four vote everywhere", || all(&cluster, &rest)).await;
-    let refused = start(&cluster.seats[leader], cluster.members(), cluster.timings).await;
+    let refused = start(&cluster.specs[leader], cluster.members(), cluster.timings).await;
     let refused = refused.err().unwrap().to_string();
     assert!(refused.contains("has removed node"), "{refused}");
     cluster.kill_all().await;
@@ -104,8 +104,8 @@ async fn who_is_removed_is_missed_by_no_group() {
     let mut cluster = Cluster::running(2).await;
     let stays = cluster.lasting_leader(0).await;
     let goes = 1 - stays;
-    let (own, gone) = (cluster.seats[stays].id, cluster.seats[goes].id);
-    cluster.hand_over(1, goes).await;
+    let (own, gone) = (cluster.specs[stays].id, cluster.specs[goes].id);
+    cluster.transfer_leader(1, goes).await;
     let removal = cluster.node(stays).consensus.remove_node(gone);
     tokio::time::timeout(LIMIT, removal).await.unwrap().unwrap();
     cluster.kill(goes).await;
@@ -121,15 +121,17 @@ async fn who_is_removed_is_missed_by_no_group() {
 async fn a_change_of_leaders_is_not_taken_for_a_lost_majority() {
     let mut cluster = Cluster::running(3).await;
     let old = cluster.lasting_leader(0).await;
-    let (new, gone) = ((old + 1) % 3, cluster.seats[(old + 2) % 3].id);
-    cluster.hand_over(0, new).await;
-    spared(&cluster.node(new).consensus, gone).await.unwrap();
+    let (new, gone) = ((old + 1) % 3, cluster.specs[(old + 2) % 3].id);
+    cluster.transfer_leader(0, new).await;
+    check_removal(&cluster.node(new).consensus, gone)
+        .await
+        .unwrap();
     let former = &cluster.node(old).consensus;
     until("it leads no more", || !former.status(0).leading).await;
-    let answer = spared(former, gone).await;
+    let response = check_removal(former, gone).await;
     assert!(
-        matches!(answer, Err(ChangeError::NotLeader { .. })),
-        "{answer:?}"
+        matches!(response, Err(ChangeError::NotLeader { .. })),
+        "{response:?}"
     );
     cluster.kill_all().await;
 }
@@ -139,11 +141,11 @@ async fn a_removal_that_leaves_no_working_majority_is_rejected() {
     let mut cluster = Cluster::running(3).await;
     let leader = cluster.lasting_leader(0).await;
     let (down, up) = ((leader + 1) % 3, (leader + 2) % 3);
-    cluster.hand_over(1, leader).await;
+    cluster.transfer_leader(1, leader).await;
     cluster.kill(down).await;
 
     let consensus = &cluster.node(leader).consensus;
-    let outcome = consensus.remove_node(cluster.seats[up].id).await;
+    let outcome = consensus.remove_node(cluster.specs[up].id).await;
     let Err(ChangeError::Refused { reason, .. }) = outcome else {
         panic!("{outcome:?}");
     };

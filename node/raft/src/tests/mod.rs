@@ -169,7 +169,7 @@ pub(super) struct Node {
 
 /// The id, directory and address of a node, which outlive its restarts.
 #[derive(Clone)]
-pub(super) struct Seat {
+pub(super) struct NodeSpec {
     pub(super) id: NodeId,
     pub(super) dir: PathBuf,
     pub(super) address: String,
@@ -181,12 +181,12 @@ pub(super) struct Seat {
     reserved: Arc<Mutex<Option<TcpListener>>>,
 }
 
-impl Seat {
+impl NodeSpec {
     pub(super) async fn new(id: NodeId, dir: PathBuf) -> Self {
         // Each node gets its own loopback address. Peers keep calling a dead member, and another
         // test's node on that port would mistake the calls for its own cluster's.
-        static SEATS: AtomicU16 = AtomicU16::new(1);
-        let [high, low] = SEATS.fetch_add(1, Ordering::Relaxed).to_be_bytes();
+        static NEXT_HOST: AtomicU16 = AtomicU16::new(1);
+        let [high, low] = NEXT_HOST.fetch_add(1, Ordering::Relaxed).to_be_bytes();
         let own = (Ipv4Addr::new(127, 1, high, low), 0);
         let listener = TcpListener::bind(own).await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -219,7 +219,7 @@ impl Seat {
 
 /// A cluster in this process. Dropping it deletes its directories.
 pub(super) struct Cluster {
-    pub(super) seats: Vec<Seat>,
+    pub(super) specs: Vec<NodeSpec>,
     pub(super) nodes: Vec<Option<Node>>,
     pub(super) timings: Timings,
     _root: TempDir,
@@ -242,22 +242,22 @@ pub(super) fn config(
 }
 
 pub(super) async fn start(
-    seat: &Seat,
+    spec: &NodeSpec,
     members: Vec<PeerAddress>,
     timings: Timings,
 ) -> Result<Node, StartError> {
     let fatal: Arc<Mutex<Vec<String>>> = Arc::default();
     let reports = fatal.clone();
-    let own = members.iter().filter(|member| member.id == seat.id);
+    let own = members.iter().filter(|member| member.id == spec.id);
     let outside = Outside {
         advertised: own.map(|member| member.address.clone()).collect(),
-        waits: seat.waits.clone(),
+        waits: spec.waits.clone(),
         ..Outside::default()
     };
-    let mut config = config(seat.id, seat.dir.clone(), members, timings);
-    config.transfer_bytes_per_second = seat.bulk_rate;
+    let mut config = config(spec.id, spec.dir.clone(), members, timings);
+    config.transfer_bytes_per_second = spec.bulk_rate;
     config.on_fatal = Arc::new(move |message: &str| reports.lock().push(message.to_owned()));
-    let listener = seat.listen().await;
+    let listener = spec.listen().await;
     let states: Arc<Mutex<Vec<Arc<Memory>>>> = Arc::default();
     let made = states.clone();
     let machine = move |_| -> Arc<dyn StateMachine> {
@@ -277,15 +277,15 @@ pub(super) async fn start(
 
 impl Cluster {
     /// Prepares nodes 1 to `count` without starting them.
-    pub(super) async fn seats(count: u64) -> Self {
+    pub(super) async fn specs(count: u64) -> Self {
         let root = tempfile::tempdir().unwrap();
-        let mut seats = Vec::new();
+        let mut specs = Vec::new();
         for id in 1..=count {
-            seats.push(Seat::new(id, root.path().join(format!("node{id}"))).await);
+            specs.push(NodeSpec::new(id, root.path().join(format!("node{id}"))).await);
         }
-        let nodes = seats.iter().map(|_| None).collect();
+        let nodes = specs.iter().map(|_| None).collect();
         Self {
-            seats,
+            specs,
             nodes,
             timings: Timings::regional(),
             _root: root,
@@ -294,7 +294,7 @@ impl Cluster {
 
     /// A running cluster with a leader in every group.
     pub(super) async fn running(count: u64) -> Self {
-        let mut cluster = Self::seats(count).await;
+        let mut cluster = Self::specs(count).await;
         cluster.start_all().await;
         for group in 0..GROUPS {
             cluster.leader(group).await;
@@ -303,50 +303,50 @@ impl Cluster {
     }
 
     pub(super) fn members(&self) -> Vec<PeerAddress> {
-        let member = |seat: &Seat| PeerAddress {
-            id: seat.id,
-            address: seat.address.clone(),
+        let member = |spec: &NodeSpec| PeerAddress {
+            id: spec.id,
+            address: spec.address.clone(),
         };
-        self.seats.iter().map(member).collect()
+        self.specs.iter().map(member).collect()
     }
 
     pub(super) async fn start_all(&mut self) {
         let members = self.members();
         let starts = self
-            .seats
+            .specs
             .iter()
-            .map(|seat| start(seat, members.clone(), self.timings));
+            .map(|spec| start(spec, members.clone(), self.timings));
         let started = tokio::time::timeout(LIMIT, futures_util::future::join_all(starts)).await;
-        for (place, node) in started.expect("all start in time").into_iter().enumerate() {
-            self.nodes[place] = Some(node.expect("a node starts"));
+        for (slot, node) in started.expect("all start in time").into_iter().enumerate() {
+            self.nodes[slot] = Some(node.expect("a node starts"));
         }
     }
 
-    pub(super) async fn start_one(&mut self, place: usize) -> Result<(), StartError> {
-        let started = start(&self.seats[place], self.members(), self.timings);
+    pub(super) async fn start_one(&mut self, slot: usize) -> Result<(), StartError> {
+        let started = start(&self.specs[slot], self.members(), self.timings);
         let node = tokio::time::timeout(LIMIT, started)
             .await
             .expect("a node starts in time")?;
-        self.nodes[place] = Some(node);
+        self.nodes[slot] = Some(node);
         Ok(())
     }
 
     /// Stops a node without notifying the others.
-    pub(super) async fn kill(&mut self, place: usize) {
-        if let Some(node) = self.nodes[place].take() {
+    pub(super) async fn kill(&mut self, slot: usize) {
+        if let Some(node) = self.nodes[slot].take() {
             node.consensus.shutdown().await;
             assert_eq!(*node.fatal.lock(), Vec::<String>::new(), "nothing failed");
         }
     }
 
     pub(super) async fn kill_all(&mut self) {
-        for place in 0..self.nodes.len() {
-            self.kill(place).await;
+        for slot in 0..self.nodes.len() {
+            self.kill(slot).await;
         }
     }
 
-    pub(super) fn node(&self, place: usize) -> &Node {
-        self.nodes[place].as_ref().expect("it runs")
+    pub(super) fn node(&self, slot: usize) -> &Node {
+        self.nodes[slot].as_ref().expect("it runs")
     }
 
     pub(super) fn running_nodes(&self) -> impl Iterator<Item = &Node> {
@@ -371,19 +371,19 @@ impl Cluster {
     /// could change the leader and lose accepted proposals.
     pub(super) async fn lasting_leader(&self, group: GroupId) -> usize {
         let leader = self.leader(group).await;
-        for (place, node) in self.nodes.iter().enumerate() {
+        for (slot, node) in self.nodes.iter().enumerate() {
             if let Some(node) = node {
                 let raft = &node.consensus.group(group).unwrap().raft;
-                raft.runtime_config().elect(place == leader);
+                raft.runtime_config().elect(slot == leader);
             }
         }
         leader
     }
 
     /// Makes a node lead a group. A leader ignores the request until it has heard from that node.
-    pub(super) async fn hand_over(&self, group: GroupId, place: usize) {
-        let (deadline, to) = (Instant::now() + LIMIT, self.seats[place].id);
-        let leads = || self.node(place).consensus.status(group).leading;
+    pub(super) async fn transfer_leader(&self, group: GroupId, slot: usize) {
+        let (deadline, to) = (Instant::now() + LIMIT, self.specs[slot].id);
+        let leads = || self.node(slot).consensus.status(group).leading;
         while !leads() {
             assert!(Instant::now() < deadline, "node {to} leads in time");
             let consensus = &self.node(self.leader(group).await).consensus;

@@ -1,14 +1,14 @@
 //! Creating and reading data directories without a running node.
 
 use super::*;
-use crate::offline::{Founded, NewDirectory, OfflineError, Reserved, StoppedNode};
+use crate::offline::{InitialCluster, NewDirectory, OfflineError, Reserved, StoppedNode};
 
 /// The last index of the state that the cluster starts with.
 const LAST: u64 = 9;
 const FIRST: [(u64, &str); 2] = [(3, "first"), (7, "second")];
 
-fn founded(cluster: &Cluster, node_id: NodeId) -> Founded {
-    Founded {
+fn founded(cluster: &Cluster, node_id: NodeId) -> InitialCluster {
+    InitialCluster {
         cluster_id: "c9".to_owned(),
         node_id,
         members: cluster.members(),
@@ -17,10 +17,10 @@ fn founded(cluster: &Cluster, node_id: NodeId) -> Founded {
 }
 
 /// Makes a node's directory, up to the last step.
-fn directory(cluster: &Cluster, place: usize) -> Result<NewDirectory, OfflineError> {
-    let seat = &cluster.seats[place];
-    let reserved = Reserved::empty(&seat.dir)?;
-    let mut new = NewDirectory::begin(reserved, &founded(cluster, seat.id))?;
+fn directory(cluster: &Cluster, slot: usize) -> Result<NewDirectory, OfflineError> {
+    let spec = &cluster.specs[slot];
+    let reserved = Reserved::empty(&spec.dir)?;
+    let mut new = NewDirectory::begin(reserved, &founded(cluster, spec.id))?;
     let commands = FIRST.map(|(index, text)| (index, Bytes::from_static(text.as_bytes())));
     let state = Frozen(commands.to_vec()).encode();
     for group in 0..GROUPS {
@@ -33,9 +33,9 @@ fn directory(cluster: &Cluster, place: usize) -> Result<NewDirectory, OfflineErr
 
 #[tokio::test]
 async fn nodes_that_are_founded_with_a_state_go_on_from_it_and_have_its_history() {
-    let mut cluster = Cluster::seats(3).await;
-    for place in 0..3 {
-        let kept = directory(&cluster, place).unwrap().finish().unwrap();
+    let mut cluster = Cluster::specs(3).await;
+    for slot in 0..3 {
+        let kept = directory(&cluster, slot).unwrap().finish().unwrap();
         assert_eq!(kept, None);
     }
     cluster.start_all().await;
@@ -53,7 +53,7 @@ async fn nodes_that_are_founded_with_a_state_go_on_from_it_and_have_its_history(
     cluster.kill_all().await;
 
     // The offline view matches what the node had.
-    let stopped = StoppedNode::open(&cluster.seats[0].dir).unwrap();
+    let stopped = StoppedNode::open(&cluster.specs[0].dir).unwrap();
     let (end, state) = stopped.snapshot(0).unwrap().unwrap();
     assert_eq!((end.index, state.is_empty()), (LAST, false));
     let behind = stopped.behind(0, Some(end)).unwrap();
@@ -70,8 +70,8 @@ async fn nodes_that_are_founded_with_a_state_go_on_from_it_and_have_its_history(
 
 #[tokio::test]
 async fn no_node_starts_on_half_a_directory_and_none_is_made_over_data() {
-    let mut cluster = Cluster::seats(1).await;
-    let dir = cluster.seats[0].dir.clone();
+    let mut cluster = Cluster::specs(1).await;
+    let dir = cluster.specs[0].dir.clone();
     let unfinished = directory(&cluster, 0).unwrap();
     let refused = cluster.start_one(0).await.unwrap_err();
     assert!(matches!(refused, StartError::Locked(_)), "{refused}");

@@ -9,11 +9,11 @@ use std::time::UNIX_EPOCH;
 
 use openraft::storage::RaftLogStorageExt;
 
-use super::super::identity::Identity;
-use super::super::log_store::LogStore;
-use super::super::start::open_log;
-use super::super::types::{Content, LogEntry, log_id};
-use super::{Cluster, GROUPS, Seat, config, start, until};
+use super::{Cluster, GROUPS, NodeSpec, config, start, until};
+use crate::startup::open_log;
+use crate::storage::identity::Identity;
+use crate::storage::log_store::LogStore;
+use crate::types::{Content, LogEntry, log_id};
 use roomcast_core::ids::GroupId;
 
 /// Copies a directory like `cp -a`. Files that a running node deletes meanwhile are skipped.
@@ -32,16 +32,16 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-fn copy_of(cluster: &Cluster, place: usize) -> PathBuf {
-    let dir = &cluster.seats[place].dir;
+fn copy_of(cluster: &Cluster, slot: usize) -> PathBuf {
+    let dir = &cluster.specs[slot].dir;
     let to = dir.with_extension("copy");
     fs::remove_dir_all(&to).ok();
     copy(dir, &to);
     to
 }
 
-fn put_back(cluster: &Cluster, place: usize, from: &Path) {
-    let dir = &cluster.seats[place].dir;
+fn put_back(cluster: &Cluster, slot: usize, from: &Path) {
+    let dir = &cluster.specs[slot].dir;
     fs::remove_dir_all(dir).unwrap();
     copy(from, dir);
 }
@@ -96,7 +96,7 @@ async fn two_comes_back_old(order: [Step; 3], is_disguised: bool) {
     cluster.kill_all().await;
     put_back(&cluster, 1, &old.unwrap());
     if is_disguised {
-        disguise(&cluster.seats[1].dir);
+        disguise(&cluster.specs[1].dir);
     }
     cluster.start_one(1).await.unwrap();
     cluster.start_one(2).await.unwrap();
@@ -105,7 +105,7 @@ async fn two_comes_back_old(order: [Step; 3], is_disguised: bool) {
         assert!(!node.consensus.status(0).leading, "{order:?}: paid is lost");
     }
     let doubt = cluster.node(1).consensus.doubt().unwrap();
-    let first = &cluster.seats[0].address;
+    let first = &cluster.specs[0].address;
     assert!(doubt.contains(&format!("node 1 at {first}")), "{doubt}");
     assert_eq!(cluster.node(2).consensus.doubt(), None);
 
@@ -155,7 +155,7 @@ async fn a_copy_that_was_put_over_the_same_files_loses_nothing() {
     cluster.propose(0, "paid").await;
     cluster.applied(0, 2).await;
     cluster.kill_all().await;
-    copy(&old, &cluster.seats[1].dir);
+    copy(&old, &cluster.specs[1].dir);
     cluster.start_one(1).await.unwrap();
     cluster.start_one(2).await.unwrap();
     elections(&cluster).await;
@@ -191,7 +191,7 @@ async fn a_node_on_an_old_disk_catches_up_beside_healthy_ones() {
         cluster.kill(1).await;
         put_back(&cluster, 1, &old);
         if is_disguised {
-            disguise(&cluster.seats[1].dir);
+            disguise(&cluster.specs[1].dir);
         }
         cluster.start_one(1).await.unwrap();
         cluster.applied(0, count + 3).await;
@@ -213,8 +213,8 @@ async fn a_sole_voter_that_ran_from_an_old_disk_stops_and_removes_no_node() {
     let (old, alone) = (copy_of(&cluster, 0), cluster.members());
     cluster.start_one(0).await.unwrap();
     for id in [2, 3] {
-        let dir = cluster.seats[0].dir.with_file_name(format!("node{id}"));
-        cluster.seats.push(Seat::new(id, dir).await);
+        let dir = cluster.specs[0].dir.with_file_name(format!("node{id}"));
+        cluster.specs.push(NodeSpec::new(id, dir).await);
         cluster.nodes.push(None);
         let (leader, new) = (cluster.leader(0).await, cluster.members().pop().unwrap());
         cluster
@@ -224,9 +224,9 @@ async fn a_sole_voter_that_ran_from_an_old_disk_stops_and_removes_no_node() {
             .await
             .unwrap();
     }
-    for place in [1, 2] {
-        cluster.start_one(place).await.unwrap();
-        cluster.node(place).consensus.is_complete(true);
+    for slot in [1, 2] {
+        cluster.start_one(slot).await.unwrap();
+        cluster.node(slot).consensus.set_complete(true);
     }
     let all_vote = || {
         cluster
@@ -239,11 +239,11 @@ async fn a_sole_voter_that_ran_from_an_old_disk_stops_and_removes_no_node() {
     cluster.kill_all().await;
 
     put_back(&cluster, 0, &old);
-    disguise(&cluster.seats[0].dir);
+    disguise(&cluster.specs[0].dir);
     // Each start raises the generation, until the others no longer recognise the old disk.
     for _ in 0..8 {
         cluster.kill(0).await;
-        let node = start(&cluster.seats[0], alone.clone(), cluster.timings).await;
+        let node = start(&cluster.specs[0], alone.clone(), cluster.timings).await;
         cluster.nodes[0] = Some(node.unwrap());
     }
     cluster.propose(0, "forked").await;
@@ -275,13 +275,13 @@ async fn copies_of_all_disks_start_together() {
         cluster.propose(0, "late").await;
         cluster.applied(0, 2).await;
         cluster.kill_all().await;
-        let copies: Vec<_> = (1..cluster.seats.len())
+        let copies: Vec<_> = (1..cluster.specs.len())
             .map(|n| copy_of(&cluster, n))
             .collect();
         let is_alone = copies.is_empty();
         put_back(&cluster, 0, &first);
-        for (copy, place) in copies.iter().zip(1..) {
-            put_back(&cluster, place, copy);
+        for (copy, slot) in copies.iter().zip(1..) {
+            put_back(&cluster, slot, copy);
         }
         cluster.start_all().await;
         cluster.propose(0, "and on").await;
@@ -299,15 +299,15 @@ async fn copies_of_all_disks_start_together() {
 
 /// Appends an entry that no other node has to a stopped node's log, as if the node had been killed
 /// while leading.
-async fn leave_tail(cluster: &Cluster, place: usize, group: GroupId) {
-    let seat = &cluster.seats[place];
+async fn leave_tail(cluster: &Cluster, slot: usize, group: GroupId) {
+    let spec = &cluster.specs[slot];
     let config = config(
-        seat.id,
-        seat.dir.clone(),
+        spec.id,
+        spec.dir.clone(),
         cluster.members(),
         cluster.timings,
     );
-    let identity = Identity::load(&seat.dir).unwrap().unwrap();
+    let identity = Identity::load(&spec.dir).unwrap().unwrap();
     let wal = open_log(&config, &identity).await.unwrap();
     let mut store = LogStore::new(wal.group(group), Arc::default());
     let last = store.end().1.unwrap();
@@ -328,12 +328,12 @@ async fn copies_start_together_though_each_is_the_furthest_in_another_group() {
         cluster.applied(group, 1).await;
     }
     cluster.kill_all().await;
-    for (place, group) in (0..GROUPS).enumerate() {
-        leave_tail(&cluster, place, group).await;
+    for (slot, group) in (0..GROUPS).enumerate() {
+        leave_tail(&cluster, slot, group).await;
     }
-    for place in 0..3 {
-        let copy = copy_of(&cluster, place);
-        put_back(&cluster, place, &copy);
+    for slot in 0..3 {
+        let copy = copy_of(&cluster, slot);
+        put_back(&cluster, slot, &copy);
     }
     cluster.start_all().await;
     for group in 0..GROUPS {
@@ -384,7 +384,7 @@ async fn an_end_that_was_torn_by_a_kill_stops_nobody() {
     alone.propose(0, "before").await;
     alone.applied(0, 1).await;
     alone.kill_all().await;
-    tear(&alone.seats[0].dir);
+    tear(&alone.specs[0].dir);
     alone.start_all().await;
     alone.propose(0, "after").await;
     alone.applied(0, 2).await;
@@ -394,8 +394,8 @@ async fn an_end_that_was_torn_by_a_kill_stops_nobody() {
     cluster.propose(0, "before").await;
     cluster.applied(0, 1).await;
     cluster.kill_all().await;
-    tear(&cluster.seats[0].dir);
-    tear(&cluster.seats[1].dir);
+    tear(&cluster.specs[0].dir);
+    tear(&cluster.specs[1].dir);
     cluster.start_one(0).await.unwrap();
     cluster.start_one(1).await.unwrap();
     cluster.propose(0, "the last two of three").await;
@@ -409,7 +409,7 @@ async fn a_node_that_lost_acknowledged_entries_votes_only_when_it_has_them() {
     cluster.propose(0, &"before".repeat(100)).await;
     cluster.applied(0, 1).await;
     cluster.kill_all().await;
-    lose_end(&cluster.seats[0].dir);
+    lose_end(&cluster.specs[0].dir);
     cluster.start_one(1).await.unwrap();
     // The loss is remembered, though nothing is torn at the second start.
     for _ in 0..2 {

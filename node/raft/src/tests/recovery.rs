@@ -93,8 +93,8 @@ async fn a_follower_behind_a_purged_log_gets_a_snapshot_and_asks_others_for_what
     let leader = cluster.leader(0).await;
     let third = 3 - behind - leader;
     let some = cluster.node(third).states[0].commands.lock()[20].0;
-    for (place, upto) in [(leader, u64::MAX), (third, some)] {
-        let consensus = &cluster.node(place).consensus;
+    for (slot, upto) in [(leader, u64::MAX), (third, some)] {
+        let consensus = &cluster.node(slot).consensus;
         let at = consensus.snapshot(0).await.unwrap();
         consensus.purge(0, upto).await.unwrap();
         let first = upto.min(at) + 1;

@@ -7,11 +7,11 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::type_config::TypeConfigExt;
 use tempfile::TempDir;
 
-use super::super::log_store::LogStore;
-use super::super::snapshot::SnapshotStore;
-use super::super::state_machine::Machine;
-use super::super::types::TypeConfig;
 use super::Memory;
+use crate::storage::log_store::LogStore;
+use crate::storage::snapshot::SnapshotStore;
+use crate::storage::state_machine::Machine;
+use crate::types::TypeConfig;
 use crate::wal::{self, Wal};
 
 struct Builder;

@@ -74,10 +74,10 @@ async fn a_snapshot_arrives_over_connections_none_of_which_carries_it() {
 /// A slow transfer has no overall timeout as long as it makes progress.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_keeps_to_the_rate_and_no_timeout_cuts_it() {
-    let mut cluster = Cluster::seats(3).await;
+    let mut cluster = Cluster::specs(3).await;
     cluster.timings.install_snapshot = Duration::from_secs(1);
-    for seat in &mut cluster.seats {
-        seat.bulk_rate = 2_000_000;
+    for spec in &mut cluster.specs {
+        spec.bulk_rate = 2_000_000;
     }
     cluster.start_all().await;
     let behind = left_behind(&mut cluster, 60, 100_000).await;

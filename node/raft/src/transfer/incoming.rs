@@ -5,15 +5,15 @@ use std::sync::Arc;
 use futures_util::{Stream, stream};
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::snapshot_request::Step;
-use roomcast_proto::peer::snapshot_response::Step as Answer;
+use roomcast_proto::peer::snapshot_response::Step as ResponseStep;
 use tonic::{Status, Streaming};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::arriving::{Offered, Ticket};
-use crate::convert::{snapshot_meta_from_wire, vote_from_wire, vote_to_wire};
+use super::partial::{Offered, TransferId};
 use crate::group::Group;
-use crate::space::has_room_for_snapshot;
-use crate::state_machine::blocking;
+use crate::network::convert::{snapshot_meta_from_wire, vote_from_wire, vote_to_wire};
+use crate::storage::space::has_room_for_snapshot;
+use crate::storage::state_machine::blocking;
 use crate::types::{LogId, Vote};
 use roomcast_core::ids::NodeId;
 
@@ -31,9 +31,9 @@ enum Stage {
     /// This node has already applied the snapshot's last entry.
     Known(Option<LogId>),
     /// The response to the offer is due. Holds the bytes received and the total length.
-    Offered(Ticket, u64, u64),
+    Offered(TransferId, u64, u64),
     /// Chunks are arriving. Holds the bytes acknowledged and the total length.
-    Receiving(Ticket, u64, u64),
+    Receiving(TransferId, u64, u64),
 }
 
 impl Incoming {
@@ -61,13 +61,13 @@ impl Incoming {
                 len: offer.length,
                 checksum: offer.checksum,
             };
-            let arriving = group.arriving.clone();
-            let (ticket, received) = blocking(move || arriving.begin(offered))
+            let partial_snapshot = group.partial_snapshot.clone();
+            let (transfer_id, received) = blocking(move || partial_snapshot.begin(offered))
                 .await
                 .map_err(disk)?;
             let (length, group) = (offer.length, group.id);
             tracing::info!(from, group, last, received, length, "receiving a snapshot");
-            Stage::Offered(ticket, received, length)
+            Stage::Offered(transfer_id, received, length)
         };
         Ok(Self {
             group: Arc::clone(group),
@@ -78,34 +78,34 @@ impl Incoming {
     }
 
     /// Returns the responses: one to the offer, one per chunk, and a last one after the install.
-    pub(crate) fn answers(self) -> impl Stream<Item = Result<pb::SnapshotResponse, Status>> {
+    pub(crate) fn responses(self) -> impl Stream<Item = Result<pb::SnapshotResponse, Status>> {
         stream::unfold(Some(self), |incoming| async {
             let mut incoming = incoming?;
-            let answer = incoming.answer().await;
-            let goes_on = matches!(answer, Ok(Answer::Received(_)));
-            let answer = answer.map(|step| pb::SnapshotResponse { step: Some(step) });
-            Some((answer, goes_on.then_some(incoming)))
+            let response = incoming.response().await;
+            let goes_on = matches!(response, Ok(ResponseStep::Received(_)));
+            let response = response.map(|step| pb::SnapshotResponse { step: Some(step) });
+            Some((response, goes_on.then_some(incoming)))
         })
     }
 
-    async fn answer(&mut self) -> Result<Answer, Status> {
-        let (ticket, received, length) = match self.stage {
+    async fn response(&mut self) -> Result<ResponseStep, Status> {
+        let (transfer_id, received, length) = match self.stage {
             Stage::Known(last) => {
                 let vote = self.group.commit(self.vote, last).await;
                 let vote = vote.map_err(Status::unavailable)?;
                 let vote = vote.ok_or_else(|| {
                     Status::aborted("the snapshot does not match this node's log")
                 })?;
-                return Ok(Answer::Installed(vote_to_wire(&vote)));
+                return Ok(ResponseStep::Installed(vote_to_wire(&vote)));
             }
-            Stage::Offered(ticket, received, length) => {
-                self.stage = Stage::Receiving(ticket, received, length);
-                return Ok(Answer::Received(received));
+            Stage::Offered(transfer_id, received, length) => {
+                self.stage = Stage::Receiving(transfer_id, received, length);
+                return Ok(ResponseStep::Received(received));
             }
-            Stage::Receiving(ticket, received, length) => (ticket, received, length),
+            Stage::Receiving(transfer_id, received, length) => (transfer_id, received, length),
         };
         if received == length {
-            return self.install(ticket).await;
+            return self.install(transfer_id).await;
         }
         let request = self.requests.message().await?;
         let Some(Step::Chunk(chunk)) = request.and_then(|request| request.step) else {
@@ -114,20 +114,20 @@ impl Incoming {
         if chunk.checksum != xxh3_64(&chunk.data) {
             return Err(Status::data_loss("a snapshot chunk has a wrong checksum"));
         }
-        let arriving = self.group.arriving.clone();
-        let added = blocking(move || arriving.add(ticket, chunk.offset, &chunk.data));
+        let partial_snapshot = self.group.partial_snapshot.clone();
+        let added = blocking(move || partial_snapshot.add(transfer_id, chunk.offset, &chunk.data));
         let received = added.await.map_err(disk)?;
-        self.stage = Stage::Receiving(ticket, received, length);
-        Ok(Answer::Received(received))
+        self.stage = Stage::Receiving(transfer_id, received, length);
+        Ok(ResponseStep::Received(received))
     }
 
-    async fn install(&self, ticket: Ticket) -> Result<Answer, Status> {
-        let arriving = self.group.arriving.clone();
-        let file = blocking(move || arriving.complete(ticket)).await;
+    async fn install(&self, transfer_id: TransferId) -> Result<ResponseStep, Status> {
+        let partial_snapshot = self.group.partial_snapshot.clone();
+        let file = blocking(move || partial_snapshot.complete(transfer_id)).await;
         let file = file.map_err(disk)?;
-        let answer = self.group.install(self.vote, file).await;
-        let answer = answer.map_err(Status::unavailable)?;
-        Ok(Answer::Installed(vote_to_wire(&answer)))
+        let response = self.group.install(self.vote, file).await;
+        let response = response.map_err(Status::unavailable)?;
+        Ok(ResponseStep::Installed(vote_to_wire(&response)))
     }
 }
 

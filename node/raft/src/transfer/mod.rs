@@ -2,7 +2,7 @@
 //!
 //! - `outgoing`: the sender, and a group's record of its transfers.
 //! - `incoming`: the receiver.
-//! - `arriving`: the part that has been received so far.
+//! - `partial`: the part that has been received so far.
 //!
 //! The sender offers a snapshot and continues at the receiver's offset. Received data survives the
 //! connection, so every attempt makes progress, even on a slow or unreliable network.
@@ -11,8 +11,8 @@ mod outgoing;
 
 mod incoming;
 
-mod arriving;
+mod partial;
 
-pub(super) use arriving::Arriving;
 pub(super) use incoming::Incoming;
-pub(super) use outgoing::{Outgoing, Sendings};
+pub(super) use outgoing::{Outgoing, OutgoingSnapshots};
+pub(super) use partial::PartialSnapshot;

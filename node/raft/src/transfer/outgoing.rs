@@ -8,20 +8,20 @@ use parking_lot::Mutex;
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
 use roomcast_proto::peer::snapshot_request::Step;
-use roomcast_proto::peer::snapshot_response::Step as Answer;
+use roomcast_proto::peer::snapshot_response::Step as ResponseStep;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::convert::{snapshot_meta_to_wire, vote_from_wire, vote_to_wire};
+use crate::network::convert::{snapshot_meta_to_wire, vote_from_wire, vote_to_wire};
 use crate::peers::Peers;
 use crate::settings::{
     SNAPSHOT_CHUNK_BYTES, SNAPSHOT_HOLD, SNAPSHOT_STALL_TIMEOUT, SNAPSHOT_WINDOW_BYTES,
 };
-use crate::snapshot::SnapshotFile;
-use crate::state_machine::blocking;
+use crate::storage::snapshot::SnapshotFile;
+use crate::storage::state_machine::blocking;
 use crate::types::Vote;
 use roomcast_core::ids::{GroupId, NodeId};
 
@@ -36,7 +36,7 @@ pub(crate) struct Outgoing {
     pub(crate) vote: Vote,
     pub(crate) file: SnapshotFile,
     /// Records the progress.
-    pub(crate) sendings: Arc<Sendings>,
+    pub(crate) transfers: Arc<OutgoingSnapshots>,
     /// How long the receiver may take to install the snapshot.
     pub(crate) install_timeout: Duration,
 }
@@ -44,16 +44,16 @@ pub(crate) struct Outgoing {
 impl Outgoing {
     /// Sends the part that the receiver lacks, and returns the receiver's vote after the install.
     pub(crate) async fn send(self) -> Result<Vote, Status> {
-        self.sendings.began(self.target, &self.file);
+        self.transfers.began(self.target, &self.file);
         let (requests, outgoing) = mpsc::channel(1);
         push(&requests, Step::Offer(self.offer())).await?;
         let outgoing = tokio_stream::wrappers::ReceiverStream::new(outgoing);
         let mut client = self.client.clone();
-        let call = moving(SNAPSHOT_STALL_TIMEOUT, client.snapshot(outgoing));
-        let mut answers = call.await?.into_inner();
-        let (mut sent, mut received) = match next(SNAPSHOT_STALL_TIMEOUT, &mut answers).await? {
-            Answer::Received(at) => (at, at),
-            Answer::Installed(vote) => return self.installed(vote),
+        let call = with_timeout(SNAPSHOT_STALL_TIMEOUT, client.snapshot(outgoing));
+        let mut responses = call.await?.into_inner();
+        let (mut sent, mut received) = match next(SNAPSHOT_STALL_TIMEOUT, &mut responses).await? {
+            ResponseStep::Received(at) => (at, at),
+            ResponseStep::Installed(vote) => return self.installed(vote),
         };
         if received > 0 {
             roomcast_base::metrics::snapshots_resumed().increment(1);
@@ -73,11 +73,11 @@ impl Outgoing {
                 true => SNAPSHOT_STALL_TIMEOUT,
                 false => self.install_timeout,
             };
-            match next(limit, &mut answers).await? {
-                Answer::Received(at) => received = at.clamp(received, sent),
-                Answer::Installed(vote) => return self.installed(vote),
+            match next(limit, &mut responses).await? {
+                ResponseStep::Received(at) => received = at.clamp(received, sent),
+                ResponseStep::Installed(vote) => return self.installed(vote),
             }
-            self.sendings.moved(self.target, received);
+            self.transfers.moved(self.target, received);
         }
     }
 
@@ -114,7 +114,7 @@ impl Outgoing {
     }
 
     fn installed(&self, vote: pb::Vote) -> Result<Vote, Status> {
-        self.sendings.installed(self.target);
+        self.transfers.installed(self.target);
         vote_from_wire(Some(vote))
     }
 }
@@ -125,19 +125,21 @@ async fn push(requests: &mpsc::Sender<pb::SnapshotRequest>, step: Step) -> Resul
         let taken = requests.send(request).await;
         taken.map_err(|_| Status::unavailable("the snapshot call has ended"))
     };
-    moving(SNAPSHOT_STALL_TIMEOUT, taken).await
+    with_timeout(SNAPSHOT_STALL_TIMEOUT, taken).await
 }
 
 async fn next(
     limit: Duration,
-    answers: &mut Streaming<pb::SnapshotResponse>,
-) -> Result<Answer, Status> {
-    let answer = moving(limit, answers.message()).await?;
+    responses: &mut Streaming<pb::SnapshotResponse>,
+) -> Result<ResponseStep, Status> {
+    let response = with_timeout(limit, responses.message()).await?;
     let ended = || Status::aborted("the receiver ended the transfer");
-    answer.and_then(|answer| answer.step).ok_or_else(ended)
+    response
+        .and_then(|response| response.step)
+        .ok_or_else(ended)
 }
 
-async fn moving<T>(
+async fn with_timeout<T>(
     limit: Duration,
     step: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {
@@ -150,12 +152,12 @@ async fn moving<T>(
 /// A running transfer is finished, not restarted with a newer snapshot. The log after its snapshot
 /// is retained while the receiver makes progress, until the receiver has caught up.
 #[derive(Debug, Default)]
-pub(crate) struct Sendings {
-    by_receiver: Mutex<BTreeMap<NodeId, Sending>>,
+pub(crate) struct OutgoingSnapshots {
+    by_receiver: Mutex<BTreeMap<NodeId, Transfer>>,
 }
 
 #[derive(Debug)]
-struct Sending {
+struct Transfer {
     file: SnapshotFile,
     /// The receiver has installed the snapshot and is replicating the log after it.
     installed: bool,
@@ -167,33 +169,33 @@ struct Sending {
     moved: Instant,
 }
 
-impl Sendings {
+impl OutgoingSnapshots {
     fn began(&self, to: NodeId, file: &SnapshotFile) {
-        let mut sendings = self.by_receiver.lock();
-        let sending = sendings.get(&to).filter(|sending| !sending.installed);
-        if sending.is_none_or(|sending| sending.file.meta != file.meta) {
-            let sending = Sending {
+        let mut transfers = self.by_receiver.lock();
+        let transfer = transfers.get(&to).filter(|transfer| !transfer.installed);
+        if transfer.is_none_or(|transfer| transfer.file.meta != file.meta) {
+            let transfer = Transfer {
                 file: file.clone(),
                 installed: false,
                 received: 0,
                 reached: file.meta.last_log_id.map_or(0, |id| id.index),
                 moved: Instant::now(),
             };
-            sendings.insert(to, sending);
+            transfers.insert(to, transfer);
         }
     }
 
     fn moved(&self, to: NodeId, received: u64) {
-        if let Some(sending) = self.by_receiver.lock().get_mut(&to)
-            && received > sending.received
+        if let Some(transfer) = self.by_receiver.lock().get_mut(&to)
+            && received > transfer.received
         {
-            (sending.received, sending.moved) = (received, Instant::now());
+            (transfer.received, transfer.moved) = (received, Instant::now());
         }
     }
 
     fn installed(&self, to: NodeId) {
-        if let Some(sending) = self.by_receiver.lock().get_mut(&to) {
-            (sending.installed, sending.moved) = (true, Instant::now());
+        if let Some(transfer) = self.by_receiver.lock().get_mut(&to) {
+            (transfer.installed, transfer.moved) = (true, Instant::now());
         }
     }
 
@@ -203,39 +205,39 @@ impl Sendings {
     }
 
     /// Forgets all transfers, so that they retain no log. They restart with a newer snapshot.
-    pub(crate) fn let_go(&self) {
+    pub(crate) fn clear(&self) {
         self.by_receiver.lock().clear();
     }
 
     /// The oldest snapshot that is being sent.
     pub(crate) fn oldest(&self) -> Option<SnapshotFile> {
-        let sendings = self.by_receiver.lock();
-        let sendings = sendings.values().filter(|sending| !sending.installed);
-        let moving = sendings.filter(|sending| sending.is_moving());
-        let oldest = moving.min_by_key(|sending| sending.file.meta.last_log_id);
-        oldest.map(|sending| sending.file.clone())
+        let transfers = self.by_receiver.lock();
+        let transfers = transfers.values().filter(|transfer| !transfer.installed);
+        let moving = transfers.filter(|transfer| transfer.is_moving());
+        let oldest = moving.min_by_key(|transfer| transfer.file.meta.last_log_id);
+        oldest.map(|transfer| transfer.file.clone())
     }
 
     /// Returns how far the log may be purged, at most `upto`. `matched` has each node's match
     /// index. Transfers that have stalled are forgotten and retain nothing.
     pub(crate) fn hold(&self, upto: u64, matched: &BTreeMap<NodeId, u64>) -> u64 {
-        let mut sendings = self.by_receiver.lock();
-        for (to, sending) in sendings.iter_mut().filter(|(_, s)| s.installed) {
+        let mut transfers = self.by_receiver.lock();
+        for (to, transfer) in transfers.iter_mut().filter(|(_, s)| s.installed) {
             let matched = matched.get(to).copied().unwrap_or_default();
-            if matched > sending.reached {
-                (sending.reached, sending.moved) = (matched, Instant::now());
+            if matched > transfer.reached {
+                (transfer.reached, transfer.moved) = (matched, Instant::now());
             }
         }
-        sendings.retain(|_, sending| {
-            let needs_no_more = sending.installed && sending.reached >= upto;
-            sending.is_moving() && !needs_no_more
+        transfers.retain(|_, transfer| {
+            let needs_no_more = transfer.installed && transfer.reached >= upto;
+            transfer.is_moving() && !needs_no_more
         });
-        let reached = sendings.values().map(|sending| sending.reached);
+        let reached = transfers.values().map(|transfer| transfer.reached);
         reached.fold(upto, u64::min)
     }
 }
 
-impl Sending {
+impl Transfer {
     fn is_moving(&self) -> bool {
         self.moved.elapsed() < SNAPSHOT_HOLD
     }
@@ -244,7 +246,7 @@ impl Sending {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::snapshot::SnapshotStore;
+    use crate::storage::snapshot::SnapshotStore;
     use crate::types::{SnapshotMeta, StoredMembership, log_id};
 
     #[tokio::test(start_paused = true)]
@@ -258,36 +260,36 @@ mod tests {
             };
             store.begin(meta).unwrap().finish().unwrap()
         };
-        let sendings = Sendings::default();
+        let transfers = OutgoingSnapshots::default();
         let index = |file: Option<SnapshotFile>| file.map(|f| f.meta.last_log_id.unwrap().index);
         let none = BTreeMap::new();
-        let state = || (index(sendings.oldest()), sendings.hold(90, &none));
+        let state = || (index(transfers.oldest()), transfers.hold(90, &none));
         assert_eq!(state(), (None, 90));
         let (older, newer) = (made(5), made(7));
-        sendings.began(2, &newer);
-        sendings.began(3, &older);
+        transfers.began(2, &newer);
+        transfers.began(3, &older);
         assert_eq!(state(), (Some(5), 5));
-        assert_eq!(sendings.hold(4, &none), 4);
+        assert_eq!(transfers.hold(4, &none), 4);
 
         // Attempts without progress do not retain the log forever, because the receiver may be
         // down.
         tokio::time::advance(SNAPSHOT_HOLD / 2).await;
-        sendings.moved(2, 1);
-        sendings.began(3, &older);
+        transfers.moved(2, 1);
+        transfers.began(3, &older);
         tokio::time::advance(SNAPSHOT_HOLD / 2).await;
         assert_eq!(state(), (Some(7), 7));
 
         // After the install, the receiver needs the following log for as long as it makes progress.
-        sendings.installed(2);
+        transfers.installed(2);
         assert_eq!(state(), (None, 7));
         for matched in [20, 40, 60] {
             tokio::time::advance(SNAPSHOT_HOLD * 2 / 3).await;
-            assert_eq!(sendings.hold(90, &BTreeMap::from([(2, matched)])), matched);
+            assert_eq!(transfers.hold(90, &BTreeMap::from([(2, matched)])), matched);
         }
-        assert_eq!(sendings.hold(60, &none), 60);
+        assert_eq!(transfers.hold(60, &none), 60);
         assert_eq!(state(), (None, 90));
-        sendings.began(2, &newer);
-        sendings.ended(2);
+        transfers.began(2, &newer);
+        transfers.ended(2);
         assert_eq!(state(), (None, 90));
     }
 }

@@ -53,7 +53,7 @@ pub(crate) async fn run(adapter: Arc<Adapter>) {
             .into_iter()
             .all(|(group, filled)| *filled == group.replica.restores());
         let is_complete = has_all && adapter.serves().is_ok();
-        adapter.consensus().is_complete(is_complete);
+        adapter.consensus().set_complete(is_complete);
         tokio::time::sleep(pause).await;
     }
 }

@@ -124,7 +124,7 @@ impl PeerHandler for PeerDispatcher {
         _from: NodeId,
         request: ChangeMembersRequest,
     ) -> Result<ChangeMembersResponse, Status> {
-        self.adapter()?.members_wished(request).await
+        self.adapter()?.on_change_members(request).await
     }
 
     async fn on_relay(

@@ -26,7 +26,7 @@ use roomcast_state::{GivenNode, LEVEL_OF_GATEWAYS};
 /// How long a request may wait for a leader, and for a majority.
 const DEADLINE: Duration = Duration::from_secs(12);
 /// How long the leader may take to respond. A removal waits for every group.
-const ANSWER_DEADLINE: Duration = Duration::from_secs(40);
+const RESPONSE_DEADLINE: Duration = Duration::from_secs(40);
 /// How long a new member may be unknown here. A gateway gets the members once a second.
 const VIEW_LAG: Duration = Duration::from_secs(2);
 /// The pause before a retry.
@@ -63,7 +63,7 @@ impl From<MembersError> for Status {
 
 impl Adapter {
     /// Adds a node under the given id, or under the next free one, and returns the id.
-    pub(crate) async fn add_member(
+    pub(crate) async fn add_node(
         &self,
         node_id: Option<NodeId>,
         address: String,
@@ -74,7 +74,7 @@ impl Adapter {
     }
 
     /// Removes a node. Its id is never reused.
-    pub(crate) async fn remove_member(&self, node: NodeId) -> Result<(), MembersError> {
+    pub(crate) async fn remove_node(&self, node: NodeId) -> Result<(), MembersError> {
         let deadline = Instant::now() + VIEW_LAG;
         loop {
             let members = self.consensus().members().into_iter();
@@ -98,9 +98,9 @@ impl Adapter {
             let leader = self.consensus().leader(0);
             let outcome = match leader {
                 Some(leader) if leader == self.consensus().node_id() => {
-                    self.carry_out(&change).await
+                    self.change_as_leader(&change).await
                 }
-                Some(leader) => self.ask_leader(leader, change.clone()).await,
+                Some(leader) => self.forward_change(leader, change.clone()).await,
                 None => Err(MembersError::Unavailable(
                     "no node leads group 0".to_owned(),
                 )),
@@ -114,7 +114,7 @@ impl Adapter {
         }
     }
 
-    async fn ask_leader(&self, leader: NodeId, change: Change) -> Result<NodeId, MembersError> {
+    async fn forward_change(&self, leader: NodeId, change: Change) -> Result<NodeId, MembersError> {
         let unavailable =
             |what: String| MembersError::Unavailable(format!("node {leader}: {what}"));
         let peers = self.consensus().peers();
@@ -124,8 +124,8 @@ impl Adapter {
             header: Some(peers.header(leader)),
             change: Some(change),
         };
-        match timeout(ANSWER_DEADLINE, client.change_members(request)).await {
-            Ok(Ok(answer)) => Ok(answer.into_inner().node_id),
+        match timeout(RESPONSE_DEADLINE, client.change_members(request)).await {
+            Ok(Ok(response)) => Ok(response.into_inner().node_id),
             Ok(Err(status)) if status.code() == Code::FailedPrecondition => {
                 Err(MembersError::Refused(status.message().to_owned()))
             }
@@ -135,9 +135,9 @@ impl Adapter {
     }
 
     /// Makes a change on the leader of group 0.
-    async fn carry_out(&self, change: &Change) -> Result<NodeId, MembersError> {
+    async fn change_as_leader(&self, change: &Change) -> Result<NodeId, MembersError> {
         match change {
-            Change::Add(new) => self.take_in(new).await,
+            Change::Add(new) => self.add_node_as_leader(new).await,
             Change::Remove(node) => self.remove_node_as_leader(*node).await.map(|()| *node),
         }
     }
@@ -147,13 +147,13 @@ impl Adapter {
         let members = self.consensus().members().into_iter();
         let highest = members.map(|member| member.id).max().unwrap_or_default();
         if self.groups()[0].view().given_node().node < highest {
-            self.give(highest).await?;
+            self.assign_id(highest).await?;
         }
         Ok(self.consensus().remove_node(node).await?)
     }
 
     /// Assigns an id and adds a learner. The leader promotes it after it has caught up.
-    async fn take_in(&self, new: &NewMember) -> Result<NodeId, MembersError> {
+    async fn add_node_as_leader(&self, new: &NewMember) -> Result<NodeId, MembersError> {
         let NewMember { node_id, address } = new.clone();
         let host = address.rsplit_once(':').map_or("", |(host, _)| host);
         let host = host.trim_matches(['[', ']']);
@@ -170,12 +170,12 @@ impl Adapter {
             return Err(MembersError::Unavailable(reason));
         }
         let contacts = self.consensus().contacts();
-        let there = contacts.iter().find(|member| member.address == address);
-        if let Some(there) = there.filter(|there| there.failure.is_none()) {
-            if there.id == node_id {
+        let existing = contacts.iter().find(|member| member.address == address);
+        if let Some(existing) = existing.filter(|existing| existing.failure.is_none()) {
+            if existing.id == node_id {
                 return Ok(node_id);
             }
-            let id = there.id;
+            let id = existing.id;
             let reason = format!("node {id} is already running at {address}");
             return Err(MembersError::Refused(reason));
         }
@@ -193,7 +193,7 @@ impl Adapter {
             }
             wanted => wanted,
         };
-        self.give(id).await?;
+        self.assign_id(id).await?;
         self.consensus()
             .add_learner(PeerAddress { id, address })
             .await?;
@@ -201,7 +201,7 @@ impl Adapter {
     }
 
     /// Records in the log that an id was assigned.
-    async fn give(&self, node_id: NodeId) -> Result<(), MembersError> {
+    async fn assign_id(&self, node_id: NodeId) -> Result<(), MembersError> {
         let group = &self.groups()[0];
         if node_id > NODE_ID_MAX {
             let reason = format!("the node id is too large; expected: at most {NODE_ID_MAX}");
@@ -232,7 +232,7 @@ impl Adapter {
 
     /// Handles the request of a node without an id to join the cluster.
     pub(super) async fn admit(&self, request: AdmitRequest) -> Result<AdmitResponse, Status> {
-        let node_id = self.add_member(None, request.address).await?;
+        let node_id = self.add_node(None, request.address).await?;
         Ok(AdmitResponse {
             cluster_id: self.consensus().cluster_id().to_owned(),
             node_id,
@@ -241,7 +241,7 @@ impl Adapter {
     }
 
     /// Handles a change that another node has forwarded to this leader.
-    pub(super) async fn members_wished(
+    pub(super) async fn on_change_members(
         &self,
         request: ChangeMembersRequest,
     ) -> Result<ChangeMembersResponse, Status> {
@@ -249,7 +249,7 @@ impl Adapter {
         let change = change.ok_or_else(|| {
             Status::invalid_argument("the request has no known membership change")
         })?;
-        let node_id = self.carry_out(&change).await?;
+        let node_id = self.change_as_leader(&change).await?;
         Ok(ChangeMembersResponse { node_id })
     }
 }

@@ -248,12 +248,12 @@ impl AdminSource for NodeHandle {
     }
 
     async fn add_node(&self, id: Option<NodeId>, address: String) -> Result<NodeId, AdminError> {
-        let added = self.started()?.add_member(id, address).await;
+        let added = self.started()?.add_node(id, address).await;
         added.map_err(members_error)
     }
 
     async fn remove_node(&self, id: NodeId) -> Result<(), AdminError> {
-        let removed = self.started()?.remove_member(id).await;
+        let removed = self.started()?.remove_node(id).await;
         removed.map_err(members_error)
     }
 

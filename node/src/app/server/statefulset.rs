@@ -94,7 +94,7 @@ async fn settle(adapter: &Adapter, reason: &mut String) {
 }
 
 async fn remove(adapter: &Adapter, node: NodeId) -> Result<(), String> {
-    let removed = adapter.remove_member(node).await;
+    let removed = adapter.remove_node(node).await;
     removed.map_err(|error| error.to_string())?;
     tracing::info!(node, "removed a node whose pod was scaled away");
     Ok(())

@@ -154,12 +154,12 @@ impl Setup {
             id: self.founder_id(at),
             address: address(at),
         };
-        let answers = (0..self.slots).filter_map(|at| {
+        let responses = (0..self.slots).filter_map(|at| {
             let response =
                 seen[at].map(|it| it.is_up.then(|| self.response(state, at, it, slot)))?;
             Some((peer(at), response.ok_or_else(String::new)))
         });
-        let answers: Vec<_> = answers.collect();
+        let responses: Vec<_> = responses.collect();
         let founders: Vec<_> = (0..self.founders).map(peer).collect();
         let others = (0..self.seeds.max(self.founders)).filter(|at| *at != slot);
         let configured: Vec<_> = others.map(peer).collect();
@@ -180,7 +180,7 @@ impl Setup {
         let cluster = |member: &pb::IdentifyResponse| member.cluster_id.parse::<usize>().unwrap();
         let mut next = state.clone();
         next.round = state.round.filter(|(asker, _)| *asker != slot);
-        match decide(me, &answers) {
+        match decide(me, &responses) {
             Step::Wait(_) | Step::WaitToBeAdded(..) => {}
             Step::Refuse(_) => next.slots[slot].is_up = false,
             Step::Ready => next.slots[slot].disk = Disk::Ready,

@@ -5,7 +5,7 @@ use roomcast_proto::peer as pb;
 use super::super::bootstrap::{Candidate, Step, decide};
 use super::super::meeting::{Side, yields};
 use super::super::rejoin::{Disk, Needs, SoleVoter, forked_from, needs, sole_voter, was_removed};
-use super::super::{Answer, Listened};
+use super::super::{Listened, PeerResponse};
 use super::address;
 use crate::peers::PeerAddress;
 
@@ -14,11 +14,11 @@ fn peer(id: u64) -> PeerAddress {
     PeerAddress { id, address }
 }
 
-fn silent(id: u64) -> Answer {
+fn silent(id: u64) -> PeerResponse {
     (peer(id), Err("refused".to_owned()))
 }
 
-fn empty(id: u64, change: impl Fn(&mut pb::IdentifyResponse)) -> Answer {
+fn empty(id: u64, change: impl Fn(&mut pb::IdentifyResponse)) -> PeerResponse {
     let mut response = pb::IdentifyResponse {
         node_id: id,
         ..pb::IdentifyResponse::default()
@@ -27,7 +27,7 @@ fn empty(id: u64, change: impl Fn(&mut pb::IdentifyResponse)) -> Answer {
     (peer(id), Ok(response))
 }
 
-fn member(id: u64, change: impl Fn(&mut pb::IdentifyResponse)) -> Answer {
+fn member(id: u64, change: impl Fn(&mut pb::IdentifyResponse)) -> PeerResponse {
     empty(id, |it| {
         it.set_stage(pb::Stage::Member);
         it.cluster_id = "c".to_owned();
@@ -100,7 +100,7 @@ fn disk(logs: &[pb::LogEnd]) -> Disk<'_> {
 #[test]
 fn a_founder_waits_for_a_founder_with_another_configuration() {
     let founders = [peer(1), peer(2)];
-    let beside = |answer, what| waits(&decide(first(&founders), &[answer]), what);
+    let beside = |response, what| waits(&decide(first(&founders), &[response]), what);
     beside(
         empty(2, |it| it.initial_cluster = "x".into()),
         "the same initial",
@@ -180,13 +180,13 @@ fn a_caller_prevents_a_bootstrap_but_does_not_choose_the_cluster() {
 #[test]
 fn a_sole_voter_that_has_written_since_its_cluster_grew_has_forked() {
     let grown = [member(2, |it| it.log_ends = vec![log(4, &[1, 2, 3])])];
-    let has_forked = |last, answers: &[Answer], leads| {
+    let has_forked = |last, responses: &[PeerResponse], leads| {
         let last = log(last, &[]).last;
         let own = [pb::LogEnd {
             last,
             ..log(1, &[1])
         }];
-        forked_from(disk(&own), answers, leads).is_some()
+        forked_from(disk(&own), responses, leads).is_some()
     };
     assert!(!has_forked(3, &grown, false), "a prefix catches up");
     assert!(has_forked(3, &grown, true) && has_forked(4, &grown, false));
@@ -222,12 +222,12 @@ fn a_newcomer_applies_to_the_oldest_cluster_that_serves() {
             (it.cluster_id, it.cluster) = (id.to_string(), Some(info.clone()))
         })
     };
-    let answers = [
+    let responses = [
         of(2, cluster(9, 1, true)),
         of(3, cluster(5, 3, true)),
         of(4, cluster(1, 3, false)),
     ];
-    let Step::Apply(members) = decide(me, &answers) else {
+    let Step::Apply(members) = decide(me, &responses) else {
         panic!("it does not apply");
     };
     assert_eq!(Vec::from_iter(members.iter().map(|it| it.0)), [address(3)]);
@@ -257,7 +257,7 @@ fn a_disk_in_doubt_counts_nodes_and_not_addresses() {
         let (_, response) = member(id, |it| it.log_ends = vec![log(id * 2, &[1, 2, 3])]);
         (peer(address), response)
     };
-    let learn = |answers: &[Answer]| needs(disk(&own), answers, &[], Listened::NotEnough);
+    let learn = |responses: &[PeerResponse]| needs(disk(&own), responses, &[], Listened::NotEnough);
     let error = learn(&[at(2, 2), at(3, 2)]).unwrap_err();
     assert!(
         error.contains("node 3 at host3:1") && error.contains("another node"),
@@ -270,8 +270,8 @@ fn a_disk_in_doubt_counts_nodes_and_not_addresses() {
 #[test]
 fn a_sole_voter_doubts_its_disk_when_a_peer_knows_a_later_membership() {
     let own = [log(1, &[1])];
-    let check = |answers: &[Answer], callers: &[u64], listened| {
-        sole_voter(disk(&own), answers, callers, listened)
+    let check = |responses: &[PeerResponse], callers: &[u64], listened| {
+        sole_voter(disk(&own), responses, callers, listened)
     };
     let grown = [member(2, |it| it.log_ends = vec![log(4, &[1, 2, 3])])];
     assert_eq!(check(&grown, &[], Listened::NotEnough), SoleVoter::Doubt);

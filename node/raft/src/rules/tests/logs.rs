@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use super::super::change::Roll;
+use super::super::change::Membership;
 use super::address;
 
 const SLOTS_MAX: usize = 5;
@@ -98,9 +98,9 @@ impl State {
         self.entry(group, self.length(group))
     }
 
-    pub(super) fn roll(&self, entry: Entry) -> Roll {
+    pub(super) fn membership(&self, entry: Entry) -> Membership {
         let home = |id: u64| (id, address(self.homes[id as usize - 1].into()));
-        Roll {
+        Membership {
             voters: set(entry.new),
             committed_voters: set(entry.old & entry.new),
             nodes: each(entry.nodes).map(home).collect(),

@@ -4,10 +4,10 @@ use core::time::Duration;
 
 use roomcast_proto::peer as pb;
 
-use super::super::change::{Roll, is_safe, pending};
-use super::super::plan::{Seen, awaited_vote, plan};
+use super::super::change::{Membership, is_safe, pending};
+use super::super::plan::{MemberView, awaited_vote, plan};
 use super::super::rejoin::{Disk, needs};
-use super::super::{Answer, Listened};
+use super::super::{Listened, PeerResponse};
 use super::logs::{Budget, Entry, Ids, Lengths, Node, State, Trust, bits, each, set};
 use super::{Model, address, fails, holds};
 use crate::peers::PeerAddress;
@@ -76,7 +76,7 @@ impl Setup {
             Some(Without::AskingConfiguredAddresses) => state.entry(0, own.has[0]).new,
             _ => Ids::MAX,
         };
-        let answer = |(at, node): (usize, &Node)| -> Answer {
+        let ask = |(at, node): (usize, &Node)| -> PeerResponse {
             let response = (responding & (1 << at) != 0).then(|| pb::IdentifyResponse {
                 node_id: node.id.into(),
                 cluster_id: if node.id > 0 { "c" } else { "" }.to_owned(),
@@ -94,13 +94,13 @@ impl Setup {
         };
         let others = state.nodes[..self.slots].iter().enumerate();
         let others = others.filter(|(at, node)| *at != slot && asked & (1 << node.id) != 0);
-        let answers: Vec<Answer> = others.map(answer).collect();
+        let responses: Vec<PeerResponse> = others.map(ask).collect();
         let disk = Disk {
             node_id: own.id.into(),
             cluster_id: "c",
             logs: &self.report(state, own),
         };
-        let needs = needs(disk, &answers, &[], Listened::ForStartingNodes).ok()?;
+        let needs = needs(disk, &responses, &[], Listened::ForStartingNodes).ok()?;
         let index = |group: usize| Some(needs.get(group)?.last?.1 as u8);
         Some(std::array::from_fn(|group| index(group).unwrap_or(0)))
     }
@@ -138,7 +138,7 @@ impl Setup {
         )
     }
 
-    /// The steps of `members::drive`.
+    /// The steps of `members::reconcile`.
     fn drive(&self, state: &State, group: usize, found: &mut Found) {
         let (last, first) = (state.last(group), state.last(0));
         let commit = |entry: Entry| state.commit(group, entry, |_| true);
@@ -161,10 +161,10 @@ impl Setup {
                 _ => add(found, "follow", self.change_voters(state, group, first.new)),
             };
         }
-        let rolls: Vec<Roll> = (0..self.groups)
-            .map(|it| state.roll(state.last(it)))
+        let memberships: Vec<Membership> = (0..self.groups)
+            .map(|it| state.membership(state.last(it)))
             .collect();
-        if !pending(&rolls).is_empty() {
+        if !pending(&memberships).is_empty() {
             return;
         }
         let (alive, complete) = (state.ids(|_| true), self.complete(state));
@@ -173,7 +173,7 @@ impl Setup {
             let nodes = last.nodes & !gone;
             return add(found, "forget", commit(Entry { nodes, ..last }));
         }
-        let seen = rolls[0].nodes.iter().map(|(id, address)| Seen {
+        let seen = memberships[0].nodes.iter().map(|(id, address)| MemberView {
             id: *id,
             address: address.clone(),
             votes: last.new & (1 << id) != 0,
@@ -253,10 +253,10 @@ impl Setup {
             Some(Without::ReadinessOfEveryGroup) => 1,
             _ => self.groups,
         };
-        let roll = |group: usize| state.roll(state.entry(group, node.has[group]));
-        let rolls: Vec<Roll> = (0..groups).map(roll).collect();
+        let membership = |group: usize| state.membership(state.entry(group, node.has[group]));
+        let memberships: Vec<Membership> = (0..groups).map(membership).collect();
         let complete = set(self.complete(state));
-        node.id > 0 && awaited_vote(node.id.into(), &rolls, &complete).is_none()
+        node.id > 0 && awaited_vote(node.id.into(), &memberships, &complete).is_none()
     }
 
     /// What happens to a node's disk.

@@ -1,5 +1,5 @@
 //! Explores every reachable state of two models that make their decisions with the real rules.
-//! `cargo test -p roomcast --lib raft::rules -- --nocapture` prints the number of states.
+//! `cargo test -p roomcast-raft --lib rules -- --nocapture` prints the number of states.
 //!
 //! Each model also runs with one rule taken away, to show that the search finds the fault.
 

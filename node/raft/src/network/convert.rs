@@ -10,8 +10,8 @@ use openraft::raft::{
 use roomcast_proto::peer as pb;
 use tonic::Status;
 
-use super::types::{
-    Content, LeaderId, LogEntry, LogId, Membership, PeerNode, SnapshotMeta, StoredMembership,
+use crate::types::{
+    Content, LeaderId, LogEntry, LogId, PeerNode, RaftMembership, SnapshotMeta, StoredMembership,
     TypeConfig, Vote, log_id,
 };
 
@@ -52,7 +52,7 @@ pub(crate) fn vote_from_wire(vote: Option<pb::Vote>) -> Result<Vote, Status> {
     })
 }
 
-pub(crate) fn membership_to_wire(membership: &Membership) -> pb::Membership {
+pub(crate) fn membership_to_wire(membership: &RaftMembership) -> pb::Membership {
     let configs = membership.get_joint_config().iter();
     pb::Membership {
         configs: configs
@@ -74,7 +74,7 @@ pub(crate) fn membership_to_wire(membership: &Membership) -> pb::Membership {
     }
 }
 
-pub(crate) fn membership_from_wire(membership: pb::Membership) -> Result<Membership, Status> {
+pub(crate) fn membership_from_wire(membership: pb::Membership) -> Result<RaftMembership, Status> {
     let configs: Vec<BTreeSet<u64>> = membership
         .configs
         .into_iter()
@@ -93,9 +93,9 @@ pub(crate) fn membership_from_wire(membership: pb::Membership) -> Result<Members
         })
         .collect();
     if configs.is_empty() && nodes.is_empty() {
-        return Ok(Membership::default());
+        return Ok(RaftMembership::default());
     }
-    Membership::new(configs, nodes).map_err(|e| Status::invalid_argument(e.to_string()))
+    RaftMembership::new(configs, nodes).map_err(|e| Status::invalid_argument(e.to_string()))
 }
 
 /// Converts an entry without copying its payload.
@@ -198,13 +198,13 @@ pub(crate) fn vote_request_from_wire(
 
 pub(crate) fn vote_response_to_wire(
     response: &VoteResponse<TypeConfig>,
-    lives: pb::Lives,
+    generations: pb::Lives,
 ) -> pb::VoteResponse {
     pb::VoteResponse {
         vote: Some(vote_to_wire(&response.vote)),
         granted: response.vote_granted,
         last_log_id: response.last_log_id.as_ref().map(log_id_to_wire),
-        lives: Some(lives),
+        lives: Some(generations),
     }
 }
 
@@ -262,7 +262,7 @@ mod tests {
                 address: "h:1".to_owned(),
             },
         )]);
-        let membership = Membership::new(vec![BTreeSet::from([7])], nodes).unwrap();
+        let membership = RaftMembership::new(vec![BTreeSet::from([7])], nodes).unwrap();
         let contents = [
             Content::Blank,
             Content::Command(Bytes::from_static(b"")),

@@ -24,13 +24,13 @@ use roomcast_proto::peer as pb;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use super::gate::Gate;
+use crate::safety::barrier::VoteBarrier;
 use roomcast_core::ids::NodeId;
 
-pub(super) const FILE_NAME: &str = "life.json";
+pub(crate) const FILE_NAME: &str = "life.json";
 /// A marker file by which an operator confirms that a copy was made after the node last stopped. It
 /// is valid for one start.
-const NEWEST: &str = "newest";
+const NEWEST_MARKER: &str = "newest";
 
 /// The content of the file.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -45,18 +45,18 @@ struct Stored {
     /// A peer has reported that this disk is old. The `newest` marker cannot override that.
     outdated: bool,
     /// The last known generation of each peer.
-    peers: BTreeMap<NodeId, Life>,
+    peers: BTreeMap<NodeId, Generation>,
 }
 
 /// A disk generation of another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-struct Life {
+struct Generation {
     /// A random id of one run of the node's process.
     run: u64,
     number: u64,
 }
 
-impl Life {
+impl Generation {
     fn to_wire(self) -> pb::Life {
         pb::Life {
             run: self.run,
@@ -73,32 +73,32 @@ struct State {
     since: u64,
     /// The generation and `since` that are durable. Peers are never told more, because a crash
     /// would then make this disk look old.
-    told: (u64, u64),
+    durable: (u64, u64),
 }
 
 /// This node's disk generation, and the last known ones of its peers.
 #[derive(Debug)]
-pub(crate) struct Lives {
+pub(crate) struct Generations {
     dir: PathBuf,
     run: u64,
     state: Mutex<State>,
     /// Serializes writes of the file.
     writing: Mutex<()>,
     /// Closed when this node's disk turns out to be old.
-    pub(crate) gate: Arc<Gate>,
+    pub(crate) barrier: Arc<VoteBarrier>,
     /// Notified when the file needs to be written.
     pub(crate) changed: Notify,
 }
 
-impl Lives {
+impl Generations {
     /// Starts a new generation. Closes the vote barrier if the directory is a copy or was already
     /// in doubt. A directory of an earlier version has no file and counts as current. Blocks.
     pub(crate) fn begin(dir: &Path, run: u64) -> io::Result<Self> {
-        let gate = Arc::new(Gate::default());
+        let barrier = Arc::new(VoteBarrier::default());
         let (mut stored, is_copy) = read(&dir.join(FILE_NAME))?;
-        let is_vouched_for = fs::remove_file(dir.join(NEWEST)).is_ok();
+        let is_vouched_for = fs::remove_file(dir.join(NEWEST_MARKER)).is_ok();
         if stored.outdated {
-            gate.shut();
+            barrier.close();
         } else if (is_copy || stored.doubtful) && !is_vouched_for {
             tracing::warn!(
                 dir = %dir.display(),
@@ -106,7 +106,7 @@ impl Lives {
                  has caught up. If the copy was made after the node last stopped, create an empty \
                  file `newest` in the directory and restart the node"
             );
-            gate.shut();
+            barrier.close();
         }
         let since = stored.number;
         stored.number += 1;
@@ -116,47 +116,47 @@ impl Lives {
             state: Mutex::new(State {
                 stored,
                 since,
-                told: (since, since),
+                durable: (since, since),
             }),
             writing: Mutex::default(),
-            gate,
+            barrier,
             changed: Notify::new(),
         })
     }
 
     /// Replaces the file durably. Blocks.
     pub(crate) fn store(&self) -> io::Result<()> {
-        let _turn = self.writing.lock();
+        let _guard = self.writing.lock();
         let (mut stored, since) = {
             let mut state = self.state.lock();
-            state.stored.doubtful = self.gate.is_in_doubt();
+            state.stored.doubtful = self.barrier.is_in_doubt();
             state.stored.outdated &= state.stored.doubtful;
             (state.stored.clone(), state.since)
         };
         let temporary = self.dir.join(format!("{FILE_NAME}.tmp"));
         let mut file = File::create(&temporary)?;
-        (stored.inode, stored.born) = birth(&file.metadata()?);
+        (stored.inode, stored.born) = file_identity(&file.metadata()?);
         let text = serde_json::to_string_pretty(&stored).map_err(io::Error::other)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
         fs::rename(&temporary, self.dir.join(FILE_NAME))?;
         File::open(&self.dir)?.sync_all()?;
-        self.state.lock().told = (stored.number, since);
+        self.state.lock().durable = (stored.number, since);
         Ok(())
     }
 
     /// Increments the generation, so that any earlier copy of the disk becomes old.
-    pub(crate) fn go_on(&self) {
+    pub(crate) fn advance(&self) {
         self.state.lock().stored.number += 1;
     }
 
     /// Returns the generations to send to a peer.
-    pub(crate) fn tell(&self, to: NodeId) -> pb::Lives {
+    pub(crate) fn for_peer(&self, to: NodeId) -> pb::Lives {
         let state = self.state.lock();
         let own = pb::Life {
             run: self.run,
-            number: state.told.0,
-            since: state.told.1,
+            number: state.durable.0,
+            since: state.durable.1,
         };
         let known = state.stored.peers.get(&to).map(|life| life.to_wire());
         pb::Lives {
@@ -170,7 +170,7 @@ impl Lives {
     pub(crate) fn add_to(&self, request: &mut pb::IdentifyRequest) {
         request.lives = Some(pb::Lives {
             known: None,
-            ..self.tell(request.from)
+            ..self.for_peer(request.from)
         });
         let state = self.state.lock();
         let known = state.stored.peers.iter();
@@ -179,22 +179,22 @@ impl Lives {
 
     /// Processes the generations in a request. `lives.known` of version 0.1 names no node, and is
     /// ignored: it may be about an earlier node at this address.
-    pub(crate) fn asked(&self, own: NodeId, request: &pb::IdentifyRequest) {
-        let lives = pb::Lives {
-            own: request.lives.and_then(|lives| lives.own),
+    pub(crate) fn on_request(&self, own: NodeId, request: &pb::IdentifyRequest) {
+        let generations = pb::Lives {
+            own: request.lives.and_then(|generations| generations.own),
             known: request.known_lives.get(&own).copied(),
         };
-        self.heard(request.from, Some(&lives));
+        self.observe(request.from, Some(&generations));
     }
 
     /// Processes the generations that a peer has sent. Returns false if the peer runs on an old
     /// disk. An earlier version sends none, which proves nothing.
-    pub(crate) fn heard(&self, from: NodeId, said: Option<&pb::Lives>) -> bool {
-        let Some(said) = said else {
+    pub(crate) fn observe(&self, from: NodeId, received: Option<&pb::Lives>) -> bool {
+        let Some(received) = received else {
             return true;
         };
         let mut state = self.state.lock();
-        if let Some(known) = said.known
+        if let Some(known) = received.known
             && known.run != self.run
             && known.number > state.since
         {
@@ -207,13 +207,13 @@ impl Lives {
             state.since = known.number;
             state.stored.outdated = true;
             state.stored.number = state.stored.number.max(known.number) + 1;
-            self.gate.shut();
+            self.barrier.close();
             self.changed.notify_one();
         }
-        let Some(own) = said.own else {
+        let Some(own) = received.own else {
             return true;
         };
-        let life = Life {
+        let life = Generation {
             run: own.run,
             number: own.number,
         };
@@ -230,7 +230,7 @@ impl Lives {
 }
 
 /// Whether the data directory of a stopped node may be older than the one that it used last.
-pub(super) fn is_in_doubt(dir: &Path) -> bool {
+pub(crate) fn is_in_doubt(dir: &Path) -> bool {
     match read(&dir.join(FILE_NAME)) {
         Ok((stored, is_copy)) => is_copy || stored.doubtful || stored.outdated,
         Err(_) => true,
@@ -248,7 +248,10 @@ fn read(path: &Path) -> io::Result<(Stored, bool)> {
     };
     match serde_json::from_str::<Stored>(&text) {
         Ok(stored) => {
-            let is_copy = !is_one((stored.inode, stored.born), birth(&fs::metadata(path)?));
+            let is_copy = !is_same_file(
+                (stored.inode, stored.born),
+                file_identity(&fs::metadata(path)?),
+            );
             Ok((stored, is_copy))
         }
         Err(error) => {
@@ -262,7 +265,7 @@ fn read(path: &Path) -> io::Result<(Stored, bool)> {
 /// Whether two pairs of inode and creation time identify the same file. The creation time decides,
 /// because some file systems renumber inodes at every mount. The inode decides if a creation time
 /// is unknown, as it may be before a system update.
-fn is_one(written: (u64, u64), found: (u64, u64)) -> bool {
+fn is_same_file(written: (u64, u64), found: (u64, u64)) -> bool {
     match (written.1, found.1) {
         (0, _) | (_, 0) => written.0 == found.0,
         (written, found) => written == found,
@@ -271,7 +274,7 @@ fn is_one(written: (u64, u64), found: (u64, u64)) -> bool {
 
 /// Returns a file's inode and creation time (0 if the file system has none). Neither changes when
 /// the directory is moved or gets another owner.
-fn birth(file: &fs::Metadata) -> (u64, u64) {
+fn file_identity(file: &fs::Metadata) -> (u64, u64) {
     let born = file.created().ok();
     let born = born.and_then(|born| born.duration_since(UNIX_EPOCH).ok());
     let nanoseconds = born.map_or(0, |born| u64::try_from(born.as_nanos()).unwrap_or(u64::MAX));
@@ -283,28 +286,28 @@ mod tests {
     use super::*;
 
     /// Starts a node on a directory, with this run id.
-    fn start(dir: &Path, run: u64) -> Lives {
-        let lives = Lives::begin(dir, run).unwrap();
-        lives.store().unwrap();
-        lives
+    fn start(dir: &Path, run: u64) -> Generations {
+        let generations = Generations::begin(dir, run).unwrap();
+        generations.store().unwrap();
+        generations
     }
 
     /// Starts a node on a file system that was rolled back to this generation.
-    fn put_back(dir: &Path, run: u64, number: u64) -> Lives {
-        let lives = Lives::begin(dir, run).unwrap();
+    fn put_back(dir: &Path, run: u64, number: u64) -> Generations {
+        let generations = Generations::begin(dir, run).unwrap();
         {
-            let mut state = lives.state.lock();
+            let mut state = generations.state.lock();
             state.since = number;
             state.stored.number = number + 1;
         }
-        lives.store().unwrap();
-        lives
+        generations.store().unwrap();
+        generations
     }
 
     /// Exchanges generations, and returns whether the first node trusts the second one's disk.
-    fn meet(one: &Lives, two: &Lives) -> bool {
-        two.heard(1, Some(&one.tell(2)));
-        one.heard(2, Some(&two.tell(1)))
+    fn meet(one: &Generations, two: &Generations) -> bool {
+        two.observe(1, Some(&one.for_peer(2)));
+        one.observe(2, Some(&two.for_peer(1)))
     }
 
     #[test]
@@ -314,33 +317,39 @@ mod tests {
         fs::create_dir_all(&here).unwrap();
         fs::create_dir_all(&there).unwrap();
         assert!(
-            !start(&here, 1).gate.is_closed(),
+            !start(&here, 1).barrier.is_closed(),
             "as of the version before"
         );
-        assert!(!start(&here, 2).gate.is_closed());
+        assert!(!start(&here, 2).barrier.is_closed());
         // Creation times differ only after a tick of the system clock.
         std::thread::sleep(std::time::Duration::from_millis(20));
         fs::copy(here.join(FILE_NAME), there.join(FILE_NAME)).unwrap();
-        assert!(start(&there, 3).gate.is_closed());
-        assert!(start(&there, 4).gate.is_closed(), "until it has caught up");
-        fs::write(there.join(NEWEST), "").unwrap();
+        assert!(start(&there, 3).barrier.is_closed());
         assert!(
-            !start(&there, 4).gate.is_closed(),
+            start(&there, 4).barrier.is_closed(),
+            "until it has caught up"
+        );
+        fs::write(there.join(NEWEST_MARKER), "").unwrap();
+        assert!(
+            !start(&there, 4).barrier.is_closed(),
             "somebody vouches for it"
         );
-        assert!(!start(&there, 4).gate.is_closed());
+        assert!(!start(&there, 4).barrier.is_closed());
         fs::rename(&here, root.path().join("c")).unwrap();
-        assert!(!start(&root.path().join("c"), 5).gate.is_closed());
+        assert!(!start(&root.path().join("c"), 5).barrier.is_closed());
         fs::write(there.join(FILE_NAME), "{").unwrap();
-        assert!(start(&there, 6).gate.is_closed(), "damaged");
+        assert!(start(&there, 6).barrier.is_closed(), "damaged");
     }
 
     #[test]
     fn a_file_is_known_by_its_birth_or_else_by_its_inode() {
-        assert!(is_one((1, 7), (1, 7)) && is_one((1, 7), (2, 7)));
-        assert!(!is_one((1, 7), (1, 8)), "a copy may get the same inode");
-        assert!(is_one((1, 0), (1, 7)) && is_one((1, 7), (1, 0)));
-        assert!(!is_one((1, 0), (2, 7)) && !is_one((1, 0), (2, 0)));
+        assert!(is_same_file((1, 7), (1, 7)) && is_same_file((1, 7), (2, 7)));
+        assert!(
+            !is_same_file((1, 7), (1, 8)),
+            "a copy may get the same inode"
+        );
+        assert!(is_same_file((1, 0), (1, 7)) && is_same_file((1, 7), (1, 0)));
+        assert!(!is_same_file((1, 0), (2, 7)) && !is_same_file((1, 0), (2, 0)));
     }
 
     /// The whole file system was rolled back, so no file shows it.
@@ -354,25 +363,28 @@ mod tests {
         assert!(meet(&one, &first) && meet(&one, &first));
         drop(first);
         let restarted = start(&dirs[1], 3);
-        assert!(meet(&one, &restarted) && !restarted.gate.is_closed());
+        assert!(meet(&one, &restarted) && !restarted.barrier.is_closed());
         let old = put_back(&dirs[1], 4, 1);
-        assert!(!one.heard(2, Some(&old.tell(1))), "it has been further");
-        assert!(!meet(&one, &old) && old.gate.is_closed(), "it hears so");
+        assert!(
+            !one.observe(2, Some(&old.for_peer(1))),
+            "it has been further"
+        );
+        assert!(!meet(&one, &old) && old.barrier.is_closed(), "it hears so");
         old.store().unwrap();
         assert!(meet(&one, &old), "from now on it is the newest");
-        fs::write(dirs[1].join(NEWEST), "").unwrap();
+        fs::write(dirs[1].join(NEWEST_MARKER), "").unwrap();
         assert!(
-            start(&dirs[1], 5).gate.is_closed(),
+            start(&dirs[1], 5).barrier.is_closed(),
             "whoever vouches for it errs"
         );
 
-        restarted.go_on();
+        restarted.advance();
         restarted.store().unwrap();
         assert!(
-            !one.heard(2, Some(&restarted.tell(1))),
+            !one.observe(2, Some(&restarted.for_peer(1))),
             "the other way round"
         );
-        assert!(one.heard(2, None), "an earlier version says nothing");
+        assert!(one.observe(2, None), "an earlier version says nothing");
     }
 
     #[test]
@@ -381,24 +393,27 @@ mod tests {
         let dirs = [1, 3, 4].map(|n| root.path().join(n.to_string()));
         dirs.iter().for_each(|dir| fs::create_dir(dir).unwrap());
         let (one, three) = (start(&dirs[0], 1), put_back(&dirs[1], 2, 50));
-        one.heard(3, Some(&three.tell(1)));
+        one.observe(3, Some(&three.for_peer(1)));
         let mut request = pb::IdentifyRequest {
             from: 1,
             ..pb::IdentifyRequest::default()
         };
         one.add_to(&mut request);
         let successor = start(&dirs[2], 3);
-        successor.asked(4, &request);
+        successor.on_request(4, &request);
         let of_version_0_1 = pb::IdentifyRequest {
             from: 1,
-            lives: Some(one.tell(3)),
+            lives: Some(one.for_peer(3)),
             ..pb::IdentifyRequest::default()
         };
-        successor.asked(4, &of_version_0_1);
-        assert!(!successor.gate.is_closed(), "node 4 has node 3's address");
+        successor.on_request(4, &of_version_0_1);
+        assert!(
+            !successor.barrier.is_closed(),
+            "node 4 has node 3's address"
+        );
         let old = put_back(&dirs[1], 4, 1);
-        old.asked(3, &request);
-        assert!(old.gate.is_closed());
+        old.on_request(3, &request);
+        assert!(old.barrier.is_closed());
     }
 
     #[test]
@@ -409,11 +424,11 @@ mod tests {
         let (one, two) = (start(&dirs[0], 1), start(&dirs[1], 2));
         assert!(meet(&one, &two));
         let copied = two.state.lock().stored.number;
-        two.go_on();
+        two.advance();
         two.store().unwrap();
         assert!(meet(&one, &two));
         let old = put_back(&dirs[1], 3, copied);
         meet(&one, &old);
-        assert!(old.gate.is_closed());
+        assert!(old.barrier.is_closed());
     }
 }

@@ -25,18 +25,18 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
-use super::answers::Awaited;
-use super::convert::{
+use crate::network::acks::PendingAcks;
+use crate::network::convert::{
     append_to_wire, log_id_to_wire, outcome_from_wire, vote_response_from_wire, vote_to_wire,
 };
-use super::lives::Lives;
-use super::pulse::Pulse;
-use super::settings::APPEND_TIMEOUT;
-use super::snapshot::SnapshotFile;
-use super::state_machine::MachineSnapshot;
-use super::transfer::{Outgoing, Sendings};
-use super::types::{PeerNode, RpcError, TypeConfig, Vote};
+use crate::network::heartbeat::HeartbeatStream;
 use crate::peers::{Class, Peers};
+use crate::safety::generation::Generations;
+use crate::settings::APPEND_TIMEOUT;
+use crate::storage::snapshot::SnapshotFile;
+use crate::storage::state_machine::MachineSnapshot;
+use crate::transfer::{Outgoing, OutgoingSnapshots};
+use crate::types::{PeerNode, RpcError, TypeConfig, Vote};
 use roomcast_core::ids::{GroupId, NodeId};
 
 /// Creates the clients of one group.
@@ -45,62 +45,62 @@ pub(crate) struct Network {
     pub(crate) group: GroupId,
     pub(crate) vote_timeout: Duration,
     /// The snapshots that the group is sending.
-    pub(crate) sendings: Arc<Sendings>,
+    pub(crate) transfers: Arc<OutgoingSnapshots>,
     /// The disk generations, which are sent with every vote request.
-    pub(crate) lives: Arc<Lives>,
+    pub(crate) generations: Arc<Generations>,
 }
 
 /// One group's client for one peer.
-pub(crate) struct Link {
+pub(crate) struct GroupClient {
     peers: Arc<Peers>,
     group: GroupId,
     target: NodeId,
     /// Whether the client carries entries, heartbeats or snapshots.
     class: Class,
-    pulse: Pulse,
+    heartbeats: HeartbeatStream,
     vote_timeout: Duration,
-    sendings: Arc<Sendings>,
-    lives: Arc<Lives>,
+    transfers: Arc<OutgoingSnapshots>,
+    generations: Arc<Generations>,
 }
 
 impl Network {
-    fn link(&self, target: NodeId, node: &PeerNode, class: Class) -> Link {
+    fn client_for(&self, target: NodeId, node: &PeerNode, class: Class) -> GroupClient {
         self.peers.learn(target, &node.address);
-        Link {
+        GroupClient {
             peers: self.peers.clone(),
             group: self.group,
             target,
             class,
-            pulse: Pulse::default(),
+            heartbeats: HeartbeatStream::default(),
             vote_timeout: self.vote_timeout,
-            sendings: self.sendings.clone(),
-            lives: self.lives.clone(),
+            transfers: self.transfers.clone(),
+            generations: self.generations.clone(),
         }
     }
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
-    type Network = Link;
+    type Network = GroupClient;
 
-    async fn new_client(&mut self, target: NodeId, node: &PeerNode) -> Link {
-        self.link(target, node, Class::Append)
+    async fn new_client(&mut self, target: NodeId, node: &PeerNode) -> GroupClient {
+        self.client_for(target, node, Class::Append)
     }
 
-    async fn new_heartbeat_client(&mut self, target: NodeId, node: &PeerNode) -> Link {
-        self.link(target, node, Class::Control)
+    async fn new_heartbeat_client(&mut self, target: NodeId, node: &PeerNode) -> GroupClient {
+        self.client_for(target, node, Class::Control)
     }
 
-    async fn new_snapshot_client(&mut self, target: NodeId, node: &PeerNode) -> Link {
-        self.link(target, node, Class::Bulk)
+    async fn new_snapshot_client(&mut self, target: NodeId, node: &PeerNode) -> GroupClient {
+        self.client_for(target, node, Class::Bulk)
     }
 }
 
-impl Link {
+impl GroupClient {
     fn client(&self, class: Class) -> Result<PeerClient<Channel>, Status> {
         self.peers.try_client(self.target, class)
     }
 
-    async fn ask_vote(
+    async fn request_vote(
         &self,
         request: VoteRequest<TypeConfig>,
         pre_vote: bool,
@@ -112,22 +112,26 @@ impl Link {
             last_log_id: request.last_log_id.as_ref().map(log_id_to_wire),
             leadership_transfer: request.leadership_transfer,
             pre_vote,
-            lives: Some(self.lives.tell(self.target)),
+            lives: Some(self.generations.for_peer(self.target)),
         };
-        let answer = async { self.client(Class::Control)?.vote(message).await };
-        let answer = tokio::time::timeout(self.vote_timeout, answer).await;
-        let answer = answer.map_err(|_| unreachable("the vote request timed out"))?;
-        let answer = answer.map_err(|status| self.failed(&status))?.into_inner();
+        let response = async { self.client(Class::Control)?.vote(message).await };
+        let response = tokio::time::timeout(self.vote_timeout, response).await;
+        let response = response.map_err(|_| unreachable("the vote request timed out"))?;
+        let response = response
+            .map_err(|status| self.failed(&status))?
+            .into_inner();
         // A node with an old disk neither grants nor receives votes, except in a group in which the
         // candidate has every acknowledged entry.
-        let is_newest = self.lives.heard(self.target, answer.lives.as_ref());
+        let is_newest = self
+            .generations
+            .observe(self.target, response.lives.as_ref());
         let last = request.last_log_id.as_ref();
-        if !is_newest || !self.lives.gate.votes_for(self.group, last) {
+        if !is_newest || !self.generations.barrier.may_vote_for(self.group, last) {
             return Err(unreachable(
                 "the vote is ignored because one node's disk is in doubt",
             ));
         }
-        vote_response_from_wire(&answer).map_err(|status| self.failed(&status))
+        vote_response_from_wire(&response).map_err(|status| self.failed(&status))
     }
 
     /// Whether to ignore a pre-vote from a node with the same log, which could win just as well.
@@ -160,19 +164,19 @@ fn unreachable(reason: impl ToString) -> RpcError {
     RpcError::Unreachable(Unreachable::from_string(reason))
 }
 
-impl NetBackoff<TypeConfig> for Link {
+impl NetBackoff<TypeConfig> for GroupClient {
     fn backoff(&self) -> Option<Backoff> {
         None
     }
 }
 
-impl NetVote<TypeConfig> for Link {
+impl NetVote<TypeConfig> for GroupClient {
     async fn vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.ask_vote(request, false).await
+        self.request_vote(request, false).await
     }
 
     async fn pre_vote(
@@ -181,7 +185,7 @@ impl NetVote<TypeConfig> for Link {
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let (asked, last) = (Instant::now(), request.last_log_id);
-        let response = self.ask_vote(request, true).await?;
+        let response = self.request_vote(request, true).await?;
         let is_rival = response.vote_granted && response.last_log_id == last;
         if is_rival && self.gives_way(asked.elapsed()) {
             return Err(unreachable("a node with a lower id may stand first"));
@@ -190,7 +194,7 @@ impl NetVote<TypeConfig> for Link {
     }
 }
 
-impl NetTransferLeader<TypeConfig> for Link {
+impl NetTransferLeader<TypeConfig> for GroupClient {
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<TypeConfig>,
@@ -203,10 +207,10 @@ impl NetTransferLeader<TypeConfig> for Link {
             to_node: *request.to_node_id(),
             last_log_id: request.last_log_id().map(log_id_to_wire),
         };
-        let answer = async { self.client(Class::Control)?.transfer_leader(message).await };
-        let answer = tokio::time::timeout(APPEND_TIMEOUT, answer).await;
-        let answer = answer.map_err(|_| unreachable("the leadership transfer timed out"))?;
-        answer
+        let response = async { self.client(Class::Control)?.transfer_leader(message).await };
+        let response = tokio::time::timeout(APPEND_TIMEOUT, response).await;
+        let response = response.map_err(|_| unreachable("the leadership transfer timed out"))?;
+        response
             .map(|_| Ok(()))
             .map_err(|status| self.failed(&status))
     }
@@ -214,14 +218,14 @@ impl NetTransferLeader<TypeConfig> for Link {
 
 type AppendResult = Result<StreamAppendResult<TypeConfig>, RpcError>;
 
-impl Link {
+impl GroupClient {
     async fn open_append<'s, S>(&'s self, input: S) -> Result<BoxStream<'s, AppendResult>, RpcError>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        let awaited = Arc::new(Awaited::new());
+        let pending = Arc::new(PendingAcks::new());
         let (header, group) = (self.peers.header(self.target), self.group);
-        let sender = awaited.clone();
+        let sender = pending.clone();
         // openraft applies its backoff when it produces a request. A node that is down rejects the
         // call before it reads one, so without this peek the backoff would never apply.
         let mut input = input.peekable();
@@ -238,53 +242,53 @@ impl Link {
         let mut client = self
             .client(self.class)
             .map_err(|status| self.failed(&status))?;
-        let opened = awaited.wait(client.append(requests)).await;
+        let opened = pending.wait(client.append(requests)).await;
         let opened = opened.ok_or_else(|| unreachable("the append timed out"))?;
-        let answers = opened.map_err(|status| self.failed(&status))?.into_inner();
-        let answers = stream::unfold(Some(answers), move |answers| {
-            let awaited = awaited.clone();
+        let responses = opened.map_err(|status| self.failed(&status))?.into_inner();
+        let responses = stream::unfold(Some(responses), move |responses| {
+            let pending = pending.clone();
             async move {
-                let mut answers = answers?;
-                let answer = self.next_answer(&mut answers, &awaited).await?;
-                let rest = matches!(answer, Ok(Ok(_))).then_some(answers);
-                Some((answer, rest))
+                let mut responses = responses?;
+                let response = self.next_response(&mut responses, &pending).await?;
+                let rest = matches!(response, Ok(Ok(_))).then_some(responses);
+                Some((response, rest))
             }
         });
-        Ok(answers.boxed())
+        Ok(responses.boxed())
     }
 
     /// Sends a heartbeat and waits for the outcome. The future is boxed because the compiler cannot
     /// otherwise prove that the enclosing generic future is `Send`.
-    fn beat(
+    fn send_heartbeat(
         &mut self,
         heartbeat: AppendEntriesRequest<TypeConfig>,
         patience: Duration,
     ) -> BoxFuture<'_, AppendResult> {
         let heartbeat = append_to_wire(self.peers.header(self.target), self.group, &heartbeat);
         Box::pin(async move {
-            let answer = self
-                .pulse
-                .beat(&self.peers, self.target, heartbeat, patience)
+            let response = self
+                .heartbeats
+                .send(&self.peers, self.target, heartbeat, patience)
                 .await;
-            let outcome = answer.and_then(|answer| outcome_from_wire(&answer));
+            let outcome = response.and_then(|response| outcome_from_wire(&response));
             outcome.map_err(|status| self.failed(&status))
         })
     }
 
-    async fn next_answer(
+    async fn next_response(
         &self,
-        answers: &mut Streaming<pb::AppendResponse>,
-        awaited: &Awaited,
+        responses: &mut Streaming<pb::AppendResponse>,
+        pending: &PendingAcks,
     ) -> Option<AppendResult> {
-        let Some(answer) = awaited.wait(answers.message()).await else {
+        let Some(response) = pending.wait(responses.message()).await else {
             return Some(Err(unreachable("the append timed out")));
         };
-        match answer {
+        match response {
             Ok(None) => None,
-            Ok(Some(answer)) => {
-                let outcome = outcome_from_wire(&answer);
+            Ok(Some(response)) => {
+                let outcome = outcome_from_wire(&response);
                 if let Ok(Ok(end)) = outcome {
-                    awaited.answered(end);
+                    pending.acknowledged(end);
                 }
                 Some(outcome.map_err(|status| self.failed(&status)))
             }
@@ -293,7 +297,7 @@ impl Link {
     }
 }
 
-impl NetStreamAppend<TypeConfig> for Link {
+impl NetStreamAppend<TypeConfig> for GroupClient {
     fn stream_append<'s, S>(
         &'s mut self,
         mut input: S,
@@ -304,21 +308,21 @@ impl NetStreamAppend<TypeConfig> for Link {
     {
         Box::pin(async move {
             if self.class != Class::Control {
-                let answers: RaftStream<'s, AppendResult> = self.open_append(input).await?;
-                return Ok(answers);
+                let responses: RaftStream<'s, AppendResult> = self.open_append(input).await?;
+                return Ok(responses);
             }
             let patience = option.hard_ttl() / 2;
             let outcome = match input.next().await {
-                Some(heartbeat) => Some(Ok(self.beat(heartbeat, patience).await?)),
+                Some(heartbeat) => Some(Ok(self.send_heartbeat(heartbeat, patience).await?)),
                 None => None,
             };
-            let answers: RaftStream<'s, AppendResult> = stream::iter(outcome).boxed();
-            Ok(answers)
+            let responses: RaftStream<'s, AppendResult> = stream::iter(outcome).boxed();
+            Ok(responses)
         })
     }
 }
 
-impl NetSnapshot<TypeConfig> for Link {
+impl NetSnapshot<TypeConfig> for GroupClient {
     type SnapshotData = SnapshotFile;
 
     async fn full_snapshot(
@@ -337,18 +341,18 @@ impl NetSnapshot<TypeConfig> for Link {
             group: self.group,
             vote,
             file: snapshot.snapshot,
-            sendings: self.sendings.clone(),
+            transfers: self.transfers.clone(),
             install_timeout: option.hard_ttl(),
         };
-        let answer = tokio::select! {
+        let response = tokio::select! {
             biased;
             closed = cancel => {
-                self.sendings.ended(self.target);
+                self.transfers.ended(self.target);
                 return Err(closed.into());
             }
-            answer = outgoing.send() => answer,
+            response = outgoing.send() => response,
         };
-        match answer {
+        match response {
             Ok(vote) => Ok(SnapshotResponse::new(vote)),
             // openraft retries after a pause, and the receiver retains what it has received.
             Err(status) => {

@@ -1,5 +1,5 @@
 //! Two clusters that meet: a node of one responds at an address that the other has for a member or
-//! a seed. Both raise an alert, and [`super::rules::meeting`] decides which one stops serving.
+//! a seed. Both raise an alert, and [`crate::rules::meeting`] decides which one stops serving.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -10,22 +10,22 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::api::StartError;
-use super::local::Local;
-use super::rules::Answers;
-use super::rules::meeting::{Side, yields};
-use super::rules::rejoin::forked_from;
-use super::state_machine::blocking;
-use super::survey::{ask, survey};
+use crate::api::StartError;
+use crate::local::LocalNode;
+use crate::network::survey::{ask, survey};
 use crate::peers::QUERY_TIMEOUT;
+use crate::rules::PeerResponses;
+use crate::rules::meeting::{Side, yields};
+use crate::rules::rejoin::forked_from;
+use crate::storage::state_machine::blocking;
 use roomcast_base::files::replace_json;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits::NODE_ID_MAX;
 
 /// Keeps a cluster that has stopped serving from serving again after a restart.
-pub(super) const FILE_NAME: &str = "superseded.json";
+pub(crate) const FILE_NAME: &str = "superseded.json";
 /// How often the addresses of unreachable members are asked which node is there.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Every address is asked in one of this many rounds.
 const SURVEY_ROUNDS: u32 = 30;
 /// The alert ends when the other cluster has not been met for this long.
@@ -33,7 +33,7 @@ const ALERT_LASTS: Duration = Duration::from_secs(10);
 
 /// The last time that this node met another cluster.
 #[derive(Debug, Clone)]
-pub(super) struct Meeting {
+pub(crate) struct Meeting {
     other: pb::OtherCluster,
     at: Instant,
 }
@@ -46,7 +46,7 @@ struct Stored {
 }
 
 /// Reads whether this cluster was superseded in an earlier run. Blocks.
-pub(super) fn load(local: &Local) -> Result<(), StartError> {
+pub(crate) fn load(local: &LocalNode) -> Result<(), StartError> {
     let path = local.data_dir.join(FILE_NAME);
     let stored = match std::fs::read(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
@@ -64,7 +64,7 @@ pub(super) fn load(local: &Local) -> Result<(), StartError> {
 
 /// A request counts if it was sent to an address that this node advertises. Any other request came
 /// by a stale DNS entry, and was not meant for this machine.
-pub(super) fn on_request(local: &Local, request: &pb::IdentifyRequest) {
+pub(crate) fn on_request(local: &LocalNode, request: &pb::IdentifyRequest) {
     if let Some(cluster) = &request.cluster
         && local.advertised.contains(&request.dialed)
     {
@@ -76,7 +76,7 @@ pub(super) fn on_request(local: &Local, request: &pb::IdentifyRequest) {
 }
 
 /// A response counts if the responder advertises the address. Version 0.1 advertises none.
-pub(super) fn on_response(local: &Local, dialed: &str, response: &pb::IdentifyResponse) {
+pub(crate) fn on_response(local: &LocalNode, dialed: &str, response: &pb::IdentifyResponse) {
     let advertised = &response.addresses;
     if advertised.is_empty() || advertised.iter().any(|address| address == dialed) {
         let cluster = &response.cluster.clone().unwrap_or_default();
@@ -87,7 +87,7 @@ pub(super) fn on_response(local: &Local, dialed: &str, response: &pb::IdentifyRe
     }
 }
 
-fn met(local: &Local, node: NodeId, cluster_id: &str, address: &str, side: Side<'_>) {
+fn met(local: &LocalNode, node: NodeId, cluster_id: &str, address: &str, side: Side<'_>) {
     let Some(own) = local.cluster() else {
         return;
     };
@@ -123,9 +123,9 @@ fn met(local: &Local, node: NodeId, cluster_id: &str, address: &str, side: Side<
 }
 
 /// The peer which proves that this node has served alone from an old disk, if there is one.
-pub(super) fn fork(local: &Local, answers: &Answers) -> Option<pb::OtherCluster> {
+pub(crate) fn fork(local: &LocalNode, responses: &PeerResponses) -> Option<pb::OtherCluster> {
     let leads = local.started().iter().any(|group| group.raft.is_leader());
-    let peer = forked_from(local.disk(&local.log_ends()), answers, leads)?;
+    let peer = forked_from(local.disk(&local.log_ends()), responses, leads)?;
     Some(pb::OtherCluster {
         cluster_id: peer.cluster_id.clone(),
         address: peer.addresses.first().cloned().unwrap_or_default(),
@@ -133,15 +133,15 @@ pub(super) fn fork(local: &Local, answers: &Answers) -> Option<pb::OtherCluster>
 }
 
 /// From now on this node does not vote, lead or accept entries.
-pub(super) fn stop_serving(local: &Local, other: pb::OtherCluster) {
+pub(crate) fn stop_serving(local: &LocalNode, other: pb::OtherCluster) {
     let reason = describe_superseded(local, &other);
-    if local.lives.gate.superseded_by.set(other).is_ok() {
+    if local.generations.barrier.superseded_by.set(other).is_ok() {
         tracing::error!("{reason}");
         roomcast_base::metrics::other_cluster().set(2.0);
     }
 }
 
-fn describe_superseded(local: &Local, other: &pb::OtherCluster) -> String {
+fn describe_superseded(local: &LocalNode, other: &pb::OtherCluster) -> String {
     if other.cluster_id == local.peers.cluster_id() {
         return format!(
             "this node has stopped serving because it ran as the only voter from an old disk, \
@@ -159,24 +159,24 @@ fn describe_superseded(local: &Local, other: &pb::OtherCluster) -> String {
     )
 }
 
-fn recent(local: &Local) -> Option<pb::OtherCluster> {
+fn recent(local: &LocalNode) -> Option<pb::OtherCluster> {
     let meeting = local.meeting.lock().clone()?;
     (meeting.at.elapsed() < ALERT_LASTS).then_some(meeting.other)
 }
 
 /// Whether a sole voter has been called by a node that its membership does not list.
-fn is_called_by_stranger(local: &Local) -> bool {
+fn is_called_by_stranger(local: &LocalNode) -> bool {
     let members = local.other_members();
     let is_unknown = |id: &NodeId| members.iter().all(|member| member.id != *id);
     local.other_voters().is_empty() && local.called_by().iter().any(is_unknown)
 }
 
 /// Looks for other clusters, and keeps the file and the gauge current, until the node stops.
-pub(super) async fn watch(local: Arc<Local>, stop: CancellationToken) {
+pub(crate) async fn watch(local: Arc<LocalNode>, stop: CancellationToken) {
     let rounds = async {
         let (mut is_stored, mut was_forked) = (false, false);
         for round in (0..SURVEY_ROUNDS).cycle() {
-            let superseded_by = local.lives.gate.superseded_by.get();
+            let superseded_by = local.generations.barrier.superseded_by.get();
             if let Some(other) = superseded_by.filter(|_| !is_stored) {
                 is_stored = store(&local, other).await;
             }
@@ -185,7 +185,7 @@ pub(super) async fn watch(local: Arc<Local>, stop: CancellationToken) {
                 Some(_) => 2.0,
                 None => f64::from(u8::from(is_alarmed)),
             });
-            sleep(LOOK_EVERY).await;
+            sleep(CHECK_EVERY).await;
             if is_alarmed || is_called_by_stranger(&local) || round == SURVEY_ROUNDS - 1 {
                 let fork = fork(&local, &survey(&local, QUERY_TIMEOUT).await);
                 // Twice in a row, because a leader's view of its own last change can lag.
@@ -205,7 +205,7 @@ pub(super) async fn watch(local: Arc<Local>, stop: CancellationToken) {
     stop.run_until_cancelled(rounds).await;
 }
 
-async fn store(local: &Local, other: &pb::OtherCluster) -> bool {
+async fn store(local: &LocalNode, other: &pb::OtherCluster) -> bool {
     let stored = Stored {
         cluster_id: other.cluster_id.clone(),
         address: other.address.clone(),
@@ -219,8 +219,8 @@ async fn store(local: &Local, other: &pb::OtherCluster) -> bool {
 }
 
 /// Describes the other cluster that this node has met, if there is one.
-pub(super) fn describe(local: &Local) -> Option<String> {
-    if let Some(other) = local.lives.gate.superseded_by.get() {
+pub(crate) fn describe(local: &LocalNode) -> Option<String> {
+    if let Some(other) = local.generations.barrier.superseded_by.get() {
         return Some(describe_superseded(local, other));
     }
     let other = recent(local)?;

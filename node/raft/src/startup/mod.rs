@@ -1,5 +1,15 @@
-//! The steps of a member's start: validating the configuration, opening the log, and writing the
-//! first entry of each group.
+//! The start of a member.
+//!
+//! - `bootstrap`: finds the node's cluster, or bootstraps one.
+//! - `seeds`: joining through seeds, without an id from the operator.
+//! - `progress`: progress reports during a slow start.
+//!
+//! This file has the remaining steps: validating the configuration, opening the log, and writing
+//! the first entry of each group.
+
+pub(crate) mod bootstrap;
+pub(crate) mod progress;
+pub(crate) mod seeds;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -7,19 +17,19 @@ use std::sync::Arc;
 
 use openraft::errors::RaftError;
 
-use super::api::{Config, StartError};
-use super::group::Group;
-use super::identity::{Identity, create_durably, log_dir};
-use super::lives::Lives;
-use super::seeds::Seeds;
-use super::settings::raft_config;
-use super::state_machine::blocking;
-use super::types::PeerNode;
+use crate::api::{Config, StartError};
+use crate::group::Group;
+use crate::safety::generation::Generations;
+use crate::settings::raft_config;
+use crate::startup::seeds::Seeds;
+use crate::storage::identity::{Identity, create_durably, log_dir};
+use crate::storage::state_machine::blocking;
+use crate::types::PeerNode;
 use crate::wal::{self, Wal};
 use roomcast_core::ids::NodeId;
 
 /// Validates the configuration before anything is opened.
-pub(super) fn check(config: &Config, seeds: Option<&Seeds>) -> Result<(), StartError> {
+pub(crate) fn check(config: &Config, seeds: Option<&Seeds>) -> Result<(), StartError> {
     let refuse = |reason: String| Err(StartError::Config(reason));
     raft_config(&config.timings)?;
     if config.groups == 0 {
@@ -50,7 +60,7 @@ pub(super) fn check(config: &Config, seeds: Option<&Seeds>) -> Result<(), StartE
 }
 
 /// Rejects a data directory that belongs to another node.
-pub(super) fn check_owner(config: &Config, stored: Option<&Identity>) -> Result<(), StartError> {
+pub(crate) fn check_owner(config: &Config, stored: Option<&Identity>) -> Result<(), StartError> {
     match stored {
         Some(identity) if identity.node_id != config.node_id => Err(StartError::OtherNode {
             dir: config.data_dir.clone(),
@@ -62,18 +72,18 @@ pub(super) fn check_owner(config: &Config, stored: Option<&Identity>) -> Result<
 }
 
 /// Starts a new disk generation. It is durable before any peer learns of it.
-pub(super) async fn begin_life(
+pub(crate) async fn begin_generation(
     config: &Config,
     stored: Option<&Identity>,
-) -> Result<Arc<Lives>, StartError> {
+) -> Result<Arc<Generations>, StartError> {
     let (dir, run, is_new) = (
         config.data_dir.clone(),
         config.entropy.bits64(),
         stored.is_none(),
     );
     let begun = blocking(move || {
-        let lives = Lives::begin(&dir, run)?;
-        if !is_new && let Err(error) = lives.store() {
+        let generations = Generations::begin(&dir, run)?;
+        if !is_new && let Err(error) = generations.store() {
             // A node must be able to start on a full disk.
             tracing::warn!(
                 %error,
@@ -81,7 +91,7 @@ pub(super) async fn begin_life(
                  mistaken for the current one"
             );
         }
-        Ok(Arc::new(lives))
+        Ok(Arc::new(generations))
     });
     begun.await.map_err(|source| StartError::DataDir {
         dir: config.data_dir.clone(),
@@ -90,7 +100,7 @@ pub(super) async fn begin_life(
 }
 
 /// Opens the log of all groups.
-pub(super) async fn open_log(config: &Config, identity: &Identity) -> Result<Wal, StartError> {
+pub(crate) async fn open_log(config: &Config, identity: &Identity) -> Result<Wal, StartError> {
     let dir = log_dir(&config.data_dir);
     if identity.initialized && wal::is_empty(&dir) {
         return Err(StartError::LogMissing(dir));
@@ -120,7 +130,7 @@ pub(super) async fn open_log(config: &Config, identity: &Identity) -> Result<Wal
 
 /// Writes the first entry of every group. It is identical on all founding members, so it does not
 /// matter which one leads first. A node that was added later gets its log from the leader.
-pub(super) async fn initialize(
+pub(crate) async fn initialize(
     config: &Config,
     identity: &Identity,
     groups: &[Arc<Group>],

@@ -1,25 +1,25 @@
-//! Brings a node into its cluster at its start. [`super::rules::bootstrap`] makes the decisions;
+//! Brings a node into its cluster at its start. [`crate::rules::bootstrap`] makes the decisions;
 //! this module asks the peers and stores the results.
 
 use std::time::Duration;
 
 use roomcast_proto::peer as pb;
 
-use super::api::{Config, StartError};
-use super::identity::{Identity, Origin, Stage};
-use super::local::Local;
-use super::rules::bootstrap::{Candidate, Step, decide};
-use super::rules::{Answers, Listened};
-use super::seeds::Seeds;
-use super::survey::{configured, survey, survey_with, unidentified};
+use crate::api::{Config, StartError};
+use crate::local::LocalNode;
+use crate::network::survey::{configured, survey, survey_with, unidentified};
 use crate::peers::{PeerAddress, QUERY_TIMEOUT, Waits};
+use crate::rules::bootstrap::{Candidate, Step, decide};
+use crate::rules::{Listened, PeerResponses};
+use crate::startup::seeds::Seeds;
+use crate::storage::identity::{Identity, Origin, Stage};
 
 /// The pause between two rounds of requests.
 pub(crate) const ROUND: Duration = Duration::from_millis(200);
 /// The reason for waiting is logged when it changes, and again after this many rounds.
 const REPEAT_ROUNDS: u32 = 50;
 /// How long a node that restarts with data waits for a peer's response.
-const RESTART_QUESTION: Duration = Duration::from_millis(500);
+const RESTART_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Formats members as `1=host:port,2=host:port`, sorted by id, so that equal lists compare equal.
 pub fn canonical(members: &[PeerAddress]) -> String {
@@ -37,40 +37,40 @@ pub fn canonical(members: &[PeerAddress]) -> String {
 ///
 /// A node with data asks its peers once, to find out whether its disk is old. Their responses are
 /// returned for `members::check_removed`. A node of another cluster never prevents its start.
-pub(super) async fn enter(
+pub(crate) async fn enter(
     config: &Config,
-    local: &Local,
+    local: &LocalNode,
     stored: Option<Identity>,
     seeds: Option<&Seeds>,
-) -> Result<(Identity, Answers), StartError> {
+) -> Result<(Identity, PeerResponses), StartError> {
     match stored {
         Some(identity) if identity.stage == Stage::Member => {
-            Ok((identity, survey(local, RESTART_QUESTION).await))
+            Ok((identity, survey(local, RESTART_TIMEOUT).await))
         }
         ready => {
             let identity = find_cluster(config, local, ready, seeds).await?;
             identity.store(&config.data_dir)?;
-            Ok((identity, Answers::new()))
+            Ok((identity, PeerResponses::new()))
         }
     }
 }
 
 async fn find_cluster(
     config: &Config,
-    local: &Local,
+    local: &LocalNode,
     mut ready: Option<Identity>,
     seeds: Option<&Seeds>,
 ) -> Result<Identity, StartError> {
     let mut unknown_to = None;
-    let mut waiting = Waiting::new(local.peers.waits.clone());
+    let mut waiting = WaitReporter::new(local.peers.waits.clone());
     loop {
         // Taken before the requests, so that they include the address of every caller.
         let listened = local.listened();
         let configured = configured(local, QUERY_TIMEOUT).await;
-        let answers = survey_with(local, &configured, QUERY_TIMEOUT).await;
+        let responses = survey_with(local, &configured, QUERY_TIMEOUT).await;
         // Until then, an address without a response prevents a bootstrap anyway.
         let unidentified = match listened {
-            Listened::ForStartingNodes => unidentified(&configured, &answers).await,
+            Listened::ForStartingNodes => unidentified(&configured, &responses).await,
             _ => None,
         };
         let me = Candidate {
@@ -87,11 +87,11 @@ async fn find_cluster(
             listened,
         };
         let founder = || ready.clone().expect("a founder is ready first");
-        match decide(me, &answers) {
-            Step::Wait(what) => waiting.says(what),
+        match decide(me, &responses) {
+            Step::Wait(what) => waiting.set_reason(what),
             Step::WaitToBeAdded(what, leader) => {
                 unknown_to = Some(leader.cluster_id.clone());
-                waiting.says(what);
+                waiting.set_reason(what);
             }
             Step::Ready => {
                 let identity = Identity {
@@ -99,7 +99,7 @@ async fn find_cluster(
                     ..Identity::ready(me.node_id, me.groups, me.founders)
                 };
                 identity.store(&config.data_dir)?;
-                local.becomes(&identity);
+                local.set_identity(&identity);
                 ready = Some(identity);
                 continue;
             }
@@ -120,7 +120,7 @@ async fn find_cluster(
                 let seeds = seeds.expect("only a node with seeds applies");
                 match seeds.apply(&local.peers, &members).await {
                     Ok(identity) => return Ok(identity),
-                    Err(what) => waiting.says(what),
+                    Err(what) => waiting.set_reason(what),
                 }
             }
             Step::Refuse(member) => return Err(known_id(config, member)),
@@ -154,7 +154,7 @@ fn known_id(config: &Config, member: &pb::IdentifyResponse) -> StartError {
 
 /// Logs what a node is waiting for, at a limited rate.
 #[derive(Debug, Default)]
-pub(crate) struct Waiting {
+pub(crate) struct WaitReporter {
     /// Publishes the reason to status requests.
     waits: Waits,
     /// The reason that was logged last.
@@ -163,7 +163,7 @@ pub(crate) struct Waiting {
     rounds: u32,
 }
 
-impl Waiting {
+impl WaitReporter {
     fn new(waits: Waits) -> Self {
         Self {
             waits,
@@ -171,7 +171,7 @@ impl Waiting {
         }
     }
 
-    pub(crate) fn says(&mut self, what: String) {
+    pub(crate) fn set_reason(&mut self, what: String) {
         self.rounds += 1;
         if self.what != what || self.rounds >= REPEAT_ROUNDS {
             tracing::info!(what, "waiting for");

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use crate::peers::Waits;
 
-const SAY_EVERY: Duration = Duration::from_secs(5);
+const REPORT_EVERY: Duration = Duration::from_secs(5);
 
 /// Runs one step of the start, and periodically logs the progress that `what` describes.
-pub(super) async fn told<T>(
+pub(crate) async fn with_progress<T>(
     waits: &Waits,
     what: impl Fn() -> String,
     work: impl Future<Output = T>,
@@ -16,7 +16,7 @@ pub(super) async fn told<T>(
     let mut work = pin!(work);
     waits.set(&what());
     loop {
-        match tokio::time::timeout(SAY_EVERY, work.as_mut()).await {
+        match tokio::time::timeout(REPORT_EVERY, work.as_mut()).await {
             Ok(done) => return done,
             Err(_) => {
                 let what = what();
@@ -39,10 +39,10 @@ mod tests {
         let steps = async {
             assert_eq!(waits.what(), "entry 0");
             at.store(7, Ordering::Relaxed);
-            tokio::time::sleep(SAY_EVERY * 3 / 2).await;
+            tokio::time::sleep(REPORT_EVERY * 3 / 2).await;
             waits.what()
         };
         let what = || format!("entry {}", at.load(Ordering::Relaxed));
-        assert_eq!(told(&waits, what, steps).await, "entry 7");
+        assert_eq!(with_progress(&waits, what, steps).await, "entry 7");
     }
 }

@@ -2,7 +2,7 @@
 //! entries (docs/design.md, "Old disks").
 //!
 //! The barrier closes when the log has lost its tail, or when the disk is old or a copy.
-//! [`super::healing`] opens it again after the node has caught up.
+//! [`crate::safety::catch_up`] opens it again after the node has caught up.
 
 use std::sync::OnceLock;
 
@@ -10,16 +10,16 @@ use parking_lot::Mutex;
 use roomcast_proto::peer as pb;
 use tokio::sync::watch;
 
-use super::types::LogId;
+use crate::types::LogId;
 use roomcast_core::ids::GroupId;
 
 /// Decides whether this node may vote and lead. All groups share one, as they share the disk.
 #[derive(Debug)]
-pub(crate) struct Gate {
+pub(crate) struct VoteBarrier {
     state: watch::Sender<State>,
     /// A description of what this node is waiting for.
     waiting: Mutex<String>,
-    /// The cluster in whose favour this one has stopped serving, see [`super::meeting`].
+    /// The cluster in whose favour this one has stopped serving; see [`super::other_cluster`].
     pub(crate) superseded_by: OnceLock<pb::OtherCluster>,
 }
 
@@ -30,12 +30,12 @@ enum State {
     Checking,
     /// The peers' logs are not known yet. The node accepts no entries either, because it may have
     /// voted against the leader that sends them.
-    Shut,
+    Closed,
     /// The node is catching up. For each group, a log that ends here has every acknowledged entry.
-    Needs(Vec<Option<LogId>>),
+    CatchingUp(Vec<Option<LogId>>),
 }
 
-impl Default for Gate {
+impl Default for VoteBarrier {
     fn default() -> Self {
         Self {
             state: watch::Sender::new(State::Open),
@@ -45,22 +45,22 @@ impl Default for Gate {
     }
 }
 
-impl Gate {
+impl VoteBarrier {
     /// Stops this node from voting and from accepting entries.
-    pub(crate) fn shut(&self) {
-        self.state.send_replace(State::Shut);
+    pub(crate) fn close(&self) {
+        self.state.send_replace(State::Closed);
         "the other nodes to report their logs".clone_into(&mut self.waiting.lock());
     }
 
-    /// Holds an open barrier closed until [`Self::checked`].
-    pub(crate) fn check(&self) {
+    /// Holds an open barrier closed until [`Self::end_check`].
+    pub(crate) fn begin_check(&self) {
         if self.change(&State::Open, State::Checking) {
-            self.says("calls from other members");
+            self.set_reason("calls from other members");
         }
     }
 
     /// Ends the check. Returns false if the disk has come into doubt in the meantime.
-    pub(crate) fn checked(&self) -> bool {
+    pub(crate) fn end_check(&self) -> bool {
         self.change(&State::Checking, State::Open)
     }
 
@@ -76,18 +76,18 @@ impl Gate {
 
     /// Whether there is evidence that the disk may lack acknowledged entries.
     pub(crate) fn is_in_doubt(&self) -> bool {
-        matches!(*self.state.borrow(), State::Shut | State::Needs(_))
+        matches!(*self.state.borrow(), State::Closed | State::CatchingUp(_))
     }
 
     /// Records the log ends that this node must reach.
     pub(crate) fn needs(&self, ends: Vec<Option<LogId>>) {
-        self.state.send_replace(State::Needs(ends));
+        self.state.send_replace(State::CatchingUp(ends));
     }
 
     /// Opens the barrier. Returns false if it has been closed again in the meantime.
     pub(crate) fn open(&self) -> bool {
         self.state.send_if_modified(|state| {
-            let is_known = matches!(state, State::Needs(_));
+            let is_known = matches!(state, State::CatchingUp(_));
             if is_known {
                 *state = State::Open;
             }
@@ -108,26 +108,26 @@ impl Gate {
     }
 
     /// Whether this node may add to its log, as a follower or as a leader.
-    pub(crate) fn takes_entries(&self) -> bool {
-        let is_known = matches!(*self.state.borrow(), State::Open | State::Needs(_));
+    pub(crate) fn accepts_entries(&self) -> bool {
+        let is_known = matches!(*self.state.borrow(), State::Open | State::CatchingUp(_));
         is_known && self.superseded_by.get().is_none()
     }
 
     /// Whether this node may vote for a candidate whose log ends with `last`. Nodes that are still
     /// catching up may elect a candidate that has every acknowledged entry.
-    pub(crate) fn votes_for(&self, group: GroupId, last: Option<&LogId>) -> bool {
+    pub(crate) fn may_vote_for(&self, group: GroupId, last: Option<&LogId>) -> bool {
         match &*self.state.borrow() {
             _ if self.superseded_by.get().is_some() => false,
             State::Open => true,
-            State::Checking | State::Shut => false,
-            State::Needs(ends) => ends
+            State::Checking | State::Closed => false,
+            State::CatchingUp(ends) => ends
                 .get(group as usize)
                 .is_some_and(|end| last >= end.as_ref()),
         }
     }
 
     /// Records what this node is waiting for while the barrier is closed.
-    pub(crate) fn says(&self, what: &str) {
+    pub(crate) fn set_reason(&self, what: &str) {
         what.clone_into(&mut self.waiting.lock());
     }
 
@@ -144,15 +144,18 @@ mod tests {
 
     #[test]
     fn it_votes_for_those_who_have_everything_and_opens_only_when_that_is_known() {
-        let gate = Gate::default();
-        assert!(gate.votes_for(0, None) && !gate.is_closed());
-        gate.shut();
-        assert!(!gate.votes_for(0, Some(&log_id(9, 9))) && !gate.takes_entries());
-        assert!(!gate.open(), "nobody has said what is missing");
-        gate.needs(vec![Some(log_id(3, 7)), None]);
-        assert!(gate.takes_entries() && gate.is_closed());
-        assert!(!gate.votes_for(0, Some(&log_id(2, 100))), "an earlier term");
-        assert!(gate.votes_for(0, Some(&log_id(3, 7))) && gate.votes_for(1, None));
-        assert!(gate.open() && gate.waiting().is_none());
+        let barrier = VoteBarrier::default();
+        assert!(barrier.may_vote_for(0, None) && !barrier.is_closed());
+        barrier.close();
+        assert!(!barrier.may_vote_for(0, Some(&log_id(9, 9))) && !barrier.accepts_entries());
+        assert!(!barrier.open(), "nobody has said what is missing");
+        barrier.needs(vec![Some(log_id(3, 7)), None]);
+        assert!(barrier.accepts_entries() && barrier.is_closed());
+        assert!(
+            !barrier.may_vote_for(0, Some(&log_id(2, 100))),
+            "an earlier term"
+        );
+        assert!(barrier.may_vote_for(0, Some(&log_id(3, 7))) && barrier.may_vote_for(1, None));
+        assert!(barrier.open() && barrier.waiting().is_none());
     }
 }

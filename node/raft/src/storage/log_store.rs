@@ -16,12 +16,12 @@ use prost::Message;
 use roomcast_proto::peer as pb;
 use tokio::sync::oneshot;
 
-use super::agreement::Agreement;
-use super::api::ReadError;
-use super::convert::{membership_from_wire, membership_to_wire};
-use super::settings::{ENTRY_BYTES_MAX, PAGE_BYTES, PAGE_ENTRY_COUNT_MAX};
-use super::state_machine::blocking;
-use super::types::{Content, LeaderId, LogEntry, LogId, TypeConfig, Vote, log_id};
+use crate::api::ReadError;
+use crate::network::convert::{membership_from_wire, membership_to_wire};
+use crate::safety::divergence::Divergence;
+use crate::settings::{ENTRY_BYTES_MAX, PAGE_BYTES, PAGE_ENTRY_COUNT_MAX};
+use crate::storage::state_machine::blocking;
+use crate::types::{Content, LeaderId, LogEntry, LogId, TypeConfig, Vote, log_id};
 use crate::wal::{EntryId, GroupLog, OnDurable, Record, SavedVote};
 
 /// The kind of a record without a payload: a new leader's first entry.
@@ -36,13 +36,13 @@ const KIND_MEMBERSHIP: u8 = 2;
 pub(crate) struct LogStore {
     log: GroupLog,
     /// Notified when a leader replaces applied entries.
-    agreement: Arc<Agreement>,
+    divergence: Arc<Divergence>,
 }
 
 impl LogStore {
     /// Wraps a group's part of the node's log.
-    pub(crate) fn new(log: GroupLog, agreement: Arc<Agreement>) -> Self {
-        Self { log, agreement }
+    pub(crate) fn new(log: GroupLog, divergence: Arc<Divergence>) -> Self {
+        Self { log, divergence }
     }
 
     /// The term of the saved vote, and the last entry.
@@ -66,8 +66,8 @@ impl LogStore {
         // A node saves its vote for a term's leader before it stores an entry of that term.
         let other =
             saved.term == term && last.term == term && saved.voted_for != vote.leader_id.voted_for;
-        if vote.committed && other && !self.agreement.differs() {
-            self.agreement.differ(self.log.id(), last.index);
+        if vote.committed && other && !self.divergence.has_diverged() {
+            self.divergence.mark_diverged(self.log.id(), last.index);
         }
         !(vote.committed && other)
     }
@@ -76,7 +76,7 @@ impl LogStore {
     ///
     /// A crash during an install leaves such a log. openraft compares terms first, and would
     /// mistake a tail with a later term for the newer end.
-    pub(crate) async fn begin_behind(&mut self, snapshot: Option<LogId>) -> io::Result<()> {
+    pub(crate) async fn start_after(&mut self, snapshot: Option<LogId>) -> io::Result<()> {
         let Some(snapshot) = snapshot else {
             return Ok(());
         };
@@ -86,7 +86,7 @@ impl LogStore {
         if let Some(term) = self.log.term(snapshot.index)
             && term != snapshot.leader_id.term
         {
-            self.agreement.differ(self.log.id(), snapshot.index);
+            self.divergence.mark_diverged(self.log.id(), snapshot.index);
         }
         Ok(())
     }
@@ -98,7 +98,7 @@ impl LogStore {
 
     /// Reads those of the commands that are present, in the requested order, up to `bytes_max` but
     /// at least one. Also returns how many indexes were examined. Blocks.
-    pub(crate) fn some_commands(
+    pub(crate) fn present_commands(
         &self,
         indexes: &[u64],
         bytes_max: usize,
@@ -160,7 +160,7 @@ impl LogStore {
     }
 
     /// Reads an entry, if it is present. Blocks if it is not cached.
-    pub(super) fn entry(&self, index: u64) -> io::Result<Option<LogEntry>> {
+    pub(crate) fn entry(&self, index: u64) -> io::Result<Option<LogEntry>> {
         self.log.read(index)?.map(to_entry).transpose()
     }
 
@@ -410,9 +410,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if from >= self.next() {
             return Ok(());
         }
-        let applied = self.agreement.applied.load(Ordering::Acquire);
+        let applied = self.divergence.applied.load(Ordering::Acquire);
         if applied > 0 && from <= applied {
-            self.agreement.differ(self.log.id(), from);
+            self.divergence.mark_diverged(self.log.id(), from);
         }
         self.durably(|done| self.log.truncate(from, done)).await
     }

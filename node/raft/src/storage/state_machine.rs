@@ -12,12 +12,12 @@ use openraft::{OptionalSend, RaftSnapshotBuilder};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::agreement::Agreement;
-use super::api::{Committed, FrozenState, StateMachine};
-use super::settings::PAGE_BYTES;
-use super::snapshot::{SnapshotFile, SnapshotStore};
-use super::transfer::Sendings;
-use super::types::{Content, LogId, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::api::{Committed, FrozenState, StateMachine};
+use crate::safety::divergence::Divergence;
+use crate::settings::PAGE_BYTES;
+use crate::storage::snapshot::{SnapshotFile, SnapshotStore};
+use crate::transfer::OutgoingSnapshots;
+use crate::types::{Content, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// The maximum number of commands in one call to apply.
 const BATCH_COMMAND_COUNT_MAX: usize = 256;
@@ -31,17 +31,17 @@ pub(crate) struct Machine {
     state: Arc<dyn StateMachine>,
     snapshots: Arc<SnapshotStore>,
     /// The snapshots that are being sent.
-    sendings: Arc<Sendings>,
+    transfers: Arc<OutgoingSnapshots>,
     /// The last applied entry. It is `None` at start-up, because the state lives only in memory.
     applied: Option<LogId>,
     /// The last applied index, for other tasks; 0 before the first entry.
     applied_index: Arc<AtomicU64>,
     /// The last applied index, for tasks that wait for it to advance.
-    told: watch::Sender<u64>,
+    applied_watch: watch::Sender<u64>,
     /// Last applied membership.
     membership: StoredMembership,
     /// Compares states with the other nodes'.
-    agreement: Arc<Agreement>,
+    divergence: Arc<Divergence>,
 }
 
 /// Entries that are applied together.
@@ -61,7 +61,7 @@ impl Batch {
     fn is_full(&self) -> bool {
         self.commands.len() >= BATCH_COMMAND_COUNT_MAX
             || self.bytes >= PAGE_BYTES
-            || self.last.is_some_and(|last| Agreement::is_due(last.index))
+            || self.last.is_some_and(|last| Divergence::is_due(last.index))
     }
 }
 
@@ -70,33 +70,33 @@ impl Machine {
     pub(crate) fn new(
         state: Arc<dyn StateMachine>,
         snapshots: Arc<SnapshotStore>,
-        sendings: Arc<Sendings>,
-        agreement: Arc<Agreement>,
+        transfers: Arc<OutgoingSnapshots>,
+        divergence: Arc<Divergence>,
     ) -> Self {
         let membership = StoredMembership::default();
         Self {
             state,
             snapshots,
-            sendings,
+            transfers,
             applied: None,
-            applied_index: agreement.applied.clone(),
-            told: watch::Sender::new(0),
+            applied_index: divergence.applied.clone(),
+            applied_watch: watch::Sender::new(0),
             membership,
-            agreement,
+            divergence,
         }
     }
 
     /// Subscribes to the last applied index.
-    pub(crate) fn told(&self) -> watch::Receiver<u64> {
-        self.told.subscribe()
+    pub(crate) fn applied_watch(&self) -> watch::Receiver<u64> {
+        self.applied_watch.subscribe()
     }
 
     fn has_applied(&self, index: u64) {
         self.applied_index.store(index, Ordering::Release);
-        self.told.send_replace(index);
+        self.applied_watch.send_replace(index);
     }
 
-    fn take_in(&mut self, batch: &mut Batch, item: EntryResponder<TypeConfig>) {
+    fn push_entry(&mut self, batch: &mut Batch, item: EntryResponder<TypeConfig>) {
         let (entry, responder) = item;
         batch.last = Some(entry.log_id);
         batch.responders.extend(responder);
@@ -119,8 +119,8 @@ impl Machine {
         if let Some(last) = batch.last {
             self.applied = Some(last);
             self.has_applied(last.index);
-            if Agreement::is_due(last.index) {
-                self.agreement.take(last.index, self.state.freeze());
+            if Divergence::is_due(last.index) {
+                self.divergence.take(last.index, self.state.freeze());
             }
         }
         for responder in batch.responders {
@@ -143,12 +143,12 @@ impl RaftStateMachine<TypeConfig> for Machine {
     {
         while let Some(entry) = entries.next().await {
             let mut batch = Batch::default();
-            self.take_in(&mut batch, entry?);
+            self.push_entry(&mut batch, entry?);
             while !batch.is_full() {
                 let Some(Some(entry)) = entries.next().now_or_never() else {
                     break;
                 };
-                self.take_in(&mut batch, entry?);
+                self.push_entry(&mut batch, entry?);
             }
             self.apply_batch(batch).await;
         }
@@ -194,7 +194,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
     /// Returns the snapshot to send. One that is already in transfer is preferred to a newer one,
     /// for which the receiver would have to start again.
     async fn get_current_snapshot(&mut self) -> io::Result<Option<MachineSnapshot>> {
-        let current = self.sendings.oldest().or_else(|| self.snapshots.current());
+        let current = self.transfers.oldest().or_else(|| self.snapshots.current());
         Ok(current.map(|file| Snapshot {
             meta: file.meta.clone(),
             snapshot: file,

@@ -11,33 +11,33 @@ use openraft::{Instant as _, ServerState};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::api::{FatalHook, GroupStatus};
-use super::log_store::LogStore;
-use super::types::TypeConfig;
+use crate::api::{FatalHook, GroupStatus};
+use crate::storage::log_store::LogStore;
+use crate::types::TypeConfig;
 use roomcast_core::ids::GroupId;
 
 /// The minimum interval between status updates while only entries change. Each entry changes the
 /// metrics several times, and handling every change would cost more than the entry itself.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const CHECK_EVERY: Duration = Duration::from_millis(20);
 
 /// Publishes a group's status, and reports a failure of openraft as fatal.
-pub(super) struct Watcher {
-    pub(super) id: GroupId,
+pub(crate) struct StatusPublisher {
+    pub(crate) id: GroupId,
     /// Provides the first index.
-    pub(super) log: LogStore,
-    pub(super) publish: watch::Sender<GroupStatus>,
+    pub(crate) log: LogStore,
+    pub(crate) publish: watch::Sender<GroupStatus>,
     /// A leader that has not heard from a quorum for this long no longer counts as leading.
-    pub(super) lease: Duration,
+    pub(crate) lease: Duration,
     /// Set when a deliberate shutdown begins.
-    pub(super) stopping: Arc<AtomicBool>,
+    pub(crate) stopping: Arc<AtomicBool>,
     /// Called on a failure, because a group never recovers from a panic in openraft's core.
-    pub(super) on_fatal: FatalHook,
+    pub(crate) on_fatal: FatalHook,
 }
 
-impl Watcher {
+impl StatusPublisher {
     /// Runs until the group stops. `server` changes with the leader and the membership, but not
     /// with each entry.
-    pub(super) async fn run(
+    pub(crate) async fn run(
         self,
         mut metrics: WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>,
         mut server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
@@ -51,24 +51,24 @@ impl Watcher {
                 let failure = metrics.running_state.clone().err();
                 (status, lease_end, metrics.id, failure)
             };
-            let is_news = self
+            let has_news = self
                 .publish
                 .send_if_modified(|last| std::mem::replace(last, status) != status);
-            let look_again = lease_end.filter(|_| status.leading);
+            let recheck_at = lease_end.filter(|_| status.leading);
             // Only a leader's first entry can change `leading`.
             let is_settled = status.leading || status.leader.is_some_and(|leader| leader != own);
             // `server` changes a moment before `metrics` does.
-            let may_rest = is_news && !has_changed && failure.is_none() && is_settled;
-            has_changed = may_rest && {
-                let rest = Instant::now() + LOOK_EVERY;
-                let rest = look_again.map_or(rest, |end| rest.min(end));
-                tokio::time::timeout_at(rest, server.changed())
+            let may_pause = has_news && !has_changed && failure.is_none() && is_settled;
+            has_changed = may_pause && {
+                let pause_until = Instant::now() + CHECK_EVERY;
+                let pause_until = recheck_at.map_or(pause_until, |end| pause_until.min(end));
+                tokio::time::timeout_at(pause_until, server.changed())
                     .await
                     .is_ok()
             };
             let reason = match failure {
                 Some(failure) => failure.to_string(),
-                None => match change_or(metrics.changed(), look_again).await {
+                None => match change_or(metrics.changed(), recheck_at).await {
                     Ok(()) => continue,
                     Err(_) => "openraft stopped without reporting an error".to_owned(),
                 },

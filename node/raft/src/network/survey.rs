@@ -11,10 +11,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
-use super::local::Local;
-use super::meeting;
-use super::rules::Answers;
+use crate::local::LocalNode;
 use crate::peers::{PeerAddress, Peers, QUERY_TIMEOUT, connect_lazily, peer_client, root_cause};
+use crate::rules::PeerResponses;
+use crate::safety::other_cluster;
 use roomcast_core::limits::CALLER_REMEMBERED;
 
 /// The first bytes of an HTTP/2 connection. A peer port with TLS responds to them with an alert.
@@ -22,16 +22,16 @@ const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// Asks every address that this node can know: its members, its configuration, every address of
 /// each seed's name, and recent callers. After that it asks the members that the responses name.
-pub(super) async fn survey(local: &Local, limit: Duration) -> Answers {
+pub(crate) async fn survey(local: &LocalNode, limit: Duration) -> PeerResponses {
     survey_with(local, &configured(local, limit).await, limit).await
 }
 
 /// Like [`survey`], for a caller that has already resolved the [`configured`] addresses.
-pub(super) async fn survey_with(
-    local: &Local,
+pub(crate) async fn survey_with(
+    local: &LocalNode,
     configured: &[PeerAddress],
     limit: Duration,
-) -> Answers {
+) -> PeerResponses {
     let mut known = local.other_members();
     known.extend_from_slice(configured);
     for (id, addresses) in local.peers.contacts.callers(CALLER_REMEMBERED) {
@@ -43,16 +43,16 @@ pub(super) async fn survey_with(
     }
     let mut asked: BTreeSet<String> = local.advertised.iter().cloned().collect();
     known.retain(|peer| asked.insert(peer.address.clone()));
-    let mut answers = ask(local, &known, limit).await;
+    let mut responses = ask(local, &known, limit).await;
 
-    let mut referred = referrals(local.peers.cluster_id(), &answers);
+    let mut referred = referrals(local.peers.cluster_id(), &responses);
     referred.retain(|peer| asked.insert(peer.address.clone()));
-    answers.extend(ask(local, &referred, limit).await);
-    answers
+    responses.extend(ask(local, &referred, limit).await);
+    responses
 }
 
 /// The addresses of other nodes in the configuration, with every address of each seed's name.
-pub(super) async fn configured(local: &Local, limit: Duration) -> Vec<PeerAddress> {
+pub(crate) async fn configured(local: &LocalNode, limit: Duration) -> Vec<PeerAddress> {
     let resolved = join_all(local.seeds.iter().map(|seed| resolve(seed, limit))).await;
     let seeds = local.seeds.iter().cloned();
     let seeds = seeds.chain(resolved.into_iter().flatten());
@@ -70,18 +70,18 @@ pub(super) async fn configured(local: &Local, limit: Duration) -> Vec<PeerAddres
 
 /// The members that the responses name and that have not responded themselves. A node that has a
 /// cluster follows only the referrals of that cluster.
-fn referrals(cluster_id: &str, answers: &Answers) -> Vec<PeerAddress> {
-    let responses = answers
+fn referrals(cluster_id: &str, responses: &PeerResponses) -> Vec<PeerAddress> {
+    let received = responses
         .iter()
-        .filter_map(|(_, answer)| answer.as_ref().ok());
-    let responses: Vec<_> = responses
-        .filter(|answer| cluster_id.is_empty() || answer.cluster_id == cluster_id)
+        .filter_map(|(_, response)| response.as_ref().ok());
+    let received: Vec<_> = received
+        .filter(|response| cluster_id.is_empty() || response.cluster_id == cluster_id)
         .collect();
     let mut referred = Vec::new();
-    for answer in &responses {
-        for (id, address) in &answer.members {
-            let mut responders = responses.iter();
-            if !responders.any(|it| it.node_id == *id && it.cluster_id == answer.cluster_id) {
+    for response in &received {
+        for (id, address) in &response.members {
+            let mut responders = received.iter();
+            if !responders.any(|it| it.node_id == *id && it.cluster_id == response.cluster_id) {
                 let (id, address) = (*id, address.clone());
                 referred.push(PeerAddress { id, address });
             }
@@ -107,7 +107,11 @@ fn several(addresses: BTreeSet<SocketAddr>) -> Vec<String> {
 }
 
 /// Asks each of these addresses once, and notes what the responses say about disks and clusters.
-pub(super) async fn ask(local: &Local, nodes: &[PeerAddress], limit: Duration) -> Answers {
+pub(crate) async fn ask(
+    local: &LocalNode,
+    nodes: &[PeerAddress],
+    limit: Duration,
+) -> PeerResponses {
     let (own, cluster_id) = (local.peers.node_id(), local.peers.cluster_id());
     let mut request = pb::IdentifyRequest {
         from: own,
@@ -117,7 +121,7 @@ pub(super) async fn ask(local: &Local, nodes: &[PeerAddress], limit: Duration) -
         addresses: local.advertised.clone(),
         ..pb::IdentifyRequest::default()
     };
-    local.lives.add_to(&mut request);
+    local.generations.add_to(&mut request);
     let members = local.other_members();
     join_all(nodes.iter().map(|peer| {
         let request = pb::IdentifyRequest {
@@ -126,44 +130,46 @@ pub(super) async fn ask(local: &Local, nodes: &[PeerAddress], limit: Duration) -
             ..request.clone()
         };
         async move {
-            let answer = ask_one(&peer.address, &local.peers, request, limit).await;
-            if let Ok(answer) = &answer {
-                if answer.cluster_id == cluster_id && answer.node_id != own {
-                    local.lives.heard(answer.node_id, answer.lives.as_ref());
+            let response = ask_one(&peer.address, &local.peers, request, limit).await;
+            if let Ok(response) = &response {
+                if response.cluster_id == cluster_id && response.node_id != own {
+                    local
+                        .generations
+                        .observe(response.node_id, response.lives.as_ref());
                 }
-                meeting::on_response(local, &peer.address, answer);
+                other_cluster::on_response(local, &peer.address, response);
             }
-            (peer.clone(), answer)
+            (peer.clone(), response)
         }
     }))
     .await
 }
 
 /// Sends one `Identify` request to an address.
-pub(super) async fn ask_one(
+pub(crate) async fn ask_one(
     address: &str,
     peers: &Peers,
-    question: pb::IdentifyRequest,
+    request: pb::IdentifyRequest,
     limit: Duration,
 ) -> Result<pb::IdentifyResponse, String> {
     let channel = connect_lazily(address, peers.tls.as_ref());
     let mut client = peer_client(channel.ok_or("the address is not valid")?);
-    let answer = tokio::time::timeout(limit, client.identify(question)).await;
-    match answer.map_err(|_| "the request timed out")? {
-        Ok(answer) => Ok(answer.into_inner()),
+    let response = tokio::time::timeout(limit, client.identify(request)).await;
+    match response.map_err(|_| "the request timed out")? {
+        Ok(response) => Ok(response.into_inner()),
         Err(status) => Err(root_cause(&status)),
     }
 }
 
 /// A configured address that has a server but gave no response, and the error of the request.
-pub(super) async fn unidentified<'a>(
+pub(crate) async fn unidentified<'a>(
     configured: &[PeerAddress],
-    answers: &'a Answers,
+    responses: &'a PeerResponses,
 ) -> Option<(&'a str, &'a str)> {
-    let failed = answers
+    let failed = responses
         .iter()
         .filter(|(peer, _)| configured.iter().any(|it| it.address == peer.address))
-        .filter_map(|(peer, answer)| Some((peer.address.as_str(), answer.as_ref().err()?)));
+        .filter_map(|(peer, response)| Some((peer.address.as_str(), response.as_ref().err()?)));
     let probes = failed.map(|(address, error)| async move {
         has_server(address)
             .await
@@ -186,15 +192,15 @@ async fn has_server(address: &str) -> bool {
 }
 
 /// The responses of those of these nodes that responded under their own id, in this cluster.
-pub(super) async fn ask_members(
-    local: &Local,
+pub(crate) async fn ask_members(
+    local: &LocalNode,
     nodes: &[PeerAddress],
     limit: Duration,
 ) -> Vec<pb::IdentifyResponse> {
-    let answers = ask(local, nodes, limit).await.into_iter();
-    answers
-        .filter_map(|(peer, answer)| answer.ok().filter(|it| it.node_id == peer.id))
-        .filter(|answer| answer.cluster_id == local.peers.cluster_id())
+    let responses = ask(local, nodes, limit).await.into_iter();
+    responses
+        .filter_map(|(peer, response)| response.ok().filter(|it| it.node_id == peer.id))
+        .filter(|response| response.cluster_id == local.peers.cluster_id())
         .collect()
 }
 

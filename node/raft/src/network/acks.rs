@@ -8,20 +8,20 @@ use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
-use super::settings::APPEND_TIMEOUT;
-use super::types::{LogId, TypeConfig};
+use crate::settings::APPEND_TIMEOUT;
+use crate::types::{LogId, TypeConfig};
 
 /// Where a log ends; `None` for an empty one.
 type End = Option<LogId>;
 
 /// The last log end that a follower has acknowledged on one stream.
 #[derive(Debug, Default)]
-pub(super) struct Told(Option<End>);
+pub(crate) struct LastAck(Option<End>);
 
-impl Told {
+impl LastAck {
     /// Whether a response differs from the previous one.
-    pub(super) fn is_news(&mut self, answer: &StreamAppendResult<TypeConfig>) -> bool {
-        match answer {
+    pub(crate) fn is_new(&mut self, response: &StreamAppendResult<TypeConfig>) -> bool {
+        match response {
             Ok(end) => self.0.replace(*end) != Some(*end),
             Err(_) => true,
         }
@@ -31,51 +31,51 @@ impl Told {
 /// Tracks a leader's unacknowledged appends on one stream. The timeout runs from the last response,
 /// and only while an append is unacknowledged, so an idle stream stays open.
 #[derive(Debug)]
-pub(super) struct Awaited(Mutex<Ends>);
+pub(crate) struct PendingAcks(Mutex<Ends>);
 
 #[derive(Debug)]
 struct Ends {
     sent: Option<End>,
-    answered: Option<End>,
+    acknowledged: Option<End>,
     /// The time of the last response, or of the first append after all were acknowledged.
     since: Instant,
 }
 
-impl Awaited {
-    pub(super) fn new() -> Self {
+impl PendingAcks {
+    pub(crate) fn new() -> Self {
         Self(Mutex::new(Ends {
             sent: None,
-            answered: None,
+            acknowledged: None,
             since: Instant::now(),
         }))
     }
 
-    pub(super) fn sent(&self, append: &AppendEntriesRequest<TypeConfig>) {
+    pub(crate) fn sent(&self, append: &AppendEntriesRequest<TypeConfig>) {
         let last = append.entries.last().map(|entry| entry.log_id);
         let mut ends = self.0.lock();
-        if ends.sent <= ends.answered {
+        if ends.sent <= ends.acknowledged {
             ends.since = Instant::now();
         }
         ends.sent = Some(last.or(append.prev_log_id));
     }
 
-    pub(super) fn answered(&self, end: End) {
+    pub(crate) fn acknowledged(&self, end: End) {
         let mut ends = self.0.lock();
-        ends.answered = Some(end);
+        ends.acknowledged = Some(end);
         ends.since = Instant::now();
     }
 
     fn is_late(&self) -> bool {
         let ends = self.0.lock();
-        ends.sent > ends.answered && ends.since.elapsed() > APPEND_TIMEOUT
+        ends.sent > ends.acknowledged && ends.since.elapsed() > APPEND_TIMEOUT
     }
 
     /// Waits for the follower. Returns `None` on a timeout.
-    pub(super) async fn wait<T>(&self, answer: impl Future<Output = T>) -> Option<T> {
-        let mut answer = std::pin::pin!(answer);
+    pub(crate) async fn wait<T>(&self, response: impl Future<Output = T>) -> Option<T> {
+        let mut response = std::pin::pin!(response);
         loop {
-            match timeout(APPEND_TIMEOUT / 4, answer.as_mut()).await {
-                Ok(answer) => return Some(answer),
+            match timeout(APPEND_TIMEOUT / 4, response.as_mut()).await {
+                Ok(response) => return Some(response),
                 Err(_) if self.is_late() => return None,
                 Err(_) => {}
             }
@@ -105,34 +105,34 @@ mod tests {
         }
     }
 
-    async fn gives_up(awaited: &Awaited) -> bool {
-        awaited.wait(sleep(APPEND_TIMEOUT * 2)).await.is_none()
+    async fn gives_up(pending: &PendingAcks) -> bool {
+        pending.wait(sleep(APPEND_TIMEOUT * 2)).await.is_none()
     }
 
     #[test]
     fn only_a_success_that_repeats_the_last_one_is_left_out() {
-        let (mut told, id) = (Told::default(), log_id(1, 5));
+        let (mut last_ack, id) = (LastAck::default(), log_id(1, 5));
         let conflict = Err(StreamAppendError::Conflict(id));
-        let answers = [Ok(None), Ok(None), Ok(Some(id)), Ok(Some(id)), conflict];
-        let news = answers.map(|answer| told.is_news(&answer));
+        let responses = [Ok(None), Ok(None), Ok(Some(id)), Ok(Some(id)), conflict];
+        let news = responses.map(|response| last_ack.is_new(&response));
         assert_eq!(news, [true, false, true, false, true]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_leader_waits_for_its_first_append_and_for_entries_but_not_for_commits() {
-        let awaited = Awaited::new();
-        awaited.sent(&append(5, 5));
-        assert!(gives_up(&awaited).await, "the first one");
-        awaited.answered(Some(log_id(1, 5)));
-        awaited.sent(&append(5, 5));
-        assert!(!gives_up(&awaited).await, "a commit");
-        awaited.sent(&append(5, 7));
-        assert!(!awaited.is_late(), "the idle time does not count");
-        awaited.sent(&append(7, 7));
+        let pending = PendingAcks::new();
+        pending.sent(&append(5, 5));
+        assert!(gives_up(&pending).await, "the first one");
+        pending.acknowledged(Some(log_id(1, 5)));
+        pending.sent(&append(5, 5));
+        assert!(!gives_up(&pending).await, "a commit");
+        pending.sent(&append(5, 7));
+        assert!(!pending.is_late(), "the idle time does not count");
+        pending.sent(&append(7, 7));
         // An earlier version also acknowledges the commit that precedes them.
-        awaited.answered(Some(log_id(1, 5)));
-        assert!(gives_up(&awaited).await, "entries");
-        awaited.answered(Some(log_id(1, 7)));
-        assert!(!gives_up(&awaited).await);
+        pending.acknowledged(Some(log_id(1, 5)));
+        assert!(gives_up(&pending).await, "entries");
+        pending.acknowledged(Some(log_id(1, 7)));
+        assert!(!gives_up(&pending).await);
     }
 }

@@ -7,18 +7,18 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::rolls;
-use crate::local::Local;
+use super::memberships;
+use crate::local::LocalNode;
+use crate::network::survey::ask_members;
 use crate::peers::QUERY_TIMEOUT;
 use crate::rules::change::has_vote;
 use crate::rules::plan::awaited_vote;
-use crate::survey::ask_members;
 use roomcast_core::ids::NodeId;
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// Keeps the reason for not being ready current, until this node has its vote.
-pub(super) async fn wait(local: &Local) {
+pub(super) async fn wait(local: &LocalNode) {
     let own = local.peers.node_id();
     loop {
         let mut complete = BTreeSet::new();
@@ -27,18 +27,18 @@ pub(super) async fn wait(local: &Local) {
             complete = complete_learners(local).await;
             complete.insert(own);
         }
-        let rolls = rolls(local);
-        *local.awaited_vote.lock() = awaited_vote(own, &rolls, &complete);
-        if has_vote(own, &rolls) {
+        let memberships = memberships(local);
+        *local.awaited_vote.lock() = awaited_vote(own, &memberships, &complete);
+        if has_vote(own, &memberships) {
             return;
         }
-        sleep(LOOK_EVERY).await;
+        sleep(CHECK_EVERY).await;
     }
 }
 
 /// The other learners that have everything that a voter needs.
-pub(super) async fn complete_learners(local: &Local) -> BTreeSet<NodeId> {
-    let voters = local.started()[0].roll().voters;
+pub(super) async fn complete_learners(local: &LocalNode) -> BTreeSet<NodeId> {
+    let voters = local.started()[0].membership().voters;
     let mut learners = local.other_members();
     learners.retain(|member| !voters.contains(&member.id));
     let responses = ask_members(local, &learners, QUERY_TIMEOUT).await;

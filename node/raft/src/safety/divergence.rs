@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use parking_lot::Mutex;
 use roomcast_proto::peer as pb;
 
-use super::api::FrozenState;
+use crate::api::FrozenState;
 use roomcast_core::ids::GroupId;
 
 /// The number of entries between two hashes. A state may be large, so this amounts to minutes even
@@ -22,22 +22,22 @@ const EVERY: u64 = 1 << 18;
 /// divergence early, and all earlier hashes together cost no more than the last one.
 const FIRST: u64 = 16;
 /// How many hashes are retained, because nodes apply at different speeds.
-const KEPT: usize = 4;
+const HASHES_RETAINED: usize = 4;
 /// Different versions may encode the same state differently.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The state hashes of one group, and whether this node has diverged.
 #[derive(Debug, Default)]
-pub(crate) struct Agreement {
+pub(crate) struct Divergence {
     /// Last applied index; 0 before the first.
     pub(crate) applied: Arc<AtomicU64>,
     /// Set when this node's state is known to have diverged.
-    differs: AtomicBool,
+    has_diverged: AtomicBool,
     /// Oldest first.
     hashes: Mutex<VecDeque<pb::StateHash>>,
 }
 
-impl Agreement {
+impl Divergence {
     /// Whether the state is hashed after this entry.
     pub(crate) fn is_due(index: u64) -> bool {
         index >= FIRST && (index.is_power_of_two() || index.is_multiple_of(EVERY))
@@ -45,16 +45,16 @@ impl Agreement {
 
     /// Hashes the state after an entry, in the background.
     pub(crate) fn take(self: &Arc<Self>, index: u64, state: Box<dyn FrozenState>) {
-        let agreement = Arc::clone(self);
+        let divergence = Arc::clone(self);
         tokio::task::spawn_blocking(move || {
             let hash = state.seeded_hash(xxhash_rust::xxh3::xxh3_64(VERSION.as_bytes()));
-            let mut hashes = agreement.hashes.lock();
+            let mut hashes = divergence.hashes.lock();
             hashes.push_back(pb::StateHash {
                 index,
                 hash,
                 version: VERSION.to_owned(),
             });
-            if hashes.len() > KEPT {
+            if hashes.len() > HASHES_RETAINED {
                 hashes.pop_front();
             }
         });
@@ -70,8 +70,8 @@ impl Agreement {
     pub(crate) fn compare(&self, group: GroupId, voters: usize, others: &[&[pb::StateHash]]) {
         let majority = voters / 2 + 1;
         for own in self.hashes() {
-            let said = others.iter().flat_map(|hashes| hashes.iter());
-            let comparable = said.filter(|h| h.index == own.index && h.version == own.version);
+            let reported = others.iter().flat_map(|hashes| hashes.iter());
+            let comparable = reported.filter(|h| h.index == own.index && h.version == own.version);
             let other: Vec<u64> = comparable
                 .map(|h| h.hash)
                 .filter(|h| *h != own.hash)
@@ -83,7 +83,7 @@ impl Agreement {
             let alike = 1 + agreeing(&own, others);
             match most {
                 None => {}
-                Some(count) if count >= majority => self.differ(group, own.index),
+                Some(count) if count >= majority => self.mark_diverged(group, own.index),
                 // The peer has diverged, and reports that itself.
                 Some(_) if alike >= majority => report(group, own.index),
                 Some(_) => {
@@ -95,15 +95,15 @@ impl Agreement {
     }
 
     /// Records that this node's state has diverged.
-    pub(crate) fn differ(&self, group: GroupId, index: u64) {
+    pub(crate) fn mark_diverged(&self, group: GroupId, index: u64) {
         report(group, index);
         roomcast_base::metrics::replicas_differ().set(1.0);
-        self.differs.store(true, Ordering::Release);
+        self.has_diverged.store(true, Ordering::Release);
     }
 
     /// Whether this node's state is known to have diverged.
-    pub(crate) fn differs(&self) -> bool {
-        self.differs.load(Ordering::Acquire)
+    pub(crate) fn has_diverged(&self) -> bool {
+        self.has_diverged.load(Ordering::Acquire)
     }
 }
 
@@ -134,36 +134,40 @@ mod tests {
         }
     }
 
-    fn differs(own: u64, others: &[&[pb::StateHash]]) -> bool {
-        let agreement = Agreement::default();
-        agreement.hashes.lock().push_back(hash(16, own));
-        agreement.compare(0, others.len() + 1, others);
-        agreement.differs()
+    fn has_diverged(own: u64, others: &[&[pb::StateHash]]) -> bool {
+        let divergence = Divergence::default();
+        divergence.hashes.lock().push_back(hash(16, own));
+        divergence.compare(0, others.len() + 1, others);
+        divergence.has_diverged()
     }
 
     /// The cost of a hash grows with the size of the state.
     #[test]
     fn hashes_are_ever_rarer_and_then_regular() {
         let due: Vec<u64> = (0..=EVERY)
-            .filter(|index| Agreement::is_due(*index))
+            .filter(|index| Divergence::is_due(*index))
             .collect();
         let doubled: Vec<u64> = (4..=18).map(|power| 1 << power).collect();
         assert_eq!(due, doubled);
-        let later = (EVERY + 1..=5 * EVERY).filter(|index| Agreement::is_due(*index));
+        let later = (EVERY + 1..=5 * EVERY).filter(|index| Divergence::is_due(*index));
         assert_eq!(later.collect::<Vec<_>>(), [2, 3, 4, 5].map(|n| n * EVERY));
     }
 
     #[test]
     fn the_majority_is_right() {
         let (a, b, other) = ([hash(16, 1)], [hash(16, 2)], [hash(32, 2)]);
-        assert!(!differs(1, &[&a, &a]) && !differs(1, &[]) && !differs(1, &[&other, &other]));
-        assert!(differs(1, &[&b, &b]));
-        assert!(!differs(1, &[&a, &b]), "the other one is wrong");
-        assert!(!differs(1, &[&b]), "nobody knows who is");
-        assert!(!differs(1, &[&b, &[]]));
+        assert!(
+            !has_diverged(1, &[&a, &a])
+                && !has_diverged(1, &[])
+                && !has_diverged(1, &[&other, &other])
+        );
+        assert!(has_diverged(1, &[&b, &b]));
+        assert!(!has_diverged(1, &[&a, &b]), "the other one is wrong");
+        assert!(!has_diverged(1, &[&b]), "nobody knows who is");
+        assert!(!has_diverged(1, &[&b, &[]]));
         let mut newer = hash(16, 2);
         newer.version = "later".to_owned();
         let newer = [newer];
-        assert!(!differs(1, &[&newer, &newer]), "written differently");
+        assert!(!has_diverged(1, &[&newer, &newer]), "written differently");
     }
 }

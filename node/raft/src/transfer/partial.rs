@@ -8,19 +8,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use crate::snapshot::{SnapshotFile, SnapshotStore, SnapshotWriter};
+use crate::storage::snapshot::{SnapshotFile, SnapshotStore, SnapshotWriter};
 use crate::types::{LogId, SnapshotMeta};
 
 /// The snapshot that one group is receiving, if any. Clones share it. Every method blocks.
 #[derive(Clone)]
-pub(crate) struct Arriving {
+pub(crate) struct PartialSnapshot {
     snapshots: Arc<SnapshotStore>,
-    partial: Arc<Mutex<Option<Partial>>>,
+    partial: Arc<Mutex<Option<Received>>>,
     /// Numbers the transfers.
     transfers: Arc<AtomicU64>,
 }
 
-struct Partial {
+struct Received {
     offered: Offered,
     writer: SnapshotWriter,
     /// The only transfer that may append. An earlier one has lost its connection.
@@ -39,9 +39,9 @@ pub(super) struct Offered {
 
 /// Identifies one transfer.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Ticket(u64);
+pub(super) struct TransferId(u64);
 
-impl Arriving {
+impl PartialSnapshot {
     pub(crate) fn new(snapshots: Arc<SnapshotStore>) -> Self {
         Self {
             snapshots,
@@ -52,36 +52,41 @@ impl Arriving {
 
     /// Starts or resumes a transfer, and returns how many bytes are already present. Discards the
     /// data of any other snapshot, and invalidates earlier transfers.
-    pub(super) fn begin(&self, offered: Offered) -> io::Result<(Ticket, u64)> {
+    pub(super) fn begin(&self, offered: Offered) -> io::Result<(TransferId, u64)> {
         let mut partial = self.partial.lock();
         let transfer = self.transfers.fetch_add(1, Ordering::Relaxed);
         if let Some(partial) = partial.as_mut()
             && partial.offered == offered
         {
             partial.transfer = transfer;
-            return Ok((Ticket(transfer), partial.writer.state_len));
+            return Ok((TransferId(transfer), partial.writer.state_len));
         }
         let writer = self.snapshots.begin(offered.meta.clone())?;
-        *partial = Some(Partial {
+        *partial = Some(Received {
             offered,
             writer,
             transfer,
         });
-        Ok((Ticket(transfer), 0))
+        Ok((TransferId(transfer), 0))
     }
 
     /// Appends a chunk, and returns how many bytes are present now.
-    pub(super) fn add(&self, ticket: Ticket, offset: u64, piece: &[u8]) -> io::Result<u64> {
+    pub(super) fn add(
+        &self,
+        transfer_id: TransferId,
+        offset: u64,
+        chunk: &[u8],
+    ) -> io::Result<u64> {
         let mut slot = self.partial.lock();
-        let partial = of(ticket, &mut slot)?;
-        let end = offset + piece.len() as u64;
+        let partial = of(transfer_id, &mut slot)?;
+        let end = offset + chunk.len() as u64;
         if offset != partial.writer.state_len || end > partial.offered.len {
             return Err(io::Error::other(format!(
                 "snapshot chunk {offset}..{end} of {} bytes does not continue at byte {}",
                 partial.offered.len, partial.writer.state_len
             )));
         }
-        let written = partial.writer.write(piece);
+        let written = partial.writer.write(chunk);
         if written.is_err() {
             // It is unknown how much of the chunk was written.
             *slot = None;
@@ -91,10 +96,10 @@ impl Arriving {
 
     /// Returns the complete file, durable under its temporary name. Discards a file that does not
     /// match the offer.
-    pub(super) fn complete(&self, ticket: Ticket) -> io::Result<SnapshotFile> {
+    pub(super) fn complete(&self, transfer_id: TransferId) -> io::Result<SnapshotFile> {
         let partial = {
             let mut partial = self.partial.lock();
-            of(ticket, &mut partial)?;
+            of(transfer_id, &mut partial)?;
             partial.take()
         };
         let partial = partial.ok_or_else(superseded)?;
@@ -121,10 +126,10 @@ impl Arriving {
     }
 }
 
-fn of(ticket: Ticket, partial: &mut Option<Partial>) -> io::Result<&mut Partial> {
+fn of(transfer_id: TransferId, partial: &mut Option<Received>) -> io::Result<&mut Received> {
     partial
         .as_mut()
-        .filter(|partial| partial.transfer == ticket.0)
+        .filter(|partial| partial.transfer == transfer_id.0)
         .ok_or_else(superseded)
 }
 
@@ -170,7 +175,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let offered = offer(&made(&store(&dir, "theirs"), 7, b"the whole state"));
         let ours = store(&dir, "ours");
-        let arriving = Arriving::new(Arc::clone(&ours));
+        let arriving = PartialSnapshot::new(Arc::clone(&ours));
         let (first, at) = arriving.begin(offered.clone()).unwrap();
         assert_eq!(at, 0);
         assert_eq!(arriving.add(first, 0, b"the ").unwrap(), 4);
@@ -199,24 +204,24 @@ mod tests {
             checksum: older.checksum + 1,
             ..older.clone()
         };
-        let arriving = Arriving::new(store(&dir, "ours"));
+        let arriving = PartialSnapshot::new(store(&dir, "ours"));
         let count = || std::fs::read_dir(dir.path().join("ours")).unwrap().count();
         for offered in [older, newer.clone(), other] {
-            let (ticket, at) = arriving.begin(offered).unwrap();
+            let (transfer_id, at) = arriving.begin(offered).unwrap();
             assert_eq!((at, count()), (0, 1), "one file at a time");
-            arriving.add(ticket, 0, b"state").unwrap();
+            arriving.add(transfer_id, 0, b"state").unwrap();
         }
-        let (ticket, _) = arriving.begin(newer.clone()).unwrap();
-        arriving.add(ticket, 0, b"stale").unwrap();
-        let wrong = arriving.complete(ticket).unwrap_err();
+        let (transfer_id, _) = arriving.begin(newer.clone()).unwrap();
+        arriving.add(transfer_id, 0, b"stale").unwrap();
+        let wrong = arriving.complete(transfer_id).unwrap_err();
         assert_eq!(wrong.kind(), io::ErrorKind::InvalidData);
         assert_eq!(count(), 0);
-        let (ticket, at) = arriving.begin(newer).unwrap();
+        let (transfer_id, at) = arriving.begin(newer).unwrap();
         assert_eq!(at, 0);
         arriving.forget_upto(Some(log_id(1, 8)));
-        arriving.add(ticket, 0, b"st").unwrap();
+        arriving.add(transfer_id, 0, b"st").unwrap();
         arriving.forget_upto(Some(log_id(1, 9)));
         assert_eq!(count(), 0);
-        assert!(arriving.add(ticket, 2, b"ate").is_err());
+        assert!(arriving.add(transfer_id, 2, b"ate").is_err());
     }
 }

@@ -16,25 +16,25 @@ use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::group::Group;
-use super::state_machine::blocking;
+use crate::group::Group;
+use crate::storage::state_machine::blocking;
 use crate::wal::{Space, Wal};
 use roomcast_core::limits;
 
 /// How often the disk is checked. Segments are preallocated, so writes between two checks already
 /// have their space.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How long a leader's report that it rejects new events stays valid. Each renewal repeats it.
-pub(super) const OVERDRAFT_FOR: Duration = Duration::from_secs(10);
+pub(crate) const OVERDRAFT_FOR: Duration = Duration::from_secs(10);
 /// Events never take the last free bytes of a follower: a snapshot needs them to free space.
 const OVERDRAFT_FLOOR_BYTES: u64 = 4 << 20;
 
 /// Checks the disk's space and speed until the node stops.
-pub(super) async fn watch(wal: Wal, stop: CancellationToken) {
-    let mut every = interval(LOOK_EVERY);
+pub(crate) async fn watch(wal: Wal, stop: CancellationToken) {
+    let mut every = interval(CHECK_EVERY);
     every.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut stalled = false;
-    let mut looking: Option<JoinHandle<()>> = None;
+    let mut checking: Option<JoinHandle<()>> = None;
     loop {
         tokio::select! {
             biased;
@@ -42,8 +42,8 @@ pub(super) async fn watch(wal: Wal, stop: CancellationToken) {
             _ = every.tick() => {}
         }
         // On a hanging disk even this check may never return.
-        if looking.as_ref().is_none_or(JoinHandle::is_finished) {
-            looking = Some(tokio::spawn(look_at_space(wal.clone())));
+        if checking.as_ref().is_none_or(JoinHandle::is_finished) {
+            checking = Some(tokio::spawn(check_space(wal.clone())));
         }
         if wal.check_stall(limits::LOG_WRITE_MAX) != stalled {
             stalled = !stalled;
@@ -56,7 +56,7 @@ pub(super) async fn watch(wal: Wal, stop: CancellationToken) {
     }
 }
 
-async fn look_at_space(wal: Wal) {
+async fn check_space(wal: Wal) {
     if let Err(error) = blocking(move || wal.check_space()).await {
         tracing::warn!(%error, "cannot determine the free disk space");
     }
@@ -79,12 +79,12 @@ fn gauges(wal: &Wal) {
 }
 
 /// Whether the disk can store new events: it has room for them and keeps up.
-pub(super) fn can_store(wal: &Wal) -> bool {
+pub(crate) fn can_store(wal: &Wal) -> bool {
     wal.space() > Space::Exhausted && !wal.is_stalled()
 }
 
 /// Rejects entries from a leader that this node's disk must not store.
-pub(super) fn admit(group: &Group, entries: &[pb::Entry]) -> Result<(), Status> {
+pub(crate) fn admit(group: &Group, entries: &[pb::Entry]) -> Result<(), Status> {
     let wal = &group.wal;
     if entries.is_empty() || can_store(wal) {
         return Ok(());
@@ -126,7 +126,7 @@ fn has_events(command: &Bytes) -> bool {
 
 /// Whether this node has room for a leader's snapshot. A snapshot has no event payloads, and it
 /// tells a lagging node which events it may delete, so even an exhausted disk takes one that fits.
-pub(super) fn has_room_for_snapshot(wal: &Wal, bytes: u64) -> bool {
+pub(crate) fn has_room_for_snapshot(wal: &Wal, bytes: u64) -> bool {
     wal.space() > Space::Exhausted || bytes <= wal.free_and_reserve().0 / 2
 }
 

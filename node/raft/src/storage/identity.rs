@@ -7,16 +7,16 @@ use std::path::{Path, PathBuf};
 use roomcast_proto::peer as pb;
 use serde::{Deserialize, Serialize};
 
-use super::api::StartError;
+use crate::api::StartError;
 use crate::peers::PeerAddress;
 use crate::wal;
 use roomcast_base::files::replace_json;
 use roomcast_core::ids::NodeId;
 
-pub(super) const FILE_NAME: &str = "node.json";
+pub(crate) const FILE_NAME: &str = "node.json";
 const LOCK_NAME: &str = "LOCK";
-/// The subdirectory in which a restore builds the new content; see [`super::offline`].
-pub(super) const UNFINISHED: &str = "unfinished";
+/// The subdirectory in which a restore builds the new content; see [`crate::offline`].
+pub(crate) const UNFINISHED: &str = "unfinished";
 
 /// How far the node has come in joining a cluster (docs/design.md, "Bootstrap").
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -128,10 +128,10 @@ impl Identity {
             Ok(text) => text,
             Err(e) if e.kind() == io::ErrorKind::NotFound => {
                 // If data exists without an identity, the node must not bootstrap a new cluster.
-                return match has_rest(dir) {
+                return match has_data(dir) {
                     true => Err(StartError::Damaged {
                         path,
-                        reason: REST.to_owned(),
+                        reason: DATA_WITHOUT_IDENTITY.to_owned(),
                     }),
                     false => Ok(None),
                 };
@@ -187,11 +187,11 @@ impl Identity {
 }
 
 /// The error for a directory that has data but no identity.
-const REST: &str = "the file is missing, but the directory has data: a restore or a recovery was interrupted. \
-     Repeat a restore in an empty directory. Before repeating a recovery, move the data back from \
-     the kept-N subdirectory";
+const DATA_WITHOUT_IDENTITY: &str = "the file is missing, but the directory has data: a restore \
+     or a recovery was interrupted. Repeat a restore in an empty directory. Before repeating a \
+     recovery, move the data back from the kept-N subdirectory";
 
-fn has_rest(dir: &Path) -> bool {
+fn has_data(dir: &Path) -> bool {
     dir.join(UNFINISHED).exists() || !wal::is_empty(&log_dir(dir))
 }
 
@@ -230,7 +230,7 @@ pub(crate) fn lock(dir: &Path) -> Result<File, StartError> {
 
 /// Moves entries of `dir` into `to`, which is created if necessary. Each move is durable before the
 /// next, so a crash leaves only the last names unmoved. Blocks.
-pub(super) fn move_aside(dir: &Path, to: &Path, names: &[impl AsRef<Path>]) -> io::Result<()> {
+pub(crate) fn move_aside(dir: &Path, to: &Path, names: &[impl AsRef<Path>]) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for name in names {
         match fs::rename(dir.join(name), to.join(name)) {
@@ -246,7 +246,7 @@ pub(super) fn move_aside(dir: &Path, to: &Path, names: &[impl AsRef<Path>]) -> i
 
 /// Creates a directory and syncs it and its ancestors up to `root`. A lost directory is therefore
 /// never mistaken for one that did not exist yet.
-pub(super) fn create_durably(root: &Path, dir: &Path) -> io::Result<()> {
+pub(crate) fn create_durably(root: &Path, dir: &Path) -> io::Result<()> {
     std::fs::create_dir_all(dir)?;
     for dir in dir.ancestors() {
         File::open(dir)?.sync_all()?;

@@ -15,37 +15,37 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::api::Timings;
-use super::group::Group;
+use crate::api::Timings;
+use crate::group::Group;
 
 /// When this node last heard from the leader that it follows.
 #[derive(Debug, Default)]
-pub(crate) struct Heard(Mutex<Option<Instant>>);
+pub(crate) struct LeaderContact(Mutex<Option<Instant>>);
 
-impl Heard {
+impl LeaderContact {
     /// Records that this node has just accepted a message from the leader.
     pub(crate) fn now(&self) {
         *self.0.lock() = Some(Instant::now());
     }
 
-    pub(super) fn is_within(&self, time: Duration) -> bool {
+    pub(crate) fn is_within(&self, time: Duration) -> bool {
         self.0.lock().is_some_and(|heard| heard.elapsed() < time)
     }
 }
 
 /// Runs until the node stops.
-pub(super) async fn run(groups: Vec<Arc<Group>>, timings: Timings, stop: CancellationToken) {
+pub(crate) async fn run(groups: Vec<Arc<Group>>, timings: Timings, stop: CancellationToken) {
     // The sum of these two is less than the leader's lease.
     let fresh = timings.election_max / 2;
-    let look_every = timings.heartbeat.min(fresh / 2);
-    while stop.run_until_cancelled(sleep(look_every)).await.is_some() {
+    let check_every = timings.heartbeat.min(fresh / 2);
+    while stop.run_until_cancelled(sleep(check_every)).await.is_some() {
         for group in &groups {
-            let stands = match group.status().leading {
+            let is_paused = match group.status().leading {
                 // A group that is too busy for the trigger uses its own tick and delays no other.
                 true => group.raft.trigger().heartbeat().now_or_never().is_some(),
                 false => group.heard.is_within(fresh),
             };
-            group.raft.runtime_config().tick(!stands);
+            group.raft.runtime_config().tick(!is_paused);
         }
     }
 }

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use roomcast_proto::peer as pb;
 
-use super::api::{Config, StartError};
-use super::identity::{self, Identity};
-use super::lives;
-use super::meeting;
-use super::rules::bootstrap::Member;
-use super::state_machine::blocking;
+use crate::api::{Config, StartError};
 use crate::peers::{Outside, PeerAddress, Peers, connect_lazily, peer_client, root_cause};
+use crate::rules::bootstrap::Member;
+use crate::safety::generation;
+use crate::safety::other_cluster;
+use crate::storage::identity::{self, Identity};
+use crate::storage::state_machine::blocking;
 use roomcast_core::ids::NodeId;
 
 /// How long the leader may take to admit a node.
@@ -22,7 +22,7 @@ const ADMIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The addresses at which a node looks for its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Seeds {
+pub(crate) struct Seeds {
     /// The `host:port` of each peer port. The founders come first, in the same order on every node.
     addresses: Vec<String>,
     /// The number of founders.
@@ -33,12 +33,12 @@ pub(super) struct Seeds {
 
 impl Seeds {
     /// Returns the seeds of a configuration, if it has any.
-    pub(super) fn of(config: &Config, outside: &Outside) -> Result<Option<Self>, StartError> {
+    pub(crate) fn of(config: &Config, outside: &Outside) -> Result<Option<Self>, StartError> {
         if config.seeds.is_empty() {
             return Ok(None);
         }
         let own = outside.advertised.first().cloned();
-        let addresses = in_order(&config.seeds, config.bootstrap_expect);
+        let addresses = sorted(&config.seeds, config.bootstrap_expect);
         let missing = || StartError::Config("a node with seeds needs an advertised address".into());
         Ok(Some(Self {
             addresses,
@@ -49,7 +49,7 @@ impl Seeds {
 
     /// Sets the node id and the initial cluster: the stored ones, or those that this node would
     /// bootstrap with. Id 0 means that the node is not a founder and must be admitted.
-    pub(super) fn place(&self, config: &mut Config, stored: Option<&Identity>) {
+    pub(crate) fn configure(&self, config: &mut Config, stored: Option<&Identity>) {
         if let Some(identity) = stored {
             config.node_id = identity.node_id;
             config.initial_cluster = identity.founding_members();
@@ -66,7 +66,7 @@ impl Seeds {
 
     /// Asks these members, one after the other, to admit this node. The error completes "waiting
     /// for".
-    pub(super) async fn apply(
+    pub(crate) async fn apply(
         &self,
         peers: &Peers,
         members: &[Member<'_>],
@@ -94,9 +94,9 @@ impl Seeds {
         let request = pb::AdmitRequest {
             address: self.own.clone(),
         };
-        let answer = tokio::time::timeout(ADMIT_TIMEOUT, client.admit(request)).await;
-        match answer.map_err(|_| "the request timed out")? {
-            Ok(answer) => Ok(answer.into_inner()),
+        let response = tokio::time::timeout(ADMIT_TIMEOUT, client.admit(request)).await;
+        match response.map_err(|_| "the request timed out")? {
+            Ok(response) => Ok(response.into_inner()),
             Err(status) => Err(root_cause(&status)),
         }
     }
@@ -104,12 +104,12 @@ impl Seeds {
 
 /// Returns the nodes that bootstrap a cluster with these seeds.
 pub fn founders(seeds: &[String], expect: usize) -> Vec<PeerAddress> {
-    let addresses = in_order(seeds, expect);
+    let addresses = sorted(seeds, expect);
     numbered(&addresses).take(expect).collect()
 }
 
 /// Sorts the founders, because nodes may list them in different orders.
-fn in_order(seeds: &[String], expect: usize) -> Vec<String> {
+fn sorted(seeds: &[String], expect: usize) -> Vec<String> {
     let mut addresses = seeds.to_vec();
     let founders = addresses.len().min(expect);
     addresses[..founders].sort_unstable();
@@ -125,14 +125,14 @@ fn numbered(addresses: &[String]) -> impl Iterator<Item = PeerAddress> {
 
 /// Moves a removed node's data into a subdirectory, so that a new node can use the directory.
 /// Nothing is deleted. The identity is moved last, so the next start resumes after a crash.
-pub(super) async fn set_aside(dir: &Path, node: NodeId) -> Result<PathBuf, StartError> {
+pub(crate) async fn set_aside(dir: &Path, node: NodeId) -> Result<PathBuf, StartError> {
     let (from, to) = (dir.to_owned(), dir.join(format!("removed-node-{node}")));
     let kept = to.clone();
     let names = [
         "log",
         "groups",
-        lives::FILE_NAME,
-        meeting::FILE_NAME,
+        generation::FILE_NAME,
+        other_cluster::FILE_NAME,
         identity::FILE_NAME,
     ];
     let moved = blocking(move || identity::move_aside(&from, &to, &names));

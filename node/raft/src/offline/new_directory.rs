@@ -16,13 +16,15 @@ use bytes::Bytes;
 
 use super::{OfflineError, log_options};
 use crate::api::StartError;
-use crate::identity::{self, Identity, Stage, UNFINISHED, create_durably, group_dir, log_dir};
-use crate::log_store::to_record;
 use crate::peers::PeerAddress;
 use crate::settings::BACKFILL_STORE_BYTES;
-use crate::snapshot::SnapshotStore;
+use crate::storage::identity::{
+    self, Identity, Stage, UNFINISHED, create_durably, group_dir, log_dir,
+};
+use crate::storage::log_store::to_record;
+use crate::storage::snapshot::SnapshotStore;
 use crate::types::{
-    Content, LogEntry, Membership, PeerNode, SnapshotMeta, StoredMembership, log_id,
+    Content, LogEntry, PeerNode, RaftMembership, SnapshotMeta, StoredMembership, log_id,
 };
 use crate::wal::{EntryId, Record, SavedVote, Wal};
 use roomcast_core::ids::{GroupId, NodeId};
@@ -30,7 +32,7 @@ use roomcast_core::ids::{GroupId, NodeId};
 /// The term of all entries that the new cluster starts with.
 const TERM: u64 = 1;
 /// An id that no node has, because no node has led in that term.
-const NOBODY: NodeId = 0;
+const NO_NODE: NodeId = 0;
 /// Directory entries that are not node data.
 const IGNORED: [&str; 3] = ["LOCK", "lost+found", UNFINISHED];
 /// The prefix of the subdirectories that hold replaced data.
@@ -84,7 +86,7 @@ fn data(dir: &Path) -> io::Result<Vec<String>> {
 
 /// The new cluster, and the node that the directory is for.
 #[derive(Debug, Clone)]
-pub struct Founded {
+pub struct InitialCluster {
     pub cluster_id: String,
     pub node_id: NodeId,
     pub members: Vec<PeerAddress>,
@@ -94,9 +96,9 @@ pub struct Founded {
 /// A data directory under construction. Dropping it unfinished deletes the new data.
 #[allow(missing_debug_implementations, reason = "it holds open files")]
 pub struct NewDirectory {
-    place: Reserved,
+    directory: Reserved,
     identity: Identity,
-    membership: Membership,
+    membership: RaftMembership,
     wal: Wal,
     /// History that is not stored yet. Batches exceed a page, to create fewer files.
     waiting: Vec<Record>,
@@ -106,27 +108,27 @@ pub struct NewDirectory {
 
 impl NewDirectory {
     /// Starts with an empty log. Blocks.
-    pub fn begin(place: Reserved, founded: &Founded) -> Result<Self, OfflineError> {
-        let ready = Identity::ready(founded.node_id, founded.groups, &founded.members);
+    pub fn begin(directory: Reserved, cluster: &InitialCluster) -> Result<Self, OfflineError> {
+        let ready = Identity::ready(cluster.node_id, cluster.groups, &cluster.members);
         let identity = Identity {
             stage: Stage::Member,
-            cluster_id: founded.cluster_id.clone(),
+            cluster_id: cluster.cluster_id.clone(),
             initialized: true,
             ..ready
         };
-        let nodes = founded.members.iter().map(|member| {
+        let nodes = cluster.members.iter().map(|member| {
             let address = member.address.clone();
             (member.id, PeerNode { address })
         });
         let nodes: BTreeMap<NodeId, PeerNode> = nodes.collect();
         let voters = nodes.keys().copied().collect();
-        let membership = Membership::new(vec![voters], nodes);
+        let membership = RaftMembership::new(vec![voters], nodes);
         let membership = membership.map_err(|error| StartError::Config(error.to_string()))?;
-        let unfinished = place.dir.join(UNFINISHED);
+        let unfinished = directory.dir.join(UNFINISHED);
         let log = log_dir(&unfinished);
-        let made = remove_if_there(&unfinished).and_then(|()| create_durably(&place.dir, &log));
+        let made = remove_if_there(&unfinished).and_then(|()| create_durably(&directory.dir, &log));
         made.map_err(|source| OfflineError::Disk {
-            dir: place.dir.clone(),
+            dir: directory.dir.clone(),
             source,
         })?;
         let options = log_options(&identity);
@@ -138,7 +140,7 @@ impl NewDirectory {
         })?;
         wal.give_up_waiting();
         Ok(Self {
-            place,
+            directory,
             identity,
             membership,
             wal,
@@ -149,7 +151,7 @@ impl NewDirectory {
     }
 
     fn unfinished(&self) -> PathBuf {
-        self.place.dir.join(UNFINISHED)
+        self.directory.dir.join(UNFINISHED)
     }
 
     /// Starts a group's log after `last`, the last entry in its state. Call this first.
@@ -158,7 +160,7 @@ impl NewDirectory {
             let log = self.wal.group(group);
             let vote = SavedVote {
                 term: TERM,
-                voted_for: NOBODY,
+                voted_for: NO_NODE,
                 committed: false,
             };
             log.save_vote(vote, Box::new(drop))?;
@@ -230,24 +232,24 @@ impl NewDirectory {
     pub fn finish(mut self) -> Result<Option<PathBuf>, OfflineError> {
         let finished = self.wal.sync().and_then(|()| {
             self.wal.close();
-            let kept = put_aside(&self.place.dir)?;
+            let kept = put_aside(&self.directory.dir)?;
             let unfinished = self.unfinished();
             for name in data(&unfinished)? {
-                fs::rename(unfinished.join(&name), self.place.dir.join(&name))?;
+                fs::rename(unfinished.join(&name), self.directory.dir.join(&name))?;
             }
-            File::open(&self.place.dir)?.sync_all()?;
+            File::open(&self.directory.dir)?.sync_all()?;
             Ok(kept)
         });
         let kept = finished.map_err(|source| self.failed(source))?;
         self.is_finished = true;
-        self.identity.store(&self.place.dir)?;
+        self.identity.store(&self.directory.dir)?;
         let removed = fs::remove_dir_all(self.unfinished());
         removed.map_err(|source| self.failed(source))?;
         Ok(kept)
     }
 
     fn failed(&self, source: io::Error) -> OfflineError {
-        let dir = self.place.dir.clone();
+        let dir = self.directory.dir.clone();
         OfflineError::Disk { dir, source }
     }
 }

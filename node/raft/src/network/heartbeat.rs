@@ -33,7 +33,7 @@ type Responses = BoxStream<'static, Result<pb::AppendResponse, Status>>;
 
 /// The open call, if there is one.
 #[derive(Default)]
-pub(super) struct Pulse(Option<Call>);
+pub(crate) struct HeartbeatStream(Option<Call>);
 
 struct Call {
     requests: mpsc::Sender<pb::AppendRequest>,
@@ -48,10 +48,10 @@ struct Sent {
     prev_log_id: Option<pb::LogId>,
 }
 
-impl Pulse {
+impl HeartbeatStream {
     /// Sends a heartbeat and waits for its response, or, after `patience`, for the response to any
     /// recent heartbeat. May be dropped at any time.
-    pub(super) async fn beat(
+    pub(crate) async fn send(
         &mut self,
         peers: &Peers,
         target: NodeId,
@@ -62,7 +62,7 @@ impl Pulse {
             Some(call) => call,
             None => Call::open(peers, target)?,
         };
-        let response = self.0.insert(call).beat(heartbeat, patience).await;
+        let response = self.0.insert(call).send(heartbeat, patience).await;
         // After a rejection the other end sends nothing more.
         if !response.as_ref().is_ok_and(is_success) {
             self.0 = None;
@@ -93,7 +93,7 @@ impl Call {
         self.unanswered.len() < UNANSWERED_MAX && !self.requests.is_closed()
     }
 
-    async fn beat(
+    async fn send(
         &mut self,
         heartbeat: pb::AppendRequest,
         patience: Duration,
@@ -140,7 +140,7 @@ mod tests {
     use tokio::time::{sleep, timeout};
 
     use super::*;
-    use crate::convert::log_id_to_wire;
+    use crate::network::convert::log_id_to_wire;
     use crate::types::log_id;
 
     const INTERVAL: Duration = Duration::from_millis(150);
@@ -172,12 +172,12 @@ mod tests {
         }
 
         /// The outcome that openraft sees within one interval, if any.
-        async fn beat(&mut self, index: u64) -> Option<Outcome> {
+        async fn send(&mut self, index: u64) -> Option<Outcome> {
             let heartbeat = pb::AppendRequest {
                 prev_log_id: Some(log_id_to_wire(&log_id(1, index))),
                 ..pb::AppendRequest::default()
             };
-            let response = timeout(INTERVAL, self.call.beat(heartbeat, INTERVAL / 2)).await;
+            let response = timeout(INTERVAL, self.call.send(heartbeat, INTERVAL / 2)).await;
             Some(response.ok()?.ok()?.outcome())
         }
     }
@@ -185,32 +185,32 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_late_response_counts_once_and_only_while_it_is_recent() {
         let mut rig = Rig::new();
-        assert_eq!(rig.beat(1).await, None);
-        assert_eq!(rig.beat(1).await, None);
+        assert_eq!(rig.send(1).await, None);
+        assert_eq!(rig.send(1).await, None);
         rig.respond(Outcome::Success);
-        assert_eq!(rig.beat(2).await, Some(Outcome::Success));
-        assert_eq!(rig.beat(2).await, None);
+        assert_eq!(rig.send(2).await, Some(Outcome::Success));
+        assert_eq!(rig.send(2).await, None);
         rig.respond(Outcome::Success);
         sleep(AGE_MAX).await;
-        assert_eq!(rig.beat(2).await, None);
+        assert_eq!(rig.send(2).await, None);
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_response_to_the_current_heartbeat_takes_precedence() {
         let mut rig = Rig::new();
-        assert_eq!(rig.beat(1).await, None);
+        assert_eq!(rig.send(1).await, None);
         rig.respond(Outcome::Success);
         rig.respond(Outcome::HigherVote);
-        assert_eq!(rig.beat(1).await, Some(Outcome::HigherVote));
+        assert_eq!(rig.send(1).await, Some(Outcome::HigherVote));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_late_conflict_is_reported_only_for_the_same_entry() {
         for (index, reported) in [(1, Some(Outcome::Conflict)), (2, None)] {
             let mut rig = Rig::new();
-            assert_eq!(rig.beat(1).await, None);
+            assert_eq!(rig.send(1).await, None);
             rig.respond(Outcome::Conflict);
-            assert_eq!(rig.beat(index).await, reported);
+            assert_eq!(rig.send(index).await, reported);
         }
     }
 }

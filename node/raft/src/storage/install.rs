@@ -15,12 +15,12 @@ use openraft::Raft;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::storage::Snapshot;
 
-use super::snapshot::SnapshotFile;
-use super::state_machine::Machine;
-use super::types::{LogId, TypeConfig, Vote};
+use crate::storage::snapshot::SnapshotFile;
+use crate::storage::state_machine::Machine;
+use crate::types::{LogId, TypeConfig, Vote};
 
 /// Installs a snapshot and returns this node's vote. Callers must not run two installs at once.
-pub(super) async fn install(
+pub(crate) async fn install(
     raft: &Raft<TypeConfig, Machine>,
     vote: Vote,
     file: SnapshotFile,
@@ -33,15 +33,15 @@ pub(super) async fn install(
         meta: file.meta.clone(),
         snapshot: file,
     };
-    let answer = raft.install_full_snapshot(vote, snapshot).await;
-    answer
-        .map(|answer| answer.vote)
+    let response = raft.install_full_snapshot(vote, snapshot).await;
+    response
+        .map(|response| response.vote)
         .map_err(|fatal| fatal.to_string())
 }
 
 /// Commits an entry that a leader reports as committed. Returns this node's vote, which may be for
 /// a newer leader, or `None` if the log does not have the entry.
-pub(super) async fn commit(
+pub(crate) async fn commit(
     raft: &Raft<TypeConfig, Machine>,
     vote: Vote,
     last: Option<LogId>,

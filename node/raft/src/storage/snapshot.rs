@@ -21,9 +21,9 @@ use prost::Message;
 use roomcast_proto::peer as pb;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::api::FrozenState;
-use super::convert::{snapshot_meta_from_wire, snapshot_meta_to_wire};
-use super::types::SnapshotMeta;
+use crate::api::FrozenState;
+use crate::network::convert::{snapshot_meta_from_wire, snapshot_meta_to_wire};
+use crate::types::SnapshotMeta;
 use crate::wal::Shortage;
 
 const MAGIC: &[u8; 8] = b"RCSNAP01";
@@ -43,16 +43,16 @@ pub(crate) struct SnapshotStore {
     sequence: AtomicU64,
     /// An empty snapshot, returned when the first snapshot cannot be created. Its file handle is
     /// the directory, so it also syncs renames without opening a file.
-    nothing: SnapshotFile,
+    empty: SnapshotFile,
     /// How many snapshots were skipped for lack of disk space or file descriptors.
-    refused: AtomicU64,
+    skipped: AtomicU64,
 }
 
 /// A complete snapshot file; clones share it. It stays readable when a newer one replaces it.
 #[derive(Debug, Clone)]
 pub(crate) struct SnapshotFile {
     pub(crate) meta: SnapshotMeta,
-    place: Arc<Place>,
+    handle: Arc<FileHandle>,
     /// The offset of the state in the file.
     state_offset: u64,
     /// Length of the state.
@@ -63,7 +63,7 @@ pub(crate) struct SnapshotFile {
 
 /// A file that is removed with its last handle unless it was given its final name.
 #[derive(Debug)]
-struct Place {
+struct FileHandle {
     file: File,
     /// Changes once, when the file gets its final name.
     path: Mutex<PathBuf>,
@@ -71,7 +71,7 @@ struct Place {
     temporary: Mutex<bool>,
 }
 
-impl Drop for Place {
+impl Drop for FileHandle {
     fn drop(&mut self) {
         if *self.temporary.lock() {
             let path = self.path.lock();
@@ -94,7 +94,7 @@ impl SnapshotStore {
         }
         // Older snapshots are deleted when the next one is stored.
         let current = newest(&dir)?;
-        let nothing = Place {
+        let empty = FileHandle {
             file: File::open(&dir)?,
             path: Mutex::new(dir.clone()),
             temporary: Mutex::new(false),
@@ -103,14 +103,14 @@ impl SnapshotStore {
             dir,
             current: Mutex::new(current),
             sequence: AtomicU64::new(0),
-            nothing: SnapshotFile {
+            empty: SnapshotFile {
                 meta: SnapshotMeta::default(),
-                place: Arc::new(nothing),
+                handle: Arc::new(empty),
                 state_offset: 0,
                 state_len: 0,
                 state_checksum: 0,
             },
-            refused: AtomicU64::new(0),
+            skipped: AtomicU64::new(0),
         })
     }
 
@@ -128,22 +128,22 @@ impl SnapshotStore {
             && Shortage::of(error).is_some()
         {
             tracing::warn!(%error, "cannot create a snapshot; retaining the log instead");
-            self.refused.fetch_add(1, Ordering::AcqRel);
-            return Ok(self.current().unwrap_or_else(|| self.nothing.clone()));
+            self.skipped.fetch_add(1, Ordering::AcqRel);
+            return Ok(self.current().unwrap_or_else(|| self.empty.clone()));
         }
         made
     }
 
     /// How often [`Self::make`] has skipped a snapshot.
-    pub(crate) fn refused(&self) -> u64 {
-        self.refused.load(Ordering::Acquire)
+    pub(crate) fn skipped(&self) -> u64 {
+        self.skipped.load(Ordering::Acquire)
     }
 
     fn write(&self, meta: SnapshotMeta, state: &dyn FrozenState) -> io::Result<SnapshotFile> {
         // Check before encoding: the snapshot will not be much smaller than the previous one.
-        self.want_room(self.current().map_or(0, |current| current.state_len))?;
+        self.require_space(self.current().map_or(0, |current| current.state_len))?;
         let state = state.encode();
-        self.want_room(state.len() as u64)?;
+        self.require_space(state.len() as u64)?;
         let mut writer = self.begin(meta)?;
         writer.write(&state)?;
         let file = writer.finish()?;
@@ -152,8 +152,8 @@ impl SnapshotStore {
     }
 
     /// Fails unless the disk has room, because a snapshot must not take the log's last free space.
-    fn want_room(&self, bytes: u64) -> io::Result<()> {
-        let space = fstatvfs(&self.nothing.place.file)?;
+    fn require_space(&self, bytes: u64) -> io::Result<()> {
+        let space = fstatvfs(&self.empty.handle.file)?;
         let free = space.blocks_available() as u64 * space.fragment_size() as u64;
         match free > bytes {
             true => Ok(()),
@@ -177,7 +177,7 @@ impl SnapshotStore {
     pub(crate) fn keep(&self, file: &SnapshotFile) -> io::Result<()> {
         let index = file.meta.last_log_id.as_ref().map_or(0, |id| id.index);
         let path = self.dir.join(format!("snap-{index:020}"));
-        if *file.place.path.lock() != path {
+        if *file.handle.path.lock() != path {
             self.rename_or_copy(file, &path)?;
         }
         let mut current = self.current.lock();
@@ -196,8 +196,8 @@ impl SnapshotStore {
     }
 
     fn rename_or_copy(&self, file: &SnapshotFile, path: &Path) -> io::Result<()> {
-        let mut from = file.place.path.lock();
-        let mut temporary = file.place.temporary.lock();
+        let mut from = file.handle.path.lock();
+        let mut temporary = file.handle.temporary.lock();
         if *temporary && from.parent() == Some(&self.dir) {
             fs::rename(&*from, path)?;
             *temporary = false;
@@ -209,7 +209,7 @@ impl SnapshotStore {
             File::open(&copy)?.sync_all()?;
             fs::rename(&copy, path)?;
         }
-        self.nothing.place.file.sync_all()
+        self.empty.handle.file.sync_all()
     }
 
     fn remove_before(&self, index: u64) -> io::Result<()> {
@@ -236,7 +236,7 @@ fn files(dir: &Path) -> io::Result<Vec<(Option<u64>, PathBuf)>> {
 }
 
 /// Opens the newest snapshot in a directory. A missing directory has none. Blocks.
-pub(super) fn newest(dir: &Path) -> io::Result<Option<SnapshotFile>> {
+pub(crate) fn newest(dir: &Path) -> io::Result<Option<SnapshotFile>> {
     let files = match files(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         files => files?,
@@ -282,14 +282,14 @@ impl SnapshotFile {
         if u64::from_be_bytes(stored) != whole {
             return Err(damaged("checksum"));
         }
-        let place = Place {
+        let handle = FileHandle {
             file,
             path: Mutex::new(path),
             temporary: Mutex::new(false),
         };
         Ok(Self {
             meta,
-            place: Arc::new(place),
+            handle: Arc::new(handle),
             state_offset,
             state_len,
             state_checksum,
@@ -299,11 +299,11 @@ impl SnapshotFile {
     /// Reads a chunk of the state. Blocks.
     pub(crate) fn read(&self, offset: u64, len: usize) -> io::Result<Bytes> {
         let left = usize::try_from(self.state_len.saturating_sub(offset)).unwrap_or(usize::MAX);
-        let mut piece = vec![0; len.min(left)];
-        self.place
+        let mut chunk = vec![0; len.min(left)];
+        self.handle
             .file
-            .read_exact_at(&mut piece, self.state_offset + offset)?;
-        Ok(Bytes::from(piece))
+            .read_exact_at(&mut chunk, self.state_offset + offset)?;
+        Ok(Bytes::from(chunk))
     }
 
     /// Reads the whole state. Blocks.
@@ -327,13 +327,13 @@ fn checksums(file: &File, state_offset: u64, state_len: u64) -> io::Result<(u64,
             false => (true, state_offset + state_len),
         };
         let left = usize::try_from(end - at).unwrap_or(READ_BYTES);
-        let piece = &mut buffer[..left.min(READ_BYTES)];
-        file.read_exact_at(piece, at)?;
-        whole.update(piece);
+        let chunk = &mut buffer[..left.min(READ_BYTES)];
+        file.read_exact_at(chunk, at)?;
+        whole.update(chunk);
         if hash_state {
-            state.update(piece);
+            state.update(chunk);
         }
-        at += piece.len() as u64;
+        at += chunk.len() as u64;
     }
     Ok((whole.digest(), state.digest()))
 }
@@ -341,7 +341,7 @@ fn checksums(file: &File, state_offset: u64, state_len: u64) -> io::Result<(u64,
 /// A snapshot being written.
 pub(crate) struct SnapshotWriter {
     /// Removed when dropped unfinished.
-    place: Place,
+    handle: FileHandle,
     meta: SnapshotMeta,
     /// The offset of the state in the file.
     state_offset: u64,
@@ -357,7 +357,7 @@ impl SnapshotWriter {
             .create(true)
             .truncate(true)
             .open(&path)?;
-        let place = Place {
+        let handle = FileHandle {
             file,
             path: Mutex::new(path),
             temporary: Mutex::new(true),
@@ -370,10 +370,10 @@ impl SnapshotWriter {
         head.extend_from_slice(&wire);
         // The length of the state is not known yet: `finish` writes it.
         head.extend_from_slice(&[0; 8]);
-        (&place.file).write_all(&head)?;
+        (&handle.file).write_all(&head)?;
         let state_offset = head.len() as u64;
         Ok(Self {
-            place,
+            handle,
             meta,
             state_offset,
             state_len: 0,
@@ -381,15 +381,15 @@ impl SnapshotWriter {
     }
 
     /// Appends a chunk of the state. Blocks.
-    pub(crate) fn write(&mut self, piece: &[u8]) -> io::Result<()> {
-        (&self.place.file).write_all(piece)?;
-        self.state_len += piece.len() as u64;
+    pub(crate) fn write(&mut self, chunk: &[u8]) -> io::Result<()> {
+        (&self.handle.file).write_all(chunk)?;
+        self.state_len += chunk.len() as u64;
         Ok(())
     }
 
     /// Completes and syncs the file. [`SnapshotStore::keep`] gives it its final name. Blocks.
     pub(crate) fn finish(self) -> io::Result<SnapshotFile> {
-        let file = &self.place.file;
+        let file = &self.handle.file;
         file.write_all_at(&self.state_len.to_be_bytes(), self.state_offset - 8)?;
         // The checksum is computed by reading back, because the length precedes the state.
         let (whole, state_checksum) = checksums(file, self.state_offset, self.state_len)?;
@@ -398,7 +398,7 @@ impl SnapshotWriter {
         file.sync_all()?;
         Ok(SnapshotFile {
             meta: self.meta,
-            place: Arc::new(self.place),
+            handle: Arc::new(self.handle),
             state_offset: self.state_offset,
             state_len: self.state_len,
             state_checksum,
@@ -467,12 +467,12 @@ mod tests {
         };
         fill(0);
         let made = store.make(meta(5), &State(b"first")).unwrap();
-        assert_eq!((made.meta.last_log_id, store.refused()), (None, 1));
+        assert_eq!((made.meta.last_log_id, store.skipped()), (None, 1));
         assert!(store.current().is_none());
         store.make(meta(7), &State(b"second")).unwrap();
         fill(2);
         let made = store.make(meta(9), &State(b"third")).unwrap();
-        assert_eq!((made.meta, store.refused()), (meta(7), 2));
+        assert_eq!((made.meta, store.skipped()), (meta(7), 2));
         assert_eq!(store.current().unwrap().state().unwrap(), "second");
     }
 
@@ -486,7 +486,7 @@ mod tests {
         let middle = bytes.len() - 12;
         bytes[middle] ^= 1;
         fs::write(&path, bytes).unwrap();
-        let refused = SnapshotStore::open(dir.path().to_owned()).unwrap_err();
-        assert_eq!(refused.kind(), io::ErrorKind::InvalidData);
+        let skipped = SnapshotStore::open(dir.path().to_owned()).unwrap_err();
+        assert_eq!(skipped.kind(), io::ErrorKind::InvalidData);
     }
 }

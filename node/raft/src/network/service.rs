@@ -9,18 +9,18 @@ use prost::Message;
 use roomcast_proto::peer as pb;
 use tonic::{Status, Streaming};
 
-use super::answers::Told;
-use super::convert::{
+use crate::following::Feed;
+use crate::group::Group;
+use crate::local::LocalNode;
+use crate::network::acks::LastAck;
+use crate::network::convert::{
     append_from_wire, entry_to_wire, outcome_to_wire, transfer_from_wire, vote_from_wire,
     vote_request_from_wire, vote_response_to_wire,
 };
-use super::following::Feed;
-use super::group::Group;
-use super::local::Local;
-use super::settings::{ENTRY_BYTES_MAX, PAGE_BYTES};
-use super::space;
-use super::transfer::Incoming;
 use crate::peers::{AppendStream, FollowStream, RaftHandler, SnapshotStream};
+use crate::settings::{ENTRY_BYTES_MAX, PAGE_BYTES};
+use crate::storage::space;
+use crate::transfer::Incoming;
 use roomcast_core::ids::NodeId;
 
 fn in_doubt() -> Status {
@@ -28,7 +28,7 @@ fn in_doubt() -> Status {
 }
 
 /// No other node can lead beside a sole voter. If one tries, the voter's disk is an old one, and
-/// following would hide that its log has forked. [`super::meeting`] finds that out.
+/// following would hide that its log has forked. [`crate::safety::other_cluster`] finds that out.
 fn reject_if_leading_alone(group: &Group) -> Result<(), Status> {
     let raft = &group.raft;
     match raft.is_leader() && raft.voter_ids().eq([*raft.node_id()]) {
@@ -44,17 +44,17 @@ fn second_leader() -> Status {
 /// The first error in a request stream. It ends that stream and is sent as the last response.
 type Fault = Arc<Mutex<Option<Status>>>;
 
-fn kept<T>(fault: &Fault, item: Result<T, Status>) -> Option<T> {
+fn record_fault<T>(fault: &Fault, item: Result<T, Status>) -> Option<T> {
     item.map_err(|status| *fault.lock() = Some(status)).ok()
 }
 
 #[async_trait]
-impl RaftHandler for Local {
+impl RaftHandler for LocalNode {
     async fn on_identify(
         &self,
-        question: pb::IdentifyRequest,
+        request: pb::IdentifyRequest,
     ) -> Result<pb::IdentifyResponse, Status> {
-        self.identify(&question)
+        self.identify(&request)
     }
 
     async fn on_append(
@@ -66,9 +66,9 @@ impl RaftHandler for Local {
         reject_if_leading_alone(&group)?;
         let (peers, fault) = (self.peers.clone(), Fault::default());
         let (id, at_input) = (group.id, fault.clone());
-        let (lives, follower) = (self.lives.clone(), group.clone());
+        let (generations, follower) = (self.generations.clone(), group.clone());
         let heard = group.heard.clone();
-        let mut told = first.only_news.then(Told::default);
+        let mut last_ack = first.only_news.then(LastAck::default);
         let requests = stream::once(async { Ok(first) }).chain(rest);
         let requests = tokio_stream::StreamExt::map_while(requests, move |item| {
             let request = item.and_then(|request: pb::AppendRequest| {
@@ -79,7 +79,7 @@ impl RaftHandler for Local {
                     ));
                 }
                 space::admit(&follower, &request.entries)?;
-                if !lives.gate.takes_entries() {
+                if !generations.barrier.accepts_entries() {
                     return Err(in_doubt());
                 }
                 let request = append_from_wire(request)?;
@@ -88,22 +88,25 @@ impl RaftHandler for Local {
                     false => Err(second_leader()),
                 }
             });
-            kept(&at_input, request)
+            record_fault(&at_input, request)
         });
-        let answers = group.raft.stream_append(requests);
-        let answers = tokio_stream::StreamExt::filter_map(answers, move |answer| match answer {
-            Ok(outcome) => {
-                if outcome.is_ok() {
-                    heard.now();
+        let responses = group.raft.stream_append(requests);
+        let responses =
+            tokio_stream::StreamExt::filter_map(responses, move |response| match response {
+                Ok(outcome) => {
+                    if outcome.is_ok() {
+                        heard.now();
+                    }
+                    let is_due = last_ack
+                        .as_mut()
+                        .is_none_or(|last_ack| last_ack.is_new(&outcome));
+                    is_due.then(|| Ok(outcome_to_wire(outcome)))
                 }
-                let is_due = told.as_mut().is_none_or(|told| told.is_news(&outcome));
-                is_due.then(|| Ok(outcome_to_wire(outcome)))
-            }
-            Err(fatal) => Some(Err(Status::unavailable(fatal.to_string()))),
-        });
+                Err(fatal) => Some(Err(Status::unavailable(fatal.to_string()))),
+            });
         let fault = stream::once(async move { fault.lock().take().map(Err) });
         let fault = fault.filter_map(std::future::ready);
-        Ok(answers.chain(fault).boxed())
+        Ok(responses.chain(fault).boxed())
     }
 
     async fn on_vote(
@@ -113,8 +116,8 @@ impl RaftHandler for Local {
     ) -> Result<pb::VoteResponse, Status> {
         let group = self.group(message.group)?;
         reject_if_leading_alone(group)?;
-        let lives = &self.lives;
-        if !lives.heard(from, message.lives.as_ref()) {
+        let generations = &self.generations;
+        if !generations.observe(from, message.lives.as_ref()) {
             tracing::warn!(
                 node = from,
                 "rejecting the vote request of a node with an old disk"
@@ -123,37 +126,40 @@ impl RaftHandler for Local {
                 vote: message.vote,
                 granted: false,
                 last_log_id: None,
-                lives: Some(lives.tell(from)),
+                lives: Some(generations.for_peer(from)),
             });
         }
         let request = vote_request_from_wire(&message)?;
-        if !lives.gate.votes_for(group.id, request.last_log_id.as_ref()) {
+        if !generations
+            .barrier
+            .may_vote_for(group.id, request.last_log_id.as_ref())
+        {
             return Err(in_doubt());
         }
-        let answer = match message.pre_vote {
+        let response = match message.pre_vote {
             true => group.raft.pre_vote(request).await,
             false => group.raft.vote(request).await,
         };
-        let answer = answer.map_err(|e| Status::unavailable(e.to_string()))?;
-        Ok(vote_response_to_wire(&answer, lives.tell(from)))
+        let response = response.map_err(|e| Status::unavailable(e.to_string()))?;
+        Ok(vote_response_to_wire(&response, generations.for_peer(from)))
     }
 
     async fn on_snapshot(
         &self,
         from: NodeId,
         offer: pb::SnapshotOffer,
-        pieces: Streaming<pb::SnapshotRequest>,
+        chunks: Streaming<pb::SnapshotRequest>,
     ) -> Result<SnapshotStream, Status> {
         let group = self.group(offer.group)?;
         reject_if_leading_alone(group)?;
-        if !self.lives.gate.takes_entries() {
+        if !self.generations.barrier.accepts_entries() {
             return Err(in_doubt());
         }
         if !group.may_follow(&vote_from_wire(offer.vote)?) {
             return Err(second_leader());
         }
-        let incoming = Incoming::begin(from, group, offer, pieces).await?;
-        Ok(incoming.answers().boxed())
+        let incoming = Incoming::begin(from, group, offer, chunks).await?;
+        Ok(incoming.responses().boxed())
     }
 
     async fn on_transfer_leader(
@@ -161,14 +167,14 @@ impl RaftHandler for Local {
         message: pb::TransferLeaderRequest,
     ) -> Result<pb::TransferLeaderResponse, Status> {
         let group = self.group(message.group)?;
-        if self.lives.gate.is_closed() {
+        if self.generations.barrier.is_closed() {
             return Err(in_doubt());
         }
         let request = transfer_from_wire(&message)?;
-        let answer = group.raft.handle_transfer_leader(request).await;
-        let answer = answer.map_err(|e| Status::unavailable(e.to_string()))?;
+        let response = group.raft.handle_transfer_leader(request).await;
+        let response = response.map_err(|e| Status::unavailable(e.to_string()))?;
         // This node's log is behind, so the old leader stays.
-        answer.map_err(|e| Status::aborted(e.to_string()))?;
+        response.map_err(|e| Status::aborted(e.to_string()))?;
         Ok(pb::TransferLeaderResponse {})
     }
 

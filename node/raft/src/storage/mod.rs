@@ -1,0 +1,15 @@
+//! The data directory of a member, and openraft's storage traits on top of it.
+//!
+//! - `identity`: the directory's layout, lock and `node.json`.
+//! - `log_store`: a group's Raft log, on top of `wal`.
+//! - `state_machine`: applies committed entries.
+//! - `snapshot`: the snapshot files.
+//! - `install`: installs a leader's snapshot.
+//! - `space`: what a node does when its disk is nearly full or slow.
+
+pub(crate) mod identity;
+pub(crate) mod install;
+pub(crate) mod log_store;
+pub(crate) mod snapshot;
+pub(crate) mod space;
+pub(crate) mod state_machine;
