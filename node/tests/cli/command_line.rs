@@ -57,7 +57,7 @@ fn a_wrong_log_filter_is_refused() {
     let flags = [&flags[..], &[data_dir.to_str().unwrap()]].concat();
     let output = roomcast(&flags, &[("ROOMCAST_LOG", "roomcast=loud")]);
     assert_eq!(output.status.code(), Some(2));
-    assert!(stderr(&output).contains("ROOMCAST_LOG `roomcast=loud` is no log filter"));
+    assert!(stderr(&output).contains("ROOMCAST_LOG `roomcast=loud` is not a valid log filter"));
     assert!(!data_dir.exists(), "nothing was opened");
 }
 
