@@ -52,7 +52,7 @@ pub mod client_port;
 mod compat;
 pub mod config;
 mod diagnostics;
-mod dispatch;
+mod kubernetes;
 pub mod pubsub;
 pub mod socketio;
 #[cfg(test)]

@@ -12,6 +12,7 @@
 //! - `opaque`: a shared pointer that shortens compile times.
 //! - `process`: signals, the open-file limit and resource usage.
 //! - `rates`: rate limiters.
+//! - `request`: one HTTP request on a connection of its own.
 //! - `shutdown`: cancellation and tracking of tasks.
 //! - `tls`: certificates and TLS for every port.
 //! - `traces`: OpenTelemetry traces of events.
@@ -30,6 +31,7 @@ pub mod metrics;
 pub mod opaque;
 pub mod process;
 pub mod rates;
+pub mod request;
 pub mod shutdown;
 pub mod tls;
 pub mod traces;

@@ -20,5 +20,5 @@ pub use self::http::{
 /// The HTTP client, under its released path and names.
 #[doc(hidden)]
 pub mod client {
-    pub use crate::cli::client::{ApiRequest as Asked, RequestError, request, request_trusting};
+    pub use roomcast_base::request::{ApiRequest as Asked, RequestError, request, request_trusting};
 }

@@ -3,6 +3,7 @@
 //! - `server`: the public `Server`, its builder, and the order of startup.
 //! - `api_port`: the API port's routes and authorization.
 //! - `clients`: client authentication and the permission policy.
+//! - `dispatch`: chooses between the built-in handler and a backend.
 //! - `secrets`: reloadable API tokens and webhook secrets.
 //! - `tls`: the ports' certificates.
 //! - `logging`: the server log.
@@ -13,6 +14,7 @@
 mod api_port;
 mod clients;
 pub mod demo;
+mod dispatch;
 pub(crate) mod logging;
 mod observing;
 mod page;

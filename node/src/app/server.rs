@@ -1,6 +1,5 @@
 //! [`Server`] and its builder: a node with an embedded application.
 
-mod statefulset;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -17,6 +16,7 @@ use super::{
     ClientSide, Node, PortTls, ServeError, adapter_start, backends, listen, observing,
     own_settings, secrets, serve_api, shut_down,
 };
+use crate::kubernetes::statefulset;
 use crate::adapter::{Adapter, SettingsMemory};
 use crate::backend::Backends;
 use crate::backend::webhook;

@@ -201,7 +201,7 @@ impl Backends {
         Self(hub)
     }
 
-    /// Returns the backends' handler and the built-in handler, for `crate::dispatch`.
+    /// Returns the backends' handler and the built-in handler, for `crate::app::dispatch`.
     pub(crate) fn handlers(&self) -> (BackendHandler, SharedHandler) {
         let hub = &self.0;
         (BackendHandler(Arc::clone(hub)), Arc::clone(&hub.builtin))

@@ -10,7 +10,8 @@ use bytes::{Buf, Bytes};
 use tokio::sync::mpsc;
 
 use super::client::download::Download;
-use super::client::{ApiClient, RequestError};
+use super::client::ApiClient;
+use roomcast_base::request::RequestError;
 use super::error::OperatorError;
 use crate::backup::{self, FileError};
 use roomcast_base::clock::unix_time;

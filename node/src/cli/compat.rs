@@ -6,7 +6,7 @@
 use clap::{ArgMatches, FromArgMatches};
 
 pub use super::backup::BackupCommandError;
-pub use super::client::kubernetes::PodError;
+pub use crate::kubernetes::pod::PodError;
 pub use super::error::OperatorError;
 
 fn args<T: FromArgMatches>(matches: &ArgMatches) -> T {

@@ -1,7 +1,7 @@
 //! The error of the commands that call a node's API port.
 
-use super::client::RequestError;
-use super::client::kubernetes::PodError;
+use roomcast_base::request::RequestError;
+use crate::kubernetes::pod::PodError;
 use crate::config::parse;
 
 /// Why a command that calls the API port failed.

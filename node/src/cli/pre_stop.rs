@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::client::kubernetes::Pod;
-use super::client::{ApiClient, RequestError};
+use crate::kubernetes::pod::Pod;
+use super::client::ApiClient;
+use roomcast_base::request::RequestError;
 use super::error::OperatorError;
 use crate::config::parse;
 

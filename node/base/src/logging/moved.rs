@@ -4,7 +4,7 @@
 //! repeated for the paths that the code has now.
 
 /// The top-level modules of the main crate.
-const MODULES: &str = "adapter api app auth backend backup cli client_port config diagnostics dispatch pubsub socketio";
+const MODULES: &str = "adapter api app auth backend backup cli client_port config diagnostics kubernetes pubsub socketio";
 
 /// Moves after release fcde98f: the old path below `roomcast::`, and the path in b9a3b6e.
 const AFTER_FIRST_RELEASE: &[(&str, &str)] = &[
@@ -34,6 +34,7 @@ const AFTER_SECOND_RELEASE: &[(&str, &str)] = &[
     ("backend::peers", "roomcast::backend::peer_service"),
     ("backend::routes", "roomcast::backend::call_table"),
     ("backend::tying", "roomcast::backend::binding"),
+    ("app::server::statefulset", "roomcast::kubernetes::statefulset"),
     ("check", "roomcast::cli::check"),
     ("clock", "roomcast_base::clock"),
     ("demo", "roomcast::app::demo"),

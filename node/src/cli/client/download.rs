@@ -9,7 +9,7 @@ use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use tokio::time::timeout;
 
-use super::{ApiRequest, RequestError, broken, connect};
+use roomcast_base::request::{ApiRequest, RequestError, broken, connect};
 use roomcast_base::tls::Trust;
 
 /// A response that is being read.

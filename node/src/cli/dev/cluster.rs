@@ -17,7 +17,7 @@ use super::balancer::{Backend, Balancer};
 use super::login::{self, Files};
 use super::plan::{NodePlan, Plan};
 use super::supervisor::{ChildEvent, Stop, Supervisor};
-use crate::cli::client::{self, ApiRequest};
+use roomcast_base::request::{self, ApiRequest};
 use crate::config::{DevConfig, parse};
 use roomcast_base::process::EndSignals;
 use roomcast_core::ids::NodeId;
@@ -255,7 +255,7 @@ async fn probe(backends: &[Backend], plan: &Plan, stop: &Stop) {
 
 async fn is_ready(backend: &Backend) -> bool {
     let address = backend.address.to_string();
-    let response = client::request(&address, ApiRequest::get("/readyz"), PROBE_TIMEOUT).await;
+    let response = request::request(&address, ApiRequest::get("/readyz"), PROBE_TIMEOUT).await;
     response.is_ok_and(|(status, _)| status.is_success())
 }
 

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::*;
 use crate::adapter::SettingInForce;
-use crate::cli::client::{self, ApiRequest};
+use roomcast_base::request::{self, ApiRequest};
 use roomcast_core::ids::{GroupId, NodeId};
 
 #[derive(Default)]
@@ -164,7 +164,7 @@ impl Fixture {
             body: body.as_ref(),
             token: None,
         };
-        let answer = client::request(&self.address, asked, patience).await;
+        let answer = request::request(&self.address, asked, patience).await;
         let (status, bytes) = answer.unwrap();
         let text = String::from_utf8(bytes.to_vec()).unwrap();
         (
@@ -345,7 +345,7 @@ async fn connections_above_the_bound_wait_for_their_turn() {
     let idle = TcpStream::connect(&port.address).await.unwrap();
     tokio::time::sleep(Duration::from_millis(50)).await;
     let short = Duration::from_millis(300);
-    let waiting = client::request(&port.address, ApiRequest::get("/v1/status"), short).await;
+    let waiting = request::request(&port.address, ApiRequest::get("/v1/status"), short).await;
     assert!(
         matches!(waiting, Err(client::RequestError::Timeout { .. })),
         "{waiting:?}"

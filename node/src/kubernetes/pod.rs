@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
-use crate::cli::client::{self, ApiRequest, RequestError};
+use roomcast_base::request::{self, ApiRequest, RequestError};
 use roomcast_base::tls::Trust;
 
 /// The directory in which Kubernetes mounts the service account's credentials.
@@ -183,7 +183,7 @@ impl Pod {
         };
         let trust = self.trust.as_ref();
         let (status, body) =
-            client::request_trusting(&self.server, trust, request, timeout).await?;
+            request::request_trusting(&self.server, trust, request, timeout).await?;
         // The Helm release is being uninstalled. Its disks remain, and so does the cluster.
         if status == http::StatusCode::NOT_FOUND {
             return Ok(Size(0..0));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use crate::adapter::Adapter;
-use crate::cli::client::kubernetes::{Pod, PodError, Size};
+use crate::kubernetes::pod::{Pod, PodError, Size};
 use crate::config::parse;
 use roomcast_base::logging::with_causes;
 use roomcast_core::ids::NodeId;
@@ -21,7 +21,7 @@ const WATCH_EVERY: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// Removes members that do not respond and whose pods were scaled away. Never returns.
-pub(super) async fn remove_leftovers(adapter: &Adapter) {
+pub(crate) async fn remove_leftovers(adapter: &Adapter) {
     if leave_timeout().is_none() {
         return std::future::pending().await;
     }
@@ -49,7 +49,7 @@ pub(super) async fn remove_leftovers(adapter: &Adapter) {
 
 /// Delays the drain until no scaled-down node is a member, or until this node has left. A node that
 /// stays waits too: the others may need its vote to leave.
-pub(super) async fn finish_scale_down(adapter: &Adapter) {
+pub(crate) async fn finish_scale_down(adapter: &Adapter) {
     let Some(time) = leave_timeout() else {
         return;
     };
