@@ -124,8 +124,9 @@ pub(crate) fn event_parts(data: &[u8]) -> Option<(String, Vec<Value>)> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
+
+    use super::*;
 
     fn text(outgoing: &Outgoing) -> &str {
         std::str::from_utf8(&outgoing.text).unwrap()

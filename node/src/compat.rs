@@ -3,15 +3,16 @@
 //! Programs written against those versions still compile. The paths are hidden from the
 //! documentation, and code in this crate does not use them.
 
-pub use crate::api::{grpc, operations};
-pub use crate::app::demo;
-pub use crate::backend::webhook;
-pub use crate::client_port as server;
 pub use roomcast_base::{metrics, rates, shutdown};
 pub use roomcast_core::{ids, limits};
 pub use roomcast_engine as engine;
 pub use roomcast_raft as raft;
 pub use roomcast_state as state;
+
+pub use crate::api::{grpc, operations};
+pub use crate::app::demo;
+pub use crate::backend::webhook;
+pub use crate::client_port as server;
 
 /// The checks behind `roomcast check`.
 pub mod check {

@@ -169,8 +169,9 @@ fn retry_after(headers: &HeaderMap<http::HeaderValue>) -> Option<Duration> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use bytes::Bytes;
+
+    use super::*;
 
     #[test]
     fn text_that_is_not_utf8_is_not_sent() {

@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use crate::fake::*;
 use http::HeaderValue;
 use http::header::AUTHORIZATION;
 use roomcast_client::{
     AckError, Auth, Client, ClientError, ClientOptions, Inbox, Notice, RenewError, SocketOptions,
 };
 use serde_json::{Value, json};
+
+use crate::fake::*;
 
 const REPLY: &str = r#"40{"sid":"s"}"#;
 const EXPIRED: &str = r#"44{"message":"too old","data":{"code":"token_expired"}}"#;

@@ -3,13 +3,14 @@
 
 use std::time::Duration;
 
-use crate::fake::*;
 use bytes::Bytes;
 use roomcast_client::{
     AckError, Args, Client, ClientError, ClientOptions, DisconnectReason, EmitError, Notice,
     SocketOptions,
 };
 use serde_json::json;
+
+use crate::fake::*;
 
 /// A deadline that no test reaches.
 const LONG: Duration = Duration::from_secs(20);

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use crate::fake::*;
 use bytes::Bytes;
 use roomcast_client::{
     Args, Client, ErrorCode, HistoryQuery, MembersQuery, Publish, Pubsub, SocketOptions,
 };
 use serde_json::json;
+
+use crate::fake::*;
 
 /// A connected client and its server's end. The inbox is dropped.
 async fn start() -> (Client, Peer, Pubsub) {

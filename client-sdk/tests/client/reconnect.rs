@@ -2,12 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use crate::fake::*;
 use roomcast_client::{
     AckError, Args, Client, DisconnectReason, EmitError, EndpointOrder, SocketOptions,
 };
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::fake::*;
 
 const REPLY: &str = r#"40{"sid":"s","pid":"p"}"#;
 const RESUME: &str = r#"40{"pid":"p"}"#;

@@ -1,8 +1,9 @@
 //! Tests what a reconnect sends, and that no event is lost or delivered twice.
 
-use crate::fake::*;
 use bytes::Bytes;
 use roomcast_client::{Acknowledgement, Inbox, ResumeReport, ResumeToken, Socket, SocketOptions};
+
+use crate::fake::*;
 
 const REPLY: &str = r#"40{"sid":"s","pid":"p"}"#;
 

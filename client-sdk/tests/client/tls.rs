@@ -1,7 +1,8 @@
 //! Tests TLS with the test certificates.
 
-use crate::fake::*;
 use roomcast_client::{Client, Inbox, Socket, SocketOptions, Tls};
+
+use crate::fake::*;
 
 const REPLY: &str = r#"40{"sid":"s","pid":"p"}"#;
 

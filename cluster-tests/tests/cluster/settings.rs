@@ -2,6 +2,7 @@
 //! end with equal state, and so does one that is restarted with other values.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use roomcast_cluster_tests::client::{CallError, Client};
@@ -9,7 +10,6 @@ use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::raw::{RawClient, RawSpec};
 use roomcast_cluster_tests::replicas;
 use serde_json::{Map, json};
-use std::sync::Arc;
 
 const SOON: Duration = Duration::from_secs(7);
 /// Comparisons of every group that must agree.

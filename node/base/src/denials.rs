@@ -6,10 +6,10 @@
 use std::collections::VecDeque;
 
 use parking_lot::Mutex;
+use roomcast_core::limits;
 use serde::{Deserialize, Serialize};
 
 use crate::clock::unix_ms;
-use roomcast_core::limits;
 
 /// The kind of action that was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,11 +3,10 @@
 use std::io;
 use std::net::SocketAddr;
 
+use roomcast_core::limits;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::sleep;
 use tracing::{debug, warn};
-
-use roomcast_core::limits;
 
 /// Binds a listener with `SO_REUSEADDR`, for fast restarts, and a backlog that is long enough for
 /// the reconnecting clients of a failed node.

@@ -11,9 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::time::Instant;
-
 use roomcast_core::limits;
+use tokio::time::Instant;
 
 /// The number of separately locked shards, to reduce contention.
 const SHARDS: usize = 16;

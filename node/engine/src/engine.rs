@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use roomcast_base::metrics;
+use roomcast_core::ids::{Entropy, NodeId};
 use roomcast_proto::engineio::{OpenPacket, Transport};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
@@ -20,8 +22,6 @@ use super::session::{EngineConfig, SessionHandle};
 use super::session_task::SessionTask;
 use super::sid::Sid;
 use super::websocket::{WebSocketSink, WebSocketSource};
-use roomcast_base::metrics;
-use roomcast_core::ids::{Entropy, NodeId};
 
 /// A node's Engine.IO server: opens sessions and owns the state that they share.
 pub struct Engine {

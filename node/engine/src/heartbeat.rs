@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
+use roomcast_core::limits;
 use tokio::time::Instant;
 
 use super::close::CloseReason;
 use super::moving::Due;
 use super::session::EngineConfig;
-use roomcast_core::limits;
 
 /// Number of steps per ping interval. PINGs are rounded down to the start of their step, so the
 /// node wakes once for all sessions in a step and the rounding never delays a PING.

@@ -12,10 +12,10 @@ use std::task::{Context, Poll};
 
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
+use roomcast_core::limits;
 use tokio::sync::Notify;
 
 use super::frames::Frames;
-use roomcast_core::limits;
 
 /// Frames taken from a session's outbox, to be written front first.
 pub type Batch = VecDeque<Arc<Frames>>;

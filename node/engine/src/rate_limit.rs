@@ -5,12 +5,12 @@
 
 use std::time::Duration;
 
-use tokio::time::Instant;
-
-use super::close::CloseReason;
 use roomcast_base::metrics;
 use roomcast_base::rates::{Bucket, Rate};
 use roomcast_core::limits;
+use tokio::time::Instant;
+
+use super::close::CloseReason;
 
 /// Rate limits for each session. `None` means unlimited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use parking_lot::Mutex;
+use roomcast_core::limits;
 use tokio::time::Instant;
 
 use super::close::CloseReason;
 use super::session::SessionHandle;
 use super::sid::Sid;
-use roomcast_core::limits;
 
 /// The locks are held briefly, but every handshake and every close takes one.
 const SHARD_COUNT: usize = 64;

@@ -12,6 +12,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use roomcast_core::limits;
 use tokio::sync::{Notify, oneshot};
 
 use super::batch_writer;
@@ -24,7 +25,6 @@ use super::outbox::{Closed, Outbox, OutboxLimits, Output, PushError};
 use super::polling::PollingLink;
 use super::rate_limit::IntakeLimits;
 use super::sid::Sid;
-use roomcast_core::limits;
 
 /// Settings of all sessions of a node; immutable.
 #[derive(Debug, Clone)]

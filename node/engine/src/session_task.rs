@@ -11,6 +11,8 @@ use std::sync::{Arc, LazyLock};
 use std::task::Poll;
 
 use parking_lot::Mutex;
+use roomcast_base::metrics;
+use roomcast_core::limits;
 use roomcast_proto::engineio::Packet;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tracing::debug;
@@ -25,8 +27,6 @@ use super::rate_limit::RateLimiter;
 use super::registry::Registry;
 use super::session::SessionHandle;
 use super::transport::{FrameSink, PacketSource, TransportError};
-use roomcast_base::metrics;
-use roomcast_core::limits;
 
 static PING: LazyLock<Arc<Frames>> = LazyLock::new(|| Frames::heartbeat(b"2"));
 

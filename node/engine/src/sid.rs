@@ -3,9 +3,8 @@
 
 use std::fmt;
 
-use roomcast_proto::base36::Base36;
-
 use roomcast_core::ids::{Entropy, NodeId, SocketId};
+use roomcast_proto::base36::Base36;
 
 /// The ID of an Engine.IO session, formatted as `<node, base 36>.<22 characters of base64>`.
 ///

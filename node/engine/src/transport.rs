@@ -8,13 +8,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use roomcast_core::limits;
 use roomcast_proto::engineio::Packet;
 use roomcast_proto::websocket::FrameError;
 
 use super::client::ClientKind;
 use super::close::CloseReason;
 use super::outbox::{Batch, Outbox, SharedWriter, Written};
-use roomcast_core::limits;
 
 /// Why a transport yields no more packets.
 #[derive(Debug, thiserror::Error)]

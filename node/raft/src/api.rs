@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-
-use crate::peers::PeerAddress;
 use roomcast_core::ids::{Entropy, GroupId, NodeId};
 use roomcast_core::limits::REGIONAL_ROUND_TRIP;
+
+use crate::peers::PeerAddress;
 
 /// The replicated state machine of one group. A higher layer implements it.
 #[async_trait]

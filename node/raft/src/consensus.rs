@@ -10,6 +10,8 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use roomcast_base::opaque::Opaque;
+use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
 use tokio::net::TcpListener;
@@ -37,8 +39,6 @@ use crate::storage::space;
 use crate::storage::state_machine::blocking;
 use crate::ticker;
 use crate::wal::{Reclaimed, RetainedHistory, Space, Wal};
-use roomcast_base::opaque::Opaque;
-use roomcast_core::ids::{GroupId, NodeId};
 
 /// A handle to a node's Raft groups. Clones share the groups.
 #[derive(Clone)]

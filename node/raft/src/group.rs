@@ -13,6 +13,7 @@ use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
 use openraft::raft::ClientWriteResult;
 use openraft::{Instant as _, Raft, ServerState};
+use roomcast_core::ids::{GroupId, NodeId};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
@@ -36,7 +37,6 @@ use crate::ticker::LeaderContact;
 use crate::transfer::{OutgoingSnapshots, PartialSnapshot};
 use crate::types::{LogEntry, LogId, Proposal, StoredMembership, TypeConfig, Vote};
 use crate::wal::{Space, Wal};
-use roomcast_core::ids::{GroupId, NodeId};
 
 /// How often a snapshot request is repeated while an older snapshot is being built.
 const SNAPSHOT_RETRY: Duration = Duration::from_millis(500);

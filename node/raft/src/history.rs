@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use bytes::Bytes;
+use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_proto::peer as pb;
 
 use crate::api::ReadError;
@@ -18,7 +19,6 @@ use crate::storage::log_store::to_record;
 use crate::storage::state_machine::blocking;
 use crate::types::{Content, LogEntry};
 use crate::wal::{Record, Space, Wal};
-use roomcast_core::ids::{GroupId, NodeId};
 
 /// How many remote entries a reader requests at once. Each may have the maximum size.
 const REMOTE_ENTRY_COUNT: usize = 16;

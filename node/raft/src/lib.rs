@@ -54,11 +54,6 @@ mod wal;
 #[cfg(test)]
 mod tests;
 
-pub use crate::peers::{
-    BackendStream, BackendsStream, MemberTls, Outside, PeerAddress, PeerContact, PeerHandler,
-    ProposeStream, UpgradeStream, Waits,
-};
-pub use crate::wal::{Part, RetainedHistory};
 pub use api::{
     ChangeError, Committed, Config, FatalHook, FrozenState, GroupStatus, ProposeError, ReadError,
     RestoreError, SnapshotError, StartError, StateMachine, Timings, exit_process,
@@ -70,3 +65,9 @@ pub use history::Backfilled;
 pub use roomcast_core::limits::PEER_MESSAGE_BYTES_MAX as MESSAGE_BYTES_MAX;
 pub use settings::ENTRY_BYTES_MAX;
 pub use storage::identity::stored_groups;
+
+pub use crate::peers::{
+    BackendStream, BackendsStream, MemberTls, Outside, PeerAddress, PeerContact, PeerHandler,
+    ProposeStream, UpgradeStream, Waits,
+};
+pub use crate::wal::{Part, RetainedHistory};

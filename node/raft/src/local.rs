@@ -8,6 +8,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use roomcast_core::ids::{GroupId, NodeId};
+use roomcast_core::limits::{CALLER_REMEMBERED, NODE_ID_MAX, STARTING_NODES_WAIT};
 use roomcast_proto::peer as pb;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -24,8 +26,6 @@ use crate::safety::other_cluster::{self, Meeting};
 use crate::startup::bootstrap::canonical;
 use crate::storage::identity::{Identity, Stage};
 use crate::storage::space;
-use roomcast_core::ids::{GroupId, NodeId};
-use roomcast_core::limits::{CALLER_REMEMBERED, NODE_ID_MAX, STARTING_NODES_WAIT};
 
 /// The state that the start-up code, the peer service and the `Consensus` handle share.
 pub(crate) struct LocalNode {

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::SnapshotPolicy;
+use roomcast_core::limits::PEER_MESSAGE_BYTES_MAX;
 
 use crate::api::{StartError, Timings};
-use roomcast_core::limits::PEER_MESSAGE_BYTES_MAX;
 
 /// The maximum size of the command in one entry (docs/design.md, "P11: bounded").
 pub const ENTRY_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -118,8 +118,9 @@ fn millis(duration: Duration) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use roomcast_core::limits::{PEER_ROUND_TRIP_MAX, REGIONAL_ROUND_TRIP};
+
+    use super::*;
 
     #[test]
     fn the_regional_timings_are_valid_and_wrong_ones_are_refused() {

@@ -8,13 +8,13 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::{RaftMetrics, RaftServerMetrics};
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{Instant as _, ServerState};
+use roomcast_core::ids::GroupId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::api::{FatalHook, GroupStatus};
 use crate::storage::log_store::LogStore;
 use crate::types::TypeConfig;
-use roomcast_core::ids::GroupId;
 
 /// The minimum interval between status updates while only entries change. Each entry changes the
 /// metrics several times, and handling every change would cost more than the entry itself.

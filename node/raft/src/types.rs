@@ -11,9 +11,8 @@ use openraft::entry::{RaftEntry, RaftPayload};
 use openraft::impls::leader_id_std;
 use openraft::type_config::alias;
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
-
 use roomcast_core::ids::NodeId;
+use tokio::sync::oneshot;
 
 openraft::declare_raft_types!(
     /// Standard Raft (one leader per term), so that a log id is (term, index).

@@ -7,9 +7,17 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use roomcast_base::late::Late;
+use roomcast_base::opaque::Opaque;
+use roomcast_core::ids::{Entropy, GroupId, NodeId, SocketId};
+use roomcast_core::limits;
+use roomcast_engine::Engine;
 use roomcast_proto::command::Settings;
 use roomcast_proto::peer;
 use roomcast_proto::socketio::Parser;
+use roomcast_raft::peers::{Outside, PeerAddress, PeerHandler};
+use roomcast_raft::{Config, Consensus, ProposeError, StartError, StateMachine};
+use roomcast_state::{Event, bucket_of};
 use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
@@ -34,14 +42,6 @@ use super::nodes::gateways::{self, GatewayDirectory};
 use super::nodes::relay::Relay;
 use super::nodes::requests::{Answer, Requests};
 use super::nodes::server_events::{ServerAnswers, ServerEvent, ServerEvents};
-use roomcast_base::late::Late;
-use roomcast_base::opaque::Opaque;
-use roomcast_core::ids::{Entropy, GroupId, NodeId, SocketId};
-use roomcast_core::limits;
-use roomcast_engine::Engine;
-use roomcast_raft::peers::{Outside, PeerAddress, PeerHandler};
-use roomcast_raft::{Config, Consensus, ProposeError, StartError, StateMachine};
-use roomcast_state::{Event, bucket_of};
 
 /// The parameters of [`Adapter::start`].
 #[derive(Debug)]

@@ -5,8 +5,13 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::RwLock;
+use roomcast_base::opaque::Opaque;
+use roomcast_core::ids::{Entropy, GroupId, NodeId, Position, SocketId};
+use roomcast_core::limits;
 use roomcast_proto::command::{Settings, op::Kind};
 use roomcast_proto::socketio::Parser;
+use roomcast_raft::Consensus;
+use roomcast_state::{Event, GroupState};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::delivery::catch_up::CatchUp;
@@ -29,11 +34,6 @@ use super::maintenance::acknowledge::OwnedSockets;
 use super::maintenance::expiries::Expiries;
 use super::maintenance::settings::Changes;
 use super::nodes::requests::Requests;
-use roomcast_base::opaque::Opaque;
-use roomcast_core::ids::{Entropy, GroupId, NodeId, Position, SocketId};
-use roomcast_core::limits;
-use roomcast_raft::Consensus;
-use roomcast_state::{Event, GroupState};
 
 /// One Raft group on this node.
 #[derive(Debug)]

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use roomcast_proto::socketio::Parser;
-
-use super::delivery::socket::{CatchUps, LocalSocket, SocketInfo};
 use roomcast_core::ids::{Entropy, Pid, Position, SocketId};
 use roomcast_engine::outbox::{Batch, Written};
 use roomcast_engine::{Counters, Frames, OutboxLimits, SessionHandle, Sid};
+use roomcast_proto::socketio::Parser;
 use roomcast_state::Event;
+
+use super::delivery::socket::{CatchUps, LocalSocket, SocketInfo};
 
 /// A session whose outbox takes `frames_max` frames and is never written.
 pub(crate) fn session(frames_max: usize) -> SessionHandle {

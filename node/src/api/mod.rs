@@ -20,5 +20,7 @@ pub use self::http::{
 /// The HTTP client, under its released path and names.
 #[doc(hidden)]
 pub mod client {
-    pub use roomcast_base::request::{ApiRequest as Asked, RequestError, request, request_trusting};
+    pub use roomcast_base::request::{
+        ApiRequest as Asked, RequestError, request, request_trusting,
+    };
 }

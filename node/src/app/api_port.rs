@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use roomcast_base::shutdown::Tasks;
+
 use super::{Node, NodeHandle, ServeError, secrets};
 use crate::api::grpc;
 use crate::api::http::{self, Access, ApiAuth, Services};
 use crate::config::{Mode, ServeConfig};
-use roomcast_base::shutdown::Tasks;
 
 /// Collects everything that the API port serves.
 pub(super) fn services(node: &Node) -> Services {

@@ -4,12 +4,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use roomcast_base::files::Watched;
+use roomcast_base::shutdown::Tasks;
+
 use crate::auth::Authenticator;
 use crate::auth::tokens::TokenVerifier;
 use crate::config::{Mode, Permissions, ServeConfig};
 use crate::pubsub::Authorizer;
-use roomcast_base::files::Watched;
-use roomcast_base::shutdown::Tasks;
 
 /// The token verifier and permission policy for Socket.IO clients.
 pub(super) struct ClientAccess {

@@ -1,11 +1,11 @@
 //! The handler for the demo page in development mode.
 
 use async_trait::async_trait;
+use roomcast_core::ids::NodeId;
 use serde_json::json;
 
 use crate::pubsub::Pubsub;
 use crate::socketio::{Ack, ConnectRequest, Decision, Event, Handler, Known, Socket, Unadmitted};
-use roomcast_core::ids::NodeId;
 
 /// The built-in handler plus the event `whereami`. That event tells a client which node it is
 /// connected to, so that the user can kill that node.

@@ -26,6 +26,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use clients::ClientAccess;
+pub(crate) use page::router as page;
+use roomcast_base::metrics::Metrics;
+use roomcast_base::process;
+use roomcast_base::shutdown::Tasks;
+use roomcast_core::ids::Entropy;
+use roomcast_core::limits;
+use roomcast_engine::{DrainPace, Engine, EngineConfig};
+use roomcast_raft::{Outside, PeerAddress, Timings};
+pub use server::{Server, ServerBuilder};
+use tls::PortTls;
 use tokio::net::TcpListener;
 
 use crate::adapter::{Adapter, Forwarder, OwnSettings, Start};
@@ -40,18 +51,6 @@ use crate::diagnostics::sampler;
 use crate::diagnostics::{self, Diagnostics};
 use crate::pubsub::{Authorizer, Pubsub};
 use crate::socketio::{Clients, Door, Gate, NamespaceError, Namespaces, SharedHandler};
-use clients::ClientAccess;
-use roomcast_base::metrics::Metrics;
-use roomcast_base::process;
-use roomcast_base::shutdown::Tasks;
-use roomcast_core::ids::Entropy;
-use roomcast_core::limits;
-use roomcast_engine::{DrainPace, Engine, EngineConfig};
-use roomcast_raft::{Outside, PeerAddress, Timings};
-use tls::PortTls;
-
-pub(crate) use page::router as page;
-pub use server::{Server, ServerBuilder};
 
 /// The reason why a node did not start.
 #[derive(Debug, thiserror::Error)]

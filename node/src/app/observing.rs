@@ -3,13 +3,14 @@
 use std::io;
 use std::sync::Arc;
 
+use roomcast_base::shutdown::Tasks;
+use roomcast_base::traces;
+
 use super::Node;
 use crate::api::http::ApiAuth;
 use crate::config::{Mode, ServeConfig};
 use crate::diagnostics::admin_ui::AdminUi;
 use crate::socketio::Namespaces;
-use roomcast_base::shutdown::Tasks;
-use roomcast_base::traces;
 
 /// Starts exporting traces, if a collector is configured.
 pub(super) fn trace(config: &ServeConfig, tasks: &Tasks) -> io::Result<()> {

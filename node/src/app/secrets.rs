@@ -4,11 +4,11 @@
 use std::io;
 use std::sync::Arc;
 
+use roomcast_base::files::Watched;
+use roomcast_base::shutdown::Tasks;
 use tokio::sync::watch;
 
 use crate::config::{self, ApiTokens, ServeConfig, WebhookSecret};
-use roomcast_base::files::Watched;
-use roomcast_base::shutdown::Tasks;
 
 /// Watches the API port's tokens.
 pub(super) fn of_api(tokens: &ApiTokens, tasks: &Tasks) -> io::Result<watch::Receiver<ApiTokens>> {

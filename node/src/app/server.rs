@@ -1,6 +1,5 @@
 //! [`Server`] and its builder: a node with an embedded application.
 
-
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -8,6 +7,11 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use http::{Extensions, HeaderMap};
+use roomcast_base::process::{self, EndSignals};
+use roomcast_base::shutdown::Tasks;
+use roomcast_core::ids::Entropy;
+use roomcast_core::limits;
+use roomcast_engine::{Forbidden, Handshake};
 use tokio::net::TcpListener;
 use tokio::signal::unix::Signal;
 
@@ -16,18 +20,13 @@ use super::{
     ClientSide, Node, PortTls, ServeError, adapter_start, backends, listen, observing,
     own_settings, secrets, serve_api, shut_down,
 };
-use crate::kubernetes::statefulset;
 use crate::adapter::{Adapter, SettingsMemory};
 use crate::backend::Backends;
 use crate::backend::webhook;
 use crate::config::{ConfigErrors, Mode, Role, ServeConfig};
 use crate::diagnostics::exposure;
+use crate::kubernetes::statefulset;
 use crate::socketio::{Gate, Io, Namespace, Namespaces, Routes};
-use roomcast_base::process::{self, EndSignals};
-use roomcast_base::shutdown::Tasks;
-use roomcast_core::ids::Entropy;
-use roomcast_core::limits;
-use roomcast_engine::{Forbidden, Handshake};
 
 /// The polling interval of [`Server::ready`].
 const READY_STEP: Duration = Duration::from_millis(5);

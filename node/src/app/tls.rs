@@ -2,9 +2,10 @@
 
 use std::io;
 
-use crate::config::ServeConfig;
 use roomcast_base::shutdown::Tasks;
 use roomcast_base::tls::{API_PROTOCOLS, CLIENT_PROTOCOLS, MemberTls, Plaintext, TlsPort};
+
+use crate::config::ServeConfig;
 
 /// The TLS configuration of each port. `None` means plaintext.
 #[derive(Debug, Clone)]

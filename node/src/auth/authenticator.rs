@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use roomcast_base::clock::unix_time;
+use roomcast_engine::Handshake;
 use roomcast_proto::command;
 use serde_json::Value;
 use tokio::time::Instant;
 
 use super::jwt::{Claims, EXPIRED, LEEWAY_S, UnverifiedToken, VerifiedToken};
 use super::tokens::{TokenVerifier, VerifyError};
-use roomcast_base::clock::unix_time;
-use roomcast_engine::Handshake;
 
 /// Whether a namespace admits clients without a token.
 type TakesGuests = Arc<dyn Fn(&str) -> bool + Send + Sync>;

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use roomcast_proto::command::Revoke;
-use roomcast_proto::command::revoke::Whose;
-
 use roomcast_base::clock::unix_time;
 use roomcast_core::limits;
+use roomcast_proto::command::Revoke;
+use roomcast_proto::command::revoke::Whose;
 
 /// Selects the tokens to revoke, and how long the revocation lasts.
 ///

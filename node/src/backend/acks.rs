@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 
 use parking_lot::Mutex;
+use roomcast_base::metrics;
+use roomcast_core::limits;
 use roomcast_proto::api::{self, done};
 use roomcast_proto::offset::Offset;
 use serde_json::json;
@@ -11,8 +13,6 @@ use tokio::task::AbortHandle;
 use super::call::{CallError, DeferredAck};
 use crate::api::messages::{self, Payload};
 use crate::socketio::{Ack, Code, Refusal, Socket};
-use roomcast_base::metrics;
-use roomcast_core::limits;
 
 /// The deferred acknowledgements of one socket, oldest first. Dropping this cancels them.
 #[derive(Debug, Default)]

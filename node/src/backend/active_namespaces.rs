@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
+use roomcast_core::limits;
+use roomcast_state::MembersQuery;
 use tokio::time::sleep;
 
 use super::hub::Hub;
 use crate::adapter::Adapter;
-use roomcast_core::limits;
-use roomcast_state::MembersQuery;
 
 /// The namespaces that have had sessions. Entries stay until the node stops, because sessions can
 /// expire while their clients wait.

@@ -9,16 +9,16 @@ use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use parking_lot::Mutex;
 use prost::Message as _;
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits;
 use roomcast_proto::peer::{AnnouncedBackend, BackendsList, BackendsSeen};
+use roomcast_raft::peers::BackendsStream;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::registry::Backend;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits;
-use roomcast_raft::peers::BackendsStream;
 
 /// The list of local backends, and its subscribers.
 #[derive(Debug)]

@@ -5,6 +5,9 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use parking_lot::Mutex;
+use roomcast_base::logging::LogThrottle;
+use roomcast_base::metrics;
+use roomcast_core::limits;
 use roomcast_proto::api::{Connected, done, from_backend, to_backend};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -16,9 +19,6 @@ use super::hub::Hub;
 use super::registry::Binding;
 use crate::config::Policy;
 use crate::socketio::{ServedBy, Socket, Unadmitted};
-use roomcast_base::logging::LogThrottle;
-use roomcast_base::metrics;
-use roomcast_core::limits;
 
 static AWAITED: LogThrottle = LogThrottle::new();
 

@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use roomcast_base::metrics;
+use roomcast_core::limits;
 use roomcast_proto::api::{done, from_backend, to_backend};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
@@ -14,8 +16,6 @@ use super::hub::Hub;
 use super::registry::{Backend, Transport};
 use super::stream::BackendStream;
 use super::tunnel::OpenTunnel;
-use roomcast_base::metrics;
-use roomcast_core::limits;
 
 /// The reason why a call got no reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,11 +3,10 @@
 use std::collections::HashMap;
 
 use parking_lot::Mutex;
+use roomcast_core::limits;
 use roomcast_proto::api::{Done, done, from_backend, to_backend};
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc};
 use tokio::time::timeout;
-
-use roomcast_core::limits;
 
 /// A reply to a call.
 #[derive(Debug)]

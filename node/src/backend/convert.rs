@@ -1,5 +1,7 @@
 //! Converts between the server's types and the messages of the backend stream.
 
+use roomcast_core::limits;
+use roomcast_engine::{Handshake, header_text};
 use roomcast_proto::api::{self, EmitWithAckResponse, PublishResponse, handshake::Pair, result};
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::plain;
@@ -9,8 +11,6 @@ use serde_json::value::RawValue;
 use crate::api::messages;
 use crate::auth::jwt::Claims;
 use crate::socketio::{Admission, Answers, OperationError, Recovery, Refusal, Rejection, Socket};
-use roomcast_core::limits;
-use roomcast_engine::{Handshake, header_text};
 
 /// Converts a client's Engine.IO handshake.
 pub(super) fn handshake(handshake: &Handshake) -> api::Handshake {

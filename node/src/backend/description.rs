@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use roomcast_core::limits;
 use roomcast_proto::api::{Hello, Registration};
 
 use crate::config::{Fit, NamespacePattern};
 use crate::socketio::{Event, Socket};
-use roomcast_core::limits;
 
 /// A backend's validated `Hello`.
 #[derive(Debug)]

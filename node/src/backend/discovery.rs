@@ -5,6 +5,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use prost::Message as _;
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits;
 use roomcast_proto::api::Hello;
 use roomcast_proto::peer::BackendsList;
 use tokio::sync::mpsc;
@@ -14,8 +16,6 @@ use super::description::Description;
 use super::hub::Hub;
 use super::registry::{Backend, Transport};
 use super::tunnel::Tunnel;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits;
 
 /// Subscribes to every member, including new ones, until the node stops.
 pub(super) async fn run(hub: Arc<Hub>) {

@@ -5,6 +5,10 @@
 
 use std::sync::Arc;
 
+use roomcast_base::logging::LogThrottle;
+use roomcast_core::ids::SocketId;
+use roomcast_core::limits;
+use roomcast_engine::CloseReason;
 use roomcast_proto::api::{Admit, Disconnected, Expired, SocketEvent};
 use roomcast_proto::api::{admission, done, from_backend, to_backend};
 use serde_json::json;
@@ -24,10 +28,6 @@ use crate::socketio::{
     Ack, Code, ConnectRequest, Decision, Event, ExpiredSession, Io, Known, Refusal, Rejection,
     ServedBy, Socket, Unadmitted,
 };
-use roomcast_base::logging::LogThrottle;
-use roomcast_core::ids::SocketId;
-use roomcast_core::limits;
-use roomcast_engine::CloseReason;
 
 /// The maximum number of backends that are tried, one after another, for an expired session.
 const EXPIRED_ATTEMPTS_MAX: usize = 2;

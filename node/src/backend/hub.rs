@@ -4,6 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use roomcast_base::late::Late;
+use roomcast_base::metrics;
+use roomcast_base::shutdown::Tasks;
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits;
 use roomcast_proto::api::backend_server::BackendServer;
 use tokio::time::{Instant, timeout};
 
@@ -19,11 +24,6 @@ use crate::api::messages::BackendReport;
 use crate::config::{BackendConfig, Policy};
 use crate::pubsub::Presence;
 use crate::socketio::SharedHandler;
-use roomcast_base::late::Late;
-use roomcast_base::metrics;
-use roomcast_base::shutdown::Tasks;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits;
 
 /// The settings for [`Backends::start`].
 #[derive(Clone)]

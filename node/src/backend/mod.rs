@@ -43,7 +43,8 @@ mod stream;
 mod tunnel;
 pub mod webhook;
 
-#[doc(hidden)]
-pub use crate::api::messages::BackendReport as BackendStatus;
 pub(crate) use handler::{BackendHandler, Routed};
 pub use hub::{BackendDoor, BackendSettings, Backends};
+
+#[doc(hidden)]
+pub use crate::api::messages::BackendReport as BackendStatus;

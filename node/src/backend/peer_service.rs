@@ -11,10 +11,13 @@ use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use parking_lot::Mutex;
 use prost::Message as _;
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits;
 use roomcast_proto::api::{FromBackend, ToBackend, to_backend};
 use roomcast_proto::peer::{
     BackendLost, BackendRequest, BackendResponse, BackendsSeen, backend_request, backend_response,
 };
+use roomcast_raft::peers;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tokio_stream::wrappers::ReceiverStream;
@@ -26,9 +29,6 @@ use super::registry::Transport;
 use super::stream::BackendStream;
 use super::tunnel::renumbered;
 use crate::adapter::BackendPeers;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits;
-use roomcast_raft::peers;
 
 #[async_trait]
 impl BackendPeers for Hub {

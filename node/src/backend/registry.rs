@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
 use parking_lot::RwLock;
+use roomcast_core::ids::{NodeId, SocketId};
+use roomcast_core::limits;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -15,8 +17,6 @@ use super::stream::BackendStream;
 use super::tunnel::Tunnel;
 use crate::config::{Fit, NamespacePattern};
 use crate::socketio::ServedBy;
-use roomcast_core::ids::{NodeId, SocketId};
-use roomcast_core::limits;
 
 /// A connected backend.
 #[derive(Debug)]

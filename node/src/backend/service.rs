@@ -4,8 +4,10 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use roomcast_core::limits;
 use roomcast_proto::api::backend_server::Backend as BackendService;
 use roomcast_proto::api::{FromBackend, Operation, ToBackend, Welcome, from_backend, to_backend};
+use roomcast_state::LEVEL_OF_BACKENDS;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -17,8 +19,6 @@ use super::stream::{BackendStream, Sent};
 use super::tunnel::call_of;
 use crate::api::messages;
 use crate::socketio::Io;
-use roomcast_core::limits;
-use roomcast_state::LEVEL_OF_BACKENDS;
 
 #[derive(Debug)]
 pub(super) struct Service(pub(super) BackendDoor);

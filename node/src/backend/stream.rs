@@ -4,6 +4,7 @@ use std::future::ready;
 use std::sync::Arc;
 
 use futures_util::stream::{BoxStream, StreamExt};
+use roomcast_core::limits;
 use roomcast_proto::api::{Result as Outcome, ToBackend, from_backend, to_backend};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
@@ -12,7 +13,6 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::call_table::{CallTable, OpenError, Replies, Reply, ReplyKind, must_always_send};
-use roomcast_core::limits;
 
 /// The messages that are sent to a backend.
 pub(super) type Sent = BoxStream<'static, Result<ToBackend, Status>>;

@@ -9,6 +9,8 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use prost::Message as _;
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits;
 use roomcast_proto::api::{FromBackend, Result as Outcome, ToBackend, from_backend, to_backend};
 use roomcast_proto::peer::{BackendRequest, BackendResponse, backend_request, backend_response};
 use tokio::sync::mpsc;
@@ -19,8 +21,6 @@ use tonic::{Status, Streaming};
 
 use super::call_table::{CallTable, OpenError, Replies, Reply, ReplyKind, must_always_send};
 use crate::adapter::Adapter;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits;
 
 /// A queued request to the other node.
 #[derive(Debug)]

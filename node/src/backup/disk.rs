@@ -9,17 +9,17 @@ use std::path::Path;
 
 use bytes::Bytes;
 use prost::Message;
+use roomcast_core::ids::{Entropy, GroupId, NodeId};
+use roomcast_core::limits;
 use roomcast_proto::backup as pb;
 use roomcast_proto::command::Command;
+use roomcast_raft::offline::{LogEnd, Reserved, StoppedNode};
+use roomcast_raft::peers::PeerAddress;
+use roomcast_state::GroupState;
 
 use super::BackupError;
 use super::events;
 use super::file::{Encoder, Part, new_header};
-use roomcast_core::ids::{Entropy, GroupId, NodeId};
-use roomcast_core::limits;
-use roomcast_raft::offline::{LogEnd, Reserved, StoppedNode};
-use roomcast_raft::peers::PeerAddress;
-use roomcast_state::GroupState;
 
 /// The contents of a stopped node's data directory.
 pub(crate) struct Disk {

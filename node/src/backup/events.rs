@@ -4,10 +4,9 @@
 //! client secrets.
 
 use bytes::Bytes;
+use roomcast_core::limits;
 use roomcast_proto::backup as pb;
 use roomcast_proto::kept;
-
-use roomcast_core::limits;
 use roomcast_raft::ENTRY_BYTES_MAX;
 use roomcast_state::GroupState;
 

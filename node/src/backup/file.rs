@@ -7,12 +7,11 @@ use std::io::{self, ErrorKind, Read};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
-use roomcast_proto::backup as pb;
-use xxhash_rust::xxh3::Xxh3;
-
 use roomcast_base::clock::unix_time;
 use roomcast_core::ids::{Entropy, NodeId};
 use roomcast_core::limits;
+use roomcast_proto::backup as pb;
+use xxhash_rust::xxh3::Xxh3;
 
 const MAGIC: &[u8; 8] = b"RCBACKUP";
 /// The format version that this build writes, and the newest that it reads.

@@ -25,10 +25,8 @@ pub(crate) use disk::Disk;
 pub(crate) use file::FileError;
 pub(crate) use node::stream;
 pub(crate) use restore::{NewCluster, Restored, restore};
-
-use roomcast_proto::backup::{Group, Header};
-
 use roomcast_core::ids::GroupId;
+use roomcast_proto::backup::{Group, Header};
 use roomcast_raft::offline::OfflineError;
 
 /// The end of the year 9999.

@@ -8,7 +8,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::Stream;
+use roomcast_core::ids::GroupId;
+use roomcast_core::limits;
 use roomcast_proto::backup as pb;
+use roomcast_state::GroupState;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::StreamExt;
@@ -17,9 +20,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::events;
 use super::file::{Encoder, Part, new_header};
 use crate::adapter::{Adapter, PinnedEvents};
-use roomcast_core::ids::GroupId;
-use roomcast_core::limits;
-use roomcast_state::GroupState;
 
 /// Starts a backup of everything that was acknowledged before this call.
 ///

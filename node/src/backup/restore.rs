@@ -9,15 +9,15 @@ use std::collections::BTreeSet;
 use std::io::Read;
 
 use bytes::{Bytes, BytesMut};
+use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_proto::backup as pb;
+use roomcast_raft::offline::{InitialCluster, NewDirectory, Reserved, canonical};
+use roomcast_raft::peers::PeerAddress;
+use roomcast_state::GroupState;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::BackupError;
 use super::file::{FileError, Part, Reader};
-use roomcast_core::ids::{GroupId, NodeId};
-use roomcast_raft::offline::{InitialCluster, NewDirectory, Reserved, canonical};
-use roomcast_raft::peers::PeerAddress;
-use roomcast_state::GroupState;
 
 /// Part of the cluster's id. It changes whenever the same backup yields a different state, so that
 /// nodes restored by incompatible builds never form one cluster.

@@ -7,15 +7,15 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use bytes::{Buf, Bytes};
+use roomcast_base::clock::unix_time;
+use roomcast_base::request::RequestError;
+use roomcast_core::limits;
 use tokio::sync::mpsc;
 
-use super::client::download::Download;
 use super::client::ApiClient;
-use roomcast_base::request::RequestError;
+use super::client::download::Download;
 use super::error::OperatorError;
 use crate::backup::{self, FileError};
-use roomcast_base::clock::unix_time;
-use roomcast_core::limits;
 
 /// Write a backup of the whole cluster to a file
 #[derive(Debug, clap::Args)]

@@ -6,8 +6,8 @@
 use clap::{ArgMatches, FromArgMatches};
 
 pub use super::backup::BackupCommandError;
-pub use crate::kubernetes::pod::PodError;
 pub use super::error::OperatorError;
+pub use crate::kubernetes::pod::PodError;
 
 fn args<T: FromArgMatches>(matches: &ArgMatches) -> T {
     T::from_arg_matches(matches).expect("the matches belong to this command")

@@ -1,8 +1,9 @@
 //! The error of the commands that call a node's API port.
 
 use roomcast_base::request::RequestError;
-use crate::kubernetes::pod::PodError;
+
 use crate::config::parse;
+use crate::kubernetes::pod::PodError;
 
 /// Why a command that calls the API port failed.
 #[derive(Debug, thiserror::Error)]

@@ -2,6 +2,7 @@
 //! sockets.
 
 use clap::ArgGroup;
+use roomcast_base::denials::Denial;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -10,7 +11,6 @@ use super::error::OperatorError;
 use super::text::{age, percent_encode, push};
 use crate::api::http::NodeReport;
 use crate::diagnostics::{Explanation, Severity, SocketProgress};
-use roomcast_base::denials::Denial;
 
 /// The flags that conflict with `--refused` and `--slow`.
 const SUBJECT_FLAGS: [&str; 5] = ["socket", "identity", "offset", "key", "json"];

@@ -49,9 +49,9 @@ use std::process::ExitCode;
 
 use clap::{FromArgMatches, Subcommand};
 use roomcast_base::logging::{LogError, with_causes};
+pub use serve::serve_config;
+pub use settings::sources;
 use tokio::runtime::Runtime;
-
-use crate::config::ConfigErrors;
 
 #[doc(hidden)]
 pub use self::{
@@ -60,8 +60,7 @@ pub use self::{
     policy::PolicyError,
     token::TokenError,
 };
-pub use serve::serve_config;
-pub use settings::sources;
+use crate::config::ConfigErrors;
 
 /// The error of any command.
 type Failure = Box<dyn std::error::Error + Send + Sync>;

@@ -3,9 +3,10 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
+use roomcast_base::clock::unix_time;
+
 use crate::auth::jwt::{Claims, UnverifiedToken};
 use crate::config::Permissions;
-use roomcast_base::clock::unix_time;
 
 const POLICY: &str = "policy";
 const TOKEN: &str = "token";

@@ -4,13 +4,13 @@
 
 use std::time::Duration;
 
+use roomcast_base::request::RequestError;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::kubernetes::pod::Pod;
 use super::client::ApiClient;
-use roomcast_base::request::RequestError;
 use super::error::OperatorError;
 use crate::config::parse;
+use crate::kubernetes::pod::Pod;
 
 /// Time for everything after the delay. The rest of the grace period belongs to the drain.
 const DEADLINE: Duration = Duration::from_secs(10);

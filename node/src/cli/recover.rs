@@ -7,12 +7,13 @@ use std::io::{BufWriter, Write as _};
 use std::os::unix::fs::OpenOptionsExt;
 use std::time::{Duration, UNIX_EPOCH};
 
+use roomcast_raft::peers::PeerAddress;
+
 use super::Failure;
 use super::restore::{describe_cluster, invalid_flag, members, random_cluster_token, wait};
 use super::settings::{self, SOURCES_HELP, SettingFlags};
 use crate::backup::{self, Disk, NewCluster};
 use crate::config::RecoverConfig;
-use roomcast_raft::peers::PeerAddress;
 
 /// The settings of `serve` that locate the node.
 const SETTINGS: [&str; 4] = ["data-dir", "initial-cluster", "peer-addr", "advertise-peer"];

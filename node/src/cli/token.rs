@@ -3,11 +3,11 @@
 use std::path::Path;
 use std::time::Duration;
 
+use roomcast_base::clock::unix_time;
 use serde_json::{Map, Value, json};
 
 use crate::auth::jwt;
 use crate::config::{jwt_signing_secret, parse};
-use roomcast_base::clock::unix_time;
 
 const SECRET_FILE: &str = "secret-file";
 const CLAIM: &str = "claim";

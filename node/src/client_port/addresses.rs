@@ -3,14 +3,14 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
-use tokio::time::Instant;
-
-use crate::config::{CountedAddresses, RatesConfig};
 use roomcast_base::logging::LogThrottle;
 use roomcast_base::metrics;
 use roomcast_base::rates::{Buckets, Place, Places};
 use roomcast_core::limits;
 use roomcast_engine::Refused;
+use tokio::time::Instant;
+
+use crate::config::{CountedAddresses, RatesConfig};
 
 static REACHED: LogThrottle = LogThrottle::new();
 
@@ -132,8 +132,9 @@ pub(crate) fn is_public(address: IpAddr) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use roomcast_base::rates::Rate;
+
+    use super::*;
 
     fn addresses(counts_private: bool) -> Addresses {
         Addresses {

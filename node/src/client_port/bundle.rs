@@ -13,6 +13,7 @@ use http::header::{
     CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG, HeaderValue, IF_NONE_MATCH, ORIGIN, VARY,
 };
 use http::{HeaderMap, Request, Response, StatusCode};
+use roomcast_core::limits;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::compression::{Coding, Encoder};
@@ -20,7 +21,6 @@ use super::port::is_read;
 use super::respond;
 use super::settings::HttpSettings;
 use crate::config::CLIENT_BUNDLE_FILES;
-use roomcast_core::limits;
 
 /// A file of the client bundle cannot be loaded.
 #[derive(Debug, thiserror::Error)]

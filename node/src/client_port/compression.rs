@@ -10,7 +10,6 @@ use flate2::Compression as Level;
 use flate2::write::{GzEncoder, ZlibEncoder};
 use http::HeaderMap;
 use http::header::ACCEPT_ENCODING;
-
 use roomcast_core::limits;
 
 /// Which polling responses are compressed.

@@ -14,6 +14,10 @@ use http::{HeaderMap, Method, Request, Response, StatusCode, Uri};
 use hyper::body::Incoming;
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
+use roomcast_core::limits;
+use roomcast_engine::WebSocketConnection;
+use roomcast_engine::moving::RemoteSession;
+use roomcast_engine::{ClientKind, Denied, Handshake, Newcomer, Polling, Refused, Sid};
 use roomcast_proto::engineio::{HandshakeError, Query, RequestKind, Target, Transport};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -28,10 +32,6 @@ use super::polling::Owner;
 use super::port::{SessionPermit, Shared};
 use super::unknown_sids::DropConnection;
 use super::{polling, respond};
-use roomcast_core::limits;
-use roomcast_engine::WebSocketConnection;
-use roomcast_engine::moving::RemoteSession;
-use roomcast_engine::{ClientKind, Denied, Handshake, Newcomer, Polling, Refused, Sid};
 
 /// The transports that a request may use.
 const ENABLED: [Transport; 2] = [Transport::Polling, Transport::WebSocket];

@@ -10,10 +10,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use parking_lot::Mutex;
+use roomcast_core::limits;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, sleep_until};
-
-use roomcast_core::limits;
 
 /// The state of an HTTP connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -6,17 +6,17 @@ use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
 
+use roomcast_base::listener::accept;
+pub use roomcast_base::listener::bind;
+use roomcast_base::process;
+use roomcast_base::shutdown::Tasks;
+use roomcast_core::limits;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tracing::debug;
 
 use super::respond;
-use roomcast_base::listener::accept;
-pub use roomcast_base::listener::bind;
-use roomcast_base::process;
-use roomcast_base::shutdown::Tasks;
-use roomcast_core::limits;
 
 /// Limits the number of concurrent connections.
 #[derive(Debug, Clone)]

@@ -10,15 +10,15 @@ use http::header::{
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Incoming};
+use roomcast_base::metrics;
+use roomcast_core::limits;
+use roomcast_engine::{Forwarded, Newcomer, Owners, Polling, Refused, RequestError, Sid};
 use roomcast_proto::engineio::HandshakeError;
 use tokio::time::timeout;
 
 use super::compression::{Coding, compress};
 use super::handshake::RequestRejection;
 use super::port::{SessionPermit, Shared};
-use roomcast_base::metrics;
-use roomcast_core::limits;
-use roomcast_engine::{Forwarded, Newcomer, Owners, Polling, Refused, RequestError, Sid};
 
 /// Opens a polling session and responds with its first payload.
 pub(super) async fn open(

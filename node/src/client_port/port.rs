@@ -17,6 +17,11 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use roomcast_base::rates::Place;
+use roomcast_base::shutdown::Tasks;
+use roomcast_base::tls::MaybeTlsStream;
+use roomcast_core::limits;
+use roomcast_engine::{CloseReason, DrainPace, Engine, Owners, Refused};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -32,11 +37,6 @@ use super::remote;
 use super::respond;
 use super::settings::HttpSettings;
 use super::unknown_sids::{DropConnection, UnknownSids};
-use roomcast_base::rates::Place;
-use roomcast_base::shutdown::Tasks;
-use roomcast_base::tls::MaybeTlsStream;
-use roomcast_core::limits;
-use roomcast_engine::{CloseReason, DrainPace, Engine, Owners, Refused};
 
 /// The default Engine.IO path. It includes the trailing slash, as in the Node.js server.
 pub const ENGINE_PATH: &str = "/socket.io/";

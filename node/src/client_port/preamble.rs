@@ -4,13 +4,13 @@
 use std::io;
 use std::net::SocketAddr;
 
+use roomcast_base::tls::MaybeTlsStream;
+use roomcast_core::limits;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::proxy_header::{self, Sender};
 use super::settings::HttpSettings;
-use roomcast_base::tls::MaybeTlsStream;
-use roomcast_core::limits;
 
 /// Prepares a connection for HTTP and returns it with the client's address.
 ///

@@ -3,9 +3,8 @@
 use axum::body::Body;
 use http::header::{CACHE_CONTROL, CONNECTION, CONTENT_TYPE, HeaderValue, RETRY_AFTER};
 use http::{Response, StatusCode};
-use roomcast_proto::engineio::HandshakeError;
-
 use roomcast_engine::Refused;
+use roomcast_proto::engineio::HandshakeError;
 
 /// The response sent to a connection over the limit, before its request is read.
 pub(super) const OVER_LIMIT: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nRetry-After: 1\r\n\

@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use axum::body::Body;
 use http::{HeaderValue, Request, Response};
+use roomcast_base::tls::TlsPort;
+use roomcast_core::limits;
+use roomcast_engine::Sid;
 
 use super::addresses::Addresses;
 use super::bundle::{BundleError, ClientBundle};
@@ -11,9 +14,6 @@ use super::compression::Compression;
 use super::cors::Cors;
 use super::port::ENGINE_PATH;
 use crate::config::{HttpConfig, TrustedProxies};
-use roomcast_base::tls::TlsPort;
-use roomcast_core::limits;
-use roomcast_engine::Sid;
 
 /// Settings of the Engine.IO path.
 #[derive(Debug, Clone)]

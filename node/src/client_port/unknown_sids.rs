@@ -6,7 +6,6 @@
 use std::collections::VecDeque;
 
 use parking_lot::Mutex;
-
 use roomcast_core::limits;
 use roomcast_engine::Sid;
 

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use roomcast_core::limits;
+
 use super::pairs;
 use super::reader::{Invalid, Reader};
-use roomcast_core::limits;
 
 const POLICIES_FORM: &str = "NAMESPACE=POLICY pairs separated by commas, for example \
      /chat=wait,/game-*=refuse,/lab=builtin";

@@ -5,12 +5,13 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits;
+
 use super::node_id::node_id;
 use super::pairs;
 use super::reader::{Invalid, Reader, creatable_directory, host_port, number};
 use super::role::{self, Role};
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits;
 
 const CLUSTER_FORM: &str =
     "ID=HOST:PORT entries separated by commas, for example 1=10.0.0.1:5001,2=10.0.0.2:5001";

@@ -69,7 +69,6 @@ mod tokens;
 #[cfg(test)]
 mod tests;
 
-pub use crate::auth::policy::{Grants, Permissions, Right, Rights, TooMany};
 pub use api_open::ApiOpen;
 pub use backends::{BackendConfig, Fit, NamespacePattern, Policy};
 #[doc(hidden)]
@@ -99,3 +98,5 @@ pub(crate) use tokens::Principal;
 pub(crate) use variables::{UnknownVariable, unknown_variables};
 pub(crate) use webhooks::secrets as webhook_secrets;
 pub use webhooks::{Webhook, WebhookSecret, WebhooksConfig};
+
+pub use crate::auth::policy::{Grants, Permissions, Right, Rights, TooMany};

@@ -1,8 +1,9 @@
 //! Parses `--node-id`: a number, or the name of a StatefulSet pod, so that the pod needs no shell.
 
-use super::reader::{Invalid, number};
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
+
+use super::reader::{Invalid, number};
 
 /// Node IDs start at 1 and pod ordinals at 0, so `chat-0` is node 1.
 pub(super) fn node_id(text: &str) -> Result<NodeId, Invalid> {

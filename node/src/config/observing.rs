@@ -1,9 +1,9 @@
 //! Settings for traces and the Socket.IO Admin UI.
 
 use http::Uri;
+use roomcast_core::limits;
 
 use super::reader::{Invalid, Reader};
-use roomcast_core::limits;
 
 /// Settings for traces and the Socket.IO Admin UI.
 #[derive(Debug, Clone, PartialEq, Eq)]

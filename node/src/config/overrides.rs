@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use roomcast_core::limits;
 use roomcast_proto::command;
 
 use super::pairs;
 use super::parse;
 use super::reader::{Invalid, within};
 use super::sections::RETENTION;
-use roomcast_core::limits;
 
 const FORM: &str =
     "NAME=TIME or NAME=TIME/MIN, separated by commas, for example /chat*=10m,/a=7d/7d";

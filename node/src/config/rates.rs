@@ -1,10 +1,11 @@
 //! Rate limits on this node, per connection, address, identity and namespace.
 
+use roomcast_base::rates::Rate;
+use roomcast_core::limits;
+
 use super::reader;
 use super::reader::{Invalid, Reader, number};
 use super::serve::Mode;
-use roomcast_base::rates::Rate;
-use roomcast_core::limits;
 
 /// The highest limit that can be configured. To allow more, turn the limit off.
 const COUNT_MAX: u64 = 100_000_000;

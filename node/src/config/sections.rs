@@ -3,12 +3,12 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use roomcast_core::limits;
 use roomcast_proto::command;
 use roomcast_proto::socketio::Parser;
 
 use super::overrides::RetentionByNamespace;
 use super::reader::{Invalid, Reader, bytes};
-use roomcast_core::limits;
 
 const DAY: Duration = Duration::from_secs(86_400);
 

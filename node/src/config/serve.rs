@@ -4,6 +4,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits;
+
 use super::api_open::ApiOpen;
 use super::backends::BackendConfig;
 use super::error::ConfigErrors;
@@ -22,8 +25,6 @@ use super::tls::TlsConfig;
 use super::tokens::ApiTokens;
 use super::webhooks::WebhooksConfig;
 use crate::auth::policy::Permissions;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits;
 
 /// What clients can access by default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,9 +3,10 @@
 
 use std::path::{Path, PathBuf};
 
-use super::reader::{Invalid, Reader};
 pub use roomcast_base::tls::{CertificateFiles, MemberFiles};
 use roomcast_base::tls::{chain, pair, private_key, roots};
+
+use super::reader::{Invalid, Reader};
 
 const CERTIFICATE_FORM: &str =
     "a PEM file with the certificate, followed by any intermediate certificates";

@@ -5,10 +5,11 @@ use std::hint::black_box;
 use std::path::Path;
 use std::sync::Arc;
 
+use roomcast_base::files::credential_lines;
+
 use super::reader::Invalid;
 use super::scopes::{Scope, Scopes};
 use super::text;
-use roomcast_base::files::credential_lines;
 
 /// The shortest token, in bytes. Shorter tokens could be guessed.
 const TOKEN_BYTES_MIN: usize = 16;

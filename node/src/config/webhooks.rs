@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::Uri;
+use roomcast_base::files::credential_lines;
 use roomcast_proto::engineio::base64;
 
 use super::backends::NamespacePattern;
 use super::reader::{Invalid, Reader};
 use super::serve::Mode;
 use super::{pairs, parse, text};
-use roomcast_base::files::credential_lines;
 
 /// The prefix of a secret ("Standard Webhooks", signature scheme).
 const SECRET_PREFIX: &str = "whsec_";

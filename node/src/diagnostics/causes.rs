@@ -51,9 +51,10 @@ fn cause(candidates: &[Problem], problem: &Problem) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
+    use roomcast_core::ids::NodeId;
+
     use super::super::rules::Level;
     use super::*;
-    use roomcast_core::ids::NodeId;
 
     fn problems(seen: &[(&str, NodeId)]) -> Vec<Problem> {
         let problem =

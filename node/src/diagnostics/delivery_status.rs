@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
+use roomcast_core::ids::{Position, SocketId};
+use roomcast_core::limits;
+use roomcast_state::{Event, Fate, GroupState, Presence, Session};
 use serde::Deserialize;
 
 use super::explain::{Line, Severity};
 use super::local_sockets::{self, SocketProgress};
 use super::remote;
 use crate::adapter::Adapter;
-use roomcast_core::ids::{Position, SocketId};
-use roomcast_core::limits;
-use roomcast_state::{Event, Fate, GroupState, Presence, Session};
 
 /// Counting of undelivered events stops here, and the text says "at least".
 const MISSING_COUNTED_MAX: usize = 1_000;

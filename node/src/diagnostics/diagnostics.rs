@@ -5,6 +5,11 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use parking_lot::Mutex;
+use roomcast_base::clock::unix_ms;
+use roomcast_base::late::Late;
+use roomcast_base::metrics::Metrics;
+use roomcast_core::ids::{NodeId, SocketId};
+use roomcast_core::limits;
 use serde::Deserialize;
 
 use super::causes;
@@ -19,11 +24,6 @@ use super::round_trips::RoundTrip;
 use super::series::{Series, SeriesReport};
 use super::totals::Totals;
 use crate::adapter::{Adapter, ApiRequestHandler};
-use roomcast_base::clock::unix_ms;
-use roomcast_base::late::Late;
-use roomcast_base::metrics::Metrics;
-use roomcast_core::ids::{NodeId, SocketId};
-use roomcast_core::limits;
 
 /// The number of readings retained for the rules: five minutes' worth, plus one.
 const READINGS_MAX: usize = 31;

@@ -5,17 +5,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use roomcast_base::clock::unix_ms;
+use roomcast_core::ids::{Position, SocketId};
+use roomcast_core::limits;
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::args;
+use roomcast_state::{Event, Fate, GroupState, Session};
 use serde::{Deserialize, Serialize};
 
 use super::delivery_status::{DeliveryStatus, Finding, ProgressReports};
 use super::session_history;
 use crate::adapter::{Adapter, Group, offset};
-use roomcast_base::clock::unix_ms;
-use roomcast_core::ids::{Position, SocketId};
-use roomcast_core::limits;
-use roomcast_state::{Event, Fate, GroupState, Session};
 
 /// The socket, identity or event to explain.
 #[derive(Debug, Clone, Default)]

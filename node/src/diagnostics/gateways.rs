@@ -12,12 +12,12 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use roomcast_proto::peer::AskResponse;
-
-use crate::adapter::{Adapter, ApiRequestHandler, NodeRequestError};
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
+use roomcast_proto::peer::AskResponse;
 use roomcast_raft::peers::PeerAddress;
+
+use crate::adapter::{Adapter, ApiRequestHandler, NodeRequestError};
 
 /// A request between nodes. The request and the response are JSON lists of gateways that have shut
 /// down. API clients cannot send it, because every request that a node forwards has a query.

@@ -1,11 +1,11 @@
 //! The delivery progress of this node's sockets, which only this node knows.
 
+use roomcast_core::ids::{Position, SocketId};
+use roomcast_core::limits;
 use roomcast_proto::offset::Offset;
 use serde::{Deserialize, Serialize};
 
 use crate::adapter::{Adapter, Group, LocalSocket, offset};
-use roomcast_core::ids::{Position, SocketId};
-use roomcast_core::limits;
 
 /// The delivery progress of one socket.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,9 +1,9 @@
 //! Counts the sessions, rooms and events of each namespace in the cluster.
 
+use roomcast_core::ids::{GroupId, NodeId};
 use serde::Serialize;
 
 use crate::adapter::Adapter;
-use roomcast_core::ids::{GroupId, NodeId};
 
 /// The counts of one namespace.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

@@ -3,12 +3,12 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
+use roomcast_core::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::reading::{Reading, Sample};
 use super::round_trips::RoundTrip;
 use super::rules::{Condition, Level, RULES, Rule};
-use roomcast_core::ids::NodeId;
 
 /// The window over which a counter's increase is measured. The Prometheus rules use the same.
 const WINDOW: Duration = Duration::from_secs(300);

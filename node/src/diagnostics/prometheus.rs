@@ -2,8 +2,9 @@
 //!
 //! The tests also generate the manual's tables of alerts and metrics.
 
-use super::rules::{Condition, Level, RULES, Rule};
 use roomcast_base::metrics::METRICS;
+
+use super::rules::{Condition, Level, RULES, Rule};
 
 /// Returns the contents of the rule file.
 pub(crate) fn alert_rules() -> String {
@@ -82,8 +83,9 @@ mod tests {
     use std::fmt::Write as _;
     use std::path::{Path, PathBuf};
 
-    use super::*;
     use roomcast_base::metrics::Kind;
+
+    use super::*;
 
     /// If this variable is set, the tests rewrite the generated files. Review the diff.
     const REWRITE: &str = "ROOMCAST_REWRITE_PAGES";

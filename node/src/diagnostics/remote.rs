@@ -1,12 +1,12 @@
 //! Sends an API request to other nodes and decodes their JSON responses.
 
 use futures_util::future::join_all;
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits;
 use serde::de::DeserializeOwned;
 
 use super::problems::Unreached;
 use crate::adapter::Adapter;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits;
 
 /// Queries every other node. Returns the responses, and the nodes that did not respond.
 pub(super) async fn query_all<T: DeserializeOwned>(

@@ -1,9 +1,9 @@
 //! The round trips from a node to the members, read from its metrics.
 
+use roomcast_core::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::reading::{Reading, Sample};
-use roomcast_core::ids::NodeId;
 
 /// A measured round trip.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]

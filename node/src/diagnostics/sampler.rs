@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::adapter::Adapter;
 use roomcast_base::metrics::{self, Metrics};
 use roomcast_base::process;
 use roomcast_core::ids::NodeId;
 use roomcast_engine::{CloseReason, CounterValues, Engine};
+
+use crate::adapter::Adapter;
 
 const EVERY: Duration = Duration::from_secs(1);
 /// The number of ticks between samples of the replicated state, which may have many namespaces.

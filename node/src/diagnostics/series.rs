@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use roomcast_base::clock::unix_ms;
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits;
 use serde::Serialize;
 
 use super::reading::Reading;
 use super::totals::Totals;
-use roomcast_base::clock::unix_ms;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits;
 
 /// How a plot's value is derived from the metrics.
 #[derive(Debug, Clone, Copy)]

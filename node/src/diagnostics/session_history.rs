@@ -1,14 +1,14 @@
 //! The lifecycle records and rejections of the sessions in a query, including ended sessions.
 
+use roomcast_base::denials::{self, Denial};
+use roomcast_core::limits;
+use roomcast_state::{GroupState, LifecycleKind, LifecycleRecord};
 use serde::Deserialize;
 
 use super::delivery_status::describe_socket;
 use super::explain::{ExplainQuery, Line, Severity};
 use super::remote;
 use crate::adapter::Adapter;
-use roomcast_base::denials::{self, Denial};
-use roomcast_core::limits;
-use roomcast_state::{GroupState, LifecycleKind, LifecycleRecord};
 
 /// One line for each retained lifecycle record of the sessions in the query.
 pub(super) fn lifecycle(view: &GroupState, query: &ExplainQuery, now_ms: u64) -> Vec<Line> {

@@ -6,11 +6,10 @@ use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
-use serde::Deserialize;
-use tokio::time::{Instant, sleep};
-
 use roomcast_base::request::{self, ApiRequest, RequestError};
 use roomcast_base::tls::Trust;
+use serde::Deserialize;
+use tokio::time::{Instant, sleep};
 
 /// The directory in which Kubernetes mounts the service account's credentials.
 const SERVICE_ACCOUNT_DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount";

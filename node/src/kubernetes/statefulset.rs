@@ -4,14 +4,14 @@
 
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
-
-use crate::adapter::Adapter;
-use crate::kubernetes::pod::{Pod, PodError, Size};
-use crate::config::parse;
 use roomcast_base::logging::with_causes;
 use roomcast_core::ids::NodeId;
 use roomcast_raft::peers::PeerAddress;
+use tokio::time::{sleep, timeout};
+
+use crate::adapter::Adapter;
+use crate::config::parse;
+use crate::kubernetes::pod::{Pod, PodError, Size};
 
 /// Turns this module on. Its value is the time that a stopping node may spend here.
 const VARIABLE: &str = "ROOMCAST_LEAVE_TIMEOUT";

@@ -9,6 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use roomcast_base::files::Watched;
+use roomcast_core::ids::SocketId;
+use roomcast_core::limits;
 use roomcast_proto::socketio::args;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
@@ -18,9 +21,6 @@ use super::reply::Refusal;
 use crate::auth::jwt::Claims;
 use crate::auth::policy::{Grants, Permissions, Right};
 use crate::socketio::{Admission, Decision, Rejection, RoomSet, Socket, Target, WeakSocket};
-use roomcast_base::files::Watched;
-use roomcast_core::ids::SocketId;
-use roomcast_core::limits;
 
 /// The event that tells a client which rooms it was removed from.
 const LEFT: &str = "left";

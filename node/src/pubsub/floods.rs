@@ -5,6 +5,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use roomcast_base::logging::LogThrottle;
+use roomcast_base::metrics;
+use roomcast_base::rates::Buckets;
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -12,9 +15,6 @@ use super::reply::{Refusal, refused};
 use super::request;
 use crate::config::RatesConfig;
 use crate::socketio::{Code, Event, Socket};
-use roomcast_base::logging::LogThrottle;
-use roomcast_base::metrics;
-use roomcast_base::rates::Buckets;
 
 /// The rate and room limits of the built-in handler. Clones share their counters. The default has
 /// no limits.

@@ -1,13 +1,13 @@
 //! The `history` event, which returns a room's events in pages, oldest first.
 
 use bytes::Bytes;
+use roomcast_core::limits;
 use roomcast_proto::socketio::{Parser, args, binary};
 use serde::Deserialize;
 
 use super::reply::{Code, Refusal, reply};
 use super::request::{argument, parse_offset, room_name};
 use crate::socketio::{Ack, Event, HistoryFrom, HistoryPage, Socket};
-use roomcast_core::limits;
 
 #[derive(Deserialize, Default)]
 #[serde(deny_unknown_fields)]

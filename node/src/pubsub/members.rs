@@ -1,15 +1,15 @@
 //! The `members` event, which lists a room's members from this node's replica.
 
+use roomcast_core::ids::SocketId;
+use roomcast_core::limits;
 use roomcast_proto::socketio::plain;
+use roomcast_state::Member;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::reply::Refusal;
 use super::request::{argument, room_name};
 use crate::socketio::{Event, OperationError, Socket};
-use roomcast_core::ids::SocketId;
-use roomcast_core::limits;
-use roomcast_state::Member;
 
 /// The approximate size of a member in a response, without its identity and data.
 const MEMBER_BYTES: usize = 128;

@@ -35,12 +35,6 @@ mod tests;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-
-use crate::auth::policy::{Grants, Right};
-use crate::socketio::{
-    Ack, AckTiming, Admission, ConnectRequest, Decision, Event, Handler, Known, Operation,
-    Rejection, Socket, Unadmitted,
-};
 pub(crate) use authorizer::Authorizer;
 pub use floods::Floods;
 pub(crate) use name::names;
@@ -49,6 +43,12 @@ use reply::{Code, Refusal, ok_offset, refused, reply};
 use request::Publish;
 pub(crate) use request::rooms_named;
 use roomcast_core::limits;
+
+use crate::auth::policy::{Grants, Right};
+use crate::socketio::{
+    Ack, AckTiming, Admission, ConnectRequest, Decision, Event, Handler, Known, Operation,
+    Rejection, Socket, Unadmitted,
+};
 
 /// The built-in publish/subscribe handler.
 ///

@@ -4,13 +4,13 @@ mod authorizer;
 
 use std::sync::Arc;
 
+use roomcast_core::limits;
 use roomcast_proto::offset::Offset;
 use serde_json::{Value, json};
 
 use super::Pubsub;
 use crate::socketio::testing::{EVENT_BYTES_MAX, Node, Wire, handshake};
 use crate::socketio::{Io, Namespaces};
-use roomcast_core::limits;
 
 async fn node() -> Node {
     Node::start(Namespaces::closed().open("/", Pubsub::default())).await

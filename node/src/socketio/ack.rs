@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use roomcast_base::denials::{self, DenialKind};
+use roomcast_core::ids::Position;
+use roomcast_engine::Frames;
 use serde::Serialize;
 
 use super::arguments;
 use super::event_context::{self, EventContext};
 use super::refusal::Refusal;
 use crate::adapter::{Answer, LocalSocket};
-use roomcast_base::denials::{self, DenialKind};
-use roomcast_core::ids::Position;
-use roomcast_engine::Frames;
 
 /// Sends the acknowledgement of one event, at most once.
 ///

@@ -13,17 +13,16 @@ mod shape;
 
 use std::collections::BTreeMap;
 
+pub use binary::Binary;
 use bytes::Bytes;
+pub use read::ArgumentError;
+pub(crate) use read::read;
 use roomcast_proto::socketio::args;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use shape::Shape;
 
 use crate::adapter::{Answer, Answers};
-
-pub use binary::Binary;
-pub use read::ArgumentError;
-pub(crate) use read::read;
 
 /// Encodes an event as a JSON array that starts with its name, and returns its attachments.
 pub(crate) fn event<A: Serialize + ?Sized>(

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use roomcast_core::ids::Position;
+use roomcast_core::limits;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{DisconnectSockets, Publish, Selector, SocketsJoin, SocketsLeave};
 use roomcast_proto::socketio::args;
@@ -15,8 +17,6 @@ use super::handler::Event;
 use super::operation::{Operation, OperationError};
 use super::target::{Origin, Rooms, Target};
 use crate::adapter::{Answers, UnloggedClass, socket_ref};
-use roomcast_core::ids::Position;
-use roomcast_core::limits;
 
 /// The delivery class of an event, chosen by its sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

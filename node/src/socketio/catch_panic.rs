@@ -3,7 +3,6 @@
 use std::panic::AssertUnwindSafe;
 
 use futures_util::FutureExt;
-
 use roomcast_base::metrics;
 
 /// Runs a handler. If it panics, logs and counts the panic and returns `None`.

@@ -9,6 +9,15 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::HeaderMap;
+use roomcast_base::late::Late;
+use roomcast_base::logging::LogThrottle;
+use roomcast_base::metrics;
+use roomcast_base::rates::{Bucket, Rate};
+use roomcast_core::limits;
+use roomcast_engine::moving::{Adopted, Departed};
+use roomcast_engine::{
+    Acceptor, CloseReason, Denied, Frames, Handler, Handshake, Message, Refused, SessionHandle,
+};
 use roomcast_proto::DecodeError;
 use roomcast_proto::socketio::{Assembled, Decoder, Limits, Packet, args};
 use tokio::sync::Semaphore;
@@ -24,15 +33,6 @@ use super::refusal::{Code, Refusal};
 use super::slot::{Incoming, Slot, Slots};
 use super::socket::Socket;
 use crate::adapter::{Adapter, Answer, Application, Disconnection};
-use roomcast_base::late::Late;
-use roomcast_base::logging::LogThrottle;
-use roomcast_base::metrics;
-use roomcast_base::rates::{Bucket, Rate};
-use roomcast_core::limits;
-use roomcast_engine::moving::{Adopted, Departed};
-use roomcast_engine::{
-    Acceptor, CloseReason, Denied, Frames, Handler, Handshake, Message, Refused, SessionHandle,
-};
 
 static NOT_SERVED: LogThrottle = LogThrottle::new();
 

@@ -11,10 +11,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use roomcast_base::denials::{self, DenialKind};
+use roomcast_base::metrics;
+use roomcast_core::ids::{Pid, SocketId};
+use roomcast_core::limits;
+use roomcast_engine::{ClientKind, CloseReason, Frames, Handshake, SessionHandle};
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{Allowed, Connect, Resume, Token};
 use roomcast_proto::engineio::Messages;
 use roomcast_proto::socketio::Parser;
+use roomcast_state::{GroupState, LEVEL_OF_RIGHTS, Refusal, ResumeRefusal};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -33,12 +39,6 @@ use crate::adapter::{Adapter, Attach, Attached, Completion, Failure, Group, Loca
 use crate::auth::jwt::Claims;
 use crate::auth::tokens::VerifyError;
 use crate::auth::{Authenticator, SessionToken};
-use roomcast_base::denials::{self, DenialKind};
-use roomcast_base::metrics;
-use roomcast_core::ids::{Pid, SocketId};
-use roomcast_core::limits;
-use roomcast_engine::{ClientKind, CloseReason, Frames, Handshake, SessionHandle};
-use roomcast_state::{GroupState, LEVEL_OF_RIGHTS, Refusal, ResumeRefusal};
 
 /// The pause before a connect that found no leader is retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);

@@ -3,15 +3,15 @@
 //! These are the session to resume, the client's recovery preference, and its durable subscriber.
 
 use bytes::Bytes;
+use roomcast_core::ids::Pid;
+use roomcast_core::limits;
+use roomcast_engine::Handshake;
 use roomcast_proto::command::{self, resume};
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::plain;
 use serde_json::{Map, Value};
 
 use super::handler::Recovery;
-use roomcast_core::ids::Pid;
-use roomcast_core::limits;
-use roomcast_engine::Handshake;
 
 /// The value of `auth.ack` with which only the `ack` event advances the cursor.
 const MANUAL: &str = "manual";

@@ -5,11 +5,10 @@
 use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use tokio::sync::Notify;
-use tokio::time::timeout;
-
 use roomcast_base::metrics;
 use roomcast_core::limits;
+use tokio::sync::Notify;
+use tokio::time::timeout;
 
 /// Counts the connects on this node that are waiting for the log.
 #[derive(Debug, Default)]

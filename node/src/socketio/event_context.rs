@@ -5,8 +5,9 @@
 
 use std::sync::Arc;
 
-use crate::adapter::LocalSocket;
 use roomcast_base::denials;
+
+use crate::adapter::LocalSocket;
 
 /// The number of bytes of an event name that are stored.
 const NAME_BYTES: usize = 47;

@@ -8,11 +8,11 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use roomcast_core::limits;
 use serde_json::Value;
 
 use crate::adapter::Adapter;
 use crate::auth::SessionToken;
-use roomcast_core::limits;
 
 /// A type map that holds one value per type for one connection of a socket. See
 /// [`crate::Socket::extensions`].

@@ -5,19 +5,19 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use roomcast_base::metrics;
+use roomcast_core::ids::Position;
+use roomcast_core::limits;
 use roomcast_proto::offset::Offset;
+use roomcast_state::{
+    Event, FollowCursor, FollowItem, FollowPage, FollowQuery, GroupState, LifecycleRecord,
+};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::Instant;
 
 use super::io::Io;
 use super::operation::OperationError;
 use crate::adapter::{Group, offset};
-use roomcast_base::metrics;
-use roomcast_core::ids::Position;
-use roomcast_core::limits;
-use roomcast_state::{
-    Event, FollowCursor, FollowItem, FollowPage, FollowQuery, GroupState, LifecycleRecord,
-};
 
 /// The options of [`Io::follow`]. The default streams everything in the namespace, starting now.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::HeaderMap;
+use roomcast_core::limits;
+use roomcast_engine::{Denied, Forbidden, Handshake, Refused};
 use tokio::time::timeout;
 
 use super::catch_panic::catch_panic;
-use roomcast_core::limits;
-use roomcast_engine::{Denied, Forbidden, Handshake, Refused};
 
 type Allow = dyn Fn(Handshake) -> BoxFuture<'static, Result<HeaderMap, Forbidden>> + Send + Sync;
 

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use roomcast_core::ids::SocketId;
+use roomcast_engine::Handshake;
 use roomcast_proto::socketio::args;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -16,8 +18,6 @@ use super::namespace::Outcome;
 use super::refusal::{Code, Refusal};
 use super::socket::Socket;
 use crate::auth::jwt::Claims;
-use roomcast_core::ids::SocketId;
-use roomcast_engine::Handshake;
 
 /// The callbacks that serve one namespace.
 ///

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use roomcast_core::ids::SocketId;
 use roomcast_proto::command::SetData;
 use roomcast_proto::command::op::Kind;
 use serde::Serialize;
@@ -13,7 +14,6 @@ use super::handler::Event;
 use super::operation::{Operation, OperationError};
 use super::target::{Origin, Rooms, Target};
 use crate::adapter::{Adapter, Group};
-use roomcast_core::ids::SocketId;
 
 /// A handle to one namespace across the whole cluster, like `io.of(name)` in Socket.IO.
 ///

@@ -70,9 +70,6 @@ pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use crate::adapter::UnloggedClass;
-pub use crate::adapter::{Answer, Answers, ServerAnswers};
-pub use crate::auth::Revocation;
 pub use ack::Ack;
 pub use arguments::{ArgumentError, Binary};
 pub(crate) use broadcast::Class;
@@ -105,3 +102,7 @@ pub use refusal::{Code, Refusal};
 pub(crate) use socket::WeakSocket;
 pub use socket::{Question, Socket};
 pub use target::{Rooms, Target};
+
+pub(crate) use crate::adapter::UnloggedClass;
+pub use crate::adapter::{Answer, Answers, ServerAnswers};
+pub use crate::auth::Revocation;

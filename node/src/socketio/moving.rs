@@ -12,6 +12,10 @@ use bytes::Bytes;
 use http::HeaderMap;
 use http::header::{HeaderName, HeaderValue};
 use prost::Message as _;
+use roomcast_core::ids::Pid;
+use roomcast_core::limits;
+use roomcast_engine::moving::{Adopted, Departed, Left};
+use roomcast_engine::{ClientKind, CloseReason, Handshake, SessionHandle};
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{self, Resume, resume};
 use roomcast_proto::engineio::Messages;
@@ -29,10 +33,6 @@ use super::socket::Socket;
 use crate::adapter::{Attached, Disconnection, Frozen, Opening, PendingAck};
 use crate::auth::jwt::{Claims, VerifiedToken};
 use crate::auth::{Authenticator, SessionToken};
-use roomcast_core::ids::Pid;
-use roomcast_core::limits;
-use roomcast_engine::moving::{Adopted, Departed, Left};
-use roomcast_engine::{ClientKind, CloseReason, Handshake, SessionHandle};
 
 impl Client {
     /// Waits until no socket has work in progress, then freezes all sockets and serializes them.

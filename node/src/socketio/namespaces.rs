@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use roomcast_core::limits;
+
 use super::handler::{Handler, SharedHandler};
 use crate::auth::Authenticator;
-use roomcast_core::limits;
 
 /// A predicate on namespace names.
 type Pattern = Arc<dyn Fn(&str) -> bool + Send + Sync>;

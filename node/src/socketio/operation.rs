@@ -6,6 +6,8 @@ use std::time::Instant;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use roomcast_base::traces::{self, Attribute};
+use roomcast_core::ids::Position;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::offset::Offset;
 use tokio::sync::oneshot;
@@ -14,8 +16,6 @@ use super::ack::Ack;
 use super::event_context;
 use super::refusal::Refusal;
 use crate::adapter::{Completion, Failure, Group, LocalSocket, Outcome};
-use roomcast_base::traces::{self, Attribute};
-use roomcast_core::ids::Position;
 
 /// The error for an operation that failed or whose outcome is unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

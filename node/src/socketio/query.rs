@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
+use roomcast_core::ids::{Position, SocketId};
+use roomcast_core::limits;
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::plain;
+use roomcast_state::{Event, MembersPage, MembersQuery, Session};
 use serde_json::Value;
 
 use super::broadcast::Broadcast;
@@ -11,9 +14,6 @@ use super::io::Io;
 use super::operation::{self, OperationError};
 use super::refusal::Refusal;
 use crate::adapter::offset;
-use roomcast_core::ids::{Position, SocketId};
-use roomcast_core::limits;
-use roomcast_state::{Event, MembersPage, MembersQuery, Session};
 
 /// The approximate size of a socket in a list, without its identity, data and rooms.
 const SOCKET_BYTES: usize = 128;

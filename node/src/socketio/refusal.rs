@@ -3,13 +3,13 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use roomcast_base::denials::{self, Caller, DenialKind};
+use roomcast_base::metrics;
 use serde_json::json;
 
 use super::event_context;
 use super::operation::OperationError;
 use crate::adapter::Answer;
-use roomcast_base::denials::{self, Caller, DenialKind};
-use roomcast_base::metrics;
 
 /// The code for a request without a known token.
 const UNAUTHENTICATED: &str = "unauthenticated";

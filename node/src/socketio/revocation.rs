@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use roomcast_proto::command::op::Kind;
+use roomcast_state::LEVEL_OF_RIGHTS;
 
 use super::io::Io;
 use super::operation::{Operation, OperationError, OperationResult};
 use crate::auth::Revocation;
-use roomcast_state::LEVEL_OF_RIGHTS;
 
 impl Io {
     /// Revokes tokens in all namespaces of the cluster.

@@ -4,7 +4,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::offset::Offset;
+use roomcast_state::{
+    Event, FollowItem, FollowPage, FollowQuery, GroupState, Member, MembersQuery, Session,
+};
 use serde::Serialize;
 
 use super::arguments;
@@ -12,10 +16,6 @@ use super::io::Io;
 use super::operation::OperationError;
 use super::socket::Socket;
 use crate::adapter::{Stamped, offset};
-use roomcast_core::ids::{Position, SocketId};
-use roomcast_state::{
-    Event, FollowItem, FollowPage, FollowQuery, GroupState, Member, MembersQuery, Session,
-};
 
 /// A room's members at one log position, including disconnected ones.
 #[derive(Debug)]

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use roomcast_core::limits;
 use roomcast_proto::socketio::{args, plain};
 use serde::Serialize;
 
@@ -18,7 +19,6 @@ use super::io::Io;
 use super::operation::OperationError;
 use super::refusal::{Code, Refusal};
 use crate::adapter::{Application, ServerAnswers, ServerEvent};
-use roomcast_core::limits;
 
 impl Io {
     /// Sends an event to the application on every other node, where [`super::Namespace::on_server`]

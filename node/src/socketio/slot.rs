@@ -12,6 +12,9 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use roomcast_base::metrics;
+use roomcast_core::limits;
+use roomcast_engine::{CloseReason, Frames};
 use tokio::sync::Notify;
 
 use super::ack::Ack;
@@ -20,9 +23,6 @@ use super::event_context::{self, EventContext};
 use super::handler::{Event, SharedHandler};
 use super::socket::Socket;
 use crate::adapter::{DisconnectListener, Disconnection};
-use roomcast_base::metrics;
-use roomcast_core::limits;
-use roomcast_engine::{CloseReason, Frames};
 
 /// The disconnect reason when the server disconnects a socket.
 const KICKED: &str = "server namespace disconnect";

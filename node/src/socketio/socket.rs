@@ -4,10 +4,14 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use roomcast_core::ids::{Position, SocketId};
+use roomcast_core::limits;
+use roomcast_engine::{CloseReason, Handshake};
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{Acknowledge, Join, Leave};
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::plain;
+use roomcast_state::MembersPage;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -23,10 +27,6 @@ use super::slot::Slot;
 use super::target::{Origin, Rooms, Target};
 use crate::adapter::{Adapter, Answer, Answers, Group, LocalSocket, offset, socket_ref};
 use crate::auth::jwt::Claims;
-use roomcast_core::ids::{Position, SocketId};
-use roomcast_core::limits;
-use roomcast_engine::{CloseReason, Handshake};
-use roomcast_state::MembersPage;
 
 /// One client's connection to one namespace.
 ///

@@ -6,7 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{SinkExt, StreamExt};
+use roomcast_core::ids::Entropy;
+use roomcast_engine::WebSocketConnection;
+use roomcast_engine::{Acceptor, Engine, EngineConfig, Handshake};
 use roomcast_proto::socketio::Parser;
+use roomcast_raft::Timings;
 use tempfile::TempDir;
 use tokio::io::DuplexStream;
 use tokio::time::{sleep, timeout};
@@ -16,10 +20,6 @@ use tokio_tungstenite::tungstenite::protocol::Role;
 
 use super::{Clients, Door, Namespaces};
 use crate::adapter::{Adapter, Start};
-use roomcast_core::ids::Entropy;
-use roomcast_engine::WebSocketConnection;
-use roomcast_engine::{Acceptor, Engine, EngineConfig, Handshake};
-use roomcast_raft::Timings;
 
 /// The timeout for every wait. It is far longer than any wait should take.
 const LIMIT: Duration = Duration::from_secs(20);

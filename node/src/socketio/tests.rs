@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
+use roomcast_core::limits;
 use serde_json::json;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::testing::{EVENT_BYTES_MAX, Node, Wire};
 use super::*;
-use roomcast_core::limits;
 
 mod msgpack;
 

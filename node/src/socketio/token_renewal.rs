@@ -6,6 +6,8 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use roomcast_base::metrics;
+use roomcast_engine::{CloseReason, SessionHandle};
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -16,8 +18,6 @@ use super::slot::Slot;
 use super::socket::Socket;
 use crate::auth::SessionToken;
 use crate::auth::tokens::VerifyError;
-use roomcast_base::metrics;
-use roomcast_engine::{CloseReason, SessionHandle};
 
 /// The event with which a client sends a fresh token.
 const TOKEN: &str = "token";

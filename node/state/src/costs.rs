@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use prost::Message;
+use roomcast_core::costs::{OPERATIONS, counted};
 use roomcast_proto::command::{self, Command, command::Body, op::Kind};
 
 use super::{COMMAND_VERSION, FEATURE_LEVEL, GroupState};
-use roomcast_core::costs::{OPERATIONS, counted};
 
 const INCARNATION: u64 = 10;
 /// Operations per batch.

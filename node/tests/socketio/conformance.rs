@@ -7,7 +7,6 @@ mod server;
 
 use std::time::Duration;
 
-use crate::polling::request;
 use bytes::Bytes;
 use clap::Parser;
 use futures_util::{SinkExt, StreamExt};
@@ -16,6 +15,8 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::{WebSocketStream, client_async};
+
+use crate::polling::request;
 
 /// For tests of anything but time: the suites' own deadlines are too short for a busy machine.
 const PATIENT: [&str; 2] = ["--ping-timeout-ms=60000", "--connect-timeout-ms=60000"];

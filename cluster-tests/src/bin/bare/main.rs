@@ -15,11 +15,10 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
+use kept::Node;
 use roomcast_cluster_tests::load::socket::{frame_at, put_server_frame};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::LocalSet;
-
-use kept::Node;
 
 /// The answer to the key that the load generator sends.
 const UPGRADED: &[u8] = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\n\

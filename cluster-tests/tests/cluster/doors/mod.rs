@@ -6,6 +6,7 @@ mod door;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use door::{Door, Published};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::session::Session;
 use roomcast_proto::api::api_client::ApiClient;
@@ -14,8 +15,6 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-
-use door::{Door, Published};
 
 /// Longest wait for what should be there at once.
 const SOON: Duration = Duration::from_secs(8);

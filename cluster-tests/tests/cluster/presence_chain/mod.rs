@@ -12,7 +12,6 @@ use roomcast_cluster_tests::load::socket::LeanSocket;
 use roomcast_cluster_tests::session::Session;
 use roomcast_cluster_tests::wire::Wire;
 use serde_json::{Value, json};
-
 use watcher::{ROOM, Watcher};
 
 /// Sockets of the node that is killed: more than two diffs may name, and than a page lists.

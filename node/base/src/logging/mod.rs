@@ -8,13 +8,12 @@ mod filter;
 mod moved;
 mod throttle;
 
-pub use filter::LogError;
-pub use throttle::LogThrottle;
-
 use std::error::Error;
 use std::io::IsTerminal;
 use std::sync::OnceLock;
 
+pub use filter::LogError;
+pub use throttle::LogThrottle;
 use tracing_subscriber::EnvFilter;
 
 /// The environment variable that holds the log filter, for example `info,roomcast::raft=debug`.

@@ -34,7 +34,10 @@ const AFTER_SECOND_RELEASE: &[(&str, &str)] = &[
     ("backend::peers", "roomcast::backend::peer_service"),
     ("backend::routes", "roomcast::backend::call_table"),
     ("backend::tying", "roomcast::backend::binding"),
-    ("app::server::statefulset", "roomcast::kubernetes::statefulset"),
+    (
+        "app::server::statefulset",
+        "roomcast::kubernetes::statefulset",
+    ),
     ("check", "roomcast::cli::check"),
     ("clock", "roomcast_base::clock"),
     ("demo", "roomcast::app::demo"),

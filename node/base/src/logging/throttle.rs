@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-
 use roomcast_core::limits;
 
 /// The delay before the first line, so that a burst is logged as one line with a count.

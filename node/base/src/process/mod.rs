@@ -8,12 +8,12 @@ use std::io::Read;
 use std::os::fd::RawFd;
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use roomcast_core::limits;
 use tokio::signal::unix::{Signal, SignalKind, signal};
+pub use usage::{cpu_ms, memory_bytes, memory_max_bytes};
 
 pub use crate::logging::start_log_if_none;
 pub use crate::logging::{LOG_VARIABLE, LogError, start_log, with_causes};
-use roomcast_core::limits;
-pub use usage::{cpu_ms, memory_bytes, memory_max_bytes};
 
 /// Set by `roomcast dev` for its children, which then exit when their stdin closes.
 pub const PARENT_VARIABLE: &str = "ROOMCAST_PARENT_PIPE";

@@ -3,11 +3,11 @@
 use std::io;
 use std::time::Duration;
 
+use roomcast_core::limits;
 use rustls::Error;
 use tokio::time::timeout;
 
 use crate::metrics;
-use roomcast_core::limits;
 
 /// Runs a handshake with a timeout, and counts any failure.
 pub(super) async fn handshake<T>(

@@ -13,6 +13,8 @@ use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::{self, connect::HttpConnector};
 use hyper_util::rt::TokioExecutor;
 use prost::Message;
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -21,8 +23,6 @@ use super::trace;
 use crate::https;
 use crate::logging::{LogThrottle, with_causes};
 use crate::metrics;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits;
 
 /// The path that is appended to the collector's URL.
 const PATH: &str = "/v1/traces";

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join};
+use roomcast_core::limits;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout};
 use tracing::debug;
@@ -16,7 +17,6 @@ use super::super::sid::Sid;
 use super::{Adopted, Carried, MovingSession, OwnerLost, RemoteSession, Taken};
 use crate::engine::{Engine, WebSocketConnection};
 use crate::session_task::SessionTask;
-use roomcast_core::limits;
 
 impl Engine {
     /// Handles a WebSocket upgrade for a session that another node owns.

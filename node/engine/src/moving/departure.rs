@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use roomcast_core::limits;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
@@ -20,7 +21,6 @@ use super::super::session::SessionHandle;
 use super::super::sid::Sid;
 use super::{Departed, Due, Left, MovingSession};
 use crate::engine::{Engine, WebSocketConnection};
-use roomcast_core::limits;
 
 /// A session that its task has handed over.
 #[derive(Debug)]

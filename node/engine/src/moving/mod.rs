@@ -18,11 +18,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
-use tokio::io::{AsyncRead, AsyncWrite};
-
 pub use departure::{Confirmed, RemoteProbe};
 pub(crate) use departure::{Departure, depart};
+use futures_util::future::BoxFuture;
+use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::frames::Frames;
 use super::handler::Handler;

@@ -1,7 +1,8 @@
 //! Tests the outbox in isolation: limits, order and waiting for space.
 
-use super::*;
 use bytes::Bytes;
+
+use super::*;
 
 fn frame(len: usize) -> Arc<Frames> {
     Frames::text(Bytes::from(vec![b'x'; len]))

@@ -8,6 +8,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use roomcast_core::limits;
 use roomcast_proto::engineio::{base64, payload};
 use tracing::debug;
 
@@ -19,7 +20,6 @@ use crate::frames::Frames;
 use crate::outbox::{Batch, SharedWriter, Written};
 use crate::session::SessionHandle;
 use crate::transport::FrameSink;
-use roomcast_core::limits;
 
 pub(crate) struct PollingSink {
     /// Always has a link.

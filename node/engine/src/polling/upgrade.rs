@@ -8,6 +8,7 @@ use std::convert::Infallible;
 use std::io;
 
 use bytes::Bytes;
+use roomcast_core::limits;
 use roomcast_proto::engineio::Packet;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::oneshot;
@@ -23,7 +24,6 @@ use crate::moving::Departure;
 use crate::outbox::{Batch, Outbox, OutboxLimits};
 use crate::transport::{FrameSink, PacketSource};
 use crate::websocket::{WebSocketSink, WebSocketSource};
-use roomcast_core::limits;
 
 type AnyRead = Box<dyn AsyncRead + Send + Unpin>;
 type AnyWrite = Box<dyn AsyncWrite + Send + Unpin>;

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
+use roomcast_core::limits;
 use tokio::io::{AsyncReadExt, BufWriter};
 use tokio::time::sleep;
 
@@ -13,7 +14,6 @@ use crate::outbox::{Batch, Outbox};
 use crate::transport::FrameSink;
 use crate::websocket::WebSocketSink;
 use crate::{CloseReason, EngineConfig, SessionHandle, WriteScope};
-use roomcast_core::limits;
 
 /// Runs all tasks until they are idle.
 async fn settle() {

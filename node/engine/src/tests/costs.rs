@@ -3,14 +3,14 @@
 use std::hint::black_box;
 
 use bytes::Bytes;
+use roomcast_core::costs::{OPERATIONS, counted};
+use roomcast_core::limits;
 use roomcast_proto::engineio::Packet;
 use roomcast_proto::socketio::{self, Outgoing, Parser};
 use roomcast_proto::websocket::{self, Event};
 
 use super::super::Frames;
 use super::masked;
-use roomcast_core::costs::{OPERATIONS, counted};
-use roomcast_core::limits;
 
 /// The arguments of a typical chat event of about 150 bytes.
 const MESSAGE: &str = concat!(

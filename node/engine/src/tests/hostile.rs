@@ -1,11 +1,11 @@
 //! Tests malicious frames beyond those in `wire`: floods, trickles and false lengths. Each must end
 //! with a documented close code and leak nothing.
 
+use roomcast_base::metrics;
+use roomcast_core::limits;
 use tokio::time::{Instant, sleep};
 
 use super::*;
-use roomcast_base::metrics;
-use roomcast_core::limits;
 
 #[tokio::test(start_paused = true)]
 async fn every_reserved_bit_and_opcode_is_1002() {

@@ -14,19 +14,18 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+pub(super) use frames::masked;
 use parking_lot::Mutex;
+use roomcast_core::ids::Entropy;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
-
-pub(super) use frames::masked;
 
 use super::engine::WebSocketConnection;
 use super::{
     Acceptor, CloseReason, Engine, EngineConfig, Frames, Handler, Handshake, Message, Refused,
     SessionHandle,
 };
-use roomcast_core::ids::Entropy;
 
 /// A call that the handler received.
 #[derive(Debug, PartialEq, Eq)]

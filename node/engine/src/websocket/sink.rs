@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 
 use parking_lot::Mutex;
+use roomcast_core::limits;
 use tokio::io::AsyncWrite;
 
 use crate::client::ClientKind;
@@ -14,7 +15,6 @@ use crate::close::CloseReason;
 use crate::frames::Frames;
 use crate::outbox::{Batch, Leftover, SharedWriter, Written};
 use crate::transport::FrameSink;
-use roomcast_core::limits;
 
 pub(crate) struct WebSocketSink<W> {
     writer: Arc<Mutex<Writer<W>>>,

@@ -7,6 +7,7 @@ use std::pin::Pin;
 use std::task::ready;
 
 use bytes::{BufMut, Bytes};
+use roomcast_core::limits;
 use roomcast_proto::DecodeError;
 use roomcast_proto::engineio::Packet;
 use roomcast_proto::websocket::{Decoder, Event, Limits};
@@ -15,7 +16,6 @@ use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 use crate::frames::Frames;
 use crate::outbox::Outbox;
 use crate::transport::{PacketSource, TransportError};
-use roomcast_core::limits;
 
 #[derive(Debug)]
 pub(crate) struct WebSocketSource<R> {

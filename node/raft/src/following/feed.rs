@@ -9,6 +9,8 @@ use std::time::Duration;
 use ::metrics::Counter;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
+use roomcast_base::metrics;
+use roomcast_core::ids::NodeId;
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::follow_response::Step;
 use tokio::sync::watch;
@@ -23,8 +25,6 @@ use crate::settings::SNAPSHOT_CHUNK_BYTES;
 use crate::storage::snapshot::SnapshotFile;
 use crate::storage::state_machine::blocking;
 use crate::types::{Content, LogEntry};
-use roomcast_base::metrics;
-use roomcast_core::ids::NodeId;
 
 /// The maximum interval between status messages. A gateway that hears nothing switches to another
 /// replica.

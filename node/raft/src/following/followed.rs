@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_proto::peer as pb;
 use tokio::sync::{Notify, watch};
 use tonic::Status;
@@ -14,7 +15,6 @@ use super::recent::Recent;
 use crate::api::{Committed, GroupStatus, ReadError, StateMachine};
 use crate::network::convert::entry_from_wire;
 use crate::types::Content;
-use roomcast_core::ids::{GroupId, NodeId};
 
 /// The state, status and recent entries of one group on a gateway.
 pub(crate) struct FollowedGroup {

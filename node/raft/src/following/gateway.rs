@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
+use roomcast_core::ids::{Entropy, GroupId, NodeId};
 use roomcast_proto::peer as pb;
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
@@ -20,7 +21,6 @@ use crate::peers::{
 };
 use crate::startup::bootstrap::{ROUND, canonical};
 use crate::startup::progress;
-use roomcast_core::ids::{Entropy, GroupId, NodeId};
 
 /// A node that follows every group and stores no log.
 pub(crate) struct Gateway {

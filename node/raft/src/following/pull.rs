@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use roomcast_core::ids::NodeId;
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::follow_response::Step;
 use tokio::time::{Instant, sleep, timeout};
@@ -13,7 +14,6 @@ use super::feed::REPORT_EVERY;
 use super::followed::{FollowedGroup, SnapshotBuffer};
 use super::sources::Sources;
 use crate::peers::{Class, Peers, QUERY_TIMEOUT};
-use roomcast_core::ids::NodeId;
 
 /// A replica that is silent for this long is considered down.
 const SILENT_MAX: Duration = Duration::from_millis(2500);

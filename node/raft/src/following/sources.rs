@@ -3,9 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use xxhash_rust::xxh3::xxh3_64;
-
 use roomcast_core::ids::{GroupId, NodeId};
+use xxhash_rust::xxh3::xxh3_64;
 
 /// Chooses among the replicas of one group, and remembers their failures.
 #[derive(Debug)]

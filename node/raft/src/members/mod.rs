@@ -25,6 +25,9 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::{ChangeMembers, Instant as _};
+pub(super) use reconcile::watch;
+pub(super) use removal::check_removed;
+use roomcast_core::ids::{GroupId, NodeId};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::api::ChangeError;
@@ -37,10 +40,6 @@ use crate::rules::change::{Membership, has_vote, is_safe, pending};
 use crate::rules::plan::stands_in_for;
 use crate::storage::space;
 use crate::types::{PeerNode, TypeConfig};
-use roomcast_core::ids::{GroupId, NodeId};
-
-pub(super) use reconcile::watch;
-pub(super) use removal::check_removed;
 
 /// How long one group may take to commit one step. After that, the step is reconsidered.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);

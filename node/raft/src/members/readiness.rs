@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use roomcast_core::ids::NodeId;
 use tokio::time::sleep;
 
 use super::memberships;
@@ -13,7 +14,6 @@ use crate::network::survey::ask_members;
 use crate::peers::QUERY_TIMEOUT;
 use crate::rules::change::has_vote;
 use crate::rules::plan::awaited_vote;
-use roomcast_core::ids::NodeId;
 
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 

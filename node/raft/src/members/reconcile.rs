@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
+use roomcast_core::ids::NodeId;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -20,7 +21,6 @@ use crate::network::survey::ask_members;
 use crate::peers::QUERY_TIMEOUT;
 use crate::rules::change::{LogReport, Membership, pending, read_index};
 use crate::rules::plan::{MemberView, plan};
-use roomcast_core::ids::NodeId;
 
 /// How often a leader checks its group's membership while no change is in progress.
 const CHECK_EVERY: Duration = Duration::from_millis(500);

@@ -19,6 +19,7 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory};
+use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
 use tokio::time::Instant;
@@ -37,7 +38,6 @@ use crate::storage::snapshot::SnapshotFile;
 use crate::storage::state_machine::MachineSnapshot;
 use crate::transfer::{Outgoing, OutgoingSnapshots};
 use crate::types::{PeerNode, RpcError, TypeConfig, Vote};
-use roomcast_core::ids::{GroupId, NodeId};
 
 /// Creates the clients of one group.
 pub(crate) struct Network {

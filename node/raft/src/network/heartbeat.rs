@@ -14,6 +14,7 @@ use std::time::Duration;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryFutureExt};
 use parking_lot::Mutex;
+use roomcast_core::ids::NodeId;
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::append_response::Outcome;
 use tokio::sync::mpsc;
@@ -22,7 +23,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status};
 
 use crate::peers::{Class, Peers};
-use roomcast_core::ids::NodeId;
 
 /// Heartbeats that may be in flight. With more, the call is considered stuck and is replaced.
 const UNANSWERED_MAX: usize = 8;

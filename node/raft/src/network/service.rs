@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use prost::Message;
+use roomcast_core::ids::NodeId;
 use roomcast_proto::peer as pb;
 use tonic::{Status, Streaming};
 
@@ -21,7 +22,6 @@ use crate::peers::{AppendStream, FollowStream, RaftHandler, SnapshotStream};
 use crate::settings::{ENTRY_BYTES_MAX, PAGE_BYTES};
 use crate::storage::space;
 use crate::transfer::Incoming;
-use roomcast_core::ids::NodeId;
 
 fn in_doubt() -> Status {
     Status::unavailable("this node's disk may lack acknowledged entries")

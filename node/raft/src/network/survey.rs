@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use roomcast_core::limits::CALLER_REMEMBERED;
 use roomcast_proto::peer as pb;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, lookup_host};
@@ -15,7 +16,6 @@ use crate::local::LocalNode;
 use crate::peers::{PeerAddress, Peers, QUERY_TIMEOUT, connect_lazily, peer_client, root_cause};
 use crate::rules::PeerResponses;
 use crate::safety::other_cluster;
-use roomcast_core::limits::CALLER_REMEMBERED;
 
 /// The first bytes of an HTTP/2 connection. A peer port with TLS responds to them with an alert.
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";

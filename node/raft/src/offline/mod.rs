@@ -7,19 +7,18 @@ mod stopped;
 
 mod new_directory;
 
-pub use new_directory::{InitialCluster, NewDirectory, Reserved};
-pub use stopped::{LogEnd, StoppedNode};
-
-pub use crate::startup::bootstrap::canonical;
-pub use crate::startup::seeds::founders;
-
 use std::io;
 use std::path::PathBuf;
 
+pub use new_directory::{InitialCluster, NewDirectory, Reserved};
+use roomcast_core::limits;
+pub use stopped::{LogEnd, StoppedNode};
+
 use crate::api::StartError;
+pub use crate::startup::bootstrap::canonical;
+pub use crate::startup::seeds::founders;
 use crate::storage::identity::Identity;
 use crate::wal;
-use roomcast_core::limits;
 
 /// The options for opening a log offline: no disk reserve and no cache.
 fn log_options(identity: &Identity) -> wal::Options {

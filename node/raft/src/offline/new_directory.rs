@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use roomcast_core::ids::{GroupId, NodeId};
 
 use super::{OfflineError, log_options};
 use crate::api::StartError;
@@ -27,7 +28,6 @@ use crate::types::{
     Content, LogEntry, PeerNode, RaftMembership, SnapshotMeta, StoredMembership, log_id,
 };
 use crate::wal::{EntryId, Record, SavedVote, Wal};
-use roomcast_core::ids::{GroupId, NodeId};
 
 /// The term of all entries that the new cluster starts with.
 const TERM: u64 = 1;

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use roomcast_core::ids::{GroupId, NodeId};
 
 use super::{OfflineError, log_options};
 use crate::api::StartError;
@@ -17,7 +18,6 @@ use crate::storage::log_store::LogStore;
 use crate::storage::snapshot;
 use crate::types::Content;
 use crate::wal::{self, Wal};
-use roomcast_core::ids::{GroupId, NodeId};
 
 /// A read-only view of a stopped node's data directory.
 #[allow(missing_debug_implementations, reason = "it holds open files")]

@@ -13,6 +13,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use roomcast_base::files::replace_json;
+use roomcast_base::tls::MemberTls;
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits::NODE_ID_MAX;
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
 use tokio::sync::Notify;
@@ -23,10 +27,6 @@ use tonic::{Code, Status};
 
 use super::peers::{Class, Peers, connect_lazily, peer_client};
 use super::settings::QUERY_TIMEOUT;
-use roomcast_base::files::replace_json;
-use roomcast_base::tls::MemberTls;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits::NODE_ID_MAX;
 
 /// The interval between probes of each member.
 const PROBE_INTERVAL: Duration = Duration::from_secs(3);

@@ -5,10 +5,9 @@
 
 use async_trait::async_trait;
 use futures_util::stream::BoxStream;
+use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_proto::peer as pb;
 use tonic::{Status, Streaming};
-
-use roomcast_core::ids::{GroupId, NodeId};
 
 /// Responses to a stream of append requests, in request order.
 pub(crate) type AppendStream = BoxStream<'static, Result<pb::AppendResponse, Status>>;

@@ -10,6 +10,10 @@ use http::Uri;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use roomcast_base::late::Late;
+use roomcast_base::tls::{MaybeTlsStream, MemberTls};
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits::{NODE_ID_MAX, PEER_MESSAGE_BYTES_MAX};
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
 use tonic::Status;
@@ -22,10 +26,6 @@ use super::settings::{
     CLIENT_WINDOW_BYTES, CONNECT_TIMEOUT, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT,
     STREAM_WINDOW_BYTES, TLS_CONNECT_TIMEOUT,
 };
-use roomcast_base::late::Late;
-use roomcast_base::tls::{MaybeTlsStream, MemberTls};
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits::{NODE_ID_MAX, PEER_MESSAGE_BYTES_MAX};
 
 /// The ID and address of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -334,12 +334,12 @@ pub(crate) fn peer_client(channel: Channel) -> PeerClient<Channel> {
 
 #[cfg(test)]
 mod tests {
+    use roomcast_base::tls::Plaintext;
+    use roomcast_base::tls::testing::{Authority, member};
     use tokio::net::TcpListener;
     use tonic::Code;
 
     use super::*;
-    use roomcast_base::tls::Plaintext;
-    use roomcast_base::tls::testing::{Authority, member};
 
     #[tokio::test]
     async fn a_busy_node_has_time_for_its_handshake() {

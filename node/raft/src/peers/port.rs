@@ -12,6 +12,10 @@ use hyper::server::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
+use roomcast_base::listener::accept;
+use roomcast_base::logging::LogThrottle;
+use roomcast_base::tls::MaybeTlsStream;
+use roomcast_core::limits::PEER_MESSAGE_BYTES_MAX;
 use roomcast_proto::peer::peer_server::PeerServer;
 use tokio::net::TcpListener;
 use tokio::task::{JoinHandle, JoinSet};
@@ -24,10 +28,6 @@ use super::settings::{
     KEEPALIVE_SERVER_INTERVAL, KEEPALIVE_TIMEOUT, SERVER_WINDOW_BYTES, STREAM_COUNT_MAX,
     STREAM_WINDOW_BYTES,
 };
-use roomcast_base::listener::accept;
-use roomcast_base::logging::LogThrottle;
-use roomcast_base::tls::MaybeTlsStream;
-use roomcast_core::limits::PEER_MESSAGE_BYTES_MAX;
 
 /// How long to wait for the server task after its connections are told to close.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);

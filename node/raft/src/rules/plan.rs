@@ -6,9 +6,10 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-use super::change::{Membership, has_vote, pending};
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits::{VOTER_GONE_AFTER, VOTER_SILENT_AFTER, VOTERS_MAX};
+
+use super::change::{Membership, has_vote, pending};
 
 /// A member, as seen by the leader of group 0.
 #[derive(Debug, Clone)]

@@ -6,10 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use roomcast_core::ids::NodeId;
 use roomcast_proto::peer as pb;
 
 use super::{Listened, PeerResponse, first_silent, received};
-use roomcast_core::ids::NodeId;
 
 /// The term and index of an entry. Positions compare as Raft compares the ends of logs.
 pub(crate) type Position = Option<(u64, u64)>;

@@ -7,11 +7,11 @@
 use std::sync::OnceLock;
 
 use parking_lot::Mutex;
+use roomcast_core::ids::GroupId;
 use roomcast_proto::peer as pb;
 use tokio::sync::watch;
 
 use crate::types::LogId;
-use roomcast_core::ids::GroupId;
 
 /// Decides whether this node may vote and lead. All groups share one, as they share the disk.
 #[derive(Debug)]

@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use roomcast_core::ids::GroupId;
 use roomcast_proto::peer as pb;
 
 use crate::api::FrozenState;
-use roomcast_core::ids::GroupId;
 
 /// The number of entries between two hashes. A state may be large, so this amounts to minutes even
 /// under the heaviest load.

@@ -20,12 +20,12 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use parking_lot::Mutex;
+use roomcast_core::ids::NodeId;
 use roomcast_proto::peer as pb;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::safety::barrier::VoteBarrier;
-use roomcast_core::ids::NodeId;
 
 pub(crate) const FILE_NAME: &str = "life.json";
 /// A marker file by which an operator confirms that a copy was made after the node last stopped. It

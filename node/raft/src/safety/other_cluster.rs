@@ -5,6 +5,9 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
+use roomcast_base::files::replace_json;
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits::NODE_ID_MAX;
 use roomcast_proto::peer as pb;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
@@ -18,9 +21,6 @@ use crate::rules::PeerResponses;
 use crate::rules::meeting::{Side, yields};
 use crate::rules::rejoin::forked_from;
 use crate::storage::state_machine::blocking;
-use roomcast_base::files::replace_json;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits::NODE_ID_MAX;
 
 /// Keeps a cluster that has stopped serving from serving again after a restart.
 pub(crate) const FILE_NAME: &str = "superseded.json";

@@ -16,6 +16,7 @@ use std::io;
 use std::sync::Arc;
 
 use openraft::errors::RaftError;
+use roomcast_core::ids::NodeId;
 
 use crate::api::{Config, StartError};
 use crate::group::Group;
@@ -26,7 +27,6 @@ use crate::storage::identity::{Identity, create_durably, log_dir};
 use crate::storage::state_machine::blocking;
 use crate::types::PeerNode;
 use crate::wal::{self, Wal};
-use roomcast_core::ids::NodeId;
 
 /// Validates the configuration before anything is opened.
 pub(crate) fn check(config: &Config, seeds: Option<&Seeds>) -> Result<(), StartError> {

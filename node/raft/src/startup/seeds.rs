@@ -6,6 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use roomcast_core::ids::NodeId;
 use roomcast_proto::peer as pb;
 
 use crate::api::{Config, StartError};
@@ -15,7 +16,6 @@ use crate::safety::generation;
 use crate::safety::other_cluster;
 use crate::storage::identity::{self, Identity};
 use crate::storage::state_machine::blocking;
-use roomcast_core::ids::NodeId;
 
 /// How long the leader may take to admit a node.
 const ADMIT_TIMEOUT: Duration = Duration::from_secs(15);

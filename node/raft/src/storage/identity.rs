@@ -4,14 +4,14 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use roomcast_base::files::replace_json;
+use roomcast_core::ids::NodeId;
 use roomcast_proto::peer as pb;
 use serde::{Deserialize, Serialize};
 
 use crate::api::StartError;
 use crate::peers::PeerAddress;
 use crate::wal;
-use roomcast_base::files::replace_json;
-use roomcast_core::ids::NodeId;
 
 pub(crate) const FILE_NAME: &str = "node.json";
 const LOCK_NAME: &str = "LOCK";

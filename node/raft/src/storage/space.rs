@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
+use roomcast_core::limits;
 use roomcast_proto::command::{Batch, Command, command::Body, op::Kind};
 use roomcast_proto::peer as pb;
 use tokio::task::JoinHandle;
@@ -19,7 +20,6 @@ use tonic::Status;
 use crate::group::Group;
 use crate::storage::state_machine::blocking;
 use crate::wal::{Space, Wal};
-use roomcast_core::limits;
 
 /// How often the disk is checked. Segments are preallocated, so writes between two checks already
 /// have their space.

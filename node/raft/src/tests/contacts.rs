@@ -1,10 +1,10 @@
 //! Nodes that are unreachable or have changed their address.
 
+use roomcast_core::ids::NodeId;
 use tokio::net::TcpListener;
 
 use super::{Cluster, Node, NodeSpec, start, until};
 use crate::PeerContact;
-use roomcast_core::ids::NodeId;
 
 fn contact(node: &Node, id: NodeId) -> PeerContact {
     let mut all = node.consensus.contacts().into_iter();

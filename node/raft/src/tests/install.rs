@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::AppendEntriesRequest;
 

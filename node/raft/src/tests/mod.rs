@@ -27,6 +27,7 @@ use async_trait::async_trait;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures_util::stream::BoxStream;
 use parking_lot::Mutex;
+use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_proto::peer as pb;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
@@ -34,7 +35,6 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::*;
-use roomcast_core::ids::{GroupId, NodeId};
 
 /// The timeout for every wait; far longer than any of them takes.
 pub(super) const LIMIT: Duration = Duration::from_secs(30);

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use openraft::storage::RaftLogStorageExt;
+use roomcast_core::ids::GroupId;
 
 use super::{Cluster, GROUPS, NodeSpec, config, start, until};
 use crate::startup::open_log;
 use crate::storage::identity::Identity;
 use crate::storage::log_store::LogStore;
 use crate::types::{Content, LogEntry, log_id};
-use roomcast_core::ids::GroupId;
 
 /// Copies a directory like `cp -a`. Files that a running node deletes meanwhile are skipped.
 fn copy(from: &Path, to: &Path) {

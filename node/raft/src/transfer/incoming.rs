@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::{Stream, stream};
+use roomcast_core::ids::NodeId;
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::snapshot_request::Step;
 use roomcast_proto::peer::snapshot_response::Step as ResponseStep;
@@ -15,7 +16,6 @@ use crate::network::convert::{snapshot_meta_from_wire, vote_from_wire, vote_to_w
 use crate::storage::space::has_room_for_snapshot;
 use crate::storage::state_machine::blocking;
 use crate::types::{LogId, Vote};
-use roomcast_core::ids::NodeId;
 
 /// One call that receives a snapshot.
 pub(crate) struct Incoming {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
 use roomcast_proto::peer::snapshot_request::Step;
@@ -23,7 +24,6 @@ use crate::settings::{
 use crate::storage::snapshot::SnapshotFile;
 use crate::storage::state_machine::blocking;
 use crate::types::Vote;
-use roomcast_core::ids::{GroupId, NodeId};
 
 /// One attempt to send a snapshot to a node.
 pub(crate) struct Outgoing {

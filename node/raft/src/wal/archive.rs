@@ -8,13 +8,13 @@ use std::io;
 use std::iter::Peekable;
 
 use bytes::{Bytes, BytesMut};
+use roomcast_core::ids::GroupId;
 
 use super::disk::DiskFile;
 use super::frame::{HEADER_BYTES, Header, Kind, Position};
 use super::index::{Record, Slot};
 use super::log::Wal;
 use super::segment::{self, SEGMENT_HEADER_BYTES, SegmentId};
-use roomcast_core::ids::GroupId;
 
 /// A finished archive.
 pub(super) struct Archived {

@@ -5,11 +5,12 @@
 use std::io;
 use std::time::Duration;
 
+use roomcast_core::ids::GroupId;
+
 use super::frame::{Header, Kind};
 use super::index::{EntryId, Marks};
 use super::log::{GroupLog, Shared, closed};
 use super::tail::Tail;
-use roomcast_core::ids::GroupId;
 
 /// How long a mark waits for another write before it gets its own.
 pub(super) const COMMIT_MARK_DELAY: Duration = Duration::from_secs(1);

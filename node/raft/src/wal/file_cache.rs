@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use roomcast_core::ids::GroupId;
 
 use super::disk::{Disk, DiskFile};
 use super::frame::{HEADER_BYTES, Header, Kind, UnverifiedHeader};
 use super::index::Slot;
 use super::segment::SegmentId;
-use roomcast_core::ids::GroupId;
 
 /// Maximum number of segments that are kept open for reading.
 const OPEN_FILES_MAX: usize = 64;

@@ -16,9 +16,9 @@
 //! misdirected writes therefore fail the checksum.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use roomcast_core::ids::GroupId;
 
 use super::segment::SegmentId;
-use roomcast_core::ids::GroupId;
 
 /// Size of a frame header.
 pub(super) const HEADER_BYTES: usize = 32;

@@ -11,6 +11,8 @@ use std::thread::JoinHandle;
 use std::time::Instant;
 
 use parking_lot::{Condvar, Mutex};
+use roomcast_core::ids::GroupId;
+use roomcast_core::limits;
 
 use super::commit_mark::COMMIT_MARK_DELAY;
 use super::disk::{Disk, ReadOnlyDisk, RealDisk};
@@ -26,8 +28,6 @@ use super::sync_marker::SyncMarker;
 pub(crate) use super::tail::OnDurable;
 use super::tail::{Batch, Tail};
 use super::writer::Writer;
-use roomcast_core::ids::GroupId;
-use roomcast_core::limits;
 
 /// Maximum number of lookups per acquisition of the index lock.
 const LOOKUPS_PER_LOCK: usize = 1024;

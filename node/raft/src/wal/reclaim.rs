@@ -9,12 +9,12 @@ use std::io;
 use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
+use roomcast_core::ids::GroupId;
 
 use super::frame::{HEADER_BYTES, Header, Kind};
 use super::index::Slot;
 use super::log::Wal;
 use super::segment::SegmentId;
-use roomcast_core::ids::GroupId;
 
 /// Maximum number of segments, and of archives, inspected per call. The next call continues after
 /// them.

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::time::Instant;
 
 use parking_lot::Mutex;
+use roomcast_core::ids::GroupId;
 
 use super::log::Wal;
-use roomcast_core::ids::GroupId;
 
 /// Hysteresis: a low disk recovers when free space exceeds the reserve by this much, or by a
 /// quarter of the reserve if that is less.

@@ -6,8 +6,9 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::log::Wal;
 use roomcast_core::limits;
+
+use super::log::Wal;
 
 impl Wal {
     /// Whether callers should stop appending. This is a single atomic load.

@@ -8,13 +8,13 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use roomcast_core::ids::GroupId;
 
 use super::frame::{HEADER_BYTES, Header, Kind, Position};
 use super::index::{EntryId, Marks, SavedVote, Slot};
 use super::reclaim::Catalog;
 use super::segment::{SEGMENT_HEADER_BYTES, SegmentId};
 use super::shortage::Shortage;
-use roomcast_core::ids::GroupId;
 
 /// Payloads up to this size are copied after their header. Larger ones are written without a copy.
 const COPY_BYTES_MAX: usize = 4 * 1024;

@@ -8,15 +8,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use roomcast_core::ids::{GroupId, Position};
+use roomcast_core::limits;
+use roomcast_engine::CloseReason;
+use roomcast_state::GroupState;
+
 use super::encoded::Encoded;
 use super::fanout::Progress;
 use super::history::History;
 use super::replica::Replica;
 use super::socket::{Advanced, Interrupted, LocalSocket};
-use roomcast_core::ids::{GroupId, Position};
-use roomcast_core::limits;
-use roomcast_engine::CloseReason;
-use roomcast_state::GroupState;
 
 /// The pause when the fan-out has seen an event but has not yet published its new position.
 const PROGRESS_PAUSE: Duration = Duration::from_micros(200);

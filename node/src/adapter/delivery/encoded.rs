@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use roomcast_proto::offset::Offset;
-use roomcast_proto::socketio::{Outgoing, Parser};
-
 use roomcast_core::ids::Position;
 use roomcast_engine::Frames;
+use roomcast_proto::offset::Offset;
+use roomcast_proto::socketio::{Outgoing, Parser};
 use roomcast_state::Event;
 
 /// The lazily built encodings of one logged event.

@@ -11,6 +11,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use roomcast_core::ids::{GroupId, Incarnation, Position, SocketId};
+use roomcast_engine::{CloseReason, WriteScope};
+use roomcast_proto::socketio::Parser;
+use roomcast_state::{Effect, Event, OpResult};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::coop::consume_budget;
 
@@ -26,10 +30,6 @@ use crate::adapter::log::pending::Pending;
 use crate::adapter::maintenance::acknowledge::OwnedSockets;
 use crate::adapter::maintenance::expiries::Expiries;
 use crate::adapter::nodes::requests::Requests;
-use roomcast_core::ids::{GroupId, Incarnation, Position, SocketId};
-use roomcast_engine::{CloseReason, WriteScope};
-use roomcast_proto::socketio::Parser;
-use roomcast_state::{Effect, Event, OpResult};
 
 mod arrivals;
 mod departures;

@@ -8,11 +8,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
-use roomcast_proto::command::{Command, Op, Publish, op::Kind};
-use roomcast_proto::ops::Ops;
-
 use roomcast_core::ids::{GroupId, Position};
 use roomcast_core::limits;
+use roomcast_proto::command::{Command, Op, Publish, op::Kind};
+use roomcast_proto::ops::Ops;
 use roomcast_raft::Consensus;
 use roomcast_state::Event;
 

@@ -6,9 +6,10 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use super::socket::LocalSocket;
 use roomcast_core::ids::{Incarnation, SocketId};
 use roomcast_state::Event;
+
+use super::socket::LocalSocket;
 
 type Members = BTreeMap<SocketId, Arc<LocalSocket>>;
 
@@ -219,9 +220,10 @@ impl Rooms {
 
 #[cfg(test)]
 mod tests {
+    use roomcast_core::ids::Position;
+
     use super::*;
     use crate::adapter::testing::{event, id, live};
-    use roomcast_core::ids::Position;
 
     /// Sockets 1 to 4; 1 and 2 are in `a`, 2 and 3 in `b`.
     fn index() -> Index {

@@ -8,7 +8,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-
 use roomcast_core::ids::{Position, SocketId};
 use roomcast_core::limits;
 use roomcast_state::Event;
@@ -76,9 +75,10 @@ fn bytes(event: &Event) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use roomcast_state::AckRequest;
+
     use super::*;
     use crate::adapter::testing::{event, id};
-    use roomcast_state::AckRequest;
 
     fn question(index: u64, bytes: usize) -> Arc<Event> {
         let mut event = event(Position::new(index, 0), &[], &[]);

@@ -9,13 +9,13 @@ use std::time::Instant;
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::RwLock;
-use tokio::sync::{mpsc, watch};
-
-use crate::adapter::maintenance::settings::Changes;
 use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_core::limits;
 use roomcast_raft::{Committed, FrozenState, RestoreError, StateMachine};
 use roomcast_state::{Effect, GroupState};
+use tokio::sync::{mpsc, watch};
+
+use crate::adapter::maintenance::settings::Changes;
 
 /// The exit code when a committed entry cannot be applied (`EX_SOFTWARE`).
 const EXIT_CANNOT_APPLY: i32 = 70;

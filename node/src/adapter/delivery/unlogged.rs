@@ -3,13 +3,13 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use roomcast_proto::socketio::Parser;
-
-use super::encoded::{event_frames, offset};
 use roomcast_core::ids::Position;
 use roomcast_core::limits;
 use roomcast_engine::Frames;
+use roomcast_proto::socketio::Parser;
 use roomcast_state::Event;
+
+use super::encoded::{event_frames, offset};
 
 /// How an unlogged event is delivered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,13 +5,13 @@
 use std::fmt;
 use std::sync::Arc;
 
+use roomcast_core::ids::{Pid, SocketId};
+use roomcast_engine::SessionHandle;
 use roomcast_proto::offset::Offset;
+use roomcast_state::{Refusal, ResumeRefusal};
 use tokio::sync::oneshot;
 
 use crate::adapter::delivery::socket::{LocalSocket, PendingAck};
-use roomcast_core::ids::{Pid, SocketId};
-use roomcast_engine::SessionHandle;
-use roomcast_state::{Refusal, ResumeRefusal};
 
 /// The outcome of an operation.
 #[derive(Debug, Clone, PartialEq, Eq)]

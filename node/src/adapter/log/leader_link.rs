@@ -8,15 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use roomcast_core::ids::{GroupId, NodeId};
+use roomcast_core::limits;
 use roomcast_proto::peer::ProposeRequest;
+use roomcast_raft::Consensus;
+use roomcast_raft::peers::Class;
 use tokio::sync::{Notify, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::leadership::Leadership;
-use roomcast_core::ids::{GroupId, NodeId};
-use roomcast_core::limits;
-use roomcast_raft::Consensus;
-use roomcast_raft::peers::Class;
 
 /// The proposer's view of a group's leader. Commands keep their order but may be lost.
 pub(crate) trait Leader: Send + 'static {

@@ -9,16 +9,16 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use prost::Message;
+use roomcast_base::clock::unix_ms;
+use roomcast_core::ids::{Entropy, GroupId, Incarnation, NodeId};
 use roomcast_proto::command::{Command, Detach, Founding, RaiseLevel, Settings, command::Body};
+use roomcast_raft::{Consensus, ProposeError};
+use roomcast_state::FEATURE_LEVEL;
 use tokio::time::Instant;
 
 use super::lease_table::LeaseTable;
 use super::proposer::encode;
 use crate::adapter::delivery::replica::Replica;
-use roomcast_base::clock::unix_ms;
-use roomcast_core::ids::{Entropy, GroupId, Incarnation, NodeId};
-use roomcast_raft::{Consensus, ProposeError};
-use roomcast_state::FEATURE_LEVEL;
 
 /// How often the leader checks for due work.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);

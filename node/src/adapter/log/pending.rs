@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
+use roomcast_core::ids::Incarnation;
 use tokio::sync::Notify;
 
 use super::completion::{Completion, Failure};
-use roomcast_core::ids::Incarnation;
 
 /// Marks the time between two incarnations. It is never used for a real one.
 const NO_INCARNATION: Incarnation = 0;
@@ -150,12 +150,13 @@ impl Pending {
 mod tests {
     use std::sync::Arc;
 
-    use super::*;
-    use crate::adapter::log::completion::{Attach, Attached, Opening, Outcome};
-    use crate::adapter::testing::session;
     use roomcast_core::ids::Pid;
     use roomcast_state::Refusal;
     use tokio::sync::oneshot;
+
+    use super::*;
+    use crate::adapter::log::completion::{Attach, Attached, Opening, Outcome};
+    use crate::adapter::testing::session;
 
     type Outcomes = Arc<Mutex<Vec<(&'static str, Outcome)>>>;
 

@@ -12,6 +12,9 @@ use std::time::Duration;
 use ::metrics::{Counter, Gauge, Histogram};
 use bytes::Bytes;
 use prost::Message;
+use roomcast_base::metrics;
+use roomcast_core::ids::{Entropy, Incarnation, NodeId};
+use roomcast_core::limits;
 use roomcast_proto::command::{Batch, Command, Op, Register, command::Body, op::Kind};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::Instant;
@@ -21,9 +24,6 @@ use super::leader_link::Leader;
 use super::lease::Lease;
 use super::pending::Pending;
 use super::submissions::Submission;
-use roomcast_base::metrics;
-use roomcast_core::ids::{Entropy, Incarnation, NodeId};
-use roomcast_core::limits;
 
 /// How long a batch may be in flight without an outcome before it is sent again, in addition to
 /// the two round trips that it needs: one to the leader, and one from the leader to a quorum.

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use roomcast_core::ids::NodeId;
 use roomcast_proto::peer::{self, RenewRequest};
+use roomcast_raft::peers::Class;
+use roomcast_state::FEATURE_LEVEL;
 use tokio::time::Instant;
 
 use super::lease::Renewal;
 use crate::adapter::adapter::Adapter;
 use crate::adapter::group::{Group, lease_length};
-use roomcast_core::ids::NodeId;
-use roomcast_raft::peers::Class;
-use roomcast_state::FEATURE_LEVEL;
 
 /// How often leases are renewed and checked.
 const RENEW_INTERVAL: Duration = Duration::from_millis(500);

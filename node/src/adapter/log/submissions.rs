@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use prost::Message;
+use roomcast_core::limits;
 use roomcast_proto::command::{Op, op::Kind};
+use roomcast_raft::ENTRY_BYTES_MAX;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;
 
 use super::completion::{Completion, Failure};
-use roomcast_core::limits;
-use roomcast_raft::ENTRY_BYTES_MAX;
 
 const _: () = assert!(
     limits::OPERATION_BYTES_MAX + 64 * 1024 <= ENTRY_BYTES_MAX

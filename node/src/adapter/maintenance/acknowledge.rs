@@ -7,16 +7,16 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use roomcast_core::ids::{Incarnation, Position};
+use roomcast_core::limits;
 use roomcast_proto::command::{self, AcknowledgeAll, acknowledge_all::Except, op::Kind};
+use roomcast_state::ACKNOWLEDGE_EXCEPT_MAX;
 
 use crate::adapter::adapter::Adapter;
 use crate::adapter::delivery::socket::LocalSocket;
 use crate::adapter::delivery::socket::receipt::Receipt;
 use crate::adapter::group::Group;
 use crate::adapter::log::disconnection::socket_ref;
-use roomcast_core::ids::{Incarnation, Position};
-use roomcast_core::limits;
-use roomcast_state::ACKNOWLEDGE_EXCEPT_MAX;
 
 /// The number of sockets to examine before yielding to other tasks.
 const SOCKETS_PER_YIELD: usize = 1024;

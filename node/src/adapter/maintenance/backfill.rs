@@ -7,11 +7,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::adapter::adapter::Adapter;
-use crate::adapter::group::Group;
 use roomcast_core::ids::GroupId;
 use roomcast_core::limits;
 use roomcast_raft::Consensus;
+
+use crate::adapter::adapter::Adapter;
+use crate::adapter::group::Group;
 
 /// How often to check whether a snapshot was installed.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -6,9 +6,9 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use roomcast_core::ids::GroupId;
 
 use crate::adapter::group::Group;
-use roomcast_core::ids::GroupId;
 
 /// The hash of a group's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,12 +5,12 @@
 
 use std::sync::{Arc, Weak};
 
-use tokio::sync::{Semaphore, mpsc};
-
-use crate::adapter::adapter::Adapter;
 use roomcast_base::metrics;
 use roomcast_core::limits;
 use roomcast_state::ExpiredSession;
+use tokio::sync::{Semaphore, mpsc};
+
+use crate::adapter::adapter::Adapter;
 
 /// The queue into which the fan-outs put expired sessions without blocking.
 #[derive(Debug, Clone)]

@@ -8,15 +8,15 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use roomcast_core::limits;
 use roomcast_proto::command::{Acknowledge, op::Kind};
+use roomcast_state::GroupState;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use crate::adapter::adapter::Adapter;
 use crate::adapter::group::Group;
 use crate::adapter::log::completion::{Completion, Outcome};
-use roomcast_core::limits;
-use roomcast_state::GroupState;
 
 /// The pause before a barrier that failed is submitted again.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);

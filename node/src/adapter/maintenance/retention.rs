@@ -9,14 +9,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use roomcast_core::ids::GroupId;
+use roomcast_core::limits;
 use roomcast_proto::kept;
+use roomcast_raft::{Part, RetainedHistory, SnapshotError};
+use roomcast_state::GroupState;
 
 use crate::adapter::adapter::Adapter;
 use crate::adapter::group::Group;
-use roomcast_core::ids::GroupId;
-use roomcast_core::limits;
-use roomcast_raft::{Part, RetainedHistory, SnapshotError};
-use roomcast_state::GroupState;
 
 /// The interval between two checks. Each check covers one group.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -240,9 +240,9 @@ mod tests {
         Batch, Command, Configure, Founding, Op, Publish, Register, Settings, command::Body,
         op::Kind,
     };
+    use roomcast_state::COMMAND_VERSION;
 
     use super::*;
-    use roomcast_state::COMMAND_VERSION;
 
     #[test]
     fn a_node_is_at_rest_when_it_has_written_little_for_a_while() {

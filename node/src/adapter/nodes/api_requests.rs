@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use roomcast_core::ids::NodeId;
 use roomcast_proto::peer::{AskRequest, AskResponse};
+use roomcast_raft::peers::Class;
 use tonic::{Code, Status};
 
 use crate::adapter::adapter::Adapter;
-use roomcast_core::ids::NodeId;
-use roomcast_raft::peers::Class;
 
 /// Handles API requests that other nodes forward. Implemented by a higher layer.
 #[async_trait]

@@ -7,16 +7,16 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures_util::stream::{self, BoxStream, StreamExt};
+use roomcast_core::ids::NodeId;
 use roomcast_proto::peer::peer_client::PeerClient;
 use roomcast_proto::peer::{BackendRequest, BackendResponse, BackendsList, BackendsSeen};
+use roomcast_raft::peers::{BackendStream, BackendsStream, Class};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
 use crate::adapter::adapter::Adapter;
-use roomcast_core::ids::NodeId;
-use roomcast_raft::peers::{BackendStream, BackendsStream, Class};
 
 /// Serves other nodes' requests for this node's backends. Implemented by a higher layer.
 #[async_trait]

@@ -8,6 +8,9 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
 use prost::Message;
+use roomcast_base::late::Late;
+use roomcast_core::ids::{GroupId, NodeId, Position, SocketId};
+use roomcast_engine::Engine;
 use roomcast_proto::command::{Batch, Command, Op, command::Body, op::Kind as Operation};
 use roomcast_proto::peer::{
     AdmitRequest, AdmitResponse, AskRequest, AskResponse, BackendRequest, BackendsSeen,
@@ -15,6 +18,11 @@ use roomcast_proto::peer::{
     ProposeRequest, ProposeResponse, RelayRequest, RelayResponse, RenewRequest, RenewResponse,
     UpgradeRequest, relay_request::Kind,
 };
+use roomcast_raft::ProposeError;
+use roomcast_raft::peers::{
+    BackendStream, BackendsStream, PeerHandler, ProposeStream, UpgradeStream,
+};
+use roomcast_state::{COMMAND_VERSION, Event};
 use tonic::Status;
 
 use super::api_requests::ApiRequestHandler;
@@ -24,14 +32,6 @@ use super::requests::Answer;
 use super::upgrade;
 use crate::adapter::adapter::Adapter;
 use crate::adapter::delivery::unlogged::UnloggedClass;
-use roomcast_base::late::Late;
-use roomcast_core::ids::{GroupId, NodeId, Position, SocketId};
-use roomcast_engine::Engine;
-use roomcast_raft::ProposeError;
-use roomcast_raft::peers::{
-    BackendStream, BackendsStream, PeerHandler, ProposeStream, UpgradeStream,
-};
-use roomcast_state::{COMMAND_VERSION, Event};
 
 /// Dispatches peer requests. A request for a component that has not started fails as unavailable.
 #[derive(Debug, Default)]

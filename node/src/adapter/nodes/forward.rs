@@ -9,17 +9,17 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use roomcast_proto::peer::{ForwardKind, ForwardOutcome, ForwardRequest, ForwardResponse};
-use tokio::sync::Semaphore;
-use tonic::Status;
-
-use super::upgrade::{self, outcome_of, read_outcome};
 use roomcast_base::late::Late;
 use roomcast_core::limits;
 use roomcast_engine::moving::RemoteSession;
 use roomcast_engine::{Engine, Forwarded, Owners, RequestError, Sid};
+use roomcast_proto::peer::{ForwardKind, ForwardOutcome, ForwardRequest, ForwardResponse};
 use roomcast_raft::Consensus;
 use roomcast_raft::peers::Class;
+use tokio::sync::Semaphore;
+use tonic::Status;
+
+use super::upgrade::{self, outcome_of, read_outcome};
 
 /// Forwards requests and upgrades to the nodes that own their sessions.
 #[derive(Debug)]
@@ -142,8 +142,9 @@ pub(in crate::adapter) async fn answer(
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use roomcast_core::ids::Entropy;
+
+    use super::*;
 
     #[tokio::test]
     async fn a_node_that_waits_for_its_cluster_does_not_call_a_session_unknown() {

@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::adapter::delivery::replica::Replica;
 use roomcast_core::ids::NodeId;
 use roomcast_raft::peers::{Directory, PeerAddress, Waits};
 use roomcast_state::LEVEL_OF_GATEWAYS;
+
+use crate::adapter::delivery::replica::Replica;
 
 /// How often a starting gateway checks whether the cluster supports gateways.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);

@@ -6,22 +6,22 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits::NODE_ID_MAX;
 use roomcast_proto::command::GiveNode;
 use roomcast_proto::command::command::Body;
 use roomcast_proto::peer::{
     AdmitRequest, AdmitResponse, ChangeMembersRequest, ChangeMembersResponse, NewMember,
     change_members_request::Change,
 };
+use roomcast_raft::ChangeError;
+use roomcast_raft::peers::{Class, PeerAddress, root_cause};
+use roomcast_state::{GivenNode, LEVEL_OF_GATEWAYS};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
 use crate::adapter::adapter::Adapter;
 use crate::adapter::log::proposer::encode;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits::NODE_ID_MAX;
-use roomcast_raft::ChangeError;
-use roomcast_raft::peers::{Class, PeerAddress, root_cause};
-use roomcast_state::{GivenNode, LEVEL_OF_GATEWAYS};
 
 /// How long a request may wait for a leader, and for a majority.
 const DEADLINE: Duration = Duration::from_secs(12);

@@ -10,18 +10,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use roomcast_core::ids::{GroupId, NodeId, SocketId};
+use roomcast_core::limits;
 use roomcast_proto::peer::{self, Emit, RelayRequest, relay_request::Kind};
+use roomcast_raft::Consensus;
+use roomcast_raft::peers;
+use roomcast_state::Event;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::requests::Answer;
 use super::server_events::ServerEvent;
 use crate::adapter::delivery::unlogged::UnloggedClass;
-use roomcast_core::ids::{GroupId, NodeId, SocketId};
-use roomcast_core::limits;
-use roomcast_raft::Consensus;
-use roomcast_raft::peers;
-use roomcast_state::Event;
 
 /// Pause before a broken stream is opened again.
 const REOPEN_PAUSE: Duration = Duration::from_millis(200);

@@ -5,9 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
-
 use roomcast_core::ids::{NodeId, SocketId};
+use tokio::sync::oneshot;
 
 /// A request number is the requesting node's id, followed by a counter with this many bits. Clients
 /// see a per-socket ack id instead ([`crate::adapter::delivery::socket::PendingAck`]).

@@ -9,14 +9,14 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use tokio::sync::Semaphore;
-
-use super::requests::Requests;
 use roomcast_base::late::Late;
 use roomcast_base::metrics;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
 use roomcast_state::ExpiredSession;
+use tokio::sync::Semaphore;
+
+use super::requests::Requests;
 
 /// An event between applications: its namespace, and a JSON array, name first.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,12 +7,12 @@ mod service;
 use std::sync::Arc;
 
 use axum::Router;
+use roomcast_core::limits;
 use roomcast_proto::api::api_server::ApiServer;
+use service::Service;
 
 use crate::api::http::StatusSource;
 use crate::api::operations::Operations;
-use roomcast_core::limits;
-use service::Service;
 
 /// Returns the gRPC routes, for [`crate::api::http::Extra`].
 pub fn router(operations: Arc<Operations>, status: Arc<dyn StatusSource>) -> Router {

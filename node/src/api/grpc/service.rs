@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
+use roomcast_base::metrics;
 use roomcast_proto::api::api_server::Api;
 use roomcast_proto::api::{
     DisconnectSocketsRequest, EmitWithAckRequest, EmitWithAckResponse, FetchSocketsRequest,
@@ -19,7 +20,6 @@ use crate::api::http::{StatusOptions, StatusSource, status_json};
 use crate::api::messages;
 use crate::api::operations::Operations;
 use crate::socketio::{Follow, Refusal};
-use roomcast_base::metrics;
 
 pub(super) struct Service {
     pub(super) operations: Arc<Operations>,

@@ -11,6 +11,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, post};
 use futures_util::stream::BoxStream;
+use roomcast_core::ids::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -20,7 +21,6 @@ use super::node::NodeHandle;
 use super::routes::Api;
 use crate::adapter::{Adapter, MembersError};
 use crate::config::host_port;
-use roomcast_core::ids::{GroupId, NodeId};
 
 /// The path of the backup route.
 pub(crate) const BACKUP_PATH: &str = "/v1/backup";

@@ -9,6 +9,9 @@ use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use roomcast_base::logging::LogThrottle;
+use roomcast_base::metrics;
+use roomcast_core::limits;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::error::HttpError;
@@ -17,9 +20,6 @@ use super::until::until;
 use crate::api::messages;
 use crate::config::{ApiOpen, ApiTokens, Principal, Scope};
 use crate::socketio::{Code, Refusal};
-use roomcast_base::logging::LogThrottle;
-use roomcast_base::metrics;
-use roomcast_core::limits;
 
 /// The content type of gRPC requests. A codec suffix may follow it.
 const GRPC_TYPE: &str = "application/grpc";

@@ -5,6 +5,9 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::routing::{MethodRouter, get};
 use axum::{Json, Router};
+use roomcast_base::denials::{self, Denial};
+use roomcast_core::ids::SocketId;
+use roomcast_core::limits;
 use roomcast_proto::offset::Offset;
 use serde::Serialize;
 
@@ -17,9 +20,6 @@ use crate::diagnostics::{
     Subject,
 };
 use crate::socketio::{Code, Refusal};
-use roomcast_base::denials::{self, Denial};
-use roomcast_core::ids::SocketId;
-use roomcast_core::limits;
 
 type Shared = Arc<Diagnostics>;
 type JsonResult<T> = Result<Json<T>, HttpError>;

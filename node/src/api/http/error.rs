@@ -4,12 +4,12 @@ use axum::Json;
 use axum::extract::rejection::{JsonRejection, QueryRejection};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use roomcast_core::limits;
 use serde_json::json;
 
 use super::admin::AdminError;
 use crate::api::messages;
 use crate::socketio::Refusal;
-use roomcast_core::limits;
 
 /// The length limit of an error message, which may quote the request body.
 const MESSAGE_CHARS_MAX: usize = 400;

@@ -10,6 +10,8 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use roomcast_core::ids::NodeId;
+use roomcast_core::limits;
 use roomcast_proto::peer::AskResponse;
 use tower::ServiceExt;
 
@@ -21,8 +23,6 @@ use crate::adapter::ApiRequestHandler;
 use crate::adapter::NodeRequestError;
 use crate::config::Scope;
 use crate::socketio::Refusal;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits;
 
 const PARAMETER: &str = "node=";
 

@@ -33,7 +33,6 @@ mod serve;
 mod status;
 mod until;
 
-pub use crate::api::messages::BackendReport;
 pub(crate) use admin::BACKUP_PATH;
 pub use admin::{AdminError, AdminSource, BackupStream, SnapshotReport};
 pub use auth::Access;
@@ -50,6 +49,8 @@ pub use status::{
     GatewayReport, GroupReport, NamespaceReport, NodeReport, PeerReport, StatusSource,
 };
 pub(crate) use status::{StatusOptions, status_json};
+
+pub use crate::api::messages::BackendReport;
 
 #[cfg(test)]
 mod tests;

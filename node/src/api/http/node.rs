@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use roomcast_base::late::Late;
+use roomcast_core::ids::NodeId;
+use roomcast_raft::Waits;
 use tokio::sync::Notify;
 
 use super::admin::AdminError;
@@ -9,9 +12,6 @@ use crate::adapter::Adapter;
 use crate::api::messages::BackendReport;
 use crate::client_port::Readiness;
 use crate::config::ServeConfig;
-use roomcast_base::late::Late;
-use roomcast_core::ids::NodeId;
-use roomcast_raft::Waits;
 
 /// The node as the API port sees it. It also responds before the node has joined its cluster.
 pub(crate) struct NodeHandle {

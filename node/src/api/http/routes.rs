@@ -9,6 +9,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use axum::routing::MethodRouter;
 use axum::{Router, middleware};
+use roomcast_base::metrics::{self, Metrics};
 
 use super::admin::{self, AdminSource};
 use super::auth::{self, Access, ApiAuth};
@@ -17,7 +18,6 @@ use super::forward::{self, Forwarding};
 use super::status::{self, StatusSource};
 use super::{console, json};
 use crate::diagnostics::Diagnostics;
-use roomcast_base::metrics::{self, Metrics};
 
 /// The size limit of an admin command's body.
 const BODY_BYTES_MAX: usize = 64 << 10;

@@ -10,12 +10,12 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use hyper_util::service::TowerToHyperService;
+use roomcast_core::limits;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
 use tower::Layer;
 
 use super::listener::ApiListener;
-use roomcast_core::limits;
 
 /// Serves until `stop` is cancelled, then finishes the responses in progress.
 pub async fn serve(listener: ApiListener, router: Router, stop: CancellationToken) {

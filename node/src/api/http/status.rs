@@ -7,6 +7,9 @@ use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
+use roomcast_core::ids::{GroupId, NodeId};
+use roomcast_raft::PeerContact;
+use roomcast_raft::peers::PeerAddress;
 use serde::{Deserialize, Serialize};
 
 use super::diagnostics;
@@ -18,9 +21,6 @@ use crate::adapter::{Adapter, Digest, SettingInForce};
 use crate::api::messages::BackendReport;
 use crate::client_port::Readiness;
 use crate::diagnostics::Problems;
-use roomcast_core::ids::{GroupId, NodeId};
-use roomcast_raft::PeerContact;
-use roomcast_raft::peers::PeerAddress;
 
 /// The routes that need no token unless the operator restricts them.
 pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Api>)> {

@@ -3,10 +3,10 @@
 use roomcast_proto::api::followed::{Gap, Logged, Mark, What as Told};
 use roomcast_proto::api::lifecycle::Kind;
 use roomcast_proto::api::{self, Lifecycle};
+use roomcast_state::{LifecycleKind, LifecycleRecord};
 
 use super::event::{event_of, text};
 use crate::socketio::{Followed, What};
-use roomcast_state::{LifecycleKind, LifecycleRecord};
 
 /// Converts one item of the stream.
 pub(crate) fn followed(followed: Followed) -> api::Followed {

@@ -1,10 +1,10 @@
 //! Converts sockets and room members to protobuf.
 
 use roomcast_proto::api;
+use roomcast_state::Member;
 
 use super::event::text;
 use crate::socketio::RemoteSocket;
-use roomcast_state::Member;
 
 /// Converts a socket of any node.
 pub(crate) fn remote_socket(socket: RemoteSocket) -> api::RemoteSocket {

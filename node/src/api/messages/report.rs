@@ -1,8 +1,7 @@
 //! The status of a backend, as reported to operators.
 
-use serde::{Deserialize, Serialize};
-
 use roomcast_core::ids::NodeId;
+use serde::{Deserialize, Serialize};
 
 /// A backend that serves namespaces over a gRPC stream, as seen by this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

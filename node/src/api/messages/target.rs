@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use roomcast_core::ids::SocketId;
+use roomcast_core::limits;
 use roomcast_proto::Offset;
 use roomcast_proto::api;
 use roomcast_proto::socketio::{Limits, args};
 use serde_json::value::RawValue;
 
 use crate::socketio::{Class, Refusal, Target, UnloggedClass};
-use roomcast_core::ids::SocketId;
-use roomcast_core::limits;
 
 /// Validates a namespace name. An empty name means `/`.
 pub(crate) fn namespace(name: String) -> Result<String, Refusal> {

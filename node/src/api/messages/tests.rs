@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use http::StatusCode;
+use roomcast_core::limits;
 use roomcast_proto::api;
 
 use super::refusal::CODE_METADATA;
 use super::*;
 use crate::socketio::{Code, Event, OperationError, Refusal};
-use roomcast_core::limits;
 
 fn event(name: &str, args: &str, attachments: &[&'static [u8]]) -> Option<api::Event> {
     Some(api::Event {

@@ -1,5 +1,6 @@
 //! Emits that can be acknowledged: by sockets, or by the application on other nodes.
 
+use roomcast_core::limits;
 use roomcast_proto::api::{
     EmitWithAckRequest, EmitWithAckResponse, ServerSideEmitRequest, ServerSideEmitResponse,
 };
@@ -7,7 +8,6 @@ use roomcast_proto::api::{
 use super::{Operations, check_names, refused};
 use crate::api::messages;
 use crate::socketio::{Code, Refusal};
-use roomcast_core::limits;
 
 /// The reason why the state machine rejects an emit that passed validation here.
 const INVALID: &str = "the cluster has reached its limit of namespaces";

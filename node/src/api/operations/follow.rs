@@ -1,11 +1,11 @@
 //! Streams a namespace's events and socket lifecycle records.
 
+use roomcast_core::limits;
 use roomcast_proto::api::FollowRequest;
 
 use super::{Operations, check_lengths, refused};
 use crate::api::messages;
 use crate::socketio::{Follow, FollowOptions, Refusal};
-use roomcast_core::limits;
 
 impl Operations {
     /// Starts following a namespace. The subscription lasts until the [`Follow`] is dropped.

@@ -17,9 +17,10 @@ mod read;
 mod revoke;
 mod sockets;
 
+use roomcast_base::late::Late;
+
 use crate::api::messages;
 use crate::socketio::{Code, Io, OperationError, Refusal, Target};
-use roomcast_base::late::Late;
 
 /// The application operations of this node. Every operation fails with `unavailable` until the node
 /// has joined its cluster.

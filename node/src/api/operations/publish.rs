@@ -2,6 +2,7 @@
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, future};
+use roomcast_core::limits;
 use roomcast_proto::api::{
     PublishBatchResponse, PublishRequest, PublishResponse,
     publish_batch_response::{Outcome, outcome},
@@ -10,7 +11,6 @@ use roomcast_proto::api::{
 use super::{Operations, check_names, refused};
 use crate::api::messages;
 use crate::socketio::{Class, Io, OperationResult, Refusal};
-use roomcast_core::limits;
 
 /// The reason why the state machine rejects a publish that passed validation here.
 const INVALID: &str = "the cluster has reached its limit of namespaces";

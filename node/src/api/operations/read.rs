@@ -1,5 +1,6 @@
 //! Paginated reads from this node's replica.
 
+use roomcast_core::limits;
 use roomcast_proto::api::{
     FetchSocketsRequest, FetchSocketsResponse, HistoryRequest, HistoryResponse, MembersRequest,
     MembersResponse, RoomsRequest, RoomsResponse, history_request::From, history_response::Logged,
@@ -9,7 +10,6 @@ use roomcast_proto::api::{
 use super::{Operations, check_lengths, check_names, refused};
 use crate::api::messages;
 use crate::socketio::{HistoryFrom, Refusal};
-use roomcast_core::limits;
 
 /// The approximate size of a room member in a response, excluding its identity and data.
 const MEMBER_BYTES: usize = 128;

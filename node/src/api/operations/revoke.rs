@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use roomcast_core::limits;
 use roomcast_proto::api::revoke_request::Whose;
 use roomcast_proto::api::{RevokeRequest, RevokeResponse};
 
 use super::{Operations, refused};
 use crate::socketio::{Refusal, Revocation};
-use roomcast_core::limits;
 
 /// The reason why the state machine rejects a revocation that passed validation here.
 const INVALID: &str = "more than 100,000 sessions would end";

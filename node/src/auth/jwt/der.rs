@@ -1,9 +1,8 @@
 //! Parses a DER-encoded public key: `SubjectPublicKeyInfo` (RFC 5280, 4.1).
 
 use jsonwebtoken::DecodingKey;
-use rustls::pki_types::alg_id;
-
 use roomcast_base::der::{SEQUENCE, inside};
+use rustls::pki_types::alg_id;
 
 const INTEGER: u8 = 0x02;
 const BIT_STRING: u8 = 0x03;

@@ -6,10 +6,10 @@
 use std::fmt;
 
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind};
+use roomcast_base::files::credential_lines;
 use rustls::pki_types::pem::{PemObject, SectionKind};
 
 use super::{der, jwks};
-use roomcast_base::files::credential_lines;
 
 /// The minimum length of a secret. Any token lets an attacker test guesses offline (RFC 7518, 3.2).
 const SECRET_BYTES_MIN: usize = 32;

@@ -25,11 +25,9 @@ use jsonwebtoken::{
     Algorithm, AlgorithmFamily, EncodingKey, Header, Validation, dangerous, decode, decode_header,
     encode,
 };
-use serde_json::{Map, Value};
-
-use roomcast_core::limits;
-
 pub(crate) use keys::{Keys, secret_lines};
+use roomcast_core::limits;
+use serde_json::{Map, Value};
 
 /// The maximum token size. A larger token is rejected before parsing. Tokens with very many roles
 /// have about 10,000 bytes.

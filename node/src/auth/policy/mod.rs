@@ -18,11 +18,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
+use roomcast_core::limits;
 use toml::{Table, Value};
 
 use crate::auth::jwt::Claims;
 use crate::config::{NamespacePattern, text};
-use roomcast_core::limits;
 
 /// The key of the table that holds a namespace's rules for clients without a token.
 const GUESTS: &str = "guests";

@@ -1,7 +1,7 @@
+use roomcast_core::limits;
 use serde_json::{Value, json};
 
 use super::*;
-use roomcast_core::limits;
 
 const FILE: &str = r#"
 ["/"]

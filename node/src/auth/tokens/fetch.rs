@@ -13,12 +13,12 @@ use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
+use roomcast_base::https;
+use roomcast_base::logging::with_causes;
 use serde::Deserialize;
 
 use crate::auth::jwt::Keys;
 use crate::config::is_safe_source;
-use roomcast_base::https;
-use roomcast_base::logging::with_causes;
 
 const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
 /// The maximum size of a response. Providers send 1 to 10 KB.

@@ -22,17 +22,17 @@ use http::header::{AUTHORIZATION, COOKIE, HOST, ORIGIN};
 use parking_lot::Mutex;
 use provider::Provider;
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
+use roomcast_base::clock::unix_time;
+use roomcast_base::files::Watched;
+use roomcast_base::metrics;
+use roomcast_base::shutdown::Tasks;
+use roomcast_engine::Handshake;
 use serde_json::Value;
 
 use crate::auth::jwt::{
     Expected, InvalidToken, Keys, LEEWAY_S, SignatureCheck, UnverifiedToken, VerifiedToken,
 };
 use crate::config::{JwtConfig, TokenCookie, jwt_public_keys, jwt_secrets};
-use roomcast_base::clock::unix_time;
-use roomcast_base::files::Watched;
-use roomcast_base::metrics;
-use roomcast_base::shutdown::Tasks;
-use roomcast_engine::Handshake;
 
 const NO_SECRET: &str =
     "it is signed with a secret (HS256), but this server has no jwt-secret-file";

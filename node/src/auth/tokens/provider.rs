@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use roomcast_base::logging::LogThrottle;
+use roomcast_base::metrics;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
@@ -16,8 +18,6 @@ use tokio_util::sync::CancellationToken;
 use super::VerifyError;
 use super::fetch::Client;
 use crate::auth::jwt::{InvalidToken, Keys, SignatureCheck, UnverifiedToken, VerifiedToken};
-use roomcast_base::logging::LogThrottle;
-use roomcast_base::metrics;
 
 /// The interval between fetches.
 const REFRESH: Duration = Duration::from_secs(5 * 60);

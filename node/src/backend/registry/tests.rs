@@ -1,9 +1,9 @@
 use std::collections::BTreeMap;
 
+use roomcast_core::ids::Entropy;
 use roomcast_proto::api::{Hello, Registration};
 
 use super::*;
-use roomcast_core::ids::Entropy;
 
 const SOCKET: SocketId = SocketId([7; 16]);
 

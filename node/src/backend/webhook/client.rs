@@ -11,16 +11,16 @@ use hyper_util::client::legacy;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rand::Rng;
-use tokio::sync::{Semaphore, watch};
-use tokio::time::Instant;
-
-use super::signature::Signer;
-use crate::config::{WebhookSecret, WebhooksConfig};
 use roomcast_base::clock::unix_time;
 use roomcast_base::https;
 use roomcast_base::logging::{LogThrottle, with_causes};
 use roomcast_base::metrics;
 use roomcast_core::limits;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::Instant;
+
+use super::signature::Signer;
+use crate::config::{WebhookSecret, WebhooksConfig};
 
 const USER_AGENT: &str = concat!("roomcast/", env!("CARGO_PKG_VERSION"));
 /// The first delay between attempts. Each later delay doubles.

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use roomcast_engine::{Handshake, header_text};
 use roomcast_proto::engineio::base64;
 use roomcast_proto::socketio::plain;
 use serde::de::Error as _;
@@ -12,7 +13,6 @@ use serde_json::{Map, Value};
 
 use crate::pubsub::names;
 use crate::socketio::{Event, Recovery, Socket};
-use roomcast_engine::{Handshake, header_text};
 
 /// The body of a webhook request.
 #[derive(Debug, Serialize)]

@@ -21,7 +21,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use client::{Client, DeliveryError};
 use http::{StatusCode, Uri};
+use message::{ConnectResponse, EventResponse, HandshakeInfo, Message, Reject, SocketInfo};
+use response::ResponseBody;
+use roomcast_base::logging::LogThrottle;
+use roomcast_base::metrics;
+use roomcast_core::limits;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -31,12 +37,6 @@ use crate::socketio::{
     Ack, Admission, Code, ConnectRequest, Decision, Event, Handler, Known, Namespaces, Refusal,
     Rejection, Socket, Unadmitted,
 };
-use client::{Client, DeliveryError};
-use message::{ConnectResponse, EventResponse, HandshakeInfo, Message, Reject, SocketInfo};
-use response::ResponseBody;
-use roomcast_base::logging::LogThrottle;
-use roomcast_base::metrics;
-use roomcast_core::limits;
 
 static UNPARSABLE: LogThrottle = LogThrottle::new();
 static RECEIPTS: LogThrottle = LogThrottle::new();

@@ -17,13 +17,12 @@ use std::time::Duration;
 
 use roomcast_base::files::credential_lines;
 use roomcast_base::process::EndSignals;
-
-use crate::config::parse;
-
 pub use round_trip::round_trip;
 pub use tally::Tally;
 pub use target::{CheckError, Target};
 pub use watch::watch;
+
+use crate::config::parse;
 
 /// The name of the events that a check publishes.
 const EVENT: &str = "check";

@@ -11,13 +11,13 @@ use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
+use roomcast_base::https;
 use roomcast_client::Endpoint;
 use roomcast_proto::engineio::{self, OpenPacket, payload};
 use roomcast_proto::socketio::{Limits, Namespace, Packet, decode, encode};
 use serde_json::Value;
 
 use super::target::{CheckError, Target};
-use roomcast_base::https;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer than a node holds a poll open, which is until the next ping.

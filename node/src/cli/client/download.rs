@@ -7,10 +7,9 @@ use http::StatusCode;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
-use tokio::time::timeout;
-
 use roomcast_base::request::{ApiRequest, RequestError, broken, connect};
 use roomcast_base::tls::Trust;
+use tokio::time::timeout;
 
 /// A response that is being read.
 pub(crate) struct Download {

@@ -187,4 +187,3 @@ fn response_error(status: StatusCode, response: &Value) -> OperatorError {
         message,
     }
 }
-

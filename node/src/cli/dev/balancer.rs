@@ -7,14 +7,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use roomcast_base::listener::accept;
 use tokio::io::{AsyncWriteExt, copy};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-
-use roomcast_base::listener::accept;
 
 /// The connection limit. At the limit, new connections wait in the kernel's backlog.
 const CONNECTIONS_MAX: usize = 10_000;

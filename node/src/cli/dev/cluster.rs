@@ -8,6 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use roomcast_base::process::EndSignals;
+use roomcast_base::request::{self, ApiRequest};
+use roomcast_core::ids::NodeId;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -17,10 +20,7 @@ use super::balancer::{Backend, Balancer};
 use super::login::{self, Files};
 use super::plan::{NodePlan, Plan};
 use super::supervisor::{ChildEvent, Stop, Supervisor};
-use roomcast_base::request::{self, ApiRequest};
 use crate::config::{DevConfig, parse};
-use roomcast_base::process::EndSignals;
-use roomcast_core::ids::NodeId;
 
 /// How often each node's `/readyz` is probed.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);

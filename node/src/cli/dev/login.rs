@@ -14,6 +14,9 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Json;
 use axum::routing::post;
+use roomcast_base::clock::unix_time;
+use roomcast_core::ids::Entropy;
+use roomcast_core::limits;
 use roomcast_proto::engineio::base64;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -23,9 +26,6 @@ use tokio_util::sync::CancellationToken;
 use crate::app;
 use crate::auth::jwt;
 use crate::config::jwt_signing_secret;
-use roomcast_base::clock::unix_time;
-use roomcast_core::ids::Entropy;
-use roomcast_core::limits;
 
 /// The file with the secret that signs tokens, in the data directory.
 const SECRET_FILE: &str = "jwt-secret";

@@ -15,7 +15,9 @@ mod login;
 mod plan;
 mod supervisor;
 
+pub use balancer::{Backend, Balancer};
 use clap::{Arg, ArgAction};
+pub use cluster::{DevError, run_cluster};
 use roomcast_base::process;
 
 use super::settings::{self, NO_RESTART, SOURCES_HELP, SettingFlags};
@@ -23,9 +25,6 @@ use super::{Failure, run_service};
 use crate::app::logging::start_log;
 use crate::config::keys::{FILE_KEY, KEYS, Key, Section};
 use crate::config::{DevConfig, is_passed};
-
-pub use balancer::{Backend, Balancer};
-pub use cluster::{DevError, run_cluster};
 
 /// Run a development cluster and a load balancer on this machine
 #[derive(Debug, clap::Args)]

@@ -5,9 +5,10 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
+use roomcast_core::ids::NodeId;
+
 use super::login::Files;
 use crate::config::{DevConfig, Mode};
-use roomcast_core::ids::NodeId;
 
 /// The default drain timeout. It is short because a user is waiting at the terminal.
 const DRAIN_TIMEOUT: &str = "5s";

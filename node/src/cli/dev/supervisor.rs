@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use roomcast_base::process::PARENT_VARIABLE;
+use roomcast_core::ids::NodeId;
 use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -16,8 +18,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::plan::NodePlan;
 use crate::config::keys::{FILE_KEY, KEYS};
-use roomcast_base::process::PARENT_VARIABLE;
-use roomcast_core::ids::NodeId;
 
 /// How long a child may take to exit after SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);

@@ -7,13 +7,14 @@ pub(super) mod wait;
 use std::fs::File;
 use std::io::{BufReader, Read};
 
+use roomcast_core::ids::{Entropy, NodeId};
+use roomcast_raft::offline::{Reserved, founders};
+use roomcast_raft::peers::PeerAddress;
+
 use super::Failure;
 use super::settings::{self, SOURCES_HELP, SettingFlags};
 use crate::backup::{self, BackupError, NewCluster, Restored};
 use crate::config::{InitialCluster, NodeIdentity, host_port};
-use roomcast_core::ids::{Entropy, NodeId};
-use roomcast_raft::offline::{Reserved, founders};
-use roomcast_raft::peers::PeerAddress;
 
 /// The settings of `serve` that identify the node and its cluster.
 const SETTINGS: [&str; 7] = [

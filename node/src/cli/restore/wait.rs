@@ -4,12 +4,12 @@
 use std::path::Path;
 use std::time::Duration;
 
+use roomcast_base::process::EndSignals;
+use roomcast_raft::offline::{OfflineError, Reserved};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use crate::cli::Failure;
-use roomcast_base::process::EndSignals;
-use roomcast_raft::offline::{OfflineError, Reserved};
 
 /// A restore writes this file last, and every node's directory has it.
 const IDENTITY_FILE: &str = "node.json";

@@ -3,11 +3,11 @@
 use std::io::Read;
 
 use flate2::read::{GzDecoder, ZlibDecoder};
+use roomcast_engine::{SessionHandle, Sid};
 
 use super::polling::{POLLING, begin};
 use super::*;
 use crate::client_port::Compression;
-use roomcast_engine::{SessionHandle, Sid};
 
 fn session(port: &ClientPort, sid: &str) -> SessionHandle {
     let sid = Sid::parse(sid).unwrap();

@@ -1,11 +1,12 @@
 //! Tests requests that reach a node that does not own their session. Forwarding is a direct call
 //! here. Cluster tests cover it over the network.
 
+use roomcast_engine::moving::RemoteSession;
+use roomcast_engine::{Forwarded, RequestError, Sid};
+
 use super::moving::Way;
 use super::polling::{POLLING, answer, begin, begin_get, get, post, reply};
 use super::*;
-use roomcast_engine::moving::RemoteSession;
-use roomcast_engine::{Forwarded, RequestError, Sid};
 
 /// The other node, until it is stopped.
 pub(super) struct Other(pub(super) Mutex<Option<Arc<Engine>>>);

@@ -21,13 +21,6 @@ use axum::Router;
 use axum::routing::get;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
-
-use self::moving::{Leaves, Leaving};
-use super::{ClientPort, ClientPortParts, Cors, HttpSettings, Readiness, listener};
-use crate::testing::steady_clock;
 use roomcast_base::shutdown::Tasks;
 use roomcast_core::ids::Entropy;
 use roomcast_core::limits;
@@ -36,6 +29,13 @@ use roomcast_engine::{
     Acceptor, ClientKind, CloseReason, DrainPace, Engine, EngineConfig, Forbidden, Frames, Handler,
     Handshake, Message, Owners, Refused, SessionHandle,
 };
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use self::moving::{Leaves, Leaving};
+use super::{ClientPort, ClientPortParts, Cors, HttpSettings, Readiness, listener};
+use crate::testing::steady_clock;
 
 const UPGRADE: &str = "Host: a\r\nConnection: keep-alive, Upgrade\r\nUpgrade: websocket\r\n\
     Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n";

@@ -1,6 +1,9 @@
 //! Tests upgrades on a node that does not own the session. The session either moves or is
 //! tunnelled. Calls between the nodes are direct here.
 
+use roomcast_engine::moving::{
+    Carried, Confirmed, Left, OwnerLost, RemoteProbe, RemoteSession, Taken,
+};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::forward::{Other, two_of};
@@ -9,9 +12,6 @@ use super::upgrade::{expect_closed, hear, probed, say, upgraded, websocket};
 use super::*;
 use crate::client_port::Addresses;
 use crate::config::{CountedAddresses, RatesConfig, ServeConfig};
-use roomcast_engine::moving::{
-    Carried, Confirmed, Left, OwnerLost, RemoteProbe, RemoteSession, Taken,
-};
 
 const UNKNOWN: &str = r#"{"code":1,"message":"Session ID unknown"}"#;
 const BAD_REQUEST: &str = r#"{"code":3,"message":"Bad request"}"#;

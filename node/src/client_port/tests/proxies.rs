@@ -1,9 +1,10 @@
 //! Tests client addresses from PROXY headers and forwarding headers, with raw bytes.
 
-use super::*;
-use crate::config::TrustedProxies;
 use roomcast_base::tls::testing::Authority;
 use roomcast_base::tls::{CLIENT_PROTOCOLS, TlsPort, Trust};
+
+use super::*;
+use crate::config::TrustedProxies;
 
 const SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
 const FROM_IPV4: &[u8] = &[

@@ -1,11 +1,11 @@
 //! Compares path, cookie, CORS and client bundle handling with the Node.js server (socket.io
 //! 4.8.4).
 
+use std::io::Read as _;
 use std::path::Path;
 
 use flate2::read::GzDecoder;
 use http::HeaderValue;
-use std::io::Read as _;
 
 use super::polling::POLLING;
 use super::*;

@@ -1,7 +1,8 @@
 //! Tests incomplete and mismatched certificate settings.
 
-use super::*;
 use roomcast_base::tls::testing::{Authority, member};
+
+use super::*;
 
 #[test]
 fn files_that_do_not_go_together_are_refused_with_what_is_missing() {

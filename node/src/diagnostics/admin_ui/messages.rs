@@ -1,10 +1,10 @@
 //! Builds the payloads that the Admin UI expects.
 
+use roomcast_base::clock::unix_ms;
+use roomcast_state::{GroupState, LifecycleKind, LifecycleRecord, Session};
 use serde_json::{Value, json};
 
 use crate::diagnostics::{NamespaceStats, Totals};
-use roomcast_base::clock::unix_ms;
-use roomcast_state::{GroupState, LifecycleKind, LifecycleRecord, Session};
 
 /// Converts a session to an Admin UI socket. The handshake is empty: only the session's node has
 /// it.

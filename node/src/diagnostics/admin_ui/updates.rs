@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use roomcast_core::ids::{NodeId, Position};
+use roomcast_core::limits;
+use roomcast_state::Event;
 use serde_json::Value;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -11,9 +14,6 @@ use super::messages;
 use crate::adapter::{Adapter, Stamped};
 use crate::diagnostics::{Diagnostics, Totals};
 use crate::socketio::Socket;
-use roomcast_core::ids::{NodeId, Position};
-use roomcast_core::limits;
-use roomcast_state::Event;
 
 /// How often sessions are checked for changes.
 const TICK_INTERVAL: Duration = Duration::from_millis(500);

@@ -1,6 +1,7 @@
+use roomcast_base::tls::testing::{Authority, member};
+
 use super::*;
 use crate::config::Sources;
-use roomcast_base::tls::testing::{Authority, member};
 
 fn config(flags: &[(&'static str, &str)]) -> ServeConfig {
     let needed = [

@@ -2,11 +2,11 @@
 //!
 //! A socket that both joined and left in between is not reported.
 
+use roomcast_core::limits;
+use roomcast_state::Member;
 use serde_json::{Map, Value, json};
 
 use crate::pubsub::members::{data_json, member_bytes, member_json};
-use roomcast_core::limits;
-use roomcast_state::Member;
 
 /// The net change of a room's membership. Its size is bounded, however much changed.
 #[derive(Debug, Default, PartialEq)]
@@ -94,8 +94,9 @@ fn same(before: Option<&Member>, now: Option<&Member>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use roomcast_core::ids::SocketId;
+
+    use super::*;
 
     fn member(number: u16, connected: bool, data: &'static str) -> Member {
         let mut id = [0; 16];

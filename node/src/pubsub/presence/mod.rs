@@ -22,6 +22,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use room::{Audience, Request, Room, Start, Subscribe};
+use roomcast_base::metrics;
+use roomcast_core::ids::SocketId;
+use roomcast_core::limits;
 use serde::Deserialize;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
@@ -31,10 +35,6 @@ use super::authorizer::{Authorizer, ConnectionId};
 use super::reply::{Refusal, reply};
 use super::request::{argument, parse_offset, room_name};
 use crate::socketio::{Ack, Event, Io, OperationError, Socket};
-use room::{Audience, Request, Room, Start, Subscribe};
-use roomcast_base::metrics;
-use roomcast_core::ids::SocketId;
-use roomcast_core::limits;
 
 /// Namespace and room.
 type Key = (String, String);

@@ -2,7 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use roomcast_base::metrics;
+use roomcast_core::ids::SocketId;
+use roomcast_core::limits;
 use roomcast_proto::offset::Offset;
+use roomcast_state::Member;
 use serde_json::{Map, Value, json};
 
 use super::diff::Diff;
@@ -11,10 +15,6 @@ use crate::pubsub::authorizer::{Authorizer, ConnectionId};
 use crate::pubsub::members::{fit_page, member_bytes, member_json};
 use crate::pubsub::reply::{Code, Refusal, reply};
 use crate::socketio::{Ack, Io, OperationError, Socket};
-use roomcast_base::metrics;
-use roomcast_core::ids::SocketId;
-use roomcast_core::limits;
-use roomcast_state::Member;
 
 /// A client's request to a room's task.
 #[derive(Debug)]

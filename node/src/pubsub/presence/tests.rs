@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
+use roomcast_core::limits;
 use serde_json::{Value, json};
 
 use crate::pubsub::Pubsub;
@@ -10,7 +11,6 @@ use crate::socketio::testing::{Node, Wire};
 use crate::socketio::{
     Ack, ConnectRequest, Decision, Event, Handler, Known, Namespaces, Socket, Unadmitted,
 };
-use roomcast_core::limits;
 
 async fn node() -> Node {
     Node::start(Namespaces::closed().open("/", Pubsub::default())).await

@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use roomcast_base::files::Watched;
+use roomcast_base::shutdown::Tasks;
 use tempfile::TempDir;
 
 use super::*;
@@ -11,8 +13,6 @@ use crate::auth::tokens::TokenVerifier;
 use crate::config::Permissions;
 use crate::pubsub::Authorizer;
 use crate::socketio::testing::Wire;
-use roomcast_base::files::Watched;
-use roomcast_base::shutdown::Tasks;
 
 const SECRET: &str = "a secret of thirty-two bytes or more";
 const FILE: &str = r#"

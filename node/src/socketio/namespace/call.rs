@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use roomcast_engine::Handshake;
 use serde_json::Value;
 
 use crate::adapter::Answer;
@@ -10,7 +11,6 @@ use crate::socketio::ack::Ack;
 use crate::socketio::handler::{Admission, ConnectRequest, Event};
 use crate::socketio::refusal::Refusal;
 use crate::socketio::socket::Socket;
-use roomcast_engine::Handshake;
 
 /// A connect or session recovery, as the connect middlewares see it. They identify the client by
 /// filling in `admission`.

@@ -1,10 +1,10 @@
 //! Tests handlers and middlewares as literal packets, against a real one-node cluster.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use std::sync::Arc;
 use tower::timeout::TimeoutLayer;
 
 use super::*;

@@ -1,10 +1,11 @@
 //! Tests malformed and abusive packets. Each must lead to a documented close or error, and leak
 //! nothing.
 
-use super::*;
-use crate::testing::steady_clock;
 use roomcast_base::metrics;
 use roomcast_engine::{CloseReason, EngineConfig};
+
+use super::*;
+use crate::testing::steady_clock;
 
 /// A node on which every namespace is open.
 async fn open_node(script: &Script) -> Node {

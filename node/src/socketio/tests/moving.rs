@@ -1,12 +1,12 @@
 //! Tests the hand-off of a client from one Engine.IO session to another, on a single node.
 
 use bytes::Bytes;
+use roomcast_engine::moving::Departed;
+use roomcast_engine::{Message, SessionHandle};
 
 use super::super::testing::handshake;
 use super::*;
 use crate::adapter::testing::{session, texts};
-use roomcast_engine::moving::Departed;
-use roomcast_engine::{Message, SessionHandle};
 
 /// The capacity of an outbox that is never drained.
 const FRAMES: usize = 1000;

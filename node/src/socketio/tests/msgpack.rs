@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use roomcast_core::limits;
 use roomcast_proto::socketio::{Outgoing, Parser, args};
 
 use super::super::testing::{EVENT_BYTES_MAX, Node, Wire};
 use super::super::*;
-use roomcast_core::limits;
 
 const CONNECT: &[u8] = b"\x83\xa4type\x00\xa4data\xd4\x00\x00\xa3nsp\xa1/";
 

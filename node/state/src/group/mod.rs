@@ -26,9 +26,15 @@ use bytes::Bytes;
 use imbl::{OrdMap, OrdSet, Vector};
 use prost::Message;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
+pub use query::{Counts, Fate, Member, MembersPage, MembersQuery, NamespaceCounts, Payload};
+pub use replay::{
+    FollowCursor, FollowItem, FollowPage, FollowQuery, HistoryFrom, HistoryPage, Owed,
+};
+pub use retention::ACKNOWLEDGE_EXCEPT_MAX;
 use roomcast_core::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
 use roomcast_proto::command;
 use roomcast_proto::command::op::Kind;
+pub use snapshot::SnapshotError;
 
 use crate::bucket::{BUCKET_COUNT, default_table};
 use crate::effect::{Effect, OpResult};
@@ -43,13 +49,6 @@ use crate::settings::Settings;
 use crate::subscribers::EndedByLimit;
 use crate::timers::Timers;
 use crate::tombstones::Tombstones;
-
-pub use query::{Counts, Fate, Member, MembersPage, MembersQuery, NamespaceCounts, Payload};
-pub use replay::{
-    FollowCursor, FollowItem, FollowPage, FollowQuery, HistoryFrom, HistoryPage, Owed,
-};
-pub use retention::ACKNOWLEDGE_EXCEPT_MAX;
-pub use snapshot::SnapshotError;
 
 /// The command format that this build writes and understands.
 pub const COMMAND_VERSION: u32 = 1;

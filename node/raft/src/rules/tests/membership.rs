@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 
+use roomcast_core::limits::VOTER_SILENT_AFTER;
 use roomcast_proto::peer as pb;
 
 use super::super::change::{Membership, is_safe, pending};
@@ -11,7 +12,6 @@ use super::super::{Listened, PeerResponse};
 use super::logs::{Budget, Entry, Ids, Lengths, Node, State, Trust, bits, each, set};
 use super::{Model, address, fails, holds};
 use crate::peers::PeerAddress;
-use roomcast_core::limits::VOTER_SILENT_AFTER;
 
 /// A rule that is taken away.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -14,7 +14,6 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-
 pub(crate) use read_only::ReadOnlyDisk;
 pub(crate) use real::RealDisk;
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::hint::black_box;
 
 use prost::Message;
+use roomcast_core::costs::{OPERATIONS, counted};
 use roomcast_proto::command::{self, Command, command::Body, op::Kind};
 
 use super::*;
@@ -12,7 +13,6 @@ use crate::wal::index::{Marks, Slot};
 use crate::wal::reclaim::Catalog;
 use crate::wal::segment::SegmentId;
 use crate::wal::tail::Tail;
-use roomcast_core::costs::{OPERATIONS, counted};
 
 /// Encodes an entry with a single publish, which is typical under light load.
 fn encode(sequence: u64) -> Bytes {

@@ -4,9 +4,10 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use roomcast_core::limits;
+
 use super::super::Space;
 use super::*;
-use roomcast_core::limits;
 
 /// Timeout for every wait.
 const LIMIT: Duration = Duration::from_secs(20);

@@ -3,13 +3,14 @@
 use std::cell::OnceCell;
 use std::sync::Arc;
 
+use roomcast_core::ids::{Incarnation, Position, SocketId};
+use roomcast_engine::Frames;
+use roomcast_state::{OpResult, ResumeRefusal, Verdict};
+
 use super::{Fanout, SocketHooks, deliver_to};
 use crate::adapter::delivery::encoded::{Encoded, offset};
 use crate::adapter::delivery::socket::{LocalSocket, SocketInfo};
 use crate::adapter::log::completion::{Attach, Attached, Opening};
-use roomcast_core::ids::{Incarnation, Position, SocketId};
-use roomcast_engine::Frames;
-use roomcast_state::{OpResult, ResumeRefusal, Verdict};
 
 impl<S: SocketHooks> Fanout<S> {
     fn has_outstanding_acks(&self) -> bool {

@@ -1,9 +1,10 @@
 //! Removes a socket from this node when an applied entry ends it or moves it elsewhere.
 
-use super::{Fanout, SocketHooks};
 use roomcast_core::ids::SocketId;
 use roomcast_engine::CloseReason;
 use roomcast_state::Effect;
+
+use super::{Fanout, SocketHooks};
 
 impl<S: SocketHooks> Fanout<S> {
     /// Handles an effect that removes a socket, if this node has that socket.

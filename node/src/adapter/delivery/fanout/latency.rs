@@ -2,9 +2,8 @@
 
 use std::time::Instant;
 
-use roomcast_proto::offset::Offset;
-
 use roomcast_base::traces;
+use roomcast_proto::offset::Offset;
 use roomcast_state::Event;
 
 /// Records the fan-out latency in a histogram and in traces.

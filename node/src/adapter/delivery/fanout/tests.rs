@@ -7,6 +7,9 @@ mod lives;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use roomcast_core::ids::Pid;
+use roomcast_engine::SessionHandle;
+use roomcast_state::{AckRequest, Refusal, ResumeRefusal, Verdict};
 use tokio::sync::oneshot;
 
 use super::*;
@@ -14,9 +17,6 @@ use crate::adapter::delivery::socket::{Advanced, PendingAck};
 use crate::adapter::log::completion::{Attach, Attached, Failure, Opening};
 use crate::adapter::nodes::requests::Answer;
 use crate::adapter::testing::{Reader, event, id, outbox, session, texts};
-use roomcast_core::ids::Pid;
-use roomcast_engine::SessionHandle;
-use roomcast_state::{AckRequest, Refusal, ResumeRefusal, Verdict};
 
 /// Our incarnation, and another node's.
 const OURS: Incarnation = 7;

@@ -4,9 +4,9 @@ mod costs;
 
 use roomcast_proto::command::{Batch, Founding, Join, Register, command::Body};
 use roomcast_proto::kept::trim;
+use roomcast_state::{COMMAND_VERSION, GroupState, Payload};
 
 use super::*;
-use roomcast_state::{COMMAND_VERSION, GroupState, Payload};
 
 /// The overhead of a frame in addition to its payload.
 const FRAME_BYTES: usize = 32;

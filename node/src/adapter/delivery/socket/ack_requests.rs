@@ -2,9 +2,10 @@
 
 use std::collections::VecDeque;
 
-use super::local::LocalSocket;
 use roomcast_core::ids::Position;
 use roomcast_core::limits;
+
+use super::local::LocalSocket;
 
 /// Clients in Java, C++, .NET and Rust read an ack id as a signed 32-bit integer.
 const ACK_ID_MAX: u32 = i32::MAX as u32;

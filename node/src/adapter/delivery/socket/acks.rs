@@ -6,11 +6,12 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use roomcast_core::ids::Position;
+use roomcast_engine::{CloseReason, Frames, PushError};
+
 use super::delivery::{Delivery, Mode};
 use super::local::LocalSocket;
 use super::quota::Quota;
-use roomcast_core::ids::Position;
-use roomcast_engine::{CloseReason, Frames, PushError};
 
 /// Tracks the operations that handlers have issued for a socket. An acknowledgement is sent only
 /// after the operations that were issued before it have completed.

@@ -3,15 +3,16 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use roomcast_core::ids::Position;
+use roomcast_core::limits;
+use roomcast_engine::Frames;
+
 use super::ack_requests::{OpenAckRequests, PendingAck};
 use super::acks::Operations;
 use super::quota::Quota;
 use super::receipt::Receipt;
 use super::reorder_buffer::ReorderBuffer;
 use crate::adapter::delivery::unlogged::HeldTransients;
-use roomcast_core::ids::Position;
-use roomcast_core::limits;
-use roomcast_engine::Frames;
 
 /// The quota for frames that cannot be replayed.
 const HELD: Quota = Quota::new(

@@ -5,8 +5,9 @@
 use std::fmt;
 use std::sync::{Arc, Weak};
 
-use super::local::LocalSocket;
 use roomcast_engine::Frames;
+
+use super::local::LocalSocket;
 
 /// Receives a socket's server-side disconnect. Implemented by the Socket.IO layer.
 pub(crate) trait DisconnectListener: fmt::Debug + Send + Sync + 'static {

@@ -4,15 +4,15 @@ use std::fmt;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use roomcast_base::metrics;
+use roomcast_core::ids::{Incarnation, Pid, Position, SocketId};
+use roomcast_engine::{Frames, PushError, SessionHandle};
 use roomcast_proto::socketio::Parser;
 use tokio::sync::Notify;
 
 use super::delivery::{Delivery, Frozen, Mode};
 use super::disconnect::DisconnectState;
 use crate::adapter::delivery::unlogged::{Stamped, UnloggedClass};
-use roomcast_base::metrics;
-use roomcast_core::ids::{Incarnation, Pid, Position, SocketId};
-use roomcast_engine::{Frames, PushError, SessionHandle};
 
 /// A socket on this node. The fan-out delivers to it while it is live; otherwise its catch-up task
 /// does.

@@ -2,9 +2,10 @@
 //!
 //! The position may lag, but it never passes what has really arrived.
 
+use roomcast_core::ids::Position;
+
 use super::LocalSocket;
 use super::delivery::Mode;
-use roomcast_core::ids::Position;
 
 /// What a client is known to have received, and how much of that was reported to the Raft log.
 #[derive(Debug, Clone, Copy)]

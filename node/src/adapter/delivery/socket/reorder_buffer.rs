@@ -5,9 +5,10 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::quota::Quota;
 use roomcast_core::ids::Position;
 use roomcast_engine::Frames;
+
+use super::quota::Quota;
 
 /// Buffered frames and their log position.
 #[derive(Debug)]

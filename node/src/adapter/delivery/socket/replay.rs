@@ -5,12 +5,13 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use super::delivery::{Delivery, Mode};
-use super::local::LocalSocket;
-use super::quota::Quota;
 use roomcast_core::ids::Position;
 use roomcast_core::limits;
 use roomcast_engine::{CloseReason, Frames, PushError};
+
+use super::delivery::{Delivery, Mode};
+use super::local::LocalSocket;
+use super::quota::Quota;
 
 /// The quota for live events that are buffered near the end of a replay.
 const EVENTS_HELD: Quota = Quota::new(

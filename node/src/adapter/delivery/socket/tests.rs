@@ -5,6 +5,9 @@ mod slow;
 
 use std::sync::Arc;
 
+use roomcast_core::ids::Position;
+use roomcast_core::limits;
+use roomcast_engine::{Frames, SessionHandle};
 use roomcast_proto::socketio::Parser;
 
 use super::ack_requests::PendingAck;
@@ -14,9 +17,6 @@ use super::local::LocalSocket;
 use super::replay::{Advanced, Interrupted};
 use crate::adapter::delivery::unlogged::Stamped;
 use crate::adapter::testing::{event, identity, session, text, texts};
-use roomcast_core::ids::Position;
-use roomcast_core::limits;
-use roomcast_engine::{Frames, SessionHandle};
 
 const LIVE: Result<Advanced, Interrupted> = Ok(Advanced::Live);
 

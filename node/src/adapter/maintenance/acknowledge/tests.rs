@@ -1,9 +1,10 @@
 //! Tests which sockets a report mentions, and which events count as arrived.
 
+use roomcast_engine::SessionHandle;
+
 use super::*;
 use crate::adapter::delivery::socket::Advanced;
 use crate::adapter::testing::{identity, live, session, text};
-use roomcast_engine::SessionHandle;
 
 fn at(index: u64) -> Position {
     Position::new(index, 0)

@@ -5,9 +5,8 @@
 
 use std::time::Duration;
 
-use tokio::time::Instant;
-
 use roomcast_core::limits;
+use tokio::time::Instant;
 
 /// A period in which this node declines leadership.
 #[derive(Debug, Clone, Copy)]

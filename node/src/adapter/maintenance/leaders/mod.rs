@@ -17,15 +17,15 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use roomcast_core::ids::{GroupId, NodeId};
+use roomcast_core::limits;
 use roomcast_proto::peer::RenewRequest;
+use roomcast_raft::ProposeError;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use self::backoff::LeadershipBackoff;
 use self::rule::{LeaderView, Transfer};
 use crate::adapter::adapter::Adapter;
-use roomcast_core::ids::{GroupId, NodeId};
-use roomcast_core::limits;
-use roomcast_raft::ProposeError;
 
 /// How often a node checks the distribution of leaders.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
+use roomcast_core::ids::NodeId;
 use roomcast_proto::command::{self, Command, command::Body};
+use roomcast_state::Settings;
 use tokio::sync::watch;
 
 use crate::config::SETTINGS;
-use roomcast_core::ids::NodeId;
-use roomcast_state::Settings;
 
 /// The origin of a setting's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

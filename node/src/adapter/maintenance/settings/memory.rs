@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use roomcast_base::files::replace_file;
+use roomcast_core::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::changes::Change;
-use roomcast_base::files::replace_file;
-use roomcast_core::ids::NodeId;
 
 const FILE_NAME: &str = "settings.json";
 

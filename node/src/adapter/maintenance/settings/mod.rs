@@ -11,22 +11,21 @@ mod propose;
 
 mod changes;
 
-pub(crate) use changes::Changes;
-pub use memory::SettingsMemory;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+pub(crate) use changes::Changes;
+pub use memory::SettingsMemory;
+use memory::{Content, InForce};
 use parking_lot::Mutex;
+use roomcast_base::metrics;
+use roomcast_core::ids::NodeId;
 use roomcast_proto::command::Settings;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::adapter::adapter::Adapter;
 use crate::config::{SETTINGS, Setting};
-use memory::{Content, InForce};
-use roomcast_base::metrics;
-use roomcast_core::ids::NodeId;
 
 /// The cluster settings as given in this node's configuration.
 #[derive(Debug, Clone)]

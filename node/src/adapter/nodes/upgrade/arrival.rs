@@ -1,7 +1,13 @@
 //! The side of an upgrade that runs on the node that accepted the WebSocket.
 
 use async_trait::async_trait;
+use roomcast_base::metrics;
+use roomcast_core::limits;
+use roomcast_engine::moving::{Carried, OwnerLost, RemoteSession, Taken};
+use roomcast_engine::{RequestError, Sid};
 use roomcast_proto::peer::{UpgradeRequest, UpgradeResponse, upgrade_request, upgrade_response};
+use roomcast_raft::Consensus;
+use roomcast_raft::peers::Class;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::timeout;
 use tokio_stream::StreamExt;
@@ -9,12 +15,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 use super::{from_wire, read_outcome, run_tunnel, send_bytes, write_bytes};
-use roomcast_base::metrics;
-use roomcast_core::limits;
-use roomcast_engine::moving::{Carried, OwnerLost, RemoteSession, Taken};
-use roomcast_engine::{RequestError, Sid};
-use roomcast_raft::Consensus;
-use roomcast_raft::peers::Class;
 
 /// An upgrade in progress with the session's owner.
 struct Upgrade {

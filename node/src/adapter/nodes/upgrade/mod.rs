@@ -14,19 +14,17 @@ mod arrival;
 use std::pin::pin;
 use std::time::Duration;
 
+pub(in crate::adapter) use arrival::begin;
 use bytes::{Bytes, BytesMut};
+pub(in crate::adapter) use owner::serve;
+use roomcast_core::limits;
+use roomcast_engine::moving::{Due, MovingSession};
+use roomcast_engine::{Frames, RequestError};
 use roomcast_proto::peer::{ForwardOutcome, MovedPacket, MovedSession};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::{Stream, StreamExt};
-
-pub(in crate::adapter) use arrival::begin;
-pub(in crate::adapter) use owner::serve;
-
-use roomcast_core::limits;
-use roomcast_engine::moving::{Due, MovingSession};
-use roomcast_engine::{Frames, RequestError};
 
 /// Converts the owner's error to its wire form.
 pub(in crate::adapter) fn outcome_of(error: RequestError) -> ForwardOutcome {

@@ -4,19 +4,19 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
+use roomcast_core::limits;
+use roomcast_engine::moving::{Confirmed, Left, MovingSession, RemoteProbe};
+use roomcast_engine::{Engine, Sid};
 use roomcast_proto::peer::{
     ForwardOutcome, UpgradeRequest, UpgradeResponse, upgrade_request, upgrade_response,
 };
+use roomcast_raft::peers::UpgradeStream;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::{outcome_of, run_tunnel, send_bytes, to_wire, write_bytes};
-use roomcast_core::limits;
-use roomcast_engine::moving::{Confirmed, Left, MovingSession, RemoteProbe};
-use roomcast_engine::{Engine, Sid};
-use roomcast_raft::peers::UpgradeStream;
 
 /// The messages from the node that accepted the WebSocket.
 type Steps = BoxStream<'static, Result<UpgradeRequest, Status>>;

@@ -11,6 +11,7 @@ use axum::middleware::Next;
 use axum::response::sse::{Event, KeepAlive};
 use axum::response::{IntoResponse, Response, Sse};
 use futures_util::stream::{self, Stream};
+use roomcast_core::limits;
 use roomcast_proto::api;
 use roomcast_proto::api::followed::What;
 use roomcast_proto::api::lifecycle::Kind;
@@ -22,7 +23,6 @@ use super::text::{Raw, encoded, non_empty, optional, raw};
 use crate::api::http::error::HttpError;
 use crate::api::messages;
 use crate::socketio::Follow;
-use roomcast_core::limits;
 
 /// The path of the follow route.
 pub(super) const PATH: &str = "/v1/follow";

@@ -27,13 +27,12 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::routing::{MethodRouter, get, post};
-
 pub(super) use follow::retry_when_unavailable;
 pub(super) use query::{Parameters, RawQuery};
+use roomcast_core::limits;
 
 use super::routes::all;
 use crate::api::operations::Operations;
-use roomcast_core::limits;
 
 /// The OpenAPI document, which describes every path of the API port.
 pub(super) const OPENAPI: &str = include_str!("openapi.json");

@@ -1,10 +1,10 @@
 //! Sends legitimate frame sequences that the HTTP/2 library could mistake for an attack.
 
+use roomcast_core::limits;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::port;
-use roomcast_core::limits;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// `GET / HTTP/2` of the authority `x`, in HPACK's static table and one literal.

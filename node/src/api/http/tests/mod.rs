@@ -11,6 +11,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use http::StatusCode;
 use parking_lot::Mutex;
+use roomcast_base::request::{self, ApiRequest};
+use roomcast_core::ids::{GroupId, NodeId};
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
@@ -18,8 +20,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::*;
 use crate::adapter::SettingInForce;
-use roomcast_base::request::{self, ApiRequest};
-use roomcast_core::ids::{GroupId, NodeId};
 
 #[derive(Default)]
 struct Fake {

@@ -1,7 +1,8 @@
 //! Measures the cost of delivering events to the sockets of a room.
 
-use super::*;
 use roomcast_core::costs::{OPERATIONS, counted};
+
+use super::*;
 
 /// The number of sockets in the room.
 const SOCKETS: u8 = 100;

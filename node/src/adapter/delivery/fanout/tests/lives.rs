@@ -1,18 +1,18 @@
 //! Tests the fan-out across incarnations, with a real replica and outboxes that are never drained.
 
 use bytes::Bytes;
+use roomcast_core::ids::{Entropy, Pid};
+use roomcast_engine::{Counters, EngineConfig, SessionHandle, Sid};
 use roomcast_proto::command::{
     Batch, Connect, Founding, Op, Publish, Register, Resume, Settings, command::Body, op::Kind,
 };
+use roomcast_raft::{Committed, StateMachine};
 use tokio::sync::oneshot;
 
 use super::super::*;
 use crate::adapter::log::completion::{Attach, Attached, Opening};
 use crate::adapter::log::proposer::encode;
 use crate::adapter::testing::texts;
-use roomcast_core::ids::{Entropy, Pid};
-use roomcast_engine::{Counters, EngineConfig, SessionHandle, Sid};
-use roomcast_raft::{Committed, StateMachine};
 
 const NODE: u64 = 1;
 

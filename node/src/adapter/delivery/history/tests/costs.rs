@@ -1,7 +1,8 @@
 //! Measures the cost of reading events back for a replay.
 
-use super::*;
 use roomcast_core::costs::{OPERATIONS, counted};
+
+use super::*;
 
 #[test]
 fn an_event_is_replayed() {

@@ -5,12 +5,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use proptest::prelude::*;
+use roomcast_core::ids::Position;
 
 use crate::adapter::delivery::socket::local::LocalSocket;
 use crate::adapter::delivery::socket::quota::Quota;
 use crate::adapter::delivery::socket::replay::{Advanced, Interrupted};
 use crate::adapter::testing::{Begun, Reader, identity, session, text};
-use roomcast_core::ids::Position;
 
 /// What one operation of the log means for the socket under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

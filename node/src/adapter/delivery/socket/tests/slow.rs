@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use roomcast_core::ids::Position;
+use roomcast_core::limits;
+
 use crate::adapter::delivery::socket::local::LocalSocket;
 use crate::adapter::delivery::socket::replay::{Advanced, Interrupted};
 use crate::adapter::testing::{Begun, Reader, identity, session, text};
-use roomcast_core::ids::Position;
-use roomcast_core::limits;
 
 const LIVE: Result<Advanced, Interrupted> = Ok(Advanced::Live);
 
