@@ -27,10 +27,10 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const SILENCE: Duration = Duration::from_millis(150);
 
 /// An open packet with long intervals.
-pub const OPEN: &str =
+pub(crate) const OPEN: &str =
     r#"0{"sid":"e","upgrades":[],"pingInterval":25000,"pingTimeout":20000,"maxPayload":100000}"#;
 
-pub async fn soon<F: Future>(what: &str, future: F) -> F::Output {
+pub(crate) async fn soon<F: Future>(what: &str, future: F) -> F::Output {
     match timeout(PATIENCE, future).await {
         Ok(output) => output,
         Err(_) => panic!("{what}: not within {PATIENCE:?}"),
@@ -38,11 +38,11 @@ pub async fn soon<F: Future>(what: &str, future: F) -> F::Output {
 }
 
 /// The authority that signed the test certificates.
-pub const AUTHORITY: &str = include_str!("../certificates/authority.pem");
+pub(crate) const AUTHORITY: &str = include_str!("../certificates/authority.pem");
 /// For `localhost` and `127.0.0.1`.
-pub const LOCAL: &str = include_str!("../certificates/local.pem");
+pub(crate) const LOCAL: &str = include_str!("../certificates/local.pem");
 /// For another host.
-pub const OTHER: &str = include_str!("../certificates/other.pem");
+pub(crate) const OTHER: &str = include_str!("../certificates/other.pem");
 /// The private key of both certificates. It is not a secret.
 const KEY: &str = include_str!("../certificates/server.key");
 
@@ -51,17 +51,17 @@ pub trait Transport: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Transport for T {}
 
 /// A listening server.
-pub struct FakeServer {
+pub(crate) struct FakeServer {
     listener: TcpListener,
     tls: Option<TlsAcceptor>,
 }
 
 impl FakeServer {
-    pub async fn start() -> Self {
+    pub(crate) async fn start() -> Self {
         Self::start_at("127.0.0.1:0").await
     }
 
-    pub async fn start_at(address: &str) -> Self {
+    pub(crate) async fn start_at(address: &str) -> Self {
         let listener = TcpListener::bind(address).await.unwrap();
         Self {
             listener,
@@ -70,7 +70,7 @@ impl FakeServer {
     }
 
     /// Starts a server that uses TLS with this certificate.
-    pub async fn start_secure(certificate: &str) -> Self {
+    pub(crate) async fn start_secure(certificate: &str) -> Self {
         let chain = CertificateDer::pem_slice_iter(certificate.as_bytes());
         let chain = chain.collect::<Result<_, _>>().unwrap();
         let key = PrivateKeyDer::from_pem_slice(KEY.as_bytes()).unwrap();
@@ -87,13 +87,13 @@ impl FakeServer {
         }
     }
 
-    pub fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         let scheme = if self.tls.is_some() { "wss" } else { "ws" };
         format!("{scheme}://{}", self.listener.local_addr().unwrap())
     }
 
     /// The next TCP connection.
-    pub async fn accept_tcp(&self) -> TcpStream {
+    pub(crate) async fn accept_tcp(&self) -> TcpStream {
         soon("a connection", self.listener.accept())
             .await
             .unwrap()
@@ -101,11 +101,11 @@ impl FakeServer {
     }
 
     /// The next connection, opened as a WebSocket with an open packet.
-    pub async fn accept(&self) -> Peer {
+    pub(crate) async fn accept(&self) -> Peer {
         self.accept_with(OPEN).await
     }
 
-    pub async fn accept_with(&self, open: &str) -> Peer {
+    pub(crate) async fn accept_with(&self, open: &str) -> Peer {
         let stream = self.accept_tcp().await;
         let stream: Box<dyn Transport> = match &self.tls {
             Some(tls) => Box::new(soon("tls", tls.accept(stream)).await.unwrap()),
@@ -131,7 +131,7 @@ impl FakeServer {
     }
 
     /// Accepts, expects `connect`, and answers with `reply`.
-    pub async fn accept_connect(&self, connect: &str, reply: &str) -> Peer {
+    pub(crate) async fn accept_connect(&self, connect: &str, reply: &str) -> Peer {
         let mut peer = self.accept().await;
         peer.expect(connect).await;
         peer.send(reply).await;
@@ -139,20 +139,20 @@ impl FakeServer {
     }
 
     /// Accepts a connection whose client rejects the certificate.
-    pub async fn expect_distrust(&self) {
+    pub(crate) async fn expect_distrust(&self) {
         let stream = self.accept_tcp().await;
         let accepting = self.tls.as_ref().unwrap().accept(stream);
         assert!(soon("tls", accepting).await.is_err());
     }
 
     /// Asserts that no further connection arrives.
-    pub async fn expect_no_connection(&self) {
+    pub(crate) async fn expect_no_connection(&self) {
         assert!(timeout(SILENCE, self.listener.accept()).await.is_err());
     }
 }
 
 /// The server's end of one connection.
-pub struct Peer {
+pub(crate) struct Peer {
     socket: WebSocketStream<Box<dyn Transport>>,
     /// From the handshake request.
     pub uri: String,
@@ -161,29 +161,29 @@ pub struct Peer {
 }
 
 impl Peer {
-    pub async fn send(&mut self, text: &str) {
+    pub(crate) async fn send(&mut self, text: &str) {
         let message = Message::text(text.to_owned());
         soon("a send", self.socket.send(message)).await.unwrap();
     }
 
-    pub async fn send_binary(&mut self, bytes: &'static [u8]) {
+    pub(crate) async fn send_binary(&mut self, bytes: &'static [u8]) {
         let message = Message::Binary(Bytes::from_static(bytes));
         soon("a send", self.socket.send(message)).await.unwrap();
     }
 
-    pub async fn expect(&mut self, text: &str) {
+    pub(crate) async fn expect(&mut self, text: &str) {
         let message = soon(text, self.socket.next()).await;
         assert_eq!(message.unwrap().unwrap(), Message::text(text.to_owned()));
     }
 
-    pub async fn expect_binary(&mut self, bytes: &'static [u8]) {
+    pub(crate) async fn expect_binary(&mut self, bytes: &'static [u8]) {
         let message = soon("a binary message", self.socket.next()).await;
         let expected = Message::Binary(Bytes::from_static(bytes));
         assert_eq!(message.unwrap().unwrap(), expected);
     }
 
     /// Accepts any CONNECT and responds with `reply`.
-    pub async fn answer_connect(&mut self, reply: &str) {
+    pub(crate) async fn answer_connect(&mut self, reply: &str) {
         let message = soon("a connect", self.socket.next())
             .await
             .unwrap()
@@ -193,7 +193,7 @@ impl Peer {
     }
 
     /// How many of the next `of` messages are `text`.
-    pub async fn count_texts(&mut self, text: &str, of: usize) -> usize {
+    pub(crate) async fn count_texts(&mut self, text: &str, of: usize) -> usize {
         let mut count = 0;
         for _ in 0..of {
             let message = soon("a message", self.socket.next())
@@ -206,13 +206,13 @@ impl Peer {
     }
 
     /// Asserts that the client sends nothing.
-    pub async fn expect_silence(&mut self) {
+    pub(crate) async fn expect_silence(&mut self) {
         let message = timeout(SILENCE, self.socket.next()).await;
         assert!(message.is_err(), "{message:?}");
     }
 
     /// Asserts that the client closes with a close frame.
-    pub async fn expect_close(&mut self) {
+    pub(crate) async fn expect_close(&mut self) {
         let message = soon("a close frame", self.socket.next()).await;
         assert!(
             matches!(message, Some(Ok(Message::Close(_)))),
@@ -223,12 +223,12 @@ impl Peer {
     }
 
     /// The TCP connection ends without a close frame.
-    pub async fn expect_drop(&mut self) {
+    pub(crate) async fn expect_drop(&mut self) {
         let message = soon("the end", self.socket.next()).await;
         assert!(!matches!(message, Some(Ok(_))), "{message:?}");
     }
 
-    pub async fn close(mut self, code: u16, word: &'static str) {
+    pub(crate) async fn close(mut self, code: u16, word: &'static str) {
         let frame = CloseFrame {
             code: code.into(),
             reason: word.into(),
@@ -240,7 +240,7 @@ impl Peer {
 }
 
 /// Options with which a reconnect takes a few milliseconds.
-pub fn hasty() -> ClientOptions {
+pub(crate) fn hasty() -> ClientOptions {
     ClientOptions {
         backoff: BackoffOptions {
             initial: Duration::from_millis(10),
@@ -252,25 +252,25 @@ pub fn hasty() -> ClientOptions {
 }
 
 /// A client of one server.
-pub fn client_of(server: &FakeServer) -> Client {
+pub(crate) fn client_of(server: &FakeServer) -> Client {
     Client::new([server.url()], hasty()).unwrap()
 }
 
-pub async fn connected(inbox: &mut Inbox) -> Connected {
+pub(crate) async fn connected(inbox: &mut Inbox) -> Connected {
     match soon("connected", inbox.recv()).await {
         Some(Notice::Connected(connected)) => connected,
         other => panic!("{other:?} instead of connected"),
     }
 }
 
-pub async fn disconnected(inbox: &mut Inbox) -> DisconnectReason {
+pub(crate) async fn disconnected(inbox: &mut Inbox) -> DisconnectReason {
     match soon("disconnected", inbox.recv()).await {
         Some(Notice::Disconnected { reason }) => reason,
         other => panic!("{other:?} instead of disconnected"),
     }
 }
 
-pub async fn event(inbox: &mut Inbox) -> Event {
+pub(crate) async fn event(inbox: &mut Inbox) -> Event {
     match soon("an event", inbox.recv()).await {
         Some(Notice::Event(event)) => event,
         other => panic!("{other:?} instead of an event"),
@@ -278,7 +278,7 @@ pub async fn event(inbox: &mut Inbox) -> Event {
 }
 
 /// Asserts that the inbox is empty.
-pub async fn expect_no_notice(inbox: &mut Inbox) {
+pub(crate) async fn expect_no_notice(inbox: &mut Inbox) {
     let notice = timeout(SILENCE, inbox.recv()).await;
     assert!(notice.is_err(), "{notice:?}");
 }

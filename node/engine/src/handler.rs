@@ -164,7 +164,7 @@ pub struct Handshake {
     /// Query parameters in their order, decoded, without `EIO`, `transport` and `sid`.
     pub query: Vec<(String, String)>,
     /// Request headers without the connection-level ones, limited to
-    /// [`roomcast_core::limits::HANDSHAKE_HEADER_BYTES_MAX`]. [`HEADERS_KEPT`] come first, then the others
+    /// `HANDSHAKE_HEADER_BYTES_MAX`. [`HEADERS_KEPT`] come first, then the others
     /// in request order. Headers over the limit are dropped and counted in a metric.
     pub headers: HeaderMap,
     /// The client's address: the TCP peer, or the address that a trusted proxy reports. The port is

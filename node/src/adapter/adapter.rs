@@ -164,10 +164,7 @@ impl Adapter {
         let (waits, address) = (outside.waits.clone(), outside.advertised.first().cloned());
         let consensus = Consensus::start_seen(config, outside, peer, machine, handler).await?;
         let created = created.into_inner();
-        let replicas: Vec<_> = created
-            .iter()
-            .map(|(replica, _)| Arc::clone(replica))
-            .collect();
+        let replicas = Vec::from_iter(created.iter().map(|(replica, _)| Arc::clone(replica)));
         if consensus.is_gateway() {
             gateways::wait_for_support(&replicas, &waits).await;
         }

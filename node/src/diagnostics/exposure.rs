@@ -182,7 +182,7 @@ fn warnings(config: &ServeConfig) -> Vec<String> {
     if config.api_tokens.is_none() && is_public(api_addr.ip()) {
         let what = match config.mode {
             Mode::Development => "use the whole API",
-            Mode::Production => "drain this node",
+            Mode::Production => "drain this node, transfer leadership and start snapshots",
         };
         warnings.push(format!(
             "the API port {api_addr} has no tokens: anyone who can reach it can {what}; set \

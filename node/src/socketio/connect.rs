@@ -641,7 +641,7 @@ impl Rejection {
         let code = self.data.as_ref().and_then(|data| data["code"].as_str());
         let asker = denials::Caller {
             namespace: Some(namespace.to_owned()),
-            identity: identity,
+            identity,
             ..denials::Caller::default()
         };
         let code = code.unwrap_or("rejected");

@@ -4,7 +4,8 @@
 //! repeated for the paths that the code has now.
 
 /// The top-level modules of the main crate.
-const MODULES: &str = "adapter api app auth backend backup cli client_port config diagnostics kubernetes pubsub socketio";
+const MODULES: &str = "adapter api app auth backend backup cli client_port config diagnostics \
+                       kubernetes pubsub socketio";
 
 /// Moves after release fcde98f: the old path below `roomcast::`, and the path in b9a3b6e.
 const AFTER_FIRST_RELEASE: &[(&str, &str)] = &[

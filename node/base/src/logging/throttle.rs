@@ -21,6 +21,12 @@ pub struct LogThrottle {
     pending: Mutex<BTreeMap<String, u64>>,
 }
 
+impl Default for LogThrottle {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl LogThrottle {
     pub const fn new() -> Self {
         Self {

@@ -24,6 +24,7 @@ mod failure;
 #[cfg(any(test, feature = "testing"))]
 #[allow(
     clippy::unwrap_used,
+    clippy::new_without_default,
     missing_debug_implementations,
     reason = "only tests use this module"
 )]

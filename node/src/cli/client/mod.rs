@@ -7,9 +7,8 @@ pub(super) mod download;
 use std::path::Path;
 use std::time::Duration;
 
-use bytes::Bytes;
 use http::StatusCode;
-use roomcast_base::request::{ApiRequest, RequestError, request_trusting};
+use roomcast_base::request::{ApiRequest, request_trusting};
 use roomcast_base::tls::Trust;
 use roomcast_core::limits;
 use serde::de::DeserializeOwned;

@@ -347,7 +347,7 @@ async fn connections_above_the_bound_wait_for_their_turn() {
     let short = Duration::from_millis(300);
     let waiting = request::request(&port.address, ApiRequest::get("/v1/status"), short).await;
     assert!(
-        matches!(waiting, Err(client::RequestError::Timeout { .. })),
+        matches!(waiting, Err(request::RequestError::Timeout { .. })),
         "{waiting:?}"
     );
     drop(idle);
