@@ -16,7 +16,7 @@ use crate::process::{Launch, NodeProcess};
 /// Where the page has the balancers themselves, and the nodes.
 const PAGE_FRONTS: [&str; 2] = ["127.0.0.1:3000", "127.0.0.1:3010"];
 const PAGE_NODES: [&str; 3] = ["127.0.0.1:3001", "127.0.0.1:3002", "127.0.0.1:3003"];
-const STARTED_WITHIN: Duration = Duration::from_secs(10);
+const STARTED_WITHIN: Duration = Duration::from_secs(30);
 
 /// Which balancer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

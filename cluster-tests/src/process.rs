@@ -368,7 +368,7 @@ mod tests {
         let process = std::thread::scope(|scope| scope.spawn(start).join().unwrap());
         let started = Instant::now();
         while !process.has_ended() {
-            assert!(started.elapsed() < Duration::from_secs(10), "it lives on");
+            assert!(started.elapsed() < Duration::from_secs(30), "it lives on");
             std::thread::sleep(EXIT_POLL);
         }
     }

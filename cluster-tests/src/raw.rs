@@ -17,6 +17,8 @@ use crate::wire::{Frame, Packet, Wire, event, prefix};
 const CALLS_MAX: usize = 1024;
 /// Pause between attempts to connect.
 const RETRY_PAUSE: Duration = Duration::from_millis(150);
+/// After this long without a handshake, the client tries the next endpoint.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What a client is made with.
 #[derive(Debug, Clone)]
@@ -175,8 +177,9 @@ impl Task {
     async fn connect(&mut self) -> Result<Wire, Option<String>> {
         let addr = self.spec.endpoints[self.attempt % self.spec.endpoints.len()];
         self.attempt += 1;
-        let mut wire = Wire::connect(addr, "")
+        let mut wire = timeout(DIAL_TIMEOUT, Wire::connect(addr, ""))
             .await
+            .unwrap_or(Err(crate::wire::WireError::Timeout))
             .map_err(|error| Some(error.to_string()))?;
         let mut auth = self.spec.auth.clone();
         for (key, value) in [("pid", &self.pid), ("offset", &self.offset)] {

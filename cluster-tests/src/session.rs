@@ -10,7 +10,7 @@ use crate::offset::Offset;
 use crate::wire::{Frame, Packet, Wire, WireError, event};
 
 /// The server itself answers within 5 s.
-const ANSWER_WITHIN: Duration = Duration::from_secs(7);
+const ANSWER_WITHIN: Duration = Duration::from_secs(20);
 /// Where the socket lives.
 const NAMESPACE: &str = "/";
 

@@ -15,8 +15,10 @@ use tokio_tungstenite::{WebSocketStream, client_async};
 use crate::http::HttpError;
 use crate::payload::{BINARY, hex, unhex};
 
-/// Handshakes and single writes that take longer have failed.
-const STEP_TIMEOUT: Duration = Duration::from_secs(3);
+/// The deadline for a handshake, and for each attachment of a packet.
+const READ_TIMEOUT: Duration = Duration::from_secs(20);
+/// A single write that takes longer has failed.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
 /// CONNECT is held for up to 5 s without a leader, then the transport is closed.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
 /// Receive buffer of a narrow connection; the system doubles it.
@@ -108,7 +110,7 @@ impl Wire {
     /// When the server refuses or is not there.
     pub async fn connect_as(addr: SocketAddr, query: &str) -> Result<Self, WireError> {
         let handshake = async { Self::begin(TcpStream::connect(addr).await?, addr, query).await };
-        timeout(STEP_TIMEOUT, handshake)
+        timeout(READ_TIMEOUT, handshake)
             .await
             .map_err(|_| WireError::Timeout)?
     }
@@ -121,7 +123,7 @@ impl Wire {
     pub async fn connect_narrow(addr: SocketAddr, query: &str) -> Result<Self, WireError> {
         let query = format!("EIO=4&transport=websocket&roomcast=1{query}");
         let handshake = async { Self::begin(narrow(addr).await?, addr, &query).await };
-        timeout(STEP_TIMEOUT, handshake)
+        timeout(READ_TIMEOUT, handshake)
             .await
             .map_err(|_| WireError::Timeout)?
     }
@@ -167,7 +169,7 @@ impl Wire {
             }
             self.ws.flush().await
         };
-        matches!(timeout(STEP_TIMEOUT, sending).await, Ok(Ok(())))
+        matches!(timeout(WRITE_TIMEOUT, sending).await, Ok(Ok(())))
     }
 
     /// Sends a Socket.IO packet with its attachments; false when the connection is gone.
@@ -181,7 +183,7 @@ impl Wire {
 
     async fn send_message(&mut self, message: Message) -> bool {
         matches!(
-            timeout(STEP_TIMEOUT, self.ws.send(message)).await,
+            timeout(WRITE_TIMEOUT, self.ws.send(message)).await,
             Ok(Ok(()))
         )
     }
@@ -275,7 +277,7 @@ impl Wire {
     pub async fn attachments(&mut self, packet: &mut Packet) -> Result<(), WireError> {
         let mut attachments = Vec::new();
         while attachments.len() < packet.attachment_count {
-            match timeout(STEP_TIMEOUT, self.recv())
+            match timeout(READ_TIMEOUT, self.recv())
                 .await
                 .map_err(|_| WireError::Timeout)?
             {

@@ -24,7 +24,10 @@ async fn dial(link: &Link) -> (TcpStream, u8) {
     (stream, name)
 }
 
-const SOON: Duration = Duration::from_millis(150);
+/// The deadline for something that must happen.
+const SOON: Duration = Duration::from_secs(30);
+/// How long a test waits to conclude that nothing arrives.
+const SILENCE: Duration = Duration::from_millis(150);
 
 #[tokio::test]
 async fn connections_go_round_and_skip_a_dead_upstream() {
@@ -62,7 +65,7 @@ async fn a_frozen_link_moves_nothing_and_loses_nothing() {
     };
     let reading = async {
         assert!(
-            timeout(SOON, read.read_u8()).await.is_err(),
+            timeout(SILENCE, read.read_u8()).await.is_err(),
             "nothing may pass"
         );
         link.thaw();
@@ -106,7 +109,7 @@ async fn a_half_open_connection_lives_on_the_node_side_alone() {
     assert!(timeout(SOON, client.read_u8()).await.unwrap().is_err());
     node.write_all(&[7; 100_000]).await.unwrap();
     assert!(
-        timeout(SOON, node.read_u8()).await.is_err(),
+        timeout(SILENCE, node.read_u8()).await.is_err(),
         "the node must not notice"
     );
     assert_eq!((link.half_open_count(), link.upstream()), (1, None));

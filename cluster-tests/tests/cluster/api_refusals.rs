@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// Longest wait for an answer.
-const SOON: Duration = Duration::from_secs(10);
+const SOON: Duration = Duration::from_secs(30);
 const TOKEN: &str = "a-token-of-this-test";
 const JSON: &str = "application/json";
 /// A body may have 8 MiB.

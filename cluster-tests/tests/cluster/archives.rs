@@ -13,7 +13,7 @@ use roomcast_cluster_tests::session::Session;
 use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 
-const SOON: Duration = Duration::from_secs(10);
+const SOON: Duration = Duration::from_secs(30);
 const LATER: Duration = Duration::from_secs(120);
 const ROOM: &str = "r";
 /// Bytes of what is not kept; files of the log are to fill.

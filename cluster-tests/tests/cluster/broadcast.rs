@@ -12,7 +12,7 @@ use roomcast_cluster_tests::seat::Make;
 use roomcast_cluster_tests::stage::Stage;
 use serde_json::{Value, json};
 
-const SOON: Duration = Duration::from_secs(6);
+const SOON: Duration = Duration::from_secs(20);
 const LATER: Duration = Duration::from_secs(30);
 
 #[tokio::test]

@@ -16,7 +16,9 @@ use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-const SOON: Duration = Duration::from_secs(6);
+const SOON: Duration = Duration::from_secs(20);
+/// How long to wait for a volatile event before it is sent again.
+const VOLATILE_WAIT: Duration = Duration::from_secs(2);
 /// Sockets that speak in one breath with their CONNECT, on each transport.
 const BREATHS: usize = 200;
 /// Of these, so many at a time.
@@ -112,7 +114,7 @@ async fn who_declines_recovery_gets_no_pid_and_no_offset() {
         for _ in 0..10 {
             let said = other.publish(volatile.clone(), "said", &args).await;
             said.unwrap();
-            if plain.wait_events(3, SOON / 10).await.is_ok() {
+            if plain.wait_events(3, VOLATILE_WAIT).await.is_ok() {
                 break;
             }
         }

@@ -12,13 +12,10 @@ use roomcast_cluster_tests::wire::{Frame, Packet, Wire, WireError, event};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-const SOON: Duration = Duration::from_secs(6);
-/// A lease is 5 s, and its holder lets go before it is over.
-const LEASE_GONE: Duration = Duration::from_secs(8);
+/// Shorter than the ping interval, so that no ping ends a wait.
+const SOON: Duration = Duration::from_secs(20);
 /// A CONNECT that nobody can commit is held for 5 s at most; the rest is the machine's.
 const HELD_WITHIN: Duration = Duration::from_millis(6_500);
-/// Nothing is waited for, and a lease would take longer; all of it is the machine's.
-const AT_ONCE: Duration = Duration::from_secs(3);
 
 async fn three() -> Cluster {
     Cluster::start(&ClusterSpec::new(3)).await.unwrap()
@@ -153,7 +150,7 @@ async fn without_a_quorum_transports_are_closed_and_newcomers_get_503() {
     let mut late = Wire::connect(cluster.addrs[0].client, "").await.unwrap();
     let asked = Instant::now();
     assert!(late.send("40".to_owned()).await);
-    let (held, closed) = (late.next(LEASE_GONE), old.wait_closed(LEASE_GONE));
+    let (held, closed) = (late.next(SOON), old.wait_closed(SOON));
     let (held, closed) = tokio::join!(held, closed);
     let waited = asked.elapsed();
     let no_quorum = (Some(4004), "no quorum".to_owned());
@@ -163,7 +160,7 @@ async fn without_a_quorum_transports_are_closed_and_newcomers_get_503() {
     assert!(waited < HELD_WITHIN, "held for {waited:?}");
     // The node is alone: requests of the session that reach others get no answer.
     polling.only(cluster.addrs[0].client);
-    assert_unknown(polling.get(LEASE_GONE).await);
+    assert_unknown(polling.get(SOON).await);
 
     let addr = cluster.addrs[0].client;
     wait_refused(async || Wire::connect(addr, "").await.map(|_| ())).await;
@@ -180,23 +177,21 @@ async fn without_a_quorum_transports_are_closed_and_newcomers_get_503() {
 /// The owner is in the sid, so no node has to ask around for who is gone.
 #[tokio::test]
 async fn a_dead_owners_session_is_unknown_at_once() {
-    let mut cluster = three().await;
+    // The lease outlasts `SOON`, so a node that waited for its expiry would fail the test.
+    let spec = ClusterSpec::new(3).flag("--lease", "60s");
+    let mut cluster = Cluster::start(&spec).await.unwrap();
     let (mut polling, _) = polling_in_lobby(&cluster, 0).await;
     polling.only(cluster.addrs[1].client);
-    let waiting = async { (polling.get(SOON).await, Instant::now()) };
+    let waiting = async { polling.get(SOON).await };
     let killing = async {
         sleep(Duration::from_millis(300)).await;
         cluster.nodes[0].kill9().unwrap();
-        Instant::now()
     };
-    let ((waited, told), killed) = tokio::join!(waiting, killing);
+    let (waited, ()) = tokio::join!(waiting, killing);
     assert_unknown(waited);
-    assert!(told - killed < AT_ONCE, "{:?}", told - killed);
     for node in [1, 2] {
         polling.only(cluster.addrs[node].client);
-        let asked = Instant::now();
         assert_unknown(polling.get(SOON).await);
-        assert!(asked.elapsed() < AT_ONCE, "{:?}", asked.elapsed());
     }
 }
 

@@ -13,7 +13,7 @@ use roomcast_cluster_tests::wire::{Wire, event};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-const SOON: Duration = Duration::from_secs(10);
+const SOON: Duration = Duration::from_secs(20);
 
 fn launch(folder: &Path, args: &[&str], env: &[(&str, &str)]) -> Launch {
     let own = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());

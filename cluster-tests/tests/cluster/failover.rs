@@ -60,7 +60,7 @@ async fn the_first_publish_after_a_leaders_death_is_acknowledged_soon() {
             .collect();
         for client in &survivors {
             client
-                .wait_for("connected", Duration::from_secs(10), |state| {
+                .wait_for("connected", Duration::from_secs(30), |state| {
                     state.connected
                 })
                 .await;

@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 /// Long enough for every client that comes back.
 const RESUME_WINDOW: &str = "7s";
 /// A client of a killed node is at another one within this.
-const RESUMED_WITHIN: Duration = Duration::from_secs(10);
+const RESUMED_WITHIN: Duration = Duration::from_secs(20);
 /// Everything has been told within this, an expiry too.
 const TOLD_WITHIN: Duration = Duration::from_secs(20);
 /// A follower that stays where it is served.

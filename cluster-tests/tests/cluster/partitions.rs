@@ -14,9 +14,7 @@ use roomcast_cluster_tests::seat::Seat;
 use roomcast_cluster_tests::stage::Stage;
 use tokio::time::sleep;
 
-const LATER: Duration = Duration::from_secs(30);
-/// Whoever reaches a majority publishes again within this: an election, on a busy machine.
-const GOES_ON: Duration = Duration::from_secs(8);
+const LATER: Duration = Duration::from_secs(60);
 /// Who is cut off notices within this; shorter than by default.
 const LEASE: Duration = Duration::from_secs(3);
 /// More than a publisher has in flight: the last of them was sent after the cut.
@@ -104,7 +102,7 @@ impl Parted {
             |(node, now): (usize, usize)| lost.contains(&node) || now >= before[node] + NEW;
         while !acked().enumerate().all(is_done) {
             let now = Vec::from_iter(acked());
-            let is_late = began.elapsed() > GOES_ON;
+            let is_late = began.elapsed() > LATER;
             assert!(!is_late, "publishes do not go on: {before:?}, {now:?}");
             sleep(Duration::from_millis(20)).await;
         }

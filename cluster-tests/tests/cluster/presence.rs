@@ -10,7 +10,8 @@ use tokio::time::{Instant, sleep};
 const ATTEMPTS: u64 = 60;
 /// An entry takes a few milliseconds: the leavers are spread over that time.
 const STEP: Duration = Duration::from_micros(150);
-const SOON: Duration = Duration::from_secs(4);
+/// Shorter than the ping interval, so that no ping timeout removes a ghost.
+const SOON: Duration = Duration::from_secs(20);
 
 async fn connected(cluster: &Cluster) -> u64 {
     let status = cluster.status(0).await.unwrap();

@@ -14,7 +14,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
 /// Longest wait for an answer.
-const SOON: Duration = Duration::from_secs(10);
+const SOON: Duration = Duration::from_secs(20);
 /// What a webhook application serves.
 const HOOKED: &str = "/hooked";
 /// What an application in the node's process serves.
@@ -193,7 +193,8 @@ async fn what_the_node_itself_refuses_has_the_same_shape_and_what_is_undecided_h
         assert_eq!((packet.kind, packet.data), ('4', payload));
         // A stock client does not come back from a refusal: who waits in vain is cut instead.
         wire.send("40/app,".to_owned()).await;
-        let cut = wire.next(SOON).await.unwrap();
+        // Just below the default `--backend-wait`, so the configured value must be in effect.
+        let cut = wire.next(Duration::from_secs(9)).await.unwrap();
         assert!(matches!(cut, Frame::Closed { .. }), "{cut:?}");
     }
 }

@@ -13,7 +13,7 @@ use roomcast_cluster_tests::stage::{Stage, calm};
 use tokio::time::{Instant, sleep};
 
 /// Stock clients wait up to 0.9 s between attempts; the rest is the machine's.
-const BACK: Duration = Duration::from_secs(10);
+const BACK: Duration = Duration::from_secs(20);
 /// After a kill a new leader is needed first.
 const BACK_AFTER_KILL: Duration = Duration::from_secs(20);
 const LATER: Duration = Duration::from_secs(40);

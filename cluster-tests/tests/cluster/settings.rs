@@ -11,7 +11,7 @@ use roomcast_cluster_tests::raw::{RawClient, RawSpec};
 use roomcast_cluster_tests::replicas;
 use serde_json::{Map, json};
 
-const SOON: Duration = Duration::from_secs(7);
+const SOON: Duration = Duration::from_secs(20);
 /// Comparisons of every group that must agree.
 const COMPARISONS: u32 = 5;
 

@@ -54,7 +54,8 @@ async fn answer(address: std::net::SocketAddr, bytes: &[u8]) -> Vec<u8> {
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(bytes).await.unwrap();
     let mut answer = Vec::new();
-    let reading = timeout(Duration::from_secs(5), stream.read_to_end(&mut answer));
+    // Just below the node's handshake timeout of 10 s, which would also end the connection.
+    let reading = timeout(Duration::from_secs(9), stream.read_to_end(&mut answer));
     // An end by a reset is an end.
     reading.await.expect("it ends at once").ok();
     answer
