@@ -49,7 +49,7 @@ test("what a handler does keeps its order without await", async (t) => {
   const one = await client(t, "/order");
   const numbers = heard(one, "n"), own = heard(one, "own");
   one.emit("go", 2000);
-  await until(() => own.length);
+  await until(() => own.length && numbers.length >= 2000);
   await sleep(50);
   assert.deepEqual(numbers, Array.from({ length: 2000 }, (_, i) => i));
 });

@@ -21,14 +21,28 @@ use tokio_tungstenite::tungstenite::handshake::server::{ErrorResponse, Request, 
 use tokio_tungstenite::tungstenite::protocol::CloseFrame;
 use tokio_tungstenite::{WebSocketStream, accept_hdr_async};
 
-/// The timeout for every wait in a test.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// The timeout for every wait in a test. It is just below the client's own timeouts of 10 s, so
+/// that they cannot end a wait.
+const PATIENCE: Duration = Duration::from_secs(9);
 /// How long a test waits to conclude that nothing arrives.
 const SILENCE: Duration = Duration::from_millis(150);
 
 /// An open packet with long intervals.
 pub(crate) const OPEN: &str =
     r#"0{"sid":"e","upgrades":[],"pingInterval":25000,"pingTimeout":20000,"maxPayload":100000}"#;
+
+/// Advances the test's clock in small steps, so that it stands still while the process is stalled.
+pub(crate) fn steady_clock() {
+    const STEP: Duration = Duration::from_millis(2);
+    tokio::time::pause();
+    tokio::spawn(async {
+        // A paused clock does not jump while a blocking task runs.
+        let rest = || tokio::task::spawn_blocking(|| std::thread::sleep(STEP));
+        while rest().await.is_ok() {
+            tokio::time::advance(STEP).await;
+        }
+    });
+}
 
 pub(crate) async fn soon<F: Future>(what: &str, future: F) -> F::Output {
     match timeout(PATIENCE, future).await {

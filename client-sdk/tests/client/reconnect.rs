@@ -1,12 +1,13 @@
 //! Tests each kind of connection loss and its effect on emits in flight.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use roomcast_client::{
     AckError, Args, Client, DisconnectReason, EmitError, EndpointOrder, SocketOptions,
 };
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::Instant;
 
 use crate::fake::*;
 
@@ -61,6 +62,7 @@ async fn connect_next_chooses_the_endpoint_once() {
 
 #[tokio::test]
 async fn pings_are_answered_and_their_absence_ends_the_connection() {
+    steady_clock();
     let server = FakeServer::start().await;
     let client = client_of(&server);
     let (_socket, mut inbox) = client.socket("/", SocketOptions::default()).unwrap();
@@ -89,6 +91,7 @@ async fn pings_are_answered_and_their_absence_ends_the_connection() {
 
 #[tokio::test]
 async fn a_stalled_connection_is_silent_until_its_ping_timeout() {
+    steady_clock();
     let server = FakeServer::start().await;
     let client = client_of(&server);
     let (socket, mut inbox) = client.socket("/", SocketOptions::default()).unwrap();

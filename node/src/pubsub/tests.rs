@@ -455,6 +455,7 @@ async fn history_waits_for_what_its_reader_has_seen_and_refuses_what_does_not_co
         index: seen.index + by,
         ..seen
     };
+    crate::testing::steady_clock();
     let began = tokio::time::Instant::now();
     let question = json!({ "after": ahead(1000).to_string() });
     let refused = wire.ask(&format!(r#"["history","r",{question}]"#)).await;

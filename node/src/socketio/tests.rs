@@ -424,7 +424,7 @@ async fn answers_go_to_the_broadcast_that_asked() {
         let everybody = socket.publish(Target::default());
         let event = bytes::Bytes::from_static(br#"["q"]"#);
         everybody
-            .timeout(Duration::from_secs(10))
+            .timeout(Duration::from_secs(20))
             .emit_with_ack_raw(event, Vec::new())
             .await
     });

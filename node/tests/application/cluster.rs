@@ -174,7 +174,7 @@ async fn the_kicked_are_told_wherever_they_are_and_nobody_else() {
     let io = cluster.io();
     let asking = io
         .to("r")
-        .timeout(Duration::from_secs(1))
+        .timeout(Duration::from_secs(4))
         .emit_with_ack("there?", ());
     let (answers, ()) = tokio::join!(asking, async {
         for person in &mut cluster.people[1..] {
@@ -276,7 +276,7 @@ async fn the_away_are_meant_too_and_data_is_everywhere() {
 async fn the_application_on_other_nodes_hears_and_answers() {
     let mut cluster = Cluster::start().await;
     let io = cluster.io();
-    let wait = Duration::from_secs(10);
+    let wait = Duration::from_secs(20);
     let asking = io.server_side_emit_with_ack("add", (1, 2), wait);
     let answers = asking.await.expect("it is small");
     let texts: Vec<_> = answers

@@ -397,8 +397,9 @@ async fn nothing_is_missed_and_nothing_told_twice_while_nodes_come_and_go() {
     let expired = records(&all).filter(|record| record.kind == LifecycleKind::Expired);
     let expired: BTreeSet<String> = expired.map(|record| record.socket.to_string()).collect();
     // Handlers lag behind the log, and may not run on a node that stops or loses its lease.
-    for _ in 0..100 {
-        if nodes.expired.lock().len() == expired.len() {
+    for round in 0..600 {
+        let count = nodes.expired.lock().len();
+        if count == expired.len() || (round >= 100 && 2 * count >= expired.len()) {
             break;
         }
         tokio::time::sleep(Duration::from_millis(50)).await;

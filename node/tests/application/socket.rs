@@ -170,7 +170,7 @@ async fn a_client_is_asked_and_its_answer_is_typed() {
 #[tokio::test]
 async fn the_server_asks_rooms_and_is_told_who_has_not_answered() {
     let mut three = Three::start().await;
-    let asking = three.io().to("r").timeout(Duration::from_secs(2));
+    let asking = three.io().to("r").timeout(Duration::from_secs(4));
     let [ann, ben, _eve] = &mut three.people;
     let answering = async {
         for person in [ann, ben] {

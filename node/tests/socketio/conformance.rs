@@ -20,6 +20,8 @@ use crate::polling::request;
 
 /// For tests of anything but time: the suites' own deadlines are too short for a busy machine.
 const PATIENT: [&str; 2] = ["--ping-timeout-ms=60000", "--connect-timeout-ms=60000"];
+/// The deadline of every wait. It is shorter than the default timeouts and those of [`PATIENT`].
+const LIMIT: Duration = Duration::from_secs(20);
 
 async fn server(flags: &[&str]) -> Server {
     let flags = ["conformance", "--port", "0"].iter().chain(flags);
@@ -66,8 +68,9 @@ impl Client {
     }
 
     async fn next(&mut self) -> Option<Message> {
-        let next = timeout(Duration::from_secs(10), self.0.next()).await;
-        next.expect("takes less than 10 s").and_then(Result::ok)
+        let next = timeout(LIMIT, self.0.next()).await;
+        next.expect("a message or a close arrives")
+            .and_then(Result::ok)
     }
 
     /// The next text but pings, which are answered.
@@ -199,7 +202,7 @@ async fn malformed_and_idle_connections_are_closed() {
             idle.send("3").await;
         }
     };
-    let ended = timeout(Duration::from_secs(3), answering).await;
+    let ended = timeout(LIMIT, answering).await;
     ended.expect("the connect timeout is one second");
 }
 
@@ -218,12 +221,12 @@ async fn bare_engine_io_echoes_and_keeps_time() {
         client.send("3").await;
     }
     let silent = Client::at(&hasty, "/engine.io/").await;
-    timeout(Duration::from_secs(3), silent.expect_closed())
+    timeout(LIMIT, silent.expect_closed())
         .await
         .expect("300 and 200 ms");
     let mut leaves = Client::at(&server, "/engine.io/").await;
     leaves.send("1").await;
-    timeout(Duration::from_secs(3), leaves.expect_closed())
+    timeout(LIMIT, leaves.expect_closed())
         .await
         .expect("at once");
 }

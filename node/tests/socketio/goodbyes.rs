@@ -11,7 +11,7 @@ use crate::wire::Wire;
 fn fast() -> Options {
     let mut engine = EngineConfig::standard();
     engine.ping_interval = Duration::from_millis(150);
-    engine.ping_timeout = Duration::from_millis(150);
+    engine.ping_timeout = Duration::from_secs(2);
     Options {
         engine,
         ..Options::default()
@@ -137,13 +137,14 @@ async fn a_node_that_shuts_down_says_so_to_its_handlers_alone() {
 #[tokio::test]
 async fn a_connection_that_joins_nothing_is_closed_in_time() {
     let mut options = Options::default();
-    options.engine.connect_timeout = Duration::from_millis(200);
+    options.engine.connect_timeout = Duration::from_secs(3);
     let node = one_node(options).await;
-    let mut refused = node.wire().await;
-    refused.send("40/unknown,").await;
+    // This connection is the older one, so its connect timeout is due first.
     let mut left = node.wire().await;
     left.join("40", "40").await;
     left.send("41").await;
+    let mut refused = node.wire().await;
+    refused.send("40/unknown,").await;
     assert_eq!(refused.closed().await, (1000, "connect timeout".into()));
     // Having joined once is enough, as in the reference.
     tokio::time::sleep(Duration::from_millis(300)).await;

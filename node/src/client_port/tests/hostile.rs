@@ -1,6 +1,8 @@
 //! Tests malicious requests. Each must end with a documented status or close within a bounded time,
 //! and must leak no session or connection.
 
+use futures_util::stream::{FuturesUnordered, StreamExt};
+
 use super::polling::{POLLING, answer, begin, begin_get, begin_post, get, post, quick, reply};
 use super::*;
 
@@ -278,17 +280,19 @@ async fn a_flood_of_upgrades_leaves_one_probe_and_the_session() {
         assert!(head(&mut stream).await.starts_with("HTTP/1.1 101 "));
         probes.push(stream);
     }
-    // All but one were closed at once.
-    let mut closed = 0;
-    for mut stream in probes {
+    // All but one are closed.
+    let close_frame = |mut stream: TcpStream| async move {
         let mut bytes = [0; 4];
-        let reading = stream.read_exact(&mut bytes);
-        if let Ok(Ok(_)) = timeout(Duration::from_millis(300), reading).await {
-            assert_eq!(bytes, [0x88, 2, 0x03, 0xe8]);
-            closed += 1;
-        }
+        stream.read_exact(&mut bytes).await.map(|_| bytes)
+    };
+    let mut frames: FuturesUnordered<_> = probes.into_iter().map(close_frame).collect();
+    for _ in 0..49 {
+        let frame = soon(frames.next()).await.unwrap().unwrap();
+        assert_eq!(frame, [0x88, 2, 0x03, 0xe8]);
     }
-    assert_eq!(closed, 49);
+    let last = timeout(Duration::from_millis(300), frames.next()).await;
+    assert!(last.is_err(), "one probe stays open: {last:?}");
+    drop(frames);
     assert_eq!(post(&port, &sid, "4a").await, answer(200, "ok"));
     assert_eq!(reply(waits).await.1, "4a");
     assert_eq!(port.engine().registry().count(), 1);

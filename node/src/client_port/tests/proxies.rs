@@ -171,7 +171,8 @@ async fn sessions_over_tls_are_as_all_others_and_plain_clients_end_at_once() {
     assert!(back[0] == b'4' && back[1..] == echo);
 
     let plain = format!("{HANDSHAKE}\r\n");
-    let start = std::time::Instant::now();
+    steady_clock();
+    let start = tokio::time::Instant::now();
     assert!(!answer(&port, plain.as_bytes()).await.contains("HTTP"));
     assert!(start.elapsed() < Duration::from_secs(5));
     assert_eq!(upper.handshakes.lock().len(), 1);

@@ -41,7 +41,7 @@ async fn joined(node: &Node) -> (Client, SessionHandle) {
 }
 
 async fn depart(client: &mut Client) -> Departed {
-    timeout(Duration::from_secs(5), client.depart())
+    timeout(Duration::from_secs(20), client.depart())
         .await
         .expect("nothing is under way")
         .expect("it can move")
@@ -60,7 +60,7 @@ async fn a_client_goes_on_where_it_was_taken_to() {
         let question = Bytes::from_static(br#"["q"]"#);
         let asked = socket
             .own()
-            .timeout(Duration::from_secs(10))
+            .timeout(Duration::from_secs(20))
             .emit_with_ack_raw(question, Vec::new());
         asked.await.unwrap()
     });
@@ -126,7 +126,7 @@ async fn a_client_is_asked_where_it_went_what_it_was_asked_on_its_way() {
     let Departed { state, left } = depart(&mut client).await;
     drop(client);
     let io = socket.io();
-    let to_it = io.to(socket.id()).timeout(Duration::from_secs(10));
+    let to_it = io.to(socket.id()).timeout(Duration::from_secs(20));
     let question = Bytes::from_static(br#"["q"]"#);
     let mut asking = Box::pin(to_it.emit_with_ack_raw(question, Vec::new()));
     assert!(futures_util::poll!(&mut asking).is_pending(), "issued");

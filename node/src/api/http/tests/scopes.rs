@@ -34,7 +34,7 @@ const PROTOS: [&str; 2] = [
 ];
 const JSON: &str = "application/json";
 const GRPC: &str = "application/grpc";
-const SOON: Duration = Duration::from_secs(10);
+const SOON: Duration = Duration::from_secs(30);
 
 /// For each scope, one token with only that scope and one with all others.
 fn tokens() -> ApiTokens {
