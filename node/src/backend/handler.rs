@@ -1,7 +1,7 @@
 //! Turns each Socket.IO handler call into a call to a backend.
 //!
 //! While no backend is connected, the namespace's fallback policy applies. If that policy or a
-//! backend's registration selects the built-in handler, the call is returned to `crate::app::dispatch`.
+//! backend's registration selects the built-in handler, the call is returned to `app::dispatch`.
 
 use std::sync::Arc;
 

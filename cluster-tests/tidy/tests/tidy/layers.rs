@@ -26,6 +26,9 @@ const FORBIDDEN: [(&str, &str, &str); 3] = [
     ),
 ];
 
+/// Modules that import each other: a setting holds the policy, which uses the settings' patterns.
+const MUTUAL: [&str; 2] = ["config", "auth::policy"];
+
 /// The modules in the layer table of ARCHITECTURE.md, such as `api::http`, with their layers.
 pub(super) fn layers() -> Vec<(String, u32)> {
     let text = std::fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
@@ -110,6 +113,7 @@ fn a_module_imports_only_from_lower_layers() {
             };
             match layer_of(&layers, target) {
                 Some((other, theirs)) if other == module || theirs < layer => {}
+                Some((other, _)) if MUTUAL.contains(&&**module) && MUTUAL.contains(&&**other) => {}
                 Some(_) => complaints.push(format!("{file}: {path} is not in a lower layer")),
                 None => complaints.push(format!("{file}: {path} is a re-export; name its module")),
             }

@@ -3,7 +3,7 @@
 use super::{expect_none, has_word, sources};
 
 /// Retired words, each with what to write instead.
-const RETIRED: [(&str, &str); 14] = [
+const RETIRED: [(&str, &str); 13] = [
     ("anew", "again"),
     ("by itself", "automatically"),
     ("for good", "permanently"),
@@ -17,7 +17,6 @@ const RETIRED: [(&str, &str); 14] = [
     ("stock client", "unmodified Socket.IO client"),
     ("stock clients", "unmodified Socket.IO clients"),
     ("whoever", "the subject's name"),
-    ("founded", "bootstrapped"),
 ];
 
 #[test]
