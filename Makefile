@@ -1,4 +1,4 @@
-# What a person does with this repository. `make` alone lists it. Every target works twice.
+# The tasks of this repository. `make` alone lists them. Every target can be run repeatedly.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
 MAKEFLAGS += --no-print-directory
@@ -9,11 +9,11 @@ MINUTES ?= 5
 SECONDS ?= 600
 EXAMPLES ?= 300
 TIMES ?= 10
-# Cluster tests start three processes each; so many at a time suit two cores.
+# How many cluster tests run at a time. Each starts three nodes; the default suits two cores.
 CLUSTER_THREADS ?= 2
 UNIT_THREADS ?= 4
 CARGO ?= cargo
-# Whether the static program is compiled by a profile of its work, as that of a release is.
+# Whether the static binary is built with profile-guided optimisation, as a release is.
 GUIDED ?= $(filter dist,$(MAKECMDGOALS))
 override GUIDED := $(filter-out 0,$(GUIDED))
 
@@ -22,8 +22,8 @@ BIN := $(TARGET)/debug/roomcast
 RELEASE_BIN := $(TARGET)/release/roomcast
 QUICK_BIN := $(TARGET)/quick/roomcast
 DEMO := node/demo
-# The page has a small client of its own; with npm it gets the official one.
-# A cluster of its own for each mode.
+# The demo page has a small client of its own. If npm is installed, it uses the official one.
+# Each mode has its own data directory.
 DATA_development := dev
 DATA_production := production
 OFFICIAL := $(if $(shell command -v npm),$(DEMO)/node_modules)
@@ -45,7 +45,7 @@ OTLP_VENV := .tools/otlp-venv
 API_VENV := .tools/api-venv
 DENY_VENV := .tools/deny-venv
 PYTHON_CHECKS := .tools/python-checks
-# A client that brings OpenSSL: a workspace of its own, with its own lock file and target.
+# This client needs OpenSSL, so it has its own workspace, lock file and target directory.
 INTEROP_RUST := $(INTEROP)/rust_socketio
 # Servers that `make bench PEERS=1` measures in the same runs.
 PEER_NODE := cluster-tests/peers/socketio
@@ -60,10 +60,10 @@ STATIC_BIN = $(TARGET)/$(HOST)/dist/roomcast
 GUIDE := $(TARGET)/guide/roomcast.profdata
 DIST := dist
 IMAGE_FILES := $(DIST)/image
-# The same files give the same archive.
+# Reproducible archives.
 TAR := tar --sort=name --mtime=@0 --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX
 
-# A virtual environment in the target's directory, with what its first prerequisite names.
+# Creates a virtual environment in the target's directory from the requirements in its first prerequisite.
 define install-venv
 @.ci/need "python3 -c 'import venv, ensurepip'" python3 python3-venv
 @echo "pip: installing what $< names into $(@D)"
@@ -80,19 +80,19 @@ help: ## List the targets
 	@echo "  PORT=$(PORT) and MODE=$(MODE) for run; MINUTES=$(MINUTES) for soak and page-polling; SECONDS=$(SECONDS) for fuzz; EXAMPLES=$(EXAMPLES) for api-fuzz;"
 	@echo "  CLUSTER_THREADS=$(CLUSTER_THREADS) for test and cluster; KINDS=kill,pause for a soak with only these failures; TIMES=$(TIMES) for operations"
 
-run: quick $(OFFICIAL) ## Start three nodes, a balancer and the demo page on PORT; with MODE=production also tokens
-	@echo "It says soon which page to open, in two windows. Ctrl-C stops everything; data stays in roomcast-data."
+run: quick $(OFFICIAL) ## Start three nodes, a load balancer and the demo page on PORT; MODE=production adds tokens
+	@echo "The address of the demo page follows; open it in two windows. Ctrl-C stops everything; data stays in roomcast-data."
 	@exec $(QUICK_BIN) dev --port $(PORT) --mode $(MODE) --data-dir roomcast-data/$(DATA_$(MODE)) \
 		$(if $(OFFICIAL),--page-dir $(DEMO) --client-bundle-dir $(DEMO)/node_modules/socket.io-client/dist)
 
-example: quick $(OFFICIAL) $(EXAMPLE_VENV)/ready ## The same with a chat in Python behind it (node/examples/python/chat.py)
+example: quick $(OFFICIAL) $(EXAMPLE_VENV)/ready ## Start the same cluster with a chat backend in Python (node/examples/python/chat.py)
 	@echo "Open http://127.0.0.1:$(PORT)/?namespace=/chat in two windows; @name sends to one person. Ctrl-C stops everything."
 	@PYTHONPATH=$(EXAMPLE_VENV)/stubs exec $(EXAMPLE)/run $(EXAMPLE_VENV)/bin/python $(PORT) \
 		$(QUICK_BIN) dev --port $(PORT) --page-dir $(DEMO)
 
-example-stream: quick $(OFFICIAL) ## An AI answer that goes on when its node is killed (docs/streaming.md)
+example-stream: quick $(OFFICIAL) ## Stream an AI response that continues when its node is killed (docs/streaming.md)
 	@.ci/need "python3 --version" python3
-	@echo "It says soon which page to open, in two tabs. Ctrl-C stops everything."
+	@echo "The address of the page follows; open it in two tabs. Ctrl-C stops everything."
 	@exec python3 -B $(STREAM)/start.py $(PORT) \
 		$(QUICK_BIN) dev --port $(PORT) --data-dir roomcast-data/stream
 
@@ -104,17 +104,17 @@ $(EXAMPLE_VENV)/ready: $(EXAMPLE)/requirements.txt proto/proto/api.proto proto/p
 		--grpc_python_out=$(@D)/stubs api.proto backend.proto
 	@touch $@
 
-# What compiles soonest: the profile `quick` in Cargo.toml.
+# The profile `quick` in Cargo.toml has the shortest compile time.
 quick:
 	$(CARGO) build --profile quick -p roomcast
 
-# With the features of the tests, too: else these would compile the node once more.
+# Uses the same features as the tests, so that Cargo compiles the node only once.
 build: ## Build the binary
 	$(CARGO) build -p roomcast -p roomcast-cluster-tests --bin roomcast
 
-# First all that is fetched and compiled, side by side; then the tests have the machine to themselves.
+# Downloads and builds run in parallel first. The tests then have the machine to themselves.
 # Without MAKEFLAGS Cargo counts the cores itself.
-test: ## Everything that must hold before a change lands (.ci/run adds soak)
+test: ## Run everything that must pass before a change lands (.ci/run adds a soak)
 	@$(MAKE) -j4 MAKEFLAGS= test-programs first-version deny interop
 	@$(MAKE) -j1 unit guard cluster chart
 	@echo "make test: all passed"
@@ -135,7 +135,7 @@ test-programs: verify
 first-version:
 	@.ci/released >/dev/null
 
-verify: lint $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/node_modules $(NODE_BACKEND)/dist/ready $(PYTHON_CHECKS)/ready ## Formatting, lints, types; changes nothing
+verify: lint $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/node_modules $(NODE_BACKEND)/dist/ready $(PYTHON_CHECKS)/ready ## Check formatting, lints and types in every language
 	@for script in $(DEMO)/*.js $(DEMO)/*.mjs $(STREAM)/*.mjs; do node --check $$script || exit 1; done
 	$(SCRIPT_CHECKS)/node_modules/.bin/eslint -c $(SCRIPT_CHECKS)/eslint.config.mjs $(DEMO)/client.js $(DEMO)/client.test.mjs \
 		$(PEER_NODE)/server.mjs $(CONSOLE)/*.js $(CONSOLE)/test/console.mjs
@@ -150,36 +150,36 @@ $(PYTHON_CHECKS)/ready: .ci/python-requirements.txt
 	$(install-venv)
 	@touch $@
 
-fix: ## Let rustfmt and clippy rewrite what they can
+fix: ## Apply rustfmt and the suggestions of clippy
 	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	$(CARGO) fmt --all
 
-deny: $(DENY_VENV)/ready ## Licences, sources and doubled versions of what we depend on (deny.toml)
+deny: $(DENY_VENV)/ready ## Check the licences, sources and duplicate versions of dependencies (deny.toml)
 	$(DENY_VENV)/bin/cargo-deny --log-level error check bans licenses sources
 
-# cargo-deny as a program that is built already.
+# A prebuilt cargo-deny.
 $(DENY_VENV)/ready: .ci/deny-requirements.txt
 	$(install-venv)
 	@touch $@
 
 UNIT := $(CARGO) test --workspace --exclude roomcast-cluster-tests
 
-# Those of the libraries wait more than they work: more at a time than there are cores. The others start whole nodes.
-unit: npm $(NODE_BACKEND)/dist/ready ## Tests within one process
+# Unit tests mostly wait, so more run at a time than there are cores. The integration tests start whole nodes.
+unit: npm $(NODE_BACKEND)/dist/ready ## Run the unit tests and the single-process integration tests
 	$(UNIT) --lib -- --test-threads=$(UNIT_THREADS)
 	$(UNIT) --bins --examples --test '*'
 	$(UNIT) --doc
 	node --test $(DEMO)/*.test.mjs $(NODE_BACKEND)/test/text.test.mjs
 	python3 -B -m unittest discover -q -s $(STREAM)
 
-guard: ## Count the instructions of hot paths: none may take 10 % more than before; WRITE=1 keeps new counts
+guard: ## Count the instructions of hot paths; none may grow by 10%. WRITE=1 records new counts
 	@.ci/need "valgrind --version" valgrind
 	@.ci/guard $(UNIT) --lib
 
 cluster: build first-version interop ## Tests with real nodes, real clients and kill -9; ONLY=resume:: selects tests
 	ROOMCAST_BIN=$(BIN) CARGO="$(CARGO)" .ci/cluster $(CLUSTER_THREADS) $(ONLY)
 
-interop: $(INTEROP)/node_modules $(INTEROP_VENV)/ready $(API_VENV)/ready $(EXAMPLE_VENV)/ready $(OTLP_VENV)/ready $(NODE_BACKEND)/dist/ready rust-client balancers ## Fetch what the tests put around the nodes: clients of npm, PyPI and crates.io, balancers
+interop: $(INTEROP)/node_modules $(INTEROP_VENV)/ready $(API_VENV)/ready $(EXAMPLE_VENV)/ready $(OTLP_VENV)/ready $(NODE_BACKEND)/dist/ready rust-client balancers ## Install the third-party clients and load balancers that the tests use
 
 # The package @roomcast/backend, which its examples use as their dependency.
 $(NODE_BACKEND)/dist/ready: $(wildcard $(NODE_BACKEND)/src/*.ts proto/proto/*.proto) $(NODE_BACKEND)/build.mjs \
@@ -218,7 +218,7 @@ chart: build ## Check the Helm chart with a real Helm, against the binary's own 
 e2e-k8s: ## Try the chart on the cluster of KUBECONFIG, with IMAGE: upgrades, drains, lost pods (helm/e2e)
 	helm/e2e
 
-# One file for every Linux: it needs no C library of the system, and holds no path of this machine.
+# One binary for every Linux: it needs no system C library and contains no path of the build machine.
 build-static = RUSTFLAGS="$(1) -C target-feature=+crt-static --remap-path-prefix=$(or $(CARGO_HOME),$(HOME)/.cargo)=cargo \
 	--remap-path-prefix=$(CURDIR)=. --remap-path-prefix=$(TARGET)=target" \
 	$(CARGO) build --locked --profile dist --target $(HOST) -p roomcast
@@ -226,7 +226,7 @@ build-static = RUSTFLAGS="$(1) -C target-feature=+crt-static --remap-path-prefix
 static: $(if $(GUIDED),$(GUIDE))
 	$(call build-static,$(if $(GUIDED),-C profile-use=$(GUIDE)))
 
-# A build that counts its branches goes through the bench. What no load reaches is compiled for size, so they are many.
+# An instrumented build runs the benchmarks. Code that none of them reaches is optimised for size, so many are run.
 $(GUIDE): Cargo.toml Cargo.lock $(shell find node/src node/*/src proto/src proto/proto -type f) | bench-programs
 	@.ci/profdata --version >/dev/null
 	$(call build-static,-C profile-generate)
@@ -247,7 +247,7 @@ image-files: static
 image: image-files ## Build the container image into dist/, without Docker
 	@.ci/image Dockerfile . $(DIST)/roomcast-$(VERSION)-image-$(ARCH).tar roomcast:$(VERSION)
 
-dist: image $(NODE_BACKEND)/node_modules ## Make all that a release publishes, with checksums, in dist/
+dist: image $(NODE_BACKEND)/node_modules ## Build all release artifacts, with checksums, in dist/
 	@$(TAR) -C $(IMAGE_FILES)/root/usr/local/bin -c roomcast -C $(CURDIR) LICENSE README.md CHANGELOG.md ARCHITECTURE.md docs \
 		| gzip -n > $(DIST)/roomcast-$(VERSION)-linux-$(ARCH).tar.gz
 	@$(TAR) --anchored --exclude=helm/ci --exclude=helm/tests --exclude=helm/check --exclude=helm/e2e \
@@ -270,7 +270,7 @@ page-stream: build $(DEMO)/node_modules ## Kill a node while an AI answer stream
 	@.ci/need "chromium --version" chromium
 	node $(STREAM)/test.mjs --bin $(BIN)
 
-page-backend: build $(DEMO)/node_modules $(EXAMPLE_VENV)/ready ## The same served by chat.py, which is killed instead
+page-backend: build $(DEMO)/node_modules $(EXAMPLE_VENV)/ready ## Play the demo with chat.py as its backend, and kill the backend
 	@.ci/need "chromium --version" chromium
 	cd $(DEMO) && PYTHONPATH=$(abspath $(EXAMPLE_VENV)/stubs) node backend.mjs --bin $(BIN) \
 		--python $(abspath $(EXAMPLE_VENV)/bin/python)
@@ -283,7 +283,7 @@ picture: build $(DEMO)/node_modules ## Play the demo, and take README's picture 
 	@.ci/need "chromium --version" chromium
 	cd $(DEMO) && node screenshot.mjs --bin $(BIN) --kill --out $(CURDIR)/docs/page.png
 
-bench: $(if $(GUIDED),static bench-programs,release) $(NATS_VENV)/ready $(if $(PEERS),peers) ## Figures; PEERS=1 beside other servers, ONLY=rooms a part, GUIDED=1 of the program that is published
+bench: $(if $(GUIDED),static bench-programs,release) $(NATS_VENV)/ready $(if $(PEERS),peers) ## Run the benchmarks; PEERS=1 adds other servers, ONLY=rooms selects one, GUIDED=1 uses the release build
 	ulimit -n hard && ROOMCAST_BIN=$(if $(GUIDED),$(STATIC_BIN),$(RELEASE_BIN)) NATS_SERVER=$(NATS_VENV)/bin/nats-server \
 		$(TARGET)/release/bench
 
@@ -297,17 +297,17 @@ peers: $(PEER_NODE)/node_modules
 	@.ci/need "redis-server --version" redis-server
 	$(CARGO) build --release --locked --manifest-path $(PEER_RUST)/Cargo.toml --target-dir $(PEER_RUST)/target
 
-flood: release ## What a flood does to honest clients, with release builds; LIMITS=off without limits
+flood: release ## Measure how abusive clients affect the others; LIMITS=off disables rate limits
 	ROOMCAST_BIN=$(RELEASE_BIN) $(TARGET)/release/flood
 
-restarts: release $(INTEROP)/node_modules ## What clients notice of restarts and a killed node, with release builds; ONLY=rolling or storm
+restarts: release $(INTEROP)/node_modules ## Measure how restarts and a killed node affect clients; ONLY=rolling or storm
 	ROOMCAST_BIN=$(RELEASE_BIN) $(TARGET)/release/restarts
 
 $(NATS_VENV)/ready: $(INTEROP)/nats-requirements.txt
 	$(install-venv)
 	@touch $@
 
-soak: $(INTEROP)/node_modules ## Random kills, membership changes and reconnects for MINUTES; demands zero lost, doubled, swapped
+soak: $(INTEROP)/node_modules ## Inject random faults and membership changes for MINUTES; no event may be lost, duplicated or reordered
 	$(CARGO) build -p roomcast -p roomcast-cluster-tests --bins
 	ROOMCAST_BIN=$(BIN) MINUTES=$(MINUTES) $(TARGET)/debug/soak
 
@@ -321,7 +321,7 @@ fuzz: ## Fuzz every decoder, one after the other, SECONDS each (proto/fuzz/READM
 		RUSTC_BOOTSTRAP=1 $(CARGO) fuzz run --fuzz-dir . $$target target/corpus/$$target \
 		corpus/$$target -- -max_total_time=$(SECONDS) -max_len=4096 || exit 1; done
 
-# Python 2.7 is all that the suite runs on; no Debian has it any more.
+# The suite runs only on Python 2.7, which Debian no longer ships.
 autobahn: $(AUTOBAHN)/packages ## Autobahn's WebSocket suite against the gateway; PYTHON2 names a Python 2.7
 	$(CARGO) build -p roomcast --example conformance
 	$(AUTOBAHN)/run $(TARGET)/debug/examples/conformance $(PYTHON2)
@@ -335,7 +335,7 @@ $(AUTOBAHN)/packages: $(AUTOBAHN)/requirements.txt
 npm:
 	@.ci/need "node --version && npm --version" nodejs npm
 
-# The packages' own client, from npm; nothing of it is kept in the repository.
+# Installs the npm packages of a folder.
 %/node_modules: %/package.json %/package-lock.json | npm
 	@echo "npm: installing what $*/package-lock.json names into $@"
 	@cd $* && $(NPM_CI)
