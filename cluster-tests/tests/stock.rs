@@ -1,5 +1,5 @@
-//! The stock client against an application's own handlers, on one node in this process: what each
-//! side is told when a socket ends, answers, refusals, and recovery that has to be asked for.
+//! Tests the official client against application handlers on one in-process node: disconnect
+//! reasons on both sides, acknowledgements, rejections, and opt-in recovery.
 
 #![allow(
     clippy::unwrap_used,
@@ -52,7 +52,7 @@ async fn connected(client: &Client) {
         .await;
 }
 
-/// The reason of the client's first disconnect, and whether it comes back.
+/// The reason for the client's first disconnect, and whether the client reconnects.
 async fn told(client: &Client) -> (String, bool) {
     let gone = |state: &roomcast_cluster_tests::client::State| !state.disconnects.is_empty();
     let state = client.wait_for("told", SOON, gone).await;

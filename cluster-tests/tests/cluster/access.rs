@@ -1,5 +1,5 @@
-//! Input that must not open a door or harm other users: comments in credential files, objects that
-//! look like binary placeholders, and membership commands that a proxy passes on.
+//! Tests input that must not grant access or harm other users: comments in credential files,
+//! objects that look like binary placeholders, and membership commands that a proxy forwards.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -212,7 +212,7 @@ async fn without_tokens_a_proxy_cannot_pass_membership_commands_on() {
         ] {
             assert_eq!(post(api, path, header, "{}").await, 403, "{path} {header}");
         }
-        // The command itself rejects the empty body: the caller was let in.
+        // The command itself rejects the empty body, so the caller was authorized.
         assert_eq!(post(api, path, "accept: */*", "{}").await, 400, "{path}");
     }
     assert_eq!(post(api, "/v1/snapshot", "via: 1.1 proxy", "{}").await, 200);

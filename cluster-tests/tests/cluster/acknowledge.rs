@@ -1,5 +1,6 @@
-//! Events go early once every client has them for sure, by its PONGs or by its own word; what a
-//! client may still need stays, and a resume is exact before and after.
+//! Tests that events are dropped early once every client has confirmed them, by PONG or by an
+//! explicit acknowledgement. Events that a client may still need are retained, and recovery is
+//! exact before and after the drop.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,9 +14,9 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 const SOON: Duration = Duration::from_secs(30);
-/// The minimum, the next look of all namespaces and the next look of the metric, and as much again.
+/// Twice the sum of the minimum retention, one namespace scan and one metric update.
 const DROPPED_WITHIN: Duration = Duration::from_secs(25);
-/// A look at the namespaces and one of the metric must have passed.
+/// Long enough for one namespace scan and one metric update.
 const LOOKED_AFTER: Duration = Duration::from_secs(12);
 
 /// A client in room `lobby`, and the numbers that it received there.
@@ -54,7 +55,7 @@ impl Member {
     }
 }
 
-/// Waits until the sum of a metric fits on every node; the sums.
+/// Waits until the sum of a metric satisfies `fits` on every node, and returns the sums.
 async fn sums(cluster: &Cluster, name: &str, fits: impl Fn(f64) -> bool) -> Vec<f64> {
     let all = |sums: &[f64]| sums.iter().all(|sum| fits(*sum));
     cluster.wait_metric((name, &[]), all).await.unwrap()
@@ -96,7 +97,7 @@ async fn what_pongs_prove_is_dropped_early_and_resumes_stay_exact() {
     }
     nothing_is_kept(&cluster).await;
 
-    // Nothing moves any more, so soon nothing is written.
+    // The cursors no longer move, so the nodes soon stop writing reports.
     let mut said = Vec::new();
     let deadline = Instant::now() + DROPPED_WITHIN;
     loop {
@@ -112,7 +113,7 @@ async fn what_pongs_prove_is_dropped_early_and_resumes_stay_exact() {
         sleep(LOOKED_AFTER).await;
     }
 
-    // Who is away is owed what follows, however often the others have acknowledged it.
+    // Later events are retained for a disconnected client, even if all others acknowledge them.
     let (mut wire, pid) = connect(&cluster, 1).await;
     members[0].publish(21).await;
     let offset = loop {
@@ -144,7 +145,7 @@ async fn what_pongs_prove_is_dropped_early_and_resumes_stay_exact() {
     nothing_is_kept(&cluster).await;
     reading.abort();
 
-    // A resume after all that goes on where it was, and hears every number once.
+    // A later recovery continues at the right offset and receives every number once.
     members[1].client.cut().await;
     let recovered = |state: &roomcast_cluster_tests::client::State| state.recovered == 1;
     members[1]
@@ -174,13 +175,13 @@ async fn what_every_client_says_that_it_has_is_dropped_before_any_ping() {
         .await
         .unwrap();
     assert_eq!(answer["ok"], json!(true), "{answer}");
-    // Bob has not said so.
+    // Bob has not acknowledged the events.
     sleep(LOOKED_AFTER).await;
     kept(&cluster, |count| count == 3.0).await;
     let answer = bob.ask("ack", &[last], SOON).await.unwrap();
     assert_eq!(answer["ok"], json!(true), "{answer}");
     nothing_is_kept(&cluster).await;
-    // A later offset than there is says nothing.
+    // An offset beyond the end of the log is invalid.
     let later = json!("zzzzzzzzzz.zzzz.0");
     let answer = bob.ask("ack", &[later], SOON).await.unwrap();
     assert_eq!(answer["error"]["code"], json!("invalid"), "{answer}");

@@ -1,5 +1,5 @@
-//! The HTTP API, fuzzed from the document that a node serves: no request makes a server error, and
-//! every answer is as the document says.
+//! Fuzzes the HTTP API from the OpenAPI document that a node serves. No request may cause a server
+//! error, and every response must match the document.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -9,12 +9,12 @@ use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-/// Requests for each operation by default; `make api-fuzz` asks for more.
+/// The default number of requests per operation. `make api-fuzz` uses more.
 const EXAMPLES: &str = "15";
-/// The same in every run.
+/// Fixed, so that runs are reproducible.
 const SEED: &str = "20261127";
 const TOKEN: &str = "0123456789abcdef0123456789abcdef";
-/// Longest run.
+/// The deadline of a run.
 const WITHIN: Duration = Duration::from_secs(1_200);
 
 #[tokio::test]
@@ -26,7 +26,7 @@ async fn the_api_keeps_to_its_document_whatever_it_is_asked() {
         "{} is missing: make interop",
         program.display()
     );
-    // A request without its token is one that has to be refused.
+    // With a token file, the node must reject requests that have no token.
     let tokens = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(tokens.path(), TOKEN).unwrap();
     let file = tokens.path().to_str().unwrap();
@@ -45,7 +45,7 @@ async fn the_api_keeps_to_its_document_whatever_it_is_asked() {
             "--phases",
             "examples,coverage,fuzzing",
         ])
-        // These end nodes, and one never ends.
+        // These operations stop nodes, and one of them never ends.
         .args([
             "--exclude-path",
             "/v1/drain",

@@ -1,4 +1,4 @@
-//! The HTTP API refuses what is wrong, one row of a table each: status, code and message.
+//! Tests the status, code and message with which the HTTP API rejects each kind of invalid request.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,16 +9,16 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// Longest wait for an answer.
+/// The deadline for a response.
 const SOON: Duration = Duration::from_secs(30);
 const TOKEN: &str = "a-token-of-this-test";
 const JSON: &str = "application/json";
-/// A body may have 8 MiB.
+/// The size limit of a request body.
 const BODY_BYTES_MAX: usize = 8 << 20;
-/// An event may have a megabyte.
+/// The size limit of an event.
 const EVENT_BYTES_MAX: usize = 1_000_000;
 
-/// A request, and what it is refused with: the message holds these words.
+/// A request and its expected error. The message must contain the given text.
 struct Row {
     request: Request,
     status: u16,
@@ -69,7 +69,7 @@ impl Request {
         }
     }
 
-    /// Status and body of the answer.
+    /// Sends the request and returns the status and body of the response.
     async fn send(&self, api: SocketAddr) -> (u16, Value) {
         let Self {
             line,
@@ -101,7 +101,7 @@ impl Request {
     }
 }
 
-/// What stands before every operation.
+/// Requests that are rejected before they reach an operation.
 fn at_the_gate() -> Vec<Row> {
     let publish = || post("POST /v1/publish", r#"{"event":"e"}"#);
     let too_large = post("POST /v1/publish", " ".repeat(BODY_BYTES_MAX + 1));
@@ -167,7 +167,7 @@ fn at_the_gate() -> Vec<Row> {
     ]
 }
 
-/// Bodies that are no JSON, or other JSON.
+/// Bodies that are not JSON, or that have the wrong shape.
 fn in_the_body() -> Vec<Row> {
     let publish = |body: &str| post("POST /v1/publish", body);
     let publishes = json!({ "publishes": vec![json!({ "event": "e" }); 1_001] }).to_string();
@@ -233,7 +233,7 @@ fn in_the_body() -> Vec<Row> {
     ]
 }
 
-/// Revocations of nobody, or for no time.
+/// Revocations without a subject or without a duration.
 fn in_revocations() -> Vec<Row> {
     let bad = |body, words| row(post("POST /v1/revoke", body), 400, "invalid", words);
     vec![
@@ -248,7 +248,7 @@ fn in_revocations() -> Vec<Row> {
     ]
 }
 
-/// Queries that mean nothing.
+/// Invalid queries.
 fn in_the_query() -> Vec<Row> {
     let bad = |line, words| row(get(line), 400, "invalid", words);
     vec![
@@ -313,7 +313,7 @@ async fn whatever_is_wrong_is_refused_by_its_status_and_code_in_words() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    // None of it was carried out.
+    // None of the requests was applied.
     let (status, body) = get("GET /v1/history?room=r").send(api).await;
     assert_eq!((status, &body["events"]), (200, &json!([])));
 }

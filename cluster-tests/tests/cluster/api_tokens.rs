@@ -1,4 +1,4 @@
-//! Who may do what on the API port of a running node, while its file of tokens changes.
+//! Tests authorization on the API port of a running node while its token file changes.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Status, Streaming};
 
-/// A changed file is looked at every two seconds.
+/// The node checks the file for changes every two seconds.
 const SOON: Duration = Duration::from_secs(15);
 const TOKENS: &str = "\
 billing publish billing-0123456789abcdef
@@ -26,7 +26,7 @@ chat backend chat-0123456789abcdef
 old-operator-0123456789abcdef
 ";
 
-/// Sends a request as curl does; its connection, when the head of the answer is read.
+/// Sends a request as curl does. Returns the connection after reading the response head.
 async fn begin(
     api: SocketAddr,
     line: &str,
@@ -54,7 +54,7 @@ async fn begin(
     (status.split(' ').nth(1).unwrap().parse().unwrap(), stream)
 }
 
-/// Status and body.
+/// Sends a request and returns the status and body of the response.
 async fn ask(api: SocketAddr, line: &str, token: &str, body: &str) -> (u16, String) {
     let exchange = async {
         let (status, mut stream) = begin(api, line, token, body).await;
@@ -71,7 +71,7 @@ async fn publish(api: SocketAddr, token: &str) -> u16 {
         .0
 }
 
-/// Serves `/app` until the stream ends; done when it is welcome.
+/// Serves `/app` until the stream ends. Returns once the node has welcomed the backend.
 async fn serve(
     api: SocketAddr,
     token: &str,
@@ -142,7 +142,7 @@ async fn a_token_that_is_taken_out_of_the_file_opens_nothing_and_its_streams_end
     let (status, mut follow) = begin(api, "GET /v1/follow", "viewer", "").await;
     assert_eq!(status, 200);
 
-    // A wrong file changes nothing.
+    // An invalid file changes nothing.
     std::fs::write(&tokens, "short\n").unwrap();
     while !cluster.nodes[0].output().contains("stay in effect") {
         sleep(Duration::from_millis(100)).await;
@@ -162,7 +162,7 @@ async fn a_token_that_is_taken_out_of_the_file_opens_nothing_and_its_streams_end
     assert_eq!(publish(api, "billing").await, 200);
     assert_eq!(publish(api, "old-operator").await, 401);
     assert!(serve(api, "chat").await.is_err());
-    // No backend is left behind.
+    // No backend remains registered.
     let (_, status) = ask(api, "GET /v1/status", "", "").await;
     let status: Value = serde_json::from_str(&status).unwrap();
     assert_eq!(status["backends"], json!([]));

@@ -1,5 +1,6 @@
-//! What is kept long of batches that hold much else is read from archives: exactly, by who was away
-//! all the time too, and after a crash.
+//! Tests archives, which hold events with a long retention from batches of mostly short-lived
+//! events. Reads must be exact, also for a client that was disconnected throughout and after a
+//! crash.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,7 +17,7 @@ use tokio::task::JoinSet;
 const SOON: Duration = Duration::from_secs(30);
 const LATER: Duration = Duration::from_secs(120);
 const ROOM: &str = "r";
-/// Bytes of what is not kept; files of the log are to fill.
+/// The size of a short-lived event, large enough to fill log segments.
 const OTHER_BYTES: usize = 100_000;
 const OTHERS: usize = 8;
 
@@ -44,7 +45,7 @@ async fn history(session: &mut Session) -> Vec<u64> {
     }
 }
 
-/// Publishes much that is kept for a second, until told to stop.
+/// Publishes large events with a retention of one second until `stopped` is set.
 async fn fill(client: Client, stopped: Arc<AtomicBool>) {
     client
         .wait_for("connected", SOON, |state| state.connected)
@@ -104,7 +105,7 @@ async fn what_is_kept_of_mixed_batches_is_read_exactly_from_archives() {
     let copied = value(&cluster, "roomcast_log_copied_bytes_total").await;
     let gone = value(&cluster, "roomcast_log_reclaimed_bytes_total").await;
     println!("{count} events kept, {copied} bytes in archives of {gone} that are gone");
-    // What stands beside them in their batches was not copied.
+    // The other events of their batches were not copied.
     assert!(copied * 10.0 < gone, "{copied} of {gone}");
 
     let all: Vec<u64> = (0..count).collect();

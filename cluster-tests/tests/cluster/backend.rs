@@ -1,4 +1,5 @@
-//! Sockets on all nodes, served by backends that dial one: shared, taken over, never lost.
+//! Tests backends that connect to one node and serve the sockets of all nodes. Sockets are shared
+//! among backends and reassigned, but never lost.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -14,16 +15,16 @@ use serde_json::Value;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-/// Longest wait for anything.
+/// The deadline of every wait.
 const LIMIT: Duration = Duration::from_secs(30);
-/// An event is answered within a backend's death and its successor's coming.
+/// The deadline for an acknowledgement. It covers a backend's death and its successor's start.
 const ANSWER: Duration = Duration::from_secs(25);
-/// Clients of each node.
+/// Clients per node.
 const CLIENTS: usize = 4;
-/// Events that each client has acknowledged before something breaks, and after.
+/// Acknowledged events per client before a failure, and again after it.
 const ROUNDS: usize = 20;
 
-/// A client that sends numbers, one after the other's answer.
+/// A client that sends numbers, each after the acknowledgement of the previous one.
 struct Sender {
     client: Client,
     seen: Arc<Seen>,
@@ -32,17 +33,17 @@ struct Sender {
 
 #[derive(Default)]
 struct Seen {
-    /// Numbers whose answer came.
+    /// The numbers that were acknowledged.
     acknowledged: Mutex<BTreeSet<u64>>,
-    /// Answers that were refusals, by code.
+    /// The codes of error acknowledgements.
     refused: Mutex<Vec<String>>,
-    /// Times that its socket was lost.
+    /// How often the socket was disconnected.
     disconnects: AtomicU64,
     connected: AtomicBool,
 }
 
 impl Sender {
-    /// Sends numbers from `first` on.
+    /// Starts sending numbers, beginning with `first`.
     fn start(addr: SocketAddr, first: u64) -> Self {
         let url = format!("ws://{addr}");
         let client = Client::new([url], ClientOptions::default()).unwrap();
@@ -130,7 +131,7 @@ async fn until(what: &str, is: impl Fn() -> bool) {
     }
 }
 
-/// Every client gets so many more answers.
+/// Waits until every client has received further acknowledgements.
 async fn all_go_on(senders: &[Sender]) {
     let before: Vec<usize> = senders.iter().map(Sender::count).collect();
     until("every client is answered", || {
@@ -140,7 +141,8 @@ async fn all_go_on(senders: &[Sender]) {
     .await;
 }
 
-/// What was acknowledged was taken, and refusals are of codes that leave a doubt.
+/// Asserts that a backend received every acknowledged number, and that all error codes mean an
+/// unknown outcome.
 fn nothing_is_lost(senders: &[Sender], backends: &[&TestBackend]) {
     let taken: BTreeSet<u64> = backends
         .iter()

@@ -1,5 +1,5 @@
-//! A backup that is taken while clients publish becomes a new cluster with everything in it; so
-//! does one disk that is left of three.
+//! Tests that a backup taken while clients publish restores to a complete new cluster, and that the
+//! last surviving disk of three does too.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -22,14 +22,14 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 const SOON: Duration = Duration::from_secs(20);
-/// Published before the backup, at least.
+/// The minimum number of events published before the backup.
 const EVENTS: usize = 60;
-/// Of a page of history, so that there are several.
+/// The size of a history page, small enough to need several pages.
 const PAGE: usize = 25;
 const ROOM: &str = "lobby";
 const WORD: &str = "0123456789abcdef";
 
-/// What a command printed; an error when it failed.
+/// Runs a command and returns its output, as an error if the command failed.
 async fn roomcast(args: &[&str]) -> Result<String, String> {
     let output = Command::new(roomcast_binary().unwrap()).args(args).output();
     let output = output.await.unwrap();
@@ -50,7 +50,7 @@ async fn publish(api: SocketAddr, key: &str) -> Option<Value> {
     serde_json::from_str(&answer.body).ok()
 }
 
-/// Publishes one after the other until it is told to stop; what was acknowledged.
+/// Publishes sequentially until `stopped` is set, and returns the acknowledged events.
 async fn speak(api: SocketAddr, name: &'static str, stopped: Arc<AtomicBool>) -> Vec<String> {
     let mut said = Vec::new();
     for number in 0.. {
@@ -85,7 +85,7 @@ async fn history(api: SocketAddr) -> Vec<String> {
     }
 }
 
-/// Restores a node of a cluster that was prepared, and whose nodes have numbers.
+/// Restores one node of a prepared cluster with static node ids.
 async fn restore(cluster: &Cluster, node: usize, from: &Path) -> Result<String, String> {
     let members = cluster.addrs.iter().zip(1..=3);
     let members = members.map(|(addrs, id)| format!("{id}={}", addrs.peer));
@@ -95,7 +95,7 @@ async fn restore(cluster: &Cluster, node: usize, from: &Path) -> Result<String, 
     restore_at(place, &cluster.data_dir(node), from).await
 }
 
-/// The same where the first two nodes are everybody's seeds.
+/// Restores one node of a cluster whose first two nodes are the seeds.
 async fn restore_by_seeds(cluster: &Cluster, node: usize, from: &Path) -> Result<String, String> {
     let [first, second, own] = [0, 1, node].map(|node| cluster.addrs[node].peer.to_string());
     let seeds = format!("{second},{first}");
@@ -109,7 +109,7 @@ async fn restore_at(place: [&str; 4], dir: &Path, from: &Path) -> Result<String,
     roomcast(&[&["restore"], &place[..], &what].concat()).await
 }
 
-/// Who was in the room and went away; what a client knows of its session.
+/// Joins the room and disconnects. Returns what the client needs to recover its session.
 async fn away(cluster: &Cluster, auth: &Value) -> Value {
     let client = cluster.addrs[0].client;
     let mut session = Session::open(client, "", auth).await.unwrap();
@@ -118,7 +118,7 @@ async fn away(cluster: &Cluster, auth: &Value) -> Value {
     session.auth()
 }
 
-/// Comes back and reads everything that is in the room's history.
+/// Reconnects and reads the whole history of the room.
 async fn comes_back(cluster: &Cluster, node: usize, auth: &Value, all: &[String]) {
     let mut back = Session::open(cluster.addrs[node].client, "", auth)
         .await
@@ -159,7 +159,7 @@ async fn a_backup_under_load_and_a_last_disk_become_clusters_with_everything() {
     while let Some(said) = speakers.join_next().await {
         assert!(!said.unwrap().is_empty());
     }
-    // Behind a publish of its own, the node has all that the others have acknowledged.
+    // After its own publish, the node has everything that the other nodes acknowledged.
     publish(old.addrs[0].api, "last").await.unwrap();
     let everything = history(old.addrs[0].api).await;
     for node in &mut old.nodes {
@@ -294,7 +294,7 @@ async fn after_a_restore_only_offsets_within_the_backup_are_resumed() {
         assert_eq!(page["events"][0]["args"][0], next, "{page}");
     }
 
-    // A second restore with the same backup and word reuses the positions of the first.
+    // A second restore with the same backup and `--new-cluster` value reuses the same positions.
     restore_in_place(&mut cluster, 1, &file).await;
     for number in 0..20 {
         publish(api, &format!("d{number}")).await.unwrap();
@@ -393,7 +393,7 @@ async fn recovers_from_one_disk(cluster: &mut Cluster, all: &[String], mail: &Va
     assert_eq!(history(cluster.addrs[2].api).await, all);
     comes_back(cluster, 2, mail, all).await;
 
-    // What is left of the old cluster has nothing to do with the new one.
+    // A surviving node of the old cluster must not affect the new cluster.
     cluster.nodes[0].restart().unwrap();
     let deadline = Instant::now() + SOON;
     while http::get(cluster.addrs[0].client, "/readyz").await.is_err() {

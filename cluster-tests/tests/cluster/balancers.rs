@@ -1,5 +1,5 @@
-//! HAProxy and nginx as plain round robin, configured as the page for operators shows: stock
-//! clients behind them miss nothing while nodes are drained, restarted and killed.
+//! Tests HAProxy and nginx as round-robin load balancers, configured as in the operations manual.
+//! Unmodified clients behind them miss nothing while nodes are drained, restarted and killed.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use serde_json::Map;
 
 const LATER: Duration = Duration::from_secs(40);
 const PROGRAMS: [Program; 2] = [Program::Haproxy, Program::Nginx];
-/// Over the last one, most upgrades land on another node than their session.
+/// With the last list, most upgrades reach a node that does not own the session.
 const TRANSPORTS: [&[&str]; 3] = [&["websocket"], &["polling"], &["polling", "websocket"]];
 
-/// A stock client that subscribes and publishes, behind a balancer.
+/// Adds an unmodified client that subscribes and publishes through a load balancer.
 async fn seat(stage: &mut Stage, name: String, make: Make, balancer: &Balancer) {
     let spec = SeatSpec {
         name,

@@ -1,5 +1,5 @@
-//! Events cross the cluster: every member on every node gets each of them once, with its arguments
-//! intact, and all see one order.
+//! Tests broadcasts across the cluster. Every room member on every node receives each event once,
+//! with intact arguments and in the same order.
 
 use std::time::Duration;
 
@@ -52,8 +52,8 @@ async fn all_nodes_see_one_order_under_concurrent_publishers() {
     );
 }
 
-/// Stock clients publish too, to one room, to several and with excepted rooms, while members come
-/// and go: each event reaches exactly the members at its position.
+/// Unmodified clients also publish, to one room, to several and with excluded rooms, while members
+/// join and leave. Each event reaches exactly the members at its log position.
 #[tokio::test]
 async fn events_reach_exactly_the_members_at_their_position() {
     let mut stage = Stage::three().await.unwrap();
@@ -108,7 +108,7 @@ async fn events_reach_exactly_the_members_at_their_position() {
                 seat.join(room).await;
             }
         }
-        // Events between the changes, however fast those are.
+        // Ensure that there are events between the membership changes, however fast those are.
         stage.wait_acked(10, LATER).await;
     }
     let report = stage.finish("membership").await;
@@ -121,7 +121,7 @@ async fn namespaces_do_not_hear_each_other() {
     stage.namespace = "/one".to_owned();
     stage.seat_everywhere(&["lobby"]).await.unwrap();
     stage.publish_everywhere(&PublishSpec::new("lobby"));
-    // Another namespace, same room: its events would be phantoms to the oracle.
+    // The same room in another namespace. The oracle would report its events as phantoms.
     stage.namespace = "/two".to_owned();
     let stranger = stage.raw(0);
     stranger
@@ -143,7 +143,7 @@ async fn namespaces_do_not_hear_each_other() {
     stage.finish("namespaces").await;
 }
 
-/// Two sockets of one node in the lobby.
+/// Connects two sockets to one node and joins them to the lobby.
 async fn two_in_the_lobby(stage: &Stage) -> (Client, Client) {
     let (ann, bob) = (stage.raw(0), stage.raw(0));
     for client in [&ann, &bob] {

@@ -1,6 +1,6 @@
-//! The client's side of the wire, frame by frame: who is offered recovery, what stands before what
-//! after a resume, what a CONNECT carries, and what came in one breath with it. The table of all
-//! rules and their tests is in docs/protocol.md.
+//! Tests the client protocol frame by frame: which clients are offered recovery, the packet order
+//! after a recovery, the CONNECT payload, and packets pipelined with CONNECT. docs/protocol.md
+//! lists all rules and their tests.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -19,9 +19,9 @@ use tokio::time::{sleep, timeout};
 const SOON: Duration = Duration::from_secs(20);
 /// How long to wait for a volatile event before it is sent again.
 const VOLATILE_WAIT: Duration = Duration::from_secs(2);
-/// Sockets that speak in one breath with their CONNECT, on each transport.
+/// Sockets per transport that pipeline events with their CONNECT.
 const BREATHS: usize = 200;
-/// Of these, so many at a time.
+/// How many of those sockets connect concurrently.
 const STREAMS: usize = 8;
 
 async fn three() -> Cluster {
@@ -37,7 +37,7 @@ fn keys(connected: &Packet) -> Vec<&String> {
     connected.data.as_object().unwrap().keys().collect()
 }
 
-/// Publishes 0, 1, 2, … to `lobby` as event `n`, one after the other, until it is stopped.
+/// Publishes 0, 1, 2, … sequentially to `lobby` as event `n`, until it is stopped.
 struct Counter {
     acked: Arc<AtomicU64>,
     stop: Arc<AtomicBool>,
@@ -61,7 +61,7 @@ impl Counter {
         Self { acked, stop, task }
     }
 
-    /// Waits for `count` more.
+    /// Waits for `count` more publishes.
     async fn wait(&self, count: u64) {
         let goal = self.acked.load(Ordering::Relaxed) + count;
         let waited = timeout(Duration::from_secs(60), async {
@@ -72,7 +72,7 @@ impl Counter {
         waited.await.unwrap();
     }
 
-    /// How many were published.
+    /// Stops and returns the number of published events.
     async fn finish(self) -> u64 {
         self.stop.store(true, Ordering::Relaxed);
         self.task.await.unwrap();
@@ -80,7 +80,7 @@ impl Counter {
     }
 }
 
-/// Zero lost, doubled and swapped: the numbers are 0, 1, 2, …, and the offsets only rise.
+/// Asserts that the numbers are exactly 0, 1, 2, … and that the offsets increase.
 fn assert_counted(events: &[Value], count: u64) {
     let numbers: Vec<u64> = events.iter().map(|e| e[1].as_u64().unwrap()).collect();
     let expected: Vec<u64> = (0..count).collect();
@@ -110,7 +110,7 @@ async fn who_declines_recovery_gets_no_pid_and_no_offset() {
             other.publish(target, "said", &args).await.unwrap();
             plain.wait_events(count, SOON).await.unwrap();
         }
-        // Dropped where the transport is not writable: that is no fault.
+        // A volatile event may be dropped while the transport is not writable.
         for _ in 0..10 {
             let said = other.publish(volatile.clone(), "said", &args).await;
             said.unwrap();
@@ -119,7 +119,7 @@ async fn who_declines_recovery_gets_no_pid_and_no_offset() {
             }
         }
         assert_eq!(plain.events, vec![json!(["said", 1, "text"]); 3]);
-        // The same events, as the others get them.
+        // A client with recovery receives the same events with offsets.
         assert!(other.pid().is_some());
         assert!(offset_of(&other.events[0]).is_some(), "{:?}", other.events);
 
@@ -143,12 +143,12 @@ async fn connect_comes_first_then_the_replay_then_live_events() {
         let Session { mut events, .. } = seat;
         counter.wait(60).await;
         let missed = usize::try_from(counter.acked.load(Ordering::Relaxed)).unwrap();
-        // `open` demands that the first packet is CONNECT.
+        // `open` requires that the first packet is CONNECT.
         seat = open(&cluster, node, &auth).await;
         assert_eq!(seat.pid(), auth["pid"].as_str(), "{:?}", seat.connected);
         events.append(&mut seat.events);
         seat.events = events;
-        // The replay, and then what is published while it runs and after it.
+        // Wait for the replay, and for the events published during and after it.
         seat.wait_events(missed + 30, SOON).await.unwrap();
         assert_counted(&seat.events, seat.events.len() as u64);
     }
@@ -186,7 +186,7 @@ async fn the_same_order_holds_on_polling() {
             }
             payload = polling.get(SOON).await.unwrap();
         }
-        // The last payload is dropped: it was not handled, so it must come again.
+        // The last payload is discarded unhandled, so the server must send it again.
         assert_counted(&events, events.len() as u64);
         auth["offset"] = events
             .last()
@@ -232,8 +232,8 @@ async fn id_and_pid_stay_over_three_resumes_and_connect_tells_the_verdict() {
     }
 }
 
-/// The old transport is healthy and reads: what is published after the newer one has its CONNECT
-/// does not reach it, and it is told why it ends.
+/// The old transport is healthy and reading. It receives nothing that is published after the new
+/// transport's CONNECT, and it is closed with a reason.
 #[tokio::test]
 async fn after_a_takeover_the_older_socket_gets_nothing() {
     let cluster = three().await;
@@ -268,7 +268,7 @@ async fn after_a_takeover_the_older_socket_gets_nothing() {
     }
 }
 
-/// CONNECT, and questions that change nothing but what the same socket gets, in a room of its own.
+/// A CONNECT followed by requests that affect only this socket, in a room of its own.
 fn breath(number: usize) -> Vec<String> {
     let room = json!(format!("breath {number}"));
     let ask = |id, name, args: &[Value]| event("/", Some(id), name, args).0;
@@ -281,7 +281,7 @@ fn breath(number: usize) -> Vec<String> {
     ]
 }
 
-/// CONNECT first, then each answer and the event, all of them once.
+/// Asserts that CONNECT comes first, then each acknowledgement and the event, exactly once.
 fn assert_breath(packets: &[Packet], number: usize) {
     let mut kinds: Vec<char> = packets.iter().map(|packet| packet.kind).collect();
     assert_eq!(kinds[0], '0', "breath {number}: {packets:?}");
@@ -300,7 +300,7 @@ fn assert_breath(packets: &[Packet], number: usize) {
     }
 }
 
-/// Draws `BREATHS` breaths, a few at a time, so that one write to the disk serves several.
+/// Runs `BREATHS` pipelined connects, several at a time, so that they share disk writes.
 async fn draw_breaths(breathe: impl AsyncFn(usize)) {
     let breathe = &breathe;
     let streams = (0..STREAMS).map(|stream| async move {

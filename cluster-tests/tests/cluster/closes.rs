@@ -1,7 +1,8 @@
-//! How the server ends a connection whose trouble passes by itself: never by `41` or `44`, which
-//! no stock client survives, but as one that broke: TCP ends without a close frame, except to
-//! clients that ask for a code and a word, a GET finds its session gone, and before there is a
-//! session it is 503.
+//! Tests how the server closes a connection after a temporary failure.
+//!
+//! The server never sends `41` or `44`, because unmodified clients do not reconnect after them. The
+//! connection appears broken instead: TCP ends without a close frame, unless the client asked for
+//! close codes. A polling GET finds its session unknown, and a handshake gets 503.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 /// Shorter than the ping interval, so that no ping ends a wait.
 const SOON: Duration = Duration::from_secs(20);
-/// A CONNECT that nobody can commit is held for 5 s at most; the rest is the machine's.
+/// A CONNECT that cannot be committed is held for at most 5 s. The rest allows for load.
 const HELD_WITHIN: Duration = Duration::from_millis(6_500);
 
 async fn three() -> Cluster {
@@ -26,7 +27,8 @@ async fn open(cluster: &Cluster, node: usize) -> Session {
     Session::open(addr, "", &json!({})).await.unwrap()
 }
 
-/// A polling session in `lobby` and its pid; its requests go to all nodes, its first to `node`.
+/// Opens a polling session at `node`, joins `lobby`, and returns the session and its pid. Its
+/// requests rotate over all nodes.
 async fn polling_in_lobby(cluster: &Cluster, node: usize) -> (Polling, String) {
     let mut polling = Polling::connect(cluster.clients_from(node), "")
         .await
@@ -40,7 +42,7 @@ async fn polling_in_lobby(cluster: &Cluster, node: usize) -> (Polling, String) {
     (polling, connected.text("/pid").unwrap().to_owned())
 }
 
-/// Takes payloads to the end: 0 to `count` in order, each once, and then a session that is gone.
+/// Polls until the session is unknown. Expects the events 0 to `count` in order, each once.
 async fn take_the_rest(polling: &mut Polling, count: u64) {
     let mut numbers = Vec::new();
     let end = loop {
@@ -72,7 +74,7 @@ async fn on_polling_a_session_is_gone_behind_the_last_events() {
         let mut writer = open(&cluster, (node + 1) % 3).await;
         let (mut polling, pid) = polling_in_lobby(&cluster, node).await;
         publish(&mut writer, 30).await;
-        // Nobody polls: the events wait at their owner when a newer socket fences them off.
+        // The client does not poll, so the events are queued when a newer socket fences it.
         let newer = json!({ "pid": pid });
         let addr = cluster.addrs[(node + 2) % 3].client;
         let newer = Session::open(addr, "", &newer).await.unwrap();
@@ -93,12 +95,12 @@ async fn a_drain_closes_transports_and_says_so() {
     }
     let (mut polling, _) = polling_in_lobby(&cluster, 0).await;
     publish(&mut writer, 20).await;
-    // What a node has not applied yet when it drains is for the resume.
+    // Events that a node has not applied when it drains would arrive only by recovery.
     for socket in &mut sockets {
         socket.wait_events(20, SOON).await.unwrap();
     }
     cluster.nodes[0].terminate().unwrap();
-    // It takes no new connections; a balancer sends the next request to another node.
+    // The node accepts no new connections, so a load balancer would choose another node.
     polling.only(cluster.addrs[1].client);
     for socket in &mut sockets {
         let closed = socket.wait_closed(SOON).await.unwrap();
@@ -113,7 +115,7 @@ async fn a_drain_closes_transports_and_says_so() {
     assert!(status.unwrap().success());
 }
 
-/// Java's and .NET's clients hear nothing of a close frame, and Python's never comes back after the
+/// The Java and .NET clients ignore a close frame, and the Python client never reconnects after the
 /// packet `1`.
 #[tokio::test]
 async fn a_drain_is_a_broken_connection_to_clients_that_ask_for_no_codes() {
@@ -158,7 +160,7 @@ async fn without_a_quorum_transports_are_closed_and_newcomers_get_503() {
     let (code, word) = no_quorum;
     assert_eq!(held.unwrap(), Frame::Closed { code, word });
     assert!(waited < HELD_WITHIN, "held for {waited:?}");
-    // The node is alone: requests of the session that reach others get no answer.
+    // The other nodes are down, so requests to them would get no response.
     polling.only(cluster.addrs[0].client);
     assert_unknown(polling.get(SOON).await);
 
@@ -174,7 +176,7 @@ async fn without_a_quorum_transports_are_closed_and_newcomers_get_503() {
     assert_eq!(answer.get("ok"), Some(&Value::Bool(true)), "{answer}");
 }
 
-/// The owner is in the sid, so no node has to ask around for who is gone.
+/// The sid names the owner, so a node needs no lookup to find that the session is gone.
 #[tokio::test]
 async fn a_dead_owners_session_is_unknown_at_once() {
     // The lease outlasts `SOON`, so a node that waited for its expiry would fail the test.
@@ -204,7 +206,7 @@ fn assert_unknown(answer: Result<Vec<String>, WireError>) {
     assert_eq!((status, body), (400, unknown));
 }
 
-/// 503 with `Retry-After`, as soon as the lease of the last group is gone as well.
+/// Waits for a 503 with `Retry-After`, which starts when the last group's lease has expired.
 async fn wait_refused(handshake: impl AsyncFn() -> Result<(), WireError>) {
     let deadline = Instant::now() + SOON;
     let refused = loop {

@@ -1,5 +1,5 @@
-//! What operators change, and what an old file does not: the settings in force follow the last
-//! change of anybody's configuration, wherever it was made, and never a restart.
+//! Tests that the effective cluster settings follow the latest configuration change on any node,
+//! and that a restart with an old file does not change them.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,12 +11,12 @@ use serde_json::json;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
-/// Longest wait for anything; far more than it takes.
+/// The deadline of every wait.
 const SOON: Duration = Duration::from_secs(60);
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 const MINUTE_MS: f64 = 60_000.0;
 
-/// A file for each of three nodes.
+/// One configuration file for each of three nodes.
 struct Files(TempDir);
 
 impl Files {
@@ -57,7 +57,7 @@ async fn until(cluster: &Cluster, node: usize, name: &str, labels: &[&str], valu
     }
 }
 
-/// Waits until every node says that a setting has this value, and whose it is.
+/// Waits until every node reports this value of a setting, and `whose` as its origin.
 async fn in_force(cluster: &Cluster, key: &str, value: f64, whose: f64) {
     let label = format!("key=\"{key}\"");
     for node in 0..3 {
@@ -79,7 +79,7 @@ async fn a_restart_with_an_old_file_changes_nothing() {
     for node in [1, 2, 0] {
         cluster.nodes[node].kill9().unwrap();
         cluster.restart(node).await.unwrap();
-        // It says so once it has proposed what it has to: nothing.
+        // A node reports the difference after it has proposed its changes, here none.
         let differs = if node == 0 { 0.0 } else { 1.0 };
         until(&cluster, node, "roomcast_settings_differing", &[], differs).await;
         in_force(&cluster, "retention", 30.0 * MINUTE_MS, 1.0).await;
@@ -94,7 +94,7 @@ async fn a_restart_with_an_old_file_changes_nothing() {
         "{said}"
     );
 
-    // Different keys, at the same time, without a restart: both win.
+    // Concurrent changes of different keys both take effect, without a restart.
     files.write(1, "retention = \"10m\"\nkeys_max = 7");
     files.write(2, "retention = \"10m\"\nretention_min = \"3m\"");
     cluster.nodes[1].hang_up().unwrap();
@@ -103,7 +103,7 @@ async fn a_restart_with_an_old_file_changes_nothing() {
     in_force(&cluster, "retention-min", 3.0 * MINUTE_MS, 3.0).await;
     in_force(&cluster, "retention", 30.0 * MINUTE_MS, 1.0).await;
 
-    // A key that is gone has its default again.
+    // A removed key returns to its default.
     files.write(0, "");
     files.write(1, "retention = \"10m\"");
     cluster.nodes[0].hang_up().unwrap();
@@ -124,7 +124,7 @@ async fn an_event_that_the_cluster_takes_is_taken_through_every_node() {
         assert_eq!(connected.kind, '0');
         let event = [json!("lobby"), json!("e"), json!("x".repeat(1_500_000))];
         let deadline = Instant::now() + SOON;
-        // Refused in words while the namespace's own group has not heard of it; never cut off.
+        // Until the namespace's group has the setting, the publish fails but the connection stays.
         while wire.ask("publish", &event, SOON).await.unwrap()["ok"] != true {
             assert!(Instant::now() < deadline, "{addr} does not take it");
             sleep(LOOK_AGAIN).await;

@@ -1,5 +1,5 @@
-//! The outer contract: what a wrong configuration is told, what the ports answer, what a data
-//! directory is for, and that `dev` leaves nothing behind.
+//! Tests the external contract: errors for invalid configurations, responses of the ports, the data
+//! directory, and the cleanup of `dev`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -26,7 +26,7 @@ fn launch(folder: &Path, args: &[&str], env: &[(&str, &str)]) -> Launch {
     }
 }
 
-/// Arguments of a node that would start; addresses are not bound.
+/// Valid arguments for a node. The addresses are not bound.
 fn good_args(data: &str) -> Vec<String> {
     let pairs = [
         ("--node-id", "1"),
@@ -42,7 +42,7 @@ fn good_args(data: &str) -> Vec<String> {
     ["serve".to_owned()].into_iter().chain(flat).collect()
 }
 
-/// Changes of the good arguments, variables, file contents; and what the refusal must name.
+/// Changed arguments, a variable, file contents, and the key that the error must name.
 type Wrong = (
     &'static [(&'static str, Option<&'static str>)],
     Option<(&'static str, &'static str)>,
@@ -99,7 +99,7 @@ const WRONG: [Wrong; 18] = [
     (&[], None, "[cluster]\nretention = \"ten\"\n", "retention"),
 ];
 
-/// A key has three spellings: flag, variable, file.
+/// Whether the output names a key, spelled as a flag, a variable or a file key.
 fn names(output: &str, key: &str) -> bool {
     let plain = |text: &str| text.to_lowercase().replace('_', "-");
     plain(output).contains(&plain(key))
@@ -196,7 +196,7 @@ async fn wait_status(addr: std::net::SocketAddr, path: &str, status: u16) {
     }
 }
 
-/// One call of the `pubsub` handler on a connection of its own.
+/// Calls the `pubsub` handler once, on a new connection.
 async fn ask(cluster: &Cluster, node: usize, name: &str, args: &[Value]) -> Value {
     let mut wire = Wire::connect(cluster.addrs[node].client, "").await.unwrap();
     wire.connect_namespace("/", &json!({})).await.unwrap();
@@ -313,7 +313,7 @@ async fn production_mode_opens_nothing() {
     }
 }
 
-/// Children of a process, by the parent in their `stat`.
+/// The children of a process, found by the parent id in their `stat`.
 fn children(parent: u32) -> Vec<u32> {
     let entries = fs::read_dir("/proc").unwrap().filter_map(Result::ok);
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
@@ -324,7 +324,7 @@ fn parent_of(pid: u32) -> Option<u32> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let (_, after_name) = stat.rsplit_once(')')?;
     let mut fields = after_name.split_whitespace();
-    // A zombie runs no more.
+    // A zombie does not count as running.
     let state = fields.next()?;
     (state != "Z")
         .then(|| fields.next()?.parse().ok())

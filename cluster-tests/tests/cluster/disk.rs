@@ -1,5 +1,6 @@
-//! Disks that are full or hang, and too few open files: nothing that was acknowledged is lost, no
-//! node ends, clients go where the events are, and everything goes on when the cause is gone.
+//! Tests full disks, hung disks and a shortage of file descriptors. No acknowledged event is lost
+//! and no node exits. Clients move to nodes that have the events, and the cluster recovers when the
+//! cause is removed.
 
 use std::fs::File;
 use std::net::SocketAddr;
@@ -37,7 +38,7 @@ async fn wait_low(cluster: &Cluster, node: usize, wanted: bool) {
     }
 }
 
-/// Waits until a node says that it is not ready, for this reason.
+/// Waits until a node reports that it is not ready, with this reason.
 async fn wait_not_ready(cluster: &Cluster, node: usize, why: &str) {
     let deadline = Instant::now() + LATER;
     loop {
@@ -75,8 +76,8 @@ async fn wait_history(cluster: &Cluster, node: usize) {
     }
 }
 
-/// Fills a node's disk, what its log gives back too, until the node takes no entries any more: what
-/// it knows is old then, and it does not answer.
+/// Keeps a node's disk full, including space that its log frees, until the node accepts no more
+/// entries. Its state is then stale, and it serves no history.
 async fn wait_no_history(cluster: &Cluster, node: usize, disk: &Disk, left: u64) {
     let deadline = Instant::now() + LATER;
     while history(cluster, node).await.status != 503 {
@@ -86,7 +87,7 @@ async fn wait_no_history(cluster: &Cluster, node: usize, disk: &Disk, left: u64)
     }
 }
 
-/// Publishes that go on tell of their own group alone.
+/// Checks every group, because successful publishes prove something only about their own.
 async fn wait_first_leads_nothing(cluster: &Cluster) {
     let deadline = Instant::now() + LATER;
     for group in 0..4 {
@@ -97,7 +98,7 @@ async fn wait_first_leads_nothing(cluster: &Cluster) {
     }
 }
 
-/// Who is asked may have ceased to lead a moment ago.
+/// Retries, because the node that gets the request may just have lost its leadership.
 async fn let_first_lead(cluster: &Cluster, group: u32) {
     let deadline = Instant::now() + LATER;
     let body = json!({"group": group, "to": 1}).to_string();
@@ -123,8 +124,8 @@ fn may_not_mount() {
     println!("skipped: this user may not mount a file system");
 }
 
-/// A reserve that the disk of all tests has, and bytes that take it away. Both leave room for what
-/// other tests write and delete meanwhile.
+/// A reserve that the shared test disk satisfies, and a file size that violates it. Both leave a
+/// margin for what other tests write and delete meanwhile.
 fn reserve_and_hog_bytes() -> Option<(String, i64)> {
     let free = free_bytes(&std::env::temp_dir()).unwrap();
     if free < 4 * GIB {
@@ -135,7 +136,7 @@ fn reserve_and_hog_bytes() -> Option<(String, i64)> {
     Some(((free - margin).to_string(), (2 * margin).cast_signed()))
 }
 
-/// The disk fills beside the nodes and is freed again.
+/// Another file fills the disk and is then deleted.
 #[tokio::test]
 async fn a_full_disk_refuses_publishes_until_there_is_space() {
     let Some((reserve, bytes)) = reserve_and_hog_bytes() else {
@@ -153,7 +154,7 @@ async fn a_full_disk_refuses_publishes_until_there_is_space() {
     for node in 0..3 {
         wait_low(&stage.cluster, node, true).await;
     }
-    // A leader's refusal reaches the other nodes with their next renewal.
+    // The other nodes learn of the leader's rejection with their next renewal.
     let deadline = Instant::now() + LATER;
     loop {
         let answer = publish(&stage.cluster, 0, "refused").await;
@@ -181,8 +182,8 @@ async fn a_full_disk_refuses_publishes_until_there_is_space() {
     stage.finish("a disk that was full").await;
 }
 
-/// What a node only forwards needs no room on its disk but for its copy: its clients go on, and new
-/// ones are sent elsewhere.
+/// A node that only forwards publishes needs disk space only for its replica. Its clients continue,
+/// and new clients are sent elsewhere.
 #[tokio::test]
 async fn a_node_that_is_low_on_space_does_not_lead_and_its_clients_go_on() {
     let Some((reserve, bytes)) = reserve_and_hog_bytes() else {
@@ -204,12 +205,12 @@ async fn a_node_that_is_low_on_space_does_not_lead_and_its_clients_go_on() {
     stage.finish("one disk is low").await;
 }
 
-/// More is written than the disk of the nodes holds, long before a snapshot would be due: they
-/// refuse, drop what retention does not want any more, and go on, by themselves.
+/// The test writes more than the disk holds, long before a snapshot is due. The nodes reject
+/// publishes, drop events whose retention has expired, and recover automatically.
 #[tokio::test]
 async fn a_small_disk_that_fills_is_survived() {
-    // Above the reserve there is room for one file of each log and not for two. Nothing is dropped
-    // that early, so the disk fills however slowly this machine writes.
+    // Above the reserve, one segment per log fits but two do not. Nothing is dropped that early, so
+    // the disk fills however slowly this machine writes.
     let Some(disk) = Disk::in_memory("460m").unwrap() else {
         return may_not_mount();
     };
@@ -235,7 +236,7 @@ async fn a_small_disk_that_fills_is_survived() {
     stage.finish("a small disk").await;
 }
 
-/// Everything takes the last room, the node's own output too.
+/// The disk has no space left for anything, including the node's own output.
 #[tokio::test]
 async fn a_full_disk_ends_no_node_and_it_starts_again_there() {
     let Some(disk) = Disk::in_memory("150m").unwrap() else {
@@ -256,7 +257,7 @@ async fn a_full_disk_ends_no_node_and_it_starts_again_there() {
         wait_not_ready(&cluster, 0, "this node's disk").await;
         // A sole voter that restarts listens for other members before it leads.
         wait_history(&cluster, 0).await;
-        // What the log gave back.
+        // Fill the space that the log has freed.
         disk.fill(0).unwrap();
         let snapshot = http::post(cluster.addrs[0].api, "/v1/snapshot", "{}").await;
         let snapshot = snapshot.unwrap();
@@ -279,7 +280,7 @@ async fn a_full_disk_ends_no_node_and_it_starts_again_there() {
     );
 }
 
-/// It hears its leader and gets no entries: what it knows is old.
+/// The follower receives heartbeats but no entries, so its state is stale.
 #[tokio::test]
 async fn a_follower_with_a_full_disk_sends_its_clients_away() {
     let Some(disk) = Disk::in_memory("260m").unwrap() else {
@@ -296,7 +297,7 @@ async fn a_follower_with_a_full_disk_sends_its_clients_away() {
     wait_no_history(&stage.cluster, 2, &disk, 20 << 20).await;
     let refused = publish(&stage.cluster, 2, "nobody would know").await;
     assert!(refused.body.contains("disk-reserve-bytes"), "{refused:?}");
-    // The last seats are at that node and nowhere else.
+    // The last seats can connect only to that node.
     let client = &stage.seats.last().unwrap().client;
     client
         .wait_for("sent away", LATER, |state| !state.connected)
@@ -307,8 +308,8 @@ async fn a_follower_with_a_full_disk_sends_its_clients_away() {
     stage.finish("a follower with a full disk").await;
 }
 
-/// The followers fall below half of the reserve first, so an event that they have rejected stands
-/// in the leader's log before the new setting.
+/// The followers fall below half of the reserve first, so an event that they have rejected precedes
+/// the new setting in the leader's log.
 #[tokio::test]
 async fn a_shorter_retention_rescues_a_cluster_whose_disks_are_all_below_half_the_reserve() {
     const LEFT: u64 = 24 << 20;
@@ -382,7 +383,7 @@ async fn wait_backed_up(cluster: &Cluster, node: usize, file: &Path) {
     }
 }
 
-/// Its memory must not take what the disk does not.
+/// The leader must not buffer in memory what its disk does not accept.
 #[tokio::test]
 async fn a_leader_whose_disk_hangs_is_relieved() {
     let Some(mut disk) = Disk::that_freezes(GIB / 2).unwrap() else {
@@ -409,8 +410,8 @@ async fn a_leader_whose_disk_hangs_is_relieved() {
     stage.finish("a disk that hung").await;
 }
 
-/// A WebSocket's request on a connection of its own, which stays if it is taken; how the answer
-/// begins.
+/// Sends a WebSocket handshake on a new connection. Returns the connection if it was accepted, and
+/// the start of the response.
 async fn knock(client: SocketAddr) -> (Option<TcpStream>, String) {
     let Ok(mut stream) = TcpStream::connect(client).await else {
         return (None, String::new());
@@ -430,7 +431,7 @@ async fn knock(client: SocketAddr) -> (Option<TcpStream>, String) {
     (stays.then_some(stream), answer)
 }
 
-/// The log's next file needs one of them, too.
+/// The log's next segment also needs a file descriptor.
 #[tokio::test]
 async fn clients_do_not_take_the_files_that_the_log_needs() {
     let mut spec = ClusterSpec::new(1);
@@ -452,7 +453,7 @@ async fn clients_do_not_take_the_files_that_the_log_needs() {
         "{inside} inside, {refused} refused"
     );
 
-    // One segment and a bit.
+    // Slightly more than one segment.
     let text = "x".repeat(900_000);
     for _ in 0..40 {
         let answer = publish(&cluster, 0, &text).await;

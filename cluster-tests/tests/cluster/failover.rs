@@ -1,4 +1,4 @@
-//! How long publishers wait for a new leader after `kill -9` of the old one.
+//! Measures how long publishers wait for a new leader after `kill -9` of the old one.
 
 use std::time::{Duration, Instant};
 
@@ -11,11 +11,11 @@ use tokio::time::{interval, sleep, timeout};
 
 /// How often the leader is killed.
 const KILLS: usize = 7;
-/// A busy machine may exceed the target of 3 s; this one may never be.
+/// The hard limit. A busy machine may exceed the target of 3 s, but not this.
 const WORST: Duration = Duration::from_secs(5);
-/// Between two probes after a kill.
+/// The interval between probes after a kill.
 const PROBE_EVERY: Duration = Duration::from_millis(20);
-/// A publish that is not answered by then is not waited for.
+/// The timeout of a probe.
 const PROBE_WAIT: Duration = Duration::from_secs(6);
 
 /// Time from `killed` until the first publish sent after it is acknowledged.

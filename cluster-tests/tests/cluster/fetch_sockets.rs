@@ -1,5 +1,5 @@
-//! Who is there, asked while a node is dead: always answered by the others, at once and with the
-//! whole list, and the dead node's sockets are shown connected no longer than P8 says.
+//! Tests `fetch_sockets` while a node is dead. The other nodes always respond immediately with the
+//! whole list, and show the dead node's sockets as connected no longer than P8 allows.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use tokio::time::{Instant, sleep, timeout};
 
 const LIMIT: Duration = Duration::from_secs(20);
 const SOCKETS_PER_NODE: usize = 8;
-/// Lease and failover (P8), and what a busy machine adds.
+/// The lease, the failover (P8), and a margin for a busy machine.
 const GHOSTS_MAX: Duration = Duration::from_secs(5 + 2 + 3);
 
-/// A member of the room `r`, through one node only.
+/// Connects a member of the room `r` to one fixed node.
 async fn member(cluster: &Cluster, node: usize) -> (Client, Socket, Inbox) {
     let url = format!("ws://{}", cluster.addrs[node].client);
     let client = Client::new([&url], ClientOptions::default()).unwrap();
@@ -26,7 +26,7 @@ async fn member(cluster: &Cluster, node: usize) -> (Client, Socket, Inbox) {
     (client, socket, inbox)
 }
 
-/// How many sockets are listed, and how many of them as connected.
+/// The number of listed sockets, and how many of them are connected.
 async fn listed(cluster: &Cluster, node: usize) -> (usize, usize) {
     let path = "/v1/sockets?namespace=/&room=r";
     let answer = http::get(cluster.addrs[node].api, path).await.unwrap();

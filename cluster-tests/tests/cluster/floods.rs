@@ -1,4 +1,4 @@
-//! Each limit against floods, reached by a client over the network: its answer, and its counter.
+//! Tests each rate limit over the network: the response to the client, and the counter.
 
 use std::time::{Duration, Instant};
 
@@ -33,8 +33,8 @@ async fn joined(cluster: &Cluster, auth: Value) -> Wire {
     wire
 }
 
-/// Opens sessions until one is too many, and gives the others. How fast this machine is decides how
-/// many come back meanwhile.
+/// Opens sessions until one is rejected, and returns the accepted ones. Their number depends on the
+/// machine's speed, because the limit refills meanwhile.
 async fn open_until_refused(cluster: &Cluster, reason: &str) -> Vec<Wire> {
     let mut sessions = Vec::new();
     while sessions.len() < 100 {
@@ -68,7 +68,7 @@ async fn an_address_has_so_many_sessions_and_one_more_comes_later() {
     assert_eq!(sessions.len(), 3);
     expect_reached(&cluster, "sessions_per_address").await;
     sessions.pop();
-    // Its place is free when the node has noticed; a refusal takes a second.
+    // The slot is free once the node has noticed the close. Each rejection takes a second.
     let left = Instant::now();
     let mut wire = loop {
         match Wire::connect(cluster.addrs[0].client, "").await {
@@ -101,7 +101,7 @@ async fn a_connection_above_its_rates_waits_and_loses_nothing() {
         ("--connects-per-connection", "2"),
     ];
     let cluster = node(&limits).await;
-    // Two seconds' worth more than what may come at once.
+    // Two seconds' worth more than the burst.
     let mut wire = joined(&cluster, json!({})).await;
     let started = Instant::now();
     let packets: Vec<String> = (0..240)
@@ -117,7 +117,7 @@ async fn a_connection_above_its_rates_waits_and_loses_nothing() {
 
     let mut wire = joined(&cluster, json!({})).await;
     let started = Instant::now();
-    // The third is more than may come at once, so the fourth is read late.
+    // The third event exceeds the burst, so the fourth is read late.
     for _ in 0..4 {
         let large = json!("x".repeat(100_000));
         let args = [json!("r"), json!("e"), large];

@@ -1,5 +1,5 @@
-//! Gateways have neither a vote nor a disk. Their clients get every event once and in order all the
-//! same, whoever dies: what a gateway follows, the gateway, the leader.
+//! Tests gateways, which have neither a vote nor a disk. Their clients receive every event once and
+//! in order when the gateway's upstream member, the gateway or the leader dies.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use roomcast_cluster_tests::stage::Stage;
 use tokio::time::sleep;
 
 const LATER: Duration = Duration::from_secs(30);
-/// The nodes that vote come first.
+/// The number of voters, which have the first indexes.
 const MEMBERS: usize = 3;
 const GATEWAYS: [usize; 2] = [3, 4];
 
@@ -20,7 +20,7 @@ fn spec() -> ClusterSpec {
     ClusterSpec::new(MEMBERS).gateways(GATEWAYS.len())
 }
 
-/// What each member has sent to gateways of a group.
+/// The bytes of a group's entries that each member has sent to gateways.
 async fn sent(cluster: &Cluster, group: u32) -> Vec<f64> {
     let mut sent = Vec::new();
     for index in 0..MEMBERS {
@@ -40,7 +40,7 @@ async fn clients_of_gateways_miss_nothing_whoever_dies() {
         let polling = stage.stock_over(&["polling"]);
         for make in [stage.stock(), Make::Raw, Make::Sdk, polling] {
             let seat = stage.seat(make, gateway, &["lobby"]).await.unwrap();
-            // Later connections, of those on polling every request, go to any node.
+            // Later connections go to any node. With polling, that applies to every request.
             stage.seats[seat].link.route(Route::RoundRobin);
         }
     }
@@ -54,7 +54,7 @@ async fn clients_of_gateways_miss_nothing_whoever_dies() {
     let after = sent(&stage.cluster, group).await;
     let sent: Vec<f64> = after.iter().zip(&before).map(|(a, b)| a - b).collect();
     println!("node {} leads; sent to gateways: {sent:?}", leader + 1);
-    // Not the leader, unless that was followed already when it came to lead.
+    // The upstream is not the leader, unless it became the leader afterwards.
     let mut sending = (0..MEMBERS).filter(|node| sent[*node] > 0.0);
     let followed = sending.clone().find(|node| *node != leader);
     let followed = followed.or(sending.next()).unwrap();
@@ -82,7 +82,7 @@ async fn a_gateway_that_was_cut_off_gives_its_clients_up() {
     }
     stage.publish_everywhere(&PublishSpec::new("lobby"));
     stage.wait_acked(50, LATER).await;
-    // Longer than its lease: the others have detached its sessions when it wakes up.
+    // The pause exceeds the lease, so the other nodes detach the gateway's sessions.
     stage.cluster.nodes[first].pause().unwrap();
     sleep(Duration::from_secs(7)).await;
     for seat in &stage.seats {

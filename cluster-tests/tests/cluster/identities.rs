@@ -1,5 +1,5 @@
-//! What becomes of an identity's sessions in a cluster: tokens are revoked, and one session too
-//! many connects. The stock client shows what its user sees.
+//! Tests an identity's sessions in a cluster when its tokens are revoked and when it exceeds the
+//! session limit, as an unmodified client sees it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 const SOON: Duration = Duration::from_secs(20);
 
-/// A stock client of somebody at a node; it may not be let in.
+/// Opens an unmodified client with an identity at a node. The node may reject it.
 async fn open(driver: &Arc<StockDriver>, cluster: &Cluster, node: usize, who: &str) -> Client {
     let auth = json!({ "identity": who });
     let spec = StockSpec {
@@ -34,7 +34,7 @@ async fn gave_up(client: &Client) -> State {
     client.wait_for("gave up", SOON, has).await
 }
 
-/// Waits until so many sockets of the main namespace are listed with these words.
+/// Waits until the query `words` lists `count` sockets of the main namespace.
 async fn listed(cluster: &Cluster, words: &str, count: usize) {
     let deadline = Instant::now() + SOON;
     loop {
@@ -69,7 +69,7 @@ async fn who_is_revoked_leaves_every_node() {
     let answer = answer.unwrap();
     assert_eq!((answer.status, &*answer.body), (200, r#"{"ok":true}"#));
 
-    // It has no token that could be refused: it is back by itself, as somebody new.
+    // The client has no token to reject, so it reconnects automatically with a new session.
     let returned = |state: &State| state.connected && state.fresh == 2;
     let after = ann.wait_for("returned", SOON, returned).await;
     assert_eq!(after.disconnects, ["transport close"]);
@@ -106,7 +106,7 @@ async fn one_tab_too_many_ends_the_oldest_or_is_refused() {
                 "{refused:?}"
             );
             assert!(connected(&tabs[0]).await.disconnects.is_empty());
-            // A tab that closes makes room.
+            // Closing a tab frees a slot.
             tabs[1].close().await;
             listed(&cluster, r#""identity":"ann""#, 1).await;
             connected(&open(&driver, &cluster, 0, "ann").await).await;

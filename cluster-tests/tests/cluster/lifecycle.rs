@@ -1,5 +1,5 @@
-//! What becomes of sockets is told once each, exactly as their clients did it, though the node that
-//! tells it and the nodes that hold them are killed.
+//! Tests that each lifecycle event is reported exactly once and matches what the client did, even
+//! when the streaming node and the clients' nodes are killed.
 
 use std::time::Duration;
 
@@ -12,13 +12,13 @@ use roomcast_cluster_tests::seat::{Make, Seat};
 use roomcast_cluster_tests::stage::{Stage, lifecycle_calm};
 use tokio::time::{sleep, timeout};
 
-/// Long enough for every client that comes back.
+/// Long enough for every client that reconnects.
 const RESUME_WINDOW: &str = "7s";
-/// A client of a killed node is at another one within this.
+/// The deadline for a client of a killed node to recover on another node.
 const RESUMED_WITHIN: Duration = Duration::from_secs(20);
-/// Everything has been told within this, an expiry too.
+/// The deadline for all lifecycle events, including an expiry.
 const TOLD_WITHIN: Duration = Duration::from_secs(20);
-/// A follower that stays where it is served.
+/// Keeps the stream consumer on its node for as long as that node serves it.
 const FOR_GOOD: Duration = Duration::from_secs(600);
 
 async fn leave(seat: &Seat, room: &str) {
@@ -30,8 +30,8 @@ async fn leave(seat: &Seat, room: &str) {
     timeout(RESUMED_WITHIN, leaving).await.expect("no answer");
 }
 
-/// Kills a node, and waits until its clients are elsewhere with their sessions. All of them join
-/// `room` at once, some of them before they have noticed.
+/// Kills a node and waits until its clients have recovered elsewhere. All clients join `room`
+/// immediately, some of them before they notice the failure.
 async fn kill(stage: &mut Stage, node: usize, room: &str) {
     for seat in &stage.seats {
         seat.link.route(Route::RoundRobin);
@@ -53,7 +53,7 @@ async fn kill(stage: &mut Stage, node: usize, room: &str) {
     }
 }
 
-/// Every node goes on from every offset with exactly what the follower was told behind it.
+/// Asserts that every node resumes from every offset with exactly the messages that followed it.
 async fn assert_resumable(stage: &Stage, story: &[(Offset, Told)]) {
     for (count, (after, _)) in story.iter().enumerate() {
         let rest = story.iter().filter(|(offset, _)| offset > after);
@@ -78,12 +78,12 @@ async fn what_becomes_of_sockets_is_told_exactly_though_nodes_are_killed() {
     assert_eq!(follower.node(), Some(0));
     stage.seat_everywhere(&["lobby"]).await.unwrap();
     let lost = stage.seat(Make::Sdk, 2, &["lobby"]).await.unwrap();
-    // Who has gone.
+    // The clients that have left.
     let mut gone = vec![stage.seats.remove(lost)];
     gone[0].vanish().await;
     let mut joins = 7;
 
-    // The node that tells it; meanwhile sockets of the others come and go.
+    // Kill the streaming node. Meanwhile, sockets on the other nodes come and go.
     kill(&mut stage, 0, "first").await;
     joins += 6;
     leave(&stage.seats[2], "lobby").await;
@@ -96,7 +96,7 @@ async fn what_becomes_of_sockets_is_told_exactly_though_nodes_are_killed() {
     let teller = follower.node().unwrap();
     assert_ne!(teller, 0, "it has not gone on elsewhere");
 
-    // A node that holds sockets and tells nothing.
+    // Kill a node that has sockets but does not serve the stream.
     let holder = 3 - teller;
     stage.seats[0].link.route(Route::Only(holder));
     stage.seats[0].link.cut();
@@ -107,7 +107,7 @@ async fn what_becomes_of_sockets_is_told_exactly_though_nodes_are_killed() {
     leave(&stage.seats[1], "second").await;
     stage.cluster.restart(holder).await.unwrap();
 
-    // One more fresh session, and the end of all of them.
+    // Open one more new session, then end all sessions.
     let late = stage.stock();
     stage.seat(late, holder, &["lobby", "first"]).await.unwrap();
     joins += 2;

@@ -1,5 +1,5 @@
-//! The largest allowed event goes through three nodes and a restart; one byte more is `too_large`
-//! to its sender, who keeps the connection.
+//! Tests the event size limit. The largest allowed event passes through three nodes and a restart.
+//! One more byte fails with `too_large`, and the sender stays connected.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ const SOON: Duration = Duration::from_secs(15);
 /// Default of `event_bytes_max`: name, arguments and attachments.
 const EVENT_BYTES_MAX: usize = 1_000_000;
 
-/// Arguments of which the event `e` has exactly `bytes` bytes, as JSON text and attachments.
+/// Arguments that give the event `e` exactly `bytes` bytes of JSON text and attachments.
 fn text_args(bytes: usize) -> Value {
     json!("x".repeat(bytes - r#"["e",""]"#.len()))
 }
@@ -93,7 +93,7 @@ async fn the_largest_event_passes_everywhere_and_one_byte_more_nowhere() {
         listeners.push(listen(&cluster, None, node).await);
         listeners.push(listen(&cluster, Some(&driver), node).await);
     }
-    // This one is away and gets everything after the restart.
+    // This client is disconnected, and receives everything after the restart.
     let absent = listen(&cluster, Some(&driver), 2).await;
     absent.link.route(Route::Nowhere);
     absent.link.cut();

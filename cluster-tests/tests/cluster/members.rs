@@ -1,4 +1,5 @@
-//! Members come and go, disks are lost, old ones come back: clients notice nothing of it.
+//! Tests that clients are unaffected when members join and leave, disks are lost, and old disks
+//! return.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,7 +16,7 @@ use tokio::time::sleep;
 
 const LATER: Duration = Duration::from_secs(40);
 
-/// The members as a node names them: address, id, and whether they vote.
+/// The members that a node knows: address, id, and whether they vote.
 async fn members(cluster: &Cluster, node: usize) -> BTreeMap<String, (u64, bool)> {
     let answer = http::get(cluster.addrs[node].api, "/v1/status").await;
     let status: Value = serde_json::from_str(&answer.unwrap().body).unwrap();
@@ -28,7 +29,7 @@ async fn members(cluster: &Cluster, node: usize) -> BTreeMap<String, (u64, bool)
     nodes.map(member).collect()
 }
 
-/// Waits until the members at these places are all that there are, and vote; their ids.
+/// Waits until exactly the nodes at these indexes are members and voters. Returns their ids.
 async fn wait_voters(cluster: &Cluster, places: &[usize]) -> Vec<u64> {
     let deadline = Instant::now() + LATER;
     loop {
@@ -46,7 +47,7 @@ async fn wait_voters(cluster: &Cluster, places: &[usize]) -> Vec<u64> {
     }
 }
 
-/// Waits until the first node has heard of a member at this place whose id is none of the `old`.
+/// Waits until the first node knows a member at this index whose id is not in `old`.
 async fn wait_new(cluster: &Cluster, place: usize, old: &[u64]) {
     let deadline = Instant::now() + LATER;
     let address = cluster.addrs[place].peer.to_string();
@@ -63,7 +64,7 @@ async fn wait_new(cluster: &Cluster, place: usize, old: &[u64]) {
     }
 }
 
-/// An operator's command at the first node: what it says.
+/// Runs an operator command against the first node and returns its output.
 fn operate(cluster: &Cluster, args: &[&str]) -> String {
     let api = cluster.addrs[0].api.to_string();
     let mut command = Command::new(roomcast_binary().unwrap());
@@ -84,14 +85,14 @@ async fn a_cluster_grows_and_shrinks_and_replaces_disks_under_load() {
     stage.wait_acked(50, LATER).await;
 
     stage.cluster.join(&spec).await.unwrap();
-    // One has died when the next one comes.
+    // One member is dead when the next one joins.
     stage.cluster.nodes[1].kill9().unwrap();
     stage.cluster.join(&spec).await.unwrap();
     stage.cluster.restart(1).await.unwrap();
     let grown = wait_voters(&stage.cluster, &[0, 1, 2, 3, 4]).await;
     stage.wait_acked(50, LATER).await;
 
-    // A disk is lost, and the node comes back at its address.
+    // A node loses its disk and restarts at the same address.
     stage.cluster.nodes[1].kill9().unwrap();
     fs::remove_dir_all(stage.cluster.data_dir(1)).unwrap();
     stage.cluster.restart(1).await.unwrap();
@@ -115,7 +116,7 @@ async fn a_cluster_grows_and_shrinks_and_replaces_disks_under_load() {
         assert!(gone.expect("it ends by itself").success());
     }
     wait_voters(&stage.cluster, &[0, 1, 2]).await;
-    // On its old disk it is a new node, in reserve.
+    // With its old disk, the node joins as a new standby node.
     stage.cluster.restart(3).await.unwrap();
     wait_new(&stage.cluster, 3, &replaced).await;
     let back = members(&stage.cluster, 0).await;
@@ -149,7 +150,7 @@ async fn a_lost_disk_is_replaced_by_the_two_commands_that_the_node_names() {
     stage.finish("a replaced disk").await;
 }
 
-/// The file of a node whose disk was lost may be an old one.
+/// A node that lost its disk may have an outdated configuration file.
 #[tokio::test]
 async fn the_first_seeds_found_the_cluster_and_who_comes_later_leaves_its_settings() {
     let spec = ClusterSpec::new(3)
@@ -160,7 +161,7 @@ async fn the_first_seeds_found_the_cluster_and_who_comes_later_leaves_its_settin
         .node_flag(2, "--retention", "10m");
     let cluster = Cluster::start(&spec).await.unwrap();
     assert_eq!(wait_voters(&cluster, &[0, 1, 2]).await.len(), 3);
-    // It is told after a node has proposed what it has to.
+    // A node sets this metric after it has proposed its changes.
     let differing = ("roomcast_settings_differing", &[][..]);
     let told = cluster.wait_metric(differing, |sums| sums[2] > 0.0).await;
     told.unwrap();

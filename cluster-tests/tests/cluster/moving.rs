@@ -1,5 +1,5 @@
-//! Upgrades whose WebSocket lands on another node than the session that began on polling: the
-//! session moves there, and nothing of it needs its old owner any more.
+//! Tests upgrades whose WebSocket reaches a node that does not own the polling session. The session
+//! moves to that node and no longer depends on its old owner.
 
 use std::time::Duration;
 
@@ -10,12 +10,12 @@ use roomcast_cluster_tests::stage::Stage;
 use tokio::time::{Instant, sleep};
 
 const LATER: Duration = Duration::from_secs(40);
-/// What stock clients try by themselves.
+/// The default transports of unmodified clients.
 const BOTH: &[&str] = &["polling", "websocket"];
 const UPGRADES: &str = "roomcast_forwarded_upgrades_total";
 const CLIENTS: usize = 6;
 
-/// Clients whose every connection goes to the next node, hence nearly every upgrade elsewhere.
+/// Clients whose connections rotate over the nodes, so nearly every upgrade reaches another node.
 async fn upgrading_stage() -> Stage {
     let mut stage = Stage::three().await.unwrap();
     for client in 0..CLIENTS {
@@ -80,7 +80,7 @@ async fn a_moved_session_does_not_need_its_old_owner() {
     let mut stage = upgrading_stage().await;
     cut_all(&stage).await;
     wait_upgraded(&stage, 4.0).await;
-    // The last of them may still be under way.
+    // The last upgrades may still be in progress.
     sleep(Duration::from_secs(4)).await;
     let victim = 1;
     let before: Vec<_> = stage

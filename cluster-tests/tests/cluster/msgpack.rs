@@ -1,5 +1,5 @@
-//! Nodes that speak msgpack, with the official client and the official parser: every promise holds,
-//! and a room does not show which of its members speaks how.
+//! Tests msgpack nodes with the official client and parser. All guarantees hold, and room members
+//! cannot tell which parser the others use.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ fn msgpack(stage: &Stage, transports: &[&str]) -> Make {
     ])
 }
 
-/// Publishes texts and binary from a client that sits there.
+/// Publishes text and binary events from the client of a seat.
 fn publish_from(stage: &mut Stage, seat: usize) {
     let spec = PublishSpec {
         bodies: vec![Body::Text(24), Body::Text(300), Body::Binary(200)],

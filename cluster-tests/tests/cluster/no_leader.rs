@@ -1,5 +1,5 @@
-//! What passes by itself never makes a stock client give up: it lives through seconds without a
-//! leader, at connect and after, and never sees `44` or `41`.
+//! Tests that a temporary failure never makes an unmodified client give up. The client survives
+//! seconds without a leader, during and after its connect, and never receives `44` or `41`.
 
 use std::time::Duration;
 
@@ -9,10 +9,10 @@ use roomcast_cluster_tests::seat::{Seat, SeatSpec};
 use roomcast_cluster_tests::stage::Stage;
 use tokio::time::sleep;
 
-/// Without a leader.
+/// How long the cluster has no leader.
 const GAP: Duration = Duration::from_secs(4);
 
-/// How two of three nodes are taken away and given back.
+/// How two of three nodes are taken down and brought back.
 #[derive(Clone, Copy)]
 enum Away {
     Killed,

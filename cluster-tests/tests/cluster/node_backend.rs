@@ -1,5 +1,5 @@
-//! Socket.IO applications in Node.js on three nodes: the package's own tests, whose processes are
-//! deployed anew and killed, and the death of a node under them.
+//! Tests Node.js Socket.IO applications on three nodes. Runs the package's own tests, which
+//! redeploy and kill their processes, and a test in which a node dies.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -10,7 +10,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
-/// Far more than any of them takes.
+/// The deadline of each test file.
 const LIMIT: Duration = Duration::from_secs(180);
 
 /// A cluster whose clients wait for an application.

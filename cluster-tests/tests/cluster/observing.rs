@@ -1,5 +1,5 @@
-//! What operators see: each node tells of every other one, what is wrong comes in words, whoever
-//! asks why an event did not arrive is told, and a trace shows an event on all nodes.
+//! Tests diagnostics. Each node reports on all others, problems are described in text, `explain`
+//! says why an event did not arrive, and a trace shows an event on all nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 use tokio::time::{sleep, timeout};
 
-/// Longest wait for anything; far more than any of it takes.
+/// The deadline of every wait.
 const LIMIT: Duration = Duration::from_secs(30);
 const SOON: Duration = Duration::from_millis(200);
 
@@ -37,7 +37,7 @@ async fn post(api: SocketAddr, path: &str, body: &Value) -> Value {
     serde_json::from_str(&answer.body).unwrap()
 }
 
-/// Asks until the answer is right.
+/// Repeats a request until the response satisfies `is_right`.
 async fn until(api: SocketAddr, path: &str, is_right: impl Fn(&Value) -> bool) -> Value {
     let start = Instant::now();
     loop {
@@ -50,7 +50,7 @@ async fn until(api: SocketAddr, path: &str, is_right: impl Fn(&Value) -> bool) -
     }
 }
 
-/// The command's answer.
+/// Runs a command and returns its output.
 async fn run(api: SocketAddr, args: &[&str]) -> String {
     let output = Command::new(roomcast_binary().unwrap())
         .args(args)
@@ -153,7 +153,7 @@ async fn any_node_tells_of_any_other_and_names_one_that_died() {
     let silent = http::get(apis[0], "/v1/status?node=3").await.unwrap();
     assert_eq!(silent.status, 503, "{}", silent.body);
 
-    // Commands go by way of another node, too.
+    // Another node can also forward a command.
     let drained = post(apis[0], "/v1/drain?node=2", &json!({})).await;
     assert_eq!(drained["ok"], true);
     let ended = cluster.nodes[1].wait_exit(LIMIT).await.unwrap();
@@ -175,7 +175,7 @@ async fn whoever_asks_why_it_did_not_arrive_is_told() {
     assert_eq!(bob.ask("join", json!(["lobby"])).await["ok"], true);
 
     let of = |who: &str| format!("/v1/explain?namespace=/chat&offset={offset}&identity={who}");
-    // Each node answers from its own replica, which may be a moment behind.
+    // Each node responds from its own replica, which may lag briefly.
     let is_late = |answer: &Value| {
         let verdict = answer["verdict"].as_str().unwrap();
         verdict.ends_with("did not receive the event: it joined lobby later")
@@ -194,7 +194,7 @@ async fn whoever_asks_why_it_did_not_arrive_is_told() {
     })
     .await;
 
-    // A refusal at one node is known to whoever asks another one.
+    // A rejection at one node is visible from the other nodes.
     let refused = ada.ask("join", json!([""])).await;
     assert_eq!(refused["ok"], false);
     let about = get(apis[2], "/v1/explain?namespace=/chat&identity=ada").await;
@@ -288,7 +288,7 @@ async fn namespaces_are_searched_first_and_then_cut_into_pages() {
     drop(people);
 }
 
-/// Random ids may have the letters, too.
+/// A random id may also contain the letters.
 fn has_ad(socket: &Value) -> bool {
     socket["id"].as_str().unwrap().to_lowercase().contains("ad")
 }
@@ -298,7 +298,7 @@ async fn the_admin_ui_sees_the_sockets_of_all_nodes_and_moves_them() {
     let spec = ClusterSpec::new(3).flag("--admin-ui", "/admin");
     let cluster = Cluster::start(&spec).await.unwrap();
     let ada = Person::come(&cluster, 2, "/", "ada").await;
-    // The first list is what the operator's node has by then.
+    // The first list contains only what the operator's node has applied by then.
     let has_ada = |all: &Value| all["sockets"][0]["identity"] == "ada";
     until(cluster.addrs[0].api, "/v1/sockets", has_ada).await;
     let mut admin = Person::come(&cluster, 0, "/admin", "operator").await;
@@ -321,7 +321,7 @@ async fn the_admin_ui_sees_the_sockets_of_all_nodes_and_moves_them() {
     drop(ada);
 }
 
-/// A collector of OpenTelemetry, which writes down what it gets.
+/// Starts an OpenTelemetry collector that logs what it receives.
 fn collector(ports: &PortBlock, log: &Path) -> Child {
     let tools = Path::new(env!("CARGO_MANIFEST_DIR")).join("../.tools/otlp-venv");
     let program = tools.join("rotel-agent");
@@ -339,7 +339,7 @@ fn collector(ports: &PortBlock, log: &Path) -> Child {
         .unwrap()
 }
 
-/// By trace: the nodes and the names of its spans.
+/// The nodes and span names of each trace.
 fn traces(log: &str) -> BTreeMap<String, BTreeSet<(String, String)>> {
     let (mut traces, mut node, mut trace) = (BTreeMap::new(), String::new(), String::new());
     for line in log.lines().map(str::trim) {

@@ -1,5 +1,5 @@
-//! A node whose data directory was put back from an older copy: no acknowledged event goes, and the
-//! node catches up by itself.
+//! Tests a node whose data directory was restored from an older copy. No acknowledged event is
+//! lost, and the node catches up automatically.
 
 use std::fs;
 use std::path::Path;
@@ -18,7 +18,7 @@ fn copy(from: &Path, to: &Path) {
     assert!(copied.unwrap().success());
 }
 
-/// Publishes by HTTP until it is acknowledged.
+/// Retries a publish over HTTP until it is acknowledged.
 async fn publish(cluster: &Cluster, node: usize, text: &str) {
     let deadline = Instant::now() + LATER;
     let body = json!({"rooms": ["lobby"], "event": "e", "args": [text], "key": text}).to_string();
@@ -92,7 +92,7 @@ async fn no_acknowledged_event_goes_with_an_old_disk() {
             sleep(Duration::from_millis(100)).await;
         }
     }
-    // Its vote counts again.
+    // The restored node's vote counts again.
     cluster.nodes[2].kill9().unwrap();
     publish(&cluster, 1, "with two").await;
 }

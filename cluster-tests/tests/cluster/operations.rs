@@ -1,8 +1,8 @@
-//! The shell commands of docs/operations.md, taken from the page and run in their order in one
-//! Bash. `ROUNDS` repeats the whole page.
+//! Runs the shell commands of docs/operations.md in order, in one Bash. `ROUNDS` repeats the whole
+//! page.
 //!
-//! The only substitution is the host: each run has a loopback address of its own, so that the
-//! printed ports are free even when the machine runs another cluster.
+//! The only substitution is the host: each run has its own loopback address, so that the printed
+//! ports are free even when the machine runs another cluster.
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, TcpListener};

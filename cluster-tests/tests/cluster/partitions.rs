@@ -1,6 +1,6 @@
-//! Networks that break between nodes, in every shape: nobody loses an event, gets one twice or out
-//! of order, whoever reaches a majority goes on within seconds, and after the heal all are ready
-//! and have the same state.
+//! Tests network partitions of every shape. No event is lost, duplicated or reordered. Nodes that
+//! reach a majority keep serving. After the partition heals, all nodes are ready and have the same
+//! state.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -15,15 +15,16 @@ use roomcast_cluster_tests::stage::Stage;
 use tokio::time::sleep;
 
 const LATER: Duration = Duration::from_secs(60);
-/// Who is cut off notices within this; shorter than by default.
+/// An isolated node notices the partition within this time. Shorter than the default.
 const LEASE: Duration = Duration::from_secs(3);
-/// More than a publisher has in flight: the last of them was sent after the cut.
+/// More publishes than a publisher has in flight, so the last one was sent after the cut.
 const NEW: usize = 6;
-/// How often a network breaks that flaps, and from one time to the next.
+/// How often a flapping network breaks. `FLAP` is the period.
 const FLAPS: u32 = 3;
 const FLAP: Duration = Duration::from_secs(1);
 
-/// Of a cluster whose leader is 0: a name, who cannot serve then, and who cannot call whom.
+/// A partition of a cluster whose leader is node 0: its name, the nodes that cannot serve, and the
+/// pairs of caller and callee that are cut.
 type Shape<'a> = (&'a str, &'a [usize], &'a [(usize, usize)]);
 
 const OF_THREE: [Shape; 7] = [
@@ -40,7 +41,7 @@ const OF_THREE: [Shape; 7] = [
 struct Parted {
     stage: Stage,
     mesh: Mesh,
-    /// The clients' namespace lives there.
+    /// The group of the clients' namespace.
     group: u32,
 }
 
@@ -51,14 +52,14 @@ impl Parted {
         let (mut stage, mesh) = Stage::meshed(&spec).await.unwrap();
         let group = stage.group_of_namespace().await.unwrap();
         stage.seat_everywhere(&["lobby"]).await.unwrap();
-        // Each of its requests goes to another node, which may not reach the one that it wants.
+        // This client's requests rotate over the nodes, which may be unable to reach the owner.
         let polling = stage.stock_over(&["polling"]);
         let polling = stage.seat(polling, 0, &["lobby"]).await.unwrap();
         stage.seats[polling].link.route(Route::RoundRobin);
         Self { stage, mesh, group }
     }
 
-    /// Brings everybody to their own nodes, and waits until all publish.
+    /// Moves every client to its home node, and waits until all publishers make progress.
     async fn settle(&mut self) {
         for (seat, home) in self.homes() {
             seat.link.route(Route::Only(home));
@@ -76,22 +77,22 @@ impl Parted {
         self.wait_published(&[]).await;
     }
 
-    /// The nodes' numbers, that of the leader first.
+    /// The node indexes, starting with the leader.
     async fn leader_first(&self) -> Vec<usize> {
         let leader = self.stage.cluster.leader(self.group).await.unwrap();
         let count = self.stage.cluster.nodes.len();
         (leader..leader + count).map(|node| node % count).collect()
     }
 
-    /// The subscribers that have a node of their own, with it.
+    /// The subscribers that have a home node, each with that node.
     fn homes(&self) -> impl Iterator<Item = (&Seat, usize)> {
         let count = 2 * self.stage.cluster.nodes.len();
         let seats = self.stage.seats[..count].iter().enumerate();
         seats.map(|(index, seat)| (seat, index / 2))
     }
 
-    /// Waits until new publishes are acknowledged to every publisher, but for those that began at
-    /// `lost` nodes.
+    /// Waits for new acknowledgements at every publisher, except those that started at `lost`
+    /// nodes.
     async fn wait_published(&self, lost: &[usize]) {
         let acked = || {
             let publishers = self.stage.publishers.iter();
@@ -108,8 +109,8 @@ impl Parted {
         }
     }
 
-    /// Breaks the network, and demands that whoever can serve goes on and gets the clients of the
-    /// others; then heals it.
+    /// Partitions the network, then heals it. In between, the nodes that can serve must continue
+    /// and take over the clients of the others.
     async fn survive(&mut self, (title, lost, cut): Shape<'_>) {
         self.settle().await;
         let nodes = self.leader_first().await;
@@ -147,7 +148,7 @@ impl Parted {
         );
     }
 
-    /// Breaks the network again and again, so shortly that nobody comes to rest.
+    /// Partitions and heals the network repeatedly, too fast for the cluster to settle.
     async fn flap(&mut self, (title, _, cut): Shape<'_>) {
         self.settle().await;
         for (seat, _) in self.homes() {

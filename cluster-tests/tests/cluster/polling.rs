@@ -1,5 +1,5 @@
-//! Long-polling without stickiness: each request of a session lands on any node, and the clients
-//! still get every event once and in order, also when the node that owned their session is killed.
+//! Tests long-polling without sticky sessions. Each request reaches any node, and clients still
+//! receive every event once and in order, even when the session's owner is killed.
 
 use std::time::Duration;
 
@@ -13,19 +13,19 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 const LATER: Duration = Duration::from_secs(60);
-/// What stock clients try by themselves.
+/// The default transports of unmodified clients.
 const BOTH: &[&str] = &["polling", "websocket"];
-/// Variable with another number of rounds, in each of which every node is killed once.
+/// The variable that overrides the number of rounds. Each round kills every node once.
 const ROUNDS: &str = "ROUNDS";
-/// A stock client whose WebSocket is lost between `3probe` and `5` neither polls nor writes any
-/// more, until no PING came for both of these: a fault of engine.io-client, also beside the
-/// reference server. The defaults would take longer than these tests wait.
+/// The ping interval and the ping timeout. A client that loses its WebSocket between `3probe` and
+/// `5` stops polling and writing until both have elapsed. This is a bug in engine.io-client that
+/// also occurs with the Node.js server. The defaults would exceed the deadlines of these tests.
 const HEARTBEAT_MS: &str = "4000";
-/// Time that a client has to open, to upgrade and to be busy before it is cut again.
+/// The time that a client has to open, upgrade and exchange events before the next cut.
 const CUT_EVERY: Duration = Duration::from_millis(1500);
 
-/// `each` polling clients and as many that try to upgrade for each node, behind balancers that send
-/// every connection, here every request, to the next node.
+/// Starts `each` polling clients and `each` upgrading clients per node. Their load balancers send
+/// every connection, and therefore every request, to the next node.
 async fn polling_stage(each: usize, spec: &PublishSpec) -> Stage {
     let cluster = ClusterSpec::new(3)
         .flag("--ping-interval-ms", HEARTBEAT_MS)
@@ -50,7 +50,7 @@ async fn any_node_takes_any_request_of_a_polling_session() {
     stage.finish("polling").await;
 }
 
-/// Cuts clients again and again, so that at any moment some of them are opening or upgrading.
+/// Cuts clients repeatedly, so that some are always opening or upgrading.
 async fn keep_cutting(clients: Vec<Client>) {
     for turn in 0.. {
         sleep(CUT_EVERY / 3).await;

@@ -1,5 +1,5 @@
-//! Nobody is shown connected who is not: clients that leave while their CONNECT is still on its way
-//! to the log. (docs/design.md, "P8: exact presence".)
+//! Tests that a client that leaves before its CONNECT is committed is not shown as connected
+//! (docs/design.md, "P8: exact presence").
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use roomcast_cluster_tests::wire::Wire;
 use tokio::time::{Instant, sleep};
 
 const ATTEMPTS: u64 = 60;
-/// An entry takes a few milliseconds: the leavers are spread over that time.
+/// A commit takes a few milliseconds. The disconnects are spread over that time.
 const STEP: Duration = Duration::from_micros(150);
 /// Shorter than the ping interval, so that no ping timeout removes a ghost.
 const SOON: Duration = Duration::from_secs(20);
@@ -30,7 +30,7 @@ async fn expect_nobody(cluster: &Cluster) {
     }
 }
 
-/// Sends CONNECT; the answer is not waited for.
+/// Sends CONNECT without waiting for the response.
 async fn half_connected(cluster: &Cluster, turn: u64) -> Wire {
     let mut wire = Wire::connect(cluster.clients()[0], "").await.unwrap();
     assert!(wire.send("40".to_owned()).await);
@@ -44,7 +44,7 @@ async fn a_transport_that_closes_during_connect_leaves_no_ghost() {
     for turn in 0..ATTEMPTS {
         let mut wire = half_connected(&cluster, turn % 30).await;
         assert!(wire.send("1".to_owned()).await);
-        // Open for a while: the server waits for the client's end of stream.
+        // Keep the connection open briefly: the server waits for the client's end of stream.
         tokio::spawn(async move {
             sleep(Duration::from_millis(500)).await;
             drop(wire)

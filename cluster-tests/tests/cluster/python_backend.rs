@@ -1,5 +1,5 @@
-//! The example backend in Python, as `make example` runs it, behind three nodes: login, rooms,
-//! private messages for clients of every node; and its death, which no client notices.
+//! Tests the Python example backend on three nodes, as `make example` runs it: login, rooms and
+//! private messages across nodes. Clients must not notice when the backend dies.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -14,14 +14,14 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::time::{sleep, timeout};
 
-/// Longest wait for anything; far more than any of it takes.
+/// The deadline of every wait.
 const LIMIT: Duration = Duration::from_secs(20);
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// It serves when this returns.
+/// Starts the backend and waits until it serves.
 async fn backend(cluster: &Cluster, node: usize) -> Child {
     let venv = root().join(".tools/example-venv");
     assert!(
@@ -46,7 +46,7 @@ async fn backend(cluster: &Cluster, node: usize) -> Child {
         panic!("chat.py ended");
     };
     timeout(LIMIT, serves).await.unwrap();
-    // Whatever it says later must find a reader.
+    // Keep reading the backend's output.
     tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
     child
 }
@@ -90,7 +90,7 @@ impl Person {
         Ok(answer.values().first().cloned().unwrap_or_default())
     }
 
-    /// As the page does it: the same key until somebody has said yes.
+    /// Retries with the same key until the message is acknowledged, as the web page does.
     async fn say(&self, text: &str) {
         loop {
             let line = json!({ "room": "tea", "nick": "somebody else", "text": text });
@@ -111,8 +111,8 @@ impl Person {
 async fn a_chat_in_python_serves_clients_of_all_nodes_and_nobody_notices_its_death() {
     let cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
     let mut serving = backend(&cluster, 0).await;
-    // In development mode the built-in handler admits whoever comes before a node has heard of the
-    // backend at another one.
+    // In development mode, the built-in handler admits clients until the node learns of the backend
+    // at another node.
     for node in 0..3 {
         let refused = async {
             loop {

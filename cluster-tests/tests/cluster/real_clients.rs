@@ -1,8 +1,9 @@
-//! Clients as their registries have them, each behind a balancer that sends every connection, and
-//! of
-//! polling clients every request, to the next node. They connect, join, get every event of three
-//! publishers once and in one order, binary ones intact, and come back when their node is killed:
-//! `socket.io-client` with its session, the others anew.
+//! Tests published client libraries, each behind a load balancer that sends every connection, or
+//! every polling request, to the next node.
+//!
+//! The clients connect, join, and receive every event of three publishers once and in the same
+//! order, with intact binary data. They reconnect when their node is killed: `socket.io-client`
+//! recovers its session, and the others start a new one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,25 +24,25 @@ use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep};
 
 const LATER: Duration = Duration::from_secs(40);
-/// A dead node shows at the next request or frame, and the clients come back within a second.
+/// Clients detect a dead node at the next request or frame, and reconnect within a second.
 const BACK: Duration = Duration::from_secs(20);
-/// What a client may be told to use.
+/// The transports that a client is configured with.
 type Transports = &'static [&'static str];
 const POLLING: Transports = &["polling"];
 const WEBSOCKET: Transports = &["websocket"];
 const UPGRADE: Transports = &["polling", "websocket"];
-/// Events of each publisher to clients that count.
+/// Events per publisher in the tests that count arguments.
 const COUNTED: u64 = 60;
 
-/// Two seats of one package over every list of transports, beside a raw one on each node.
+/// Seats two clients of a package for every list of transports, and a raw client on each node.
 async fn seated(package: Package, spec: &PublishSpec) -> Stage {
     let mut stage = Stage::three().await.unwrap();
     let driver = StockDriver::of(package).unwrap();
     for node in 0..3 {
         stage.seat(Make::Raw, node, &["lobby"]).await.unwrap();
     }
-    // When a node dies that only passed a GET on, aiohttp repeats the GET by itself, and what the
-    // first answer had is gone: on polling alone this client can miss an event, and nobody knows.
+    // When a node that only forwarded a GET dies, aiohttp silently repeats the GET and the first
+    // response is lost. With polling alone, this client can therefore miss an event undetected.
     let lists: &[Transports] = match package {
         Package::PythonSocketio => &[WEBSOCKET, UPGRADE],
         _ => &[POLLING, WEBSOCKET, UPGRADE],
@@ -59,7 +60,7 @@ async fn seated(package: Package, spec: &PublishSpec) -> Stage {
     stage
 }
 
-/// Texts and binary events.
+/// Text and binary events.
 fn mixed() -> PublishSpec {
     PublishSpec {
         bodies: vec![Body::Text(24), Body::Binary(1), Body::Binary(3_000)],
@@ -67,7 +68,7 @@ fn mixed() -> PublishSpec {
     }
 }
 
-/// Kills each node in turn; whoever was there comes back, with a session or anew.
+/// Kills each node in turn. Its clients reconnect with a recovered or a new session.
 async fn kill_round(stage: &mut Stage) {
     for victim in 0..3 {
         stage.cluster.nodes[victim].kill9().unwrap();
@@ -106,8 +107,9 @@ async fn python_socketio_misses_nothing_while_connected_and_comes_back_anew() {
     stage.finish("python-socketio").await;
 }
 
-/// Texts alone: of an event with an attachment this client drops all other arguments. Slowly: over
-/// polling it takes each piece of an HTTP body for a whole payload, and long ones come in pieces.
+/// Only text events, because this client drops the other arguments of an event with an attachment.
+/// The pace is slow, because over polling the client treats each chunk of an HTTP body as a whole
+/// payload, and long bodies arrive in several chunks.
 #[tokio::test]
 async fn rust_socketio_misses_nothing_while_connected_and_comes_back_anew() {
     let spec = PublishSpec {
@@ -119,13 +121,13 @@ async fn rust_socketio_misses_nothing_while_connected_and_comes_back_anew() {
     stage.finish("rust_socketio").await;
 }
 
-/// What a client heard of the events `name`, by its arguments.
+/// The arguments of the events `name` that a client received.
 type Heard = Arc<Mutex<Vec<Value>>>;
 
-/// How a client comes to get no offsets.
+/// Why a client receives no offsets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Plain {
-    /// Its handshake tells that it could not use them.
+    /// Its handshake shows that it cannot use them.
     Itself,
     /// It declines them in its query.
     Query,
@@ -135,7 +137,7 @@ enum Plain {
 
 const PLAIN: [Plain; 3] = [Plain::Itself, Plain::Query, Plain::Auth];
 
-/// A client in `lobby` without offsets, behind a balancer.
+/// Connects a client without offsets through a load balancer, and joins `lobby`.
 async fn plain_client(
     stage: &Stage,
     driver: &Arc<StockDriver>,
@@ -173,7 +175,7 @@ async fn plain_client(
     (link, client, heard)
 }
 
-/// Three publishers at once, each of whose events is `make` of its number; all of them in log
+/// Runs three concurrent publishers whose arguments come from `make`. Returns the events in log
 /// order.
 async fn published(stage: &Stage, make: fn(u64) -> Vec<Value>) -> Vec<Value> {
     let publish = |node: u64| {
@@ -196,7 +198,7 @@ async fn published(stage: &Stage, make: fn(u64) -> Vec<Value>) -> Vec<Value> {
     log.into_values().collect()
 }
 
-/// Zero lost, doubled and swapped, and no argument too many.
+/// Asserts that no event is lost, duplicated or reordered, and that none has an extra argument.
 async fn assert_heard(heard: &Heard, expected: &[Value], who: &str) {
     let deadline = Instant::now() + BACK;
     while heard.lock().len() < expected.len() && Instant::now() < deadline {
@@ -212,7 +214,7 @@ async fn assert_heard(heard: &Heard, expected: &[Value], who: &str) {
     assert_eq!((heard.len(), differ), (expected.len(), None), "{who}");
 }
 
-/// The Python handler of `counted` has two parameters: an offset behind them is a `TypeError`.
+/// The Python handler of `counted` has two parameters, so a trailing offset is a `TypeError`.
 #[tokio::test]
 async fn handlers_that_count_their_arguments_get_no_more_without_recovery() {
     let stage = Stage::three().await.unwrap();
@@ -229,8 +231,8 @@ async fn handlers_that_count_their_arguments_get_no_more_without_recovery() {
     }
 }
 
-/// With an offset behind it, this client would take the event for another. It also ends an
-/// attachment at the byte 1e, which separates packets on polling: decimal digits have none.
+/// With a trailing offset, this client would misread the event. It also ends an attachment at the
+/// byte 1e, the polling packet separator, so the test uses decimal digits.
 #[tokio::test]
 async fn rust_socketio_gets_binary_events_intact_without_recovery() {
     let stage = Stage::three().await.unwrap();
@@ -246,7 +248,7 @@ async fn rust_socketio_gets_binary_events_intact_without_recovery() {
     }
 }
 
-/// Every event of a room, page by page: publisher and number, and how often.
+/// Reads a room's whole history and counts the events by publisher and number.
 async fn written(stage: &Stage, room: &str) -> BTreeMap<(u64, u64), usize> {
     let addr = stage.cluster.addrs[0].client;
     let mut reader = Session::open(addr, "", &json!({})).await.unwrap();
@@ -270,9 +272,8 @@ async fn written(stage: &Stage, room: &str) -> BTreeMap<(u64, u64), usize> {
     }
 }
 
-/// The client's own `retries`: a new acknowledgement id for each try and nothing that tells the
-/// tries
-/// apart from new events, so only the idempotency key keeps them one.
+/// The client's `retries` option uses a new acknowledgement id for each attempt. Retries look like
+/// new events, so only the idempotency key deduplicates them.
 #[tokio::test]
 async fn publishes_that_the_official_client_retries_are_in_the_log_once() {
     let mut stage = Stage::three().await.unwrap();
@@ -299,7 +300,7 @@ async fn publishes_that_the_official_client_retries_are_in_the_log_once() {
     }
     stage.wait_acked(60, LATER).await;
     for victim in 0..3 {
-        // An acknowledgement on its way is lost, and then a node.
+        // Lose an acknowledgement in flight, and then a node.
         for link in &links {
             link.cut();
         }

@@ -1,5 +1,5 @@
-//! A connect that an application refuses: whichever door the application has, whichever node the
-//! client is at and whichever node the backend has dialled, the client is told the same.
+//! Tests connects that an application rejects. The client receives the same error for every kind of
+//! application, regardless of the nodes to which the client and the backend are connected.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -13,16 +13,16 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
-/// Longest wait for an answer.
+/// The deadline for a response.
 const SOON: Duration = Duration::from_secs(20);
-/// What a webhook application serves.
+/// The namespace of the webhook application.
 const HOOKED: &str = "/hooked";
-/// What an application in the node's process serves.
+/// The namespace of the in-process application.
 const RUST: &str = "/rust";
-/// Member of `auth`: a webhook application refuses by a status, as another one does by its answer.
+/// An `auth` key that makes the webhook reject by HTTP status instead of by response body.
 const BY_STATUS: &str = "by_status";
 
-/// A webhook application on a port of its own; it ends with the test.
+/// Starts a webhook application on its own port. It ends with the test.
 async fn hooked() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap();
@@ -34,7 +34,7 @@ async fn hooked() -> SocketAddr {
     addr
 }
 
-/// Answers one request after the other.
+/// Responds to the requests of one connection.
 async fn serve(stream: TcpStream) -> Option<()> {
     let mut stream = BufReader::new(stream);
     loop {
@@ -63,7 +63,7 @@ async fn serve(stream: TcpStream) -> Option<()> {
     }
 }
 
-/// What it answers to a message: everything is fine but a client that asks to be refused.
+/// The webhook's response. It accepts everything except a client that asks to be rejected.
 fn decide(message: &Value) -> (&'static str, String) {
     let (auth, refuse) = (&message["auth"], &message["auth"][REFUSE]);
     if message["type"] != "connect" || refuse.is_null() {
@@ -76,7 +76,7 @@ fn decide(message: &Value) -> (&'static str, String) {
     (status, json!({ "reject": refuse }).to_string())
 }
 
-/// A node of this process, whose middleware refuses who asks for it.
+/// Starts an in-process node whose middleware rejects clients that ask for it.
 async fn in_process(dir: &std::path::Path) -> Server {
     let namespace =
         Namespace::new().connect_layer(from_fn(|connect: Connect, next: ConnectNext| async move {
@@ -97,8 +97,8 @@ async fn in_process(dir: &std::path::Path) -> Server {
     server
 }
 
-/// The packet that refuses a connect. The connection is as good as before: the
-/// same client is admitted on it when it does not ask to be refused.
+/// Returns the packet that rejects a connect. Also checks that the connection remains usable: a
+/// second connect that does not ask to be rejected is admitted.
 async fn refused(addr: SocketAddr, namespace: &str, auth: &Value) -> Packet {
     let mut wire = Wire::connect(addr, "").await.unwrap();
     let packet = wire.connect_namespace(namespace, auth).await.unwrap();
@@ -112,7 +112,7 @@ async fn refused(addr: SocketAddr, namespace: &str, auth: &Value) -> Packet {
     packet
 }
 
-/// What clients are refused with, and the payload that each is told.
+/// Pairs of a requested rejection and the payload that the client must receive.
 fn refusals() -> [(Value, Value); 4] {
     let with = |refuse: Value| (json!({ REFUSE: refuse }), refuse);
     [
@@ -125,7 +125,7 @@ fn refusals() -> [(Value, Value); 4] {
     ]
 }
 
-/// Three nodes whose namespaces are served by a backend, a webhook application and themselves.
+/// Three nodes with namespaces for a backend, a webhook application and the built-in handler.
 async fn cluster() -> Cluster {
     let hooks = format!("{HOOKED}=http://{}/", hooked().await);
     let spec = ClusterSpec::new(3)
@@ -191,7 +191,7 @@ async fn what_the_node_itself_refuses_has_the_same_shape_and_what_is_undecided_h
         let unavailable = json!({ "code": "unavailable" });
         let payload = json!({ "message": "no backend is connected", "data": unavailable });
         assert_eq!((packet.kind, packet.data), ('4', payload));
-        // A stock client does not come back from a refusal: who waits in vain is cut instead.
+        // Clients do not retry a rejection, so the node closes the transport when the wait expires.
         wire.send("40/app,".to_owned()).await;
         // Just below the default `--backend-wait`, so the configured value must be in effect.
         let cut = wire.next(Duration::from_secs(9)).await.unwrap();

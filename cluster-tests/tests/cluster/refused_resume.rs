@@ -1,5 +1,5 @@
-//! A resume that cannot be exact is refused with a reason: the client gets a fresh session, never a
-//! partial replay, and a counter moves.
+//! Tests that a recovery that cannot be exact is rejected with a reason. The client gets a new
+//! session, never a partial replay, and a counter increases.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 const SOON: Duration = Duration::from_secs(30);
-/// Member of `auth` that names a client in development mode.
+/// The `auth` key that sets the client's identity in development mode.
 const IDENTITY: &str = "identity";
 
 /// What a client knows of its session in room `lobby`, where it has received one event.
@@ -82,7 +82,7 @@ fn assert_recovered(answer: &Packet, old: &Known) {
     );
 }
 
-/// Resumes that all nodes refused for a reason, once there are more than `before`.
+/// Waits until all nodes together have counted more than `before` rejections for a reason.
 async fn counted(cluster: &Cluster, reason: &str, before: f64) -> f64 {
     let label = format!("\"{reason}\"");
     let more = |nodes: &[f64]| nodes.iter().sum::<f64>() > before;
@@ -102,7 +102,7 @@ async fn resumes_that_cannot_be_exact_are_refused_with_their_reason() {
         }
         .to_string()
     };
-    // What is sent instead of the pid and the offset, and the reasons that fit.
+    // A replacement for the pid and the offset, and the acceptable rejection reasons.
     type Change<'a> = (&'a str, &'a dyn Fn(&Known) -> Value, &'a [&'a str]);
     let cases: [Change<'_>; 5] = [
         (
@@ -155,7 +155,8 @@ async fn a_stolen_pid_under_another_identity_is_refused() {
     assert_recovered(&answer, &old);
 }
 
-/// A stock client keeps the offset of an earlier session: it counts as the start of this one.
+/// An unmodified client keeps the offset of an earlier session. That offset counts as the start of
+/// the current session.
 #[tokio::test]
 async fn an_offset_of_another_log_or_an_earlier_session_replays_from_the_start() {
     let cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
@@ -182,7 +183,7 @@ async fn an_offset_of_another_log_or_an_earlier_session_replays_from_the_start()
     }
 }
 
-/// Waits until a session of the first node has ended: the list has those that are away, too.
+/// Waits until a session of the first node has ended. The list includes recoverable sessions.
 async fn wait_ended(cluster: &Cluster, old: &Known) {
     let api = cluster.addrs[0].api;
     let ended = async {
@@ -212,9 +213,9 @@ async fn dropped_events_and_expired_sessions_are_refused() {
         .as_str()
         .unwrap()
         .to_owned();
-    // Far from both limits: log time stands still during an election.
+    // Stay well clear of both limits, because log time stops during an election.
     sleep(Duration::from_secs(6)).await;
-    // `quiet` brings an offset after them all: nothing that it is owed has been dropped.
+    // `quiet` sends an offset after all events, so none of its pending events was dropped.
     let auth = json!({ "pid": quiet.pid, "offset": last });
     let (_wire, answer) = resume(&cluster, 0, auth).await;
     assert_recovered(&answer, &quiet);
@@ -235,14 +236,14 @@ async fn a_session_that_said_goodbye_cannot_be_resumed() {
     let cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
     let (mut old_wire, old) = session(&cluster, 0, &json!({})).await;
     assert!(old_wire.send("41".to_owned()).await);
-    // Nothing answers a goodbye.
+    // The server does not acknowledge a DISCONNECT.
     wait_ended(&cluster, &old).await;
     let auth = json!({ "pid": old.pid, "offset": old.offset });
     let (_wire, answer) = resume(&cluster, 1, auth).await;
     assert_fresh(&answer, &old, &["unknown", "expired"]);
 }
 
-/// The older of two live sockets of one session is fenced, and told so.
+/// The older of two live sockets of one session is fenced and closed with a reason.
 #[tokio::test]
 async fn the_older_owner_of_a_session_is_closed() {
     let cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();

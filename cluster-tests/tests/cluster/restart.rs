@@ -1,4 +1,4 @@
-//! The whole cluster stops and starts again within the resume window: sessions go on.
+//! Tests that sessions survive a restart of the whole cluster within the resume window.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 const LATER: Duration = Duration::from_secs(40);
 
-/// Seats and publishers on every node, free to come back anywhere.
+/// Subscribers and publishers on every node, which may reconnect to any node.
 async fn busy_stage() -> Stage {
     let mut stage = Stage::three().await.unwrap();
     stage.seat_everywhere(&["lobby", "hall"]).await.unwrap();

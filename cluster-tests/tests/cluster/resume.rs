@@ -1,5 +1,5 @@
-//! A client that comes back, to any node and after any kind of break, gets exactly what it missed:
-//! one test for each way to lose a connection, with publishers on all nodes running all the time.
+//! Tests that a client that reconnects to any node receives exactly what it missed. There is one
+//! test for each way to lose a connection, with publishers running on all nodes throughout.
 
 use std::time::Duration;
 
@@ -12,13 +12,13 @@ use roomcast_cluster_tests::seat::{Make, Seat};
 use roomcast_cluster_tests::stage::{Stage, calm};
 use tokio::time::{Instant, sleep};
 
-/// Stock clients wait up to 0.9 s between attempts; the rest is the machine's.
+/// The deadline for a recovery. Unmodified clients wait up to 0.9 s between attempts.
 const BACK: Duration = Duration::from_secs(20);
-/// After a kill a new leader is needed first.
+/// The deadline for a recovery after a kill, which may need an election first.
 const BACK_AFTER_KILL: Duration = Duration::from_secs(20);
 const LATER: Duration = Duration::from_secs(40);
 
-/// A stock and a raw client on each node, publishers on each node.
+/// An unmodified client, a raw client and publishers on each node.
 async fn busy_stage(spec: PublishSpec, rooms: &[&str]) -> Stage {
     let mut stage = Stage::three().await.unwrap();
     stage.seat_everywhere(rooms).await.unwrap();
@@ -27,7 +27,7 @@ async fn busy_stage(spec: PublishSpec, rooms: &[&str]) -> Stage {
     stage
 }
 
-/// All seats lose their connection by `cut` and come back to the next node, `rounds` times.
+/// Breaks every seat's connection with `cut` and recovers it on the next node, `rounds` times.
 async fn go_round(stage: &Stage, rounds: u64, cut: impl AsyncFn(&Seat)) {
     let before: Vec<u64> = stage
         .seats
@@ -71,7 +71,7 @@ async fn a_half_open_connection_is_taken_over_at_once() {
         while seat.link.half_open_count() > 0 && Instant::now() < deadline {
             sleep(Duration::from_millis(20)).await;
         }
-        // Pings would take 45 s to find out.
+        // A ping timeout would take 45 s to close them.
         assert_eq!(
             seat.link.half_open_count(),
             0,
@@ -132,7 +132,7 @@ async fn a_session_outlives_gateway_and_leader_in_one() {
     kill_case("gateway and leader killed", true, true).await;
 }
 
-/// While the seats are away, `spec` is published for a while; then they come back.
+/// Publishes `spec` while the seats are disconnected, then lets them reconnect.
 async fn missed_while_away(stage: &Stage, spec: PublishSpec, rooms: &[&str]) {
     for seat in &stage.seats {
         seat.link.route(Route::Nowhere);
@@ -293,7 +293,7 @@ async fn a_client_that_was_away_for_seconds_gets_everything_it_missed() {
     stage.finish("away for seconds").await;
 }
 
-/// Cuts come faster than clients can resume.
+/// The cuts come faster than clients can recover.
 #[tokio::test]
 async fn cuts_amid_reconnecting_lose_nothing() {
     let stage = busy_stage(PublishSpec::new("lobby"), &["lobby", "hall"]).await;
@@ -307,7 +307,7 @@ async fn cuts_amid_reconnecting_lose_nothing() {
     stage.finish("cuts amid reconnecting").await;
 }
 
-/// Cuts come while the replay of the one before still runs.
+/// Each cut interrupts the replay that follows the previous cut.
 #[tokio::test]
 async fn a_replay_that_is_cut_goes_on_where_it_was() {
     let bodies = vec![Body::Text(8_000)];

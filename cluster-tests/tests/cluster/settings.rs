@@ -1,5 +1,5 @@
-//! Apply depends on the log alone: two nodes started with different values of every cluster setting
-//! end with equal state, and so does one that is restarted with other values.
+//! Tests that applying entries depends only on the log. Two nodes that start with different values
+//! for every cluster setting reach equal state, as does a node that restarts with other values.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ fn client(cluster: &Cluster, node: usize, namespace: &str) -> Client {
     Client::Raw(RawClient::start(spec, Arc::new(|_| ())))
 }
 
-/// Comes near every limit that one of the two nodes was started with.
+/// Approaches every limit with which either node was started.
 async fn exercise(cluster: &Cluster, namespace: &str, node: usize) {
     let client = client(cluster, node, namespace);
     client

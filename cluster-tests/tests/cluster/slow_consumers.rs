@@ -1,5 +1,6 @@
-//! Clients that stop reading, beside others that read: nobody is harmed, nothing is lost, and only
-//! who is owed what was dropped is closed. (docs/design.md, "Live and catching up".)
+//! Tests clients that stop reading. Other clients are unaffected, nothing is lost, and a slow
+//! client is closed only when its pending events were dropped (docs/design.md, "Live and catching
+//! up").
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,23 +16,23 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 const SOON: Duration = Duration::from_secs(60);
-/// Clients that stop reading, and as many that do not.
+/// The number of clients that stop reading, and of those that keep reading.
 const SLOW: usize = 50;
-/// Bytes of an event: the kernel keeps megabytes of what a client does not read.
+/// Events are large, because the kernel buffers megabytes that a client does not read.
 const EVENT_BYTES: usize = 60_000;
-/// Events until every slow client's outbox must be full.
+/// The number of events after which every slow client's outbox must be full.
 const FILL_MAX: usize = 400;
-/// Events of each phase after that: more than an outbox takes.
+/// Events in each later phase: more than an outbox holds.
 const PHASE: usize = 12;
 
-/// One node with outboxes of a few events, whose clients need not answer PINGs for a while.
+/// One node with small outboxes, whose clients need not respond to PINGs for a while.
 fn spec() -> ClusterSpec {
     ClusterSpec::new(1)
         .flag("--outbox-bytes-max", "128KiB")
         .flag("--ping-interval-ms", "600000")
 }
 
-/// What a client has received, in order: numbers of events, names of answers.
+/// What a client has received, in order: event numbers and acknowledgement names.
 type Heard = Arc<Mutex<Vec<String>>>;
 
 /// A client that reads, in both rooms.
@@ -66,7 +67,7 @@ async fn slow(cluster: &Cluster) -> Wire {
     wire
 }
 
-/// Who publishes numbered events.
+/// A client that publishes numbered events.
 struct Publisher {
     client: Client,
     next: usize,
@@ -83,7 +84,7 @@ impl Publisher {
         }
     }
 
-    /// Publishes one event; its number.
+    /// Publishes one event and returns its number.
     async fn publish(&mut self, room: &str) -> String {
         let args = vec![
             json!(room),
@@ -104,7 +105,7 @@ impl Publisher {
         published
     }
 
-    /// Waits until a room has so many members.
+    /// Waits until a room has `count` members.
     async fn wait_members(&self, room: &str, count: usize) {
         let deadline = Instant::now() + SOON;
         loop {
@@ -118,7 +119,7 @@ impl Publisher {
         }
     }
 
-    /// Publishes until as many sockets catch up as there are slow ones: what was published.
+    /// Publishes until `slow` sockets are catching up, and returns the published numbers.
     async fn fill(&mut self, cluster: &Cluster, slow: usize) -> Vec<String> {
         let mut published = Vec::new();
         while catching_up(cluster).await < slow {
@@ -129,7 +130,7 @@ impl Publisher {
     }
 }
 
-/// What the fast clients hear, and what the slow ones are owed.
+/// The sequences that the fast and the slow clients must receive.
 #[derive(Default)]
 struct Streams {
     all: Vec<String>,
@@ -163,7 +164,7 @@ async fn closed(cluster: &Cluster) -> usize {
     value(cluster, "roomcast_session_closes_total", &[label]).await
 }
 
-/// Waits until none is left behind.
+/// Waits until no socket is catching up.
 async fn wait_live(cluster: &Cluster) {
     let deadline = Instant::now() + SOON;
     while catching_up(cluster).await > 0 {
@@ -172,7 +173,7 @@ async fn wait_live(cluster: &Cluster) {
     }
 }
 
-/// The next of what a slow client is told: the number of an event, or which answer it is.
+/// Reads a slow client's next packet, as an event number or an acknowledgement name.
 async fn told(wire: &mut Wire) -> Result<String, Frame> {
     match wire.next(SOON).await.unwrap() {
         Frame::Text(text) => {
@@ -213,7 +214,7 @@ async fn clients_that_stop_reading_miss_nothing_and_harm_nobody() {
     streams.both(publisher.fill(&cluster, SLOW).await);
     println!("{} events fill {SLOW} outboxes", streams.all.len());
     streams.both(publisher.phase("side").await);
-    // They speak though they do not read: each step has its place among the events.
+    // The slow clients send without reading. Each request takes effect at its log position.
     say(&mut slows, r#"428["leave","side"]"#).await;
     publisher.wait_members("side", SLOW).await;
     streams.owed.push("answer 8: true".to_owned());
@@ -230,7 +231,7 @@ async fn clients_that_stop_reading_miss_nothing_and_harm_nobody() {
     }
     assert_eq!(catching_up(&cluster).await, SLOW, "none came back unread");
     assert_eq!(closed(&cluster).await, 0);
-    // They read again while the log goes on.
+    // The slow clients resume reading while publishing continues.
     let reading = join_all(slows.into_iter().map(|wire| read(wire, &owed)));
     let (slows, more) = tokio::join!(reading, publisher.phase("lobby"));
     all.extend(more.iter().cloned());

@@ -1,5 +1,5 @@
-//! A node that was away for longer than the others' logs last: it gets a snapshot, serves what it
-//! never received, and soon has it itself.
+//! Tests a node that was down for longer than the other nodes retain their Raft logs. It installs a
+//! snapshot, serves the events that it never received, and soon backfills them.
 
 use std::time::{Duration, Instant};
 
@@ -109,7 +109,7 @@ async fn a_node_behind_a_snapshot_replays_exactly_and_soon_by_itself() {
         assert!(Instant::now() < deadline + LATER, "holes remain");
         sleep(Duration::from_millis(100)).await;
     }
-    // One goes: the other two are a quorum. Both go: nobody is left to ask.
+    // With one node down, the other two form a quorum. With two down, no peer can serve reads.
     cluster.nodes[third].kill9().unwrap();
     publish(&mut publisher, count).await;
     let all: Vec<u64> = (0..=count).collect();

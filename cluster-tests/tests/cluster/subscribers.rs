@@ -1,5 +1,5 @@
-//! Durable subscribers in a cluster: a client process dies with everything it knew, nodes die too,
-//! and whoever comes back under the name gets what it is owed, or a clear reason.
+//! Tests durable subscribers when client processes lose their state and nodes die. A client that
+//! reconnects with the same name receives its pending events or a clear reason.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,12 +13,12 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 const SOON: Duration = Duration::from_secs(30);
-/// A metric without labels: events that are kept for subscribers alone.
+/// A metric without labels: events that are retained only for subscribers.
 const SPARED: (&str, &[&str]) = ("roomcast_events_spared", &[]);
 /// Longer than the resume window and the retention of these clusters.
 const LONG_AWAY: Duration = Duration::from_secs(6);
 
-/// What is kept for everybody: five events, two seconds. Nobody but a subscriber comes back.
+/// A cluster that retains five events for two seconds, so that only a subscriber can resume.
 fn small() -> ClusterSpec {
     ClusterSpec::new(3)
         .flag("--retention", "2s")
@@ -45,7 +45,7 @@ async fn publish(cluster: &Cluster, node: usize, numbers: std::ops::RangeInclusi
     }
 }
 
-/// Reads the numbers, once each and in order; the offset of each.
+/// Expects the numbers once each and in order, and returns their offsets.
 async fn read(wire: &mut Wire, numbers: std::ops::RangeInclusive<u64>) -> Vec<String> {
     let mut offsets = Vec::new();
     for number in numbers {
@@ -70,7 +70,7 @@ async fn a_subscriber_that_lost_everything_but_its_name_gets_all_it_is_owed() {
     assert_eq!(answer["ok"], json!(true), "{answer}");
     drop(wire);
 
-    // Forty events in its room and forty in another, in batches, over thrice the retention.
+    // Forty events in its room and forty in another, in batches, over three times the retention.
     for batch in 0..4 {
         publish(&cluster, 1, 5 + 10 * batch..=14 + 10 * batch).await;
         sleep(LONG_AWAY / 4).await;
@@ -78,26 +78,26 @@ async fn a_subscriber_that_lost_everything_but_its_name_gets_all_it_is_owed() {
     sleep(LONG_AWAY).await;
     cluster.nodes[0].kill9().unwrap();
 
-    // At least once, from what it has acknowledged.
+    // Delivery is at least once, from the last acknowledged offset.
     let (mut wire, again) = connect(&cluster, 2, &mail).await;
     assert_eq!(again.data["resume"]["ok"], json!(true), "{again:?}");
     assert_eq!(again.text("/resume/from"), Some(offsets[1].as_str()));
     assert_eq!(again.text("/sid"), first.text("/sid"));
     let offsets = [offsets[..2].to_vec(), read(&mut wire, 3..=44).await].concat();
-    // The gateway that it is on now dies as well: a majority comes back first.
+    // The client's current node also dies, after a majority has been restored.
     cluster.restart(0).await.unwrap();
     cluster.nodes[2].kill9().unwrap();
-    // Exactly, from where it says.
+    // With an explicit offset, delivery is exact.
     let from = json!({ "subscriber": "mail", "ack": "manual", "offset": offsets[29] });
     let (mut wire, exact) = connect(&cluster, 1, &from).await;
     assert_eq!(exact.text("/resume/from"), Some(offsets[29].as_str()));
     assert_eq!(exact.text("/sid"), first.text("/sid"));
     read(&mut wire, 31..=44).await;
-    // Live again, its room too.
+    // The subscriber is live again and still in its room.
     publish(&cluster, 0, 45..=45).await;
     let last = read(&mut wire, 45..=45).await;
 
-    // What it acknowledges goes, everywhere.
+    // Every node drops the events that the subscriber acknowledges.
     let some = cluster.wait_metric(SPARED, |nodes| nodes[0] >= 30.0);
     some.await.unwrap();
     let answer = wire.ask("ack", &[json!(last[0])], SOON).await.unwrap();
@@ -110,7 +110,7 @@ async fn a_subscriber_that_lost_everything_but_its_name_gets_all_it_is_owed() {
 
 #[tokio::test]
 async fn a_subscriber_past_a_limit_is_told_so_by_any_node() {
-    // A cluster for each limit: which of two comes first would depend on the machine.
+    // One cluster per limit, because the machine's speed would decide which limit comes first.
     let limits = [
         ("--subscriber-events", "10", 30, "\"events\""),
         ("--subscriber-window", "4s", 1, "\"window\""),
@@ -122,7 +122,7 @@ async fn a_subscriber_past_a_limit_is_told_so_by_any_node() {
         wire.ask("join", &[json!("lobby")], SOON).await.unwrap();
         drop(wire);
         publish(&cluster, 1, 1..=count).await;
-        // Log time decides, not ours.
+        // The limit uses log time, not the test's clock.
         let ended = ("roomcast_subscribers_ended_total", &[limit][..]);
         let ended = cluster.wait_metric(ended, |nodes| nodes.iter().any(|count| *count >= 1.0));
         ended.await.unwrap();
@@ -137,7 +137,7 @@ async fn a_subscriber_past_a_limit_is_told_so_by_any_node() {
     }
 }
 
-/// A stock client under a name, and the numbers that it heard.
+/// Opens an unmodified client as a named subscriber, and records the numbers that it receives.
 async fn stock(cluster: &Cluster, node: usize) -> (Arc<StockDriver>, Client, Arc<Mutex<Vec<u64>>>) {
     let driver = StockDriver::start().unwrap();
     let heard = Arc::<Mutex<Vec<u64>>>::default();
@@ -160,7 +160,7 @@ async fn a_stock_client_in_a_new_process_goes_on_under_its_name() {
     let (driver, client, heard) = stock(&cluster, 0).await;
     client.join("lobby", SOON).await.unwrap();
     publish(&cluster, 1, 1..=3).await;
-    // The PONG behind them has moved its cursor.
+    // The PONG after these events advances the subscriber's cursor.
     let deadline = Instant::now() + SOON;
     while heard.lock().len() < 3 {
         assert!(Instant::now() < deadline, "{:?}", heard.lock());
@@ -179,7 +179,7 @@ async fn a_stock_client_in_a_new_process_goes_on_under_its_name() {
         sleep(Duration::from_millis(20)).await;
     }
     assert_eq!(*heard.lock(), (4..=30).collect::<Vec<_>>());
-    // Within its process it comes back by itself, by pid and offset, and hears nothing twice.
+    // The same process recovers automatically by pid and offset, and receives no duplicates.
     client.cut().await;
     client
         .wait_for("recovered", SOON, |state| state.recovered == 1)

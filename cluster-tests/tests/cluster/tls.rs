@@ -1,5 +1,5 @@
-//! Three nodes with certificates: stock clients by `wss`, nodes that know each other, strangers,
-//! certificates that change under load, and a running cluster that changes to TLS.
+//! Tests TLS on three nodes: unmodified clients over `wss`, mutual authentication of nodes,
+//! untrusted peers, certificate rotation under load, and the migration of a running cluster to TLS.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -36,7 +36,7 @@ fn with_certificate(spec: ClusterSpec, port: &str, directory: &Path) -> ClusterS
         .flag(&format!("--{port}-tls-key-file"), &file("tls.key"))
 }
 
-/// A stock client that trusts this authority.
+/// Opens an unmodified client that trusts this authority.
 async fn open(driver: &Arc<StockDriver>, cluster: &Cluster, node: usize, ca: &str) -> Client {
     let mut spec = StockSpec::new(cluster.addrs[node].client);
     spec.options.insert("ca".to_owned(), json!(ca));
@@ -49,14 +49,14 @@ async fn connected(client: &Client) {
         .await;
 }
 
-/// What a connection gets that begins like this, until its end.
+/// Sends bytes on a new connection, and returns everything received until the connection ends.
 async fn answer(address: std::net::SocketAddr, bytes: &[u8]) -> Vec<u8> {
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(bytes).await.unwrap();
     let mut answer = Vec::new();
     // Just below the node's handshake timeout of 10 s, which would also end the connection.
     let reading = timeout(Duration::from_secs(9), stream.read_to_end(&mut answer));
-    // An end by a reset is an end.
+    // A reset counts as the end of the stream.
     reading.await.expect("it ends at once").ok();
     answer
 }
@@ -81,12 +81,12 @@ async fn stock_clients_and_nodes_speak_tls_and_strangers_get_nothing() {
 
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
     let said = answer(cluster.addrs[0].peer, preface).await;
-    // At most an alert of TLS.
+    // The node sends at most a TLS alert.
     assert!(said.is_empty() || said[0] == 0x15, "{said:x?}");
     let said = answer(cluster.addrs[0].client, b"GET /readyz HTTP/1.1\r\n\r\n").await;
     assert!(said.is_empty() || said[0] == 0x15, "{said:x?}");
 
-    // The certificate changes while everybody publishes.
+    // Rotate the certificate while all clients publish.
     let publishing: Vec<_> = clients.iter().cloned().map(publish_steadily).collect();
     let publishing = publishing.into_iter().map(tokio::spawn).collect::<Vec<_>>();
     let new = Authority::new().unwrap();
@@ -170,7 +170,7 @@ async fn operators_reach_a_port_with_tls() {
     assert!(!done, "{said}");
 }
 
-/// A file for each node, which its next start reads.
+/// One configuration file per node, which the node reads at its next start.
 struct Files(TempDir);
 
 impl Files {

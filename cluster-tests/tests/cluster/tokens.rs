@@ -1,5 +1,5 @@
-//! Three nodes in production mode, without a program of the user's: stock clients come with tokens,
-//! and a policy file says what they may do.
+//! Tests three nodes in production mode without a backend. Unmodified clients present tokens, and a
+//! policy file defines their permissions.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -28,9 +28,9 @@ lobby         = "join publish history"
 lobby         = "join"
 "#;
 
-/// How long a token is taken after its end.
+/// How long a token is accepted after it expires.
 const LEEWAY_S: i64 = 30;
-/// Of a token that ends in a test: time to connect and to join, on a machine that stalls.
+/// The lifetime of a token that expires in a test: enough to connect and join on a busy machine.
 const SHORT_LIFE_S: i64 = 7;
 
 struct Production {
@@ -65,7 +65,7 @@ impl Production {
         }
     }
 
-    /// A client of a node, and the events that it gets.
+    /// Opens a client at a node, and records the events that it receives.
     async fn open(&self, node: usize, auth: Value) -> (Client, Arc<Mutex<Vec<Value>>>) {
         self.open_at(self.cluster.clients()[node], auth).await
     }
@@ -90,7 +90,7 @@ impl Production {
     }
 }
 
-/// A token that ends so many seconds from now.
+/// A token that expires `ends_in_s` seconds from now.
 fn token(sub: &str, ends_in_s: i64, team: &str) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     let exp = i64::try_from(now.as_secs()).unwrap() + ends_in_s;
@@ -134,7 +134,7 @@ async fn until(what: &str, is: impl Fn() -> bool) {
 #[tokio::test]
 async fn a_token_that_ends_costs_a_moment_and_no_event() {
     let production = Production::start().await;
-    // The clients' process is up before the token's time runs.
+    // Start the client process before the token's lifetime begins.
     let (bob, _) = production.open(1, fresh("bob", "red")).await;
     connected(&bob).await;
     let ends_soon = json!({ "token": token("ada", SHORT_LIFE_S - LEEWAY_S, "red") });
@@ -189,7 +189,7 @@ async fn each_client_may_do_what_the_policy_says() {
 #[tokio::test]
 async fn a_static_token_is_told_what_to_do_when_it_has_ended() {
     let production = Production::start().await;
-    // The clients' process is up before the token's time runs.
+    // Start the client process before the token's lifetime begins.
     let (guest, _) = production.open(0, json!({})).await;
     connected(&guest).await;
     let (client, _) = production
@@ -221,7 +221,7 @@ async fn who_comes_back_without_a_right_gets_nothing_more_of_its_rooms() {
         assert_eq!(ask(client, "join", json!(["team:red"])).await["ok"], true);
         assert_eq!(ask(client, "join", json!(["lobby"])).await["ok"], true);
     }
-    // She is away for both lines, however long they take.
+    // The client stays disconnected for both events, however long they take.
     link.route(Route::Nowhere);
     ada.cut().await;
     ada.wait_for("away", SOON, |state| !state.connected).await;
@@ -259,7 +259,7 @@ async fn a_changed_policy_reaches_all_nodes_without_a_restart() {
     assert!(joined.is_ok(), "the change is never in force");
 }
 
-/// As an editor or Kubernetes does it.
+/// Replaces a file as an editor or Kubernetes does.
 fn replace(path: &Path, text: &str) {
     let new = path.with_extension("new");
     std::fs::write(&new, text).unwrap();

@@ -1,4 +1,4 @@
-//! A running cluster goes from the newest release to today's build, one node after the other.
+//! Tests a rolling upgrade from the newest release to the current build.
 
 use std::time::Duration;
 

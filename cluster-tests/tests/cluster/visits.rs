@@ -1,5 +1,5 @@
-//! `roomcast check`: what it says of a cluster that is well, of one whose node dies meanwhile,
-//! and of one that lets nobody in.
+//! Tests the output of `roomcast check` for a healthy cluster, a cluster whose node dies during the
+//! check, and a cluster that rejects all clients.
 
 use std::net::SocketAddr;
 use std::process::{Output, Stdio};
@@ -80,7 +80,7 @@ async fn a_check_says_who_lets_nobody_in() {
     );
     let answered = check(node, &["--refusal-is-an-answer"]).await;
     assert!(answered.status.success(), "{}", text(&answered.stderr));
-    // Nobody there is another matter.
+    // An unreachable cluster is a different case from a rejection.
     drop(cluster);
     let gone = check(node, &["--refusal-is-an-answer"]).await;
     assert_eq!(gone.status.code(), Some(1));

@@ -1,6 +1,8 @@
-//! Volatile events beside a long replay. A stock client takes the last text of any event for its
-//! new offset, so one that came in the middle of a replay with the wrong position would cut a hole
-//! into what is replayed after the next cut, or let some of it come twice.
+//! Tests volatile events during a long replay.
+//!
+//! An unmodified client uses the last string argument of any event as its new offset. A volatile
+//! event with the wrong position in the middle of a replay would cause a gap or duplicates after
+//! the next cut.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -21,15 +23,15 @@ use serde_json::json;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
-/// Published while the subscribers are away; all of them are replayed.
+/// Events published while the subscribers are disconnected. All of them are replayed.
 const MISSED: usize = 10_000;
-/// All of it, in a debug build on a busy machine.
+/// The deadline for a whole test, in a debug build on a busy machine.
 const LATER: Duration = Duration::from_secs(120);
 /// Name of the volatile events.
 const VOLATILE: &str = "v";
 /// Cuts of each subscriber.
 const CUTS: usize = 5;
-/// A client that was cut has resumed by then, or has not noticed.
+/// A client that has not recovered this long after a cut did not notice the cut.
 const UNNOTICED: Duration = Duration::from_secs(5);
 
 /// What one subscriber saw of the order between logged and volatile events.
@@ -39,12 +41,11 @@ struct Seen {
     logged: usize,
     /// Volatile events after the replay.
     volatile: usize,
-    /// Volatile events after the absence began and before all that was missed had come: none.
+    /// Volatile events that arrived after the disconnect and before the replay ended. Must be zero.
     early: usize,
-    /// Logged events at or before the position of a volatile event that came before them: none.
+    /// Logged events at or before the position of an earlier volatile event. Must be zero.
     overtaken: usize,
-    /// Volatile events without a position, or whose position is before that of an event that has
-    /// come: none.
+    /// Volatile events without a position, or positioned before an earlier event. Must be zero.
     unplaced: usize,
     /// The last position of any event.
     position: Option<Offset>,
@@ -53,7 +54,7 @@ struct Seen {
 /// Shared by a subscriber's tap and the test.
 type Witnessed = Arc<Mutex<Seen>>;
 
-/// Notes the order in which events come; `away` is set before anybody is cut off.
+/// Records the order of events. `away` is set before any client is cut off.
 fn witness(seen: &Witnessed, away: &Arc<AtomicBool>, goal: &Arc<AtomicU64>) -> Tap {
     let (seen, away, goal) = (Arc::clone(seen), Arc::clone(away), Arc::clone(goal));
     Arc::new(move |signal: &Signal| {
@@ -74,7 +75,7 @@ fn witness(seen: &Witnessed, away: &Arc<AtomicBool>, goal: &Arc<AtomicU64>) -> T
     })
 }
 
-/// One volatile event every millisecond, until it is dropped. Its last argument is a text.
+/// Publishes a volatile event every millisecond until dropped. The last argument is a string.
 struct Rain(JoinHandle<()>);
 
 impl Rain {
@@ -103,7 +104,7 @@ impl Drop for Rain {
     }
 }
 
-/// Publishes what the seats miss, as fast as it goes.
+/// Publishes the events that the seats miss, as fast as possible.
 async fn publish_missed(stage: &Stage) {
     let spec = PublishSpec {
         pace: None,
@@ -125,8 +126,8 @@ async fn publish_missed(stage: &Stage) {
     }
 }
 
-/// Waits until a seat has resumed so often. A cut between two requests of a polling client breaks
-/// nothing: it is made again.
+/// Waits until a seat has recovered `count` times. A cut between two requests of a polling client
+/// has no effect, so it is repeated.
 async fn wait_resumed(seat: &Seat, count: u64) {
     let deadline = Instant::now() + LATER;
     let mut cut = Instant::now();
@@ -140,8 +141,8 @@ async fn wait_resumed(seat: &Seat, count: u64) {
     }
 }
 
-/// Cuts a seat at random moments, whenever it has come back: amid its replay, and when it is live
-/// again. How often it had received a part of what it had missed by then.
+/// Cuts a seat at random times after each recovery, both during its replay and when it is live.
+/// Returns the number of cuts that interrupted a partial replay.
 async fn cut_at_random(stage: &Stage, index: usize, owed: usize, mut rng: StdRng) -> usize {
     let seat = &stage.seats[index];
     let mut amid = 0;
@@ -149,7 +150,7 @@ async fn cut_at_random(stage: &Stage, index: usize, owed: usize, mut rng: StdRng
         wait_resumed(seat, cut as u64).await;
         let before = stage.oracle.received_count(seat.number);
         sleep(Duration::from_millis(rng.random_range(1..60))).await;
-        // On a slow machine a replay begins later than that: the last cuts wait for it.
+        // On a slow machine the replay starts later, so the last cuts wait for it.
         let nothing_came = || stage.oracle.received_count(seat.number) == before;
         let deadline = Instant::now() + UNNOTICED;
         while cut > CUTS / 2 && amid == 0 && nothing_came() && Instant::now() < deadline {
@@ -186,7 +187,7 @@ async fn volatile_events_never_touch_a_replay_that_is_cut_at_random() {
         seat.link.cut();
     }
     publish_missed(&stage).await;
-    // No seat has had an event before it went: what was written is what each is owed.
+    // No seat received an event before it disconnected, so each must receive all written events.
     let owed = stage.oracle.acked_count();
     goal.store(owed as u64, Ordering::Relaxed);
     away.store(true, Ordering::Relaxed);
@@ -200,7 +201,7 @@ async fn volatile_events_never_touch_a_replay_that_is_cut_at_random() {
         cut_at_random(&stage, index, owed, rng)
     });
     let cuts: Vec<usize> = join_all(cuts.collect::<Vec<_>>()).await;
-    // On polling one payload may hold all that was missed.
+    // With polling, one payload may hold all missed events.
     assert!(
         cuts.iter().any(|amid| *amid > 0),
         "nobody was cut amid a replay"
@@ -217,7 +218,7 @@ async fn volatile_events_never_touch_a_replay_that_is_cut_at_random() {
         println!("{}: {seen:?}, {} resumes", seat.name, state.recovered);
         let wrong = (seen.early, seen.overtaken, seen.unplaced);
         assert_eq!(wrong, (0, 0, 0), "{}, seed {seed}", seat.name);
-        // How many depends on how busy the machine is: on polling most find no GET that waits.
+        // The number depends on the load: with polling, most volatile events find no pending GET.
         assert!(seen.volatile > 0, "{}: no volatile event came", seat.name);
     }
     stage.finish(&format!("volatile, seed {seed}")).await;

@@ -1,4 +1,4 @@
-//! One program's side of each operation, by HTTP or by gRPC, with the same outcome.
+//! An API client that performs each operation over HTTP or gRPC, with the same result.
 
 use std::net::SocketAddr;
 
@@ -21,7 +21,7 @@ pub(crate) enum Door {
     Grpc(ApiClient<Channel>),
 }
 
-/// The code of a refusal, as metadata names it.
+/// The error code in the gRPC metadata.
 fn code(status: Status) -> String {
     let code = status.metadata().get("roomcast-code");
     code.map_or_else(
@@ -55,7 +55,7 @@ fn event(name: &str, args: &str) -> Option<api::Event> {
 
 async fn post(api: SocketAddr, path: &str, body: &str) -> Result<Value, String> {
     for _ in 0..5 {
-        // A node that waits for a quorum takes longer than this client does.
+        // A node that waits for a quorum can exceed this client's timeout.
         if let Ok(answer) = http::post(api, path, body).await {
             return read(&answer);
         }
@@ -124,7 +124,7 @@ impl Door {
         }
     }
 
-    /// The offset of an event that is not logged.
+    /// Publishes an event that is not logged, and returns its offset.
     pub(crate) async fn unlogged(&mut self, room: &str, class: &str) -> String {
         match self {
             Self::Http(api) => {
@@ -187,7 +187,7 @@ impl Door {
         }
     }
 
-    /// Answers by socket, and who is missing.
+    /// Returns the acknowledgements by socket, and the sockets that did not acknowledge.
     pub(crate) async fn emit_with_ack(
         &mut self,
         room: &str,
@@ -200,7 +200,7 @@ impl Door {
                 let answer = http::post(*api, "/v1/emit-with-ack", &body.to_string()).await;
                 let answer = answer.unwrap();
                 let said = read(&answer).unwrap();
-                // The text of the arguments, as the client wrote it.
+                // The arguments as the client serialized them.
                 #[derive(serde::Deserialize)]
                 struct Said<'a> {
                     #[serde(borrow)]
@@ -232,7 +232,7 @@ impl Door {
         }
     }
 
-    /// Nodes that answered, and how many did not.
+    /// Returns the nodes that responded, and the number that did not.
     pub(crate) async fn server_side_emit(&mut self, name: &str) -> (Vec<u64>, usize) {
         match self {
             Self::Http(api) => {
@@ -296,7 +296,7 @@ impl Door {
         }
     }
 
-    /// Closes the connections, too.
+    /// Disconnects the sockets and closes their connections.
     pub(crate) async fn disconnect(&mut self, room: &str) {
         match self {
             Self::Http(api) => {
@@ -333,7 +333,7 @@ impl Door {
         }
     }
 
-    /// A page of one: ids with their data, and where the next one starts.
+    /// Fetches a page of size one. Returns the ids with their data, and the next page's cursor.
     pub(crate) async fn sockets(
         &mut self,
         room: &str,
@@ -366,7 +366,7 @@ impl Door {
         }
     }
 
-    /// How many there are, and their ids.
+    /// Returns the number of members and their ids.
     pub(crate) async fn members(&mut self, room: &str) -> (u64, Vec<String>) {
         match self {
             Self::Http(api) => {
@@ -406,7 +406,7 @@ impl Door {
         }
     }
 
-    /// The names of the events.
+    /// Returns the names of the events in the history.
     pub(crate) async fn history(&mut self, room: &str) -> Vec<String> {
         match self {
             Self::Http(api) => {

@@ -1,5 +1,7 @@
-//! Every operation from every outer door against three nodes: sockets of one node observe what a
-//! program asks of another.
+//! Tests every API operation over HTTP and gRPC against three nodes. Sockets on one node observe
+//! what an API client requests from another.
+//!
+//! - `door`: the API client for both protocols.
 
 mod door;
 
@@ -16,7 +18,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// Longest wait for what should be there at once.
+/// The deadline of every wait.
 const SOON: Duration = Duration::from_secs(20);
 
 /// Two sockets in a room, on different nodes.
@@ -44,7 +46,7 @@ impl Scene {
         }
     }
 
-    /// The next event of each that cannot have been dropped, without its offset.
+    /// The next event of each socket that cannot have been dropped, without its offset.
     async fn heard(&mut self) -> [Value; 2] {
         let mut heard = [Value::Null, Value::Null];
         for (session, heard) in [&mut self.ann, &mut self.bob].into_iter().zip(&mut heard) {
@@ -68,7 +70,7 @@ async fn every_operation(cluster: &Cluster, mut door: Door, room: &str) {
 
 async fn publishing(scene: &mut Scene, door: &mut Door) {
     let room = scene.room.clone();
-    // A key counts for everything that the server publishes to the namespace.
+    // An idempotency key applies to everything that the server publishes to the namespace.
     let key = format!("key of {room}");
     let args = r#"["ann",{"b":1,"a":1.50}]"#;
     let first = door.publish(&room, "line", args, Some(&key)).await.unwrap();
@@ -84,7 +86,7 @@ async fn publishing(scene: &mut Scene, door: &mut Door) {
     let line = json!(["line", "ann", { "b": 1, "a": 1.5 }]);
     assert_eq!(scene.heard().await, [line.clone(), line]);
 
-    // Three in order, one of them refused in its place.
+    // Three events in order. The second is rejected without affecting the others.
     let outcomes = door.batch(&room, &["one", "disconnect", "two"]).await;
     assert_eq!(outcomes[1], Err("invalid".to_owned()));
     assert!(outcomes[0].is_ok() && outcomes[2].is_ok() && outcomes.len() == 3);
@@ -114,7 +116,7 @@ async fn reading(scene: &mut Scene, door: &mut Door) {
         door.set_data(&"A".repeat(22), "1").await.unwrap_err(),
         "not_found"
     );
-    // Two pages of one each, and no third.
+    // Two pages of one socket each, and no third.
     let mut found = Vec::new();
     let mut after = String::new();
     for _ in 0..2 {
@@ -150,10 +152,10 @@ async fn asking(scene: &mut Scene, door: &mut Door) {
     let (answers, missing) = answers;
     assert_eq!(answers, [(ann, r#"["yes",1.50]"#.to_owned())]);
     assert_eq!(missing, [bob]);
-    // The question that was not answered.
+    // Consume the event that was not acknowledged.
     scene.bob.wait_events(1, SOON).await.unwrap();
     scene.bob.events.clear();
-    // The demo handles no events of servers: the other nodes say so.
+    // The demo handles no server-side events, and the other nodes report that.
     let (nodes, missing) = door.server_side_emit("hello").await;
     assert_eq!((nodes, missing), (vec![1, 2], 0));
 }
@@ -191,7 +193,7 @@ async fn every_operation_works_from_each_door() {
     }
 }
 
-/// A program that gets `unavailable` may go to another node: surely nothing was written.
+/// `unavailable` guarantees that nothing was written, so the caller may try another node.
 #[tokio::test]
 async fn a_node_without_a_quorum_says_so_at_each_door() {
     let mut cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
@@ -214,7 +216,7 @@ async fn a_node_without_a_quorum_says_so_at_each_door() {
     }
 }
 
-/// What was told of a namespace, in words.
+/// Describes a message of the follow stream as text.
 fn told(followed: &api::Followed) -> Option<String> {
     match followed.what.as_ref().unwrap() {
         What::Event(logged) => Some(logged.event.as_ref().unwrap().name.clone()),
@@ -224,7 +226,7 @@ fn told(followed: &api::Followed) -> Option<String> {
     }
 }
 
-/// Follows over gRPC until so much was told; also the last offset.
+/// Follows over gRPC until `count` messages have arrived. Returns them and the last offset.
 async fn follow(api: SocketAddr, after: &str, count: usize) -> (Vec<String>, String) {
     let mut client = ApiClient::connect(format!("http://{api}")).await.unwrap();
     let request = api::FollowRequest {
@@ -246,7 +248,7 @@ async fn follow(api: SocketAddr, after: &str, count: usize) -> (Vec<String>, Str
     (all, last)
 }
 
-/// The same over HTTP: the names and the kinds of the events.
+/// Follows over HTTP, and returns the names and kinds of the events.
 async fn follow_http(api: SocketAddr, last: &str, until: &str) -> String {
     let mut stream = TcpStream::connect(api).await.unwrap();
     let head = format!("GET /v1/follow HTTP/1.1\r\nHost: {api}\r\nLast-Event-ID: {last}\r\n\r\n");

@@ -1,4 +1,4 @@
-//! A node that has moved keeps its identity, and its old address means nothing any more.
+//! Tests that a moved node keeps its identity, and that its old address no longer identifies it.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! A cluster that grew from one node: whatever happens to that node's disk, no second cluster
-//! serves beside the first.
+//! Tests a cluster that grew from one node. Whatever happens to that node's disk, no second cluster
+//! may serve alongside the first.
 
 use std::process::Command;
 use std::time::Duration;

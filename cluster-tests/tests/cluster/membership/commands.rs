@@ -1,4 +1,5 @@
-//! The operator's commands work at every node, and reject a removal that would stop the cluster.
+//! Tests that the operator's commands work at every node, and reject a removal that would stop the
+//! cluster.
 
 use roomcast_cluster_tests::operator::{Discovery, added_id, command, stop};
 

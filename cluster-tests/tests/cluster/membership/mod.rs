@@ -1,5 +1,10 @@
-//! One cluster, whatever the operator does: it neither splits nor stops while a majority has all
-//! data. Most tests run once with seeds and once with static lists.
+//! Tests that no operator action splits the cluster, or stops it while a majority has all data.
+//! Most tests run once with seeds and once with static lists.
+//!
+//! - `addresses`: nodes that change their address.
+//! - `bootstrap`: a cluster that grew from one node.
+//! - `commands`: the operator's commands.
+//! - `replacement`: replaced disks and growth.
 
 mod addresses;
 mod bootstrap;

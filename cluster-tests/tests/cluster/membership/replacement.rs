@@ -1,4 +1,4 @@
-//! Replacements and growth: once `/readyz` reports ready, the cluster survives the next loss.
+//! Tests replacements and growth. Once `/readyz` reports ready, the cluster survives the next loss.
 
 use roomcast_cluster_tests::cluster::ClusterSpec;
 use roomcast_cluster_tests::operator::{Discovery, stop};

@@ -1,5 +1,7 @@
-//! Presence on three nodes: whoever applies the chain has the members, when a node is killed, when
-//! more has changed than one diff may name, and when a watcher does not read.
+//! Tests presence on three nodes. A client that applies the chain of diffs has the exact members
+//! when a node is killed, when the changes exceed one diff, and when it stops reading.
+//!
+//! - `watcher`: a client that applies and checks the diffs.
 
 mod watcher;
 
@@ -14,24 +16,24 @@ use roomcast_cluster_tests::wire::Wire;
 use serde_json::{Value, json};
 use watcher::{ROOM, Watcher};
 
-/// Sockets of the node that is killed: more than two diffs may name, and than a page lists.
+/// The sockets of the killed node: more than fit into two diffs or one page.
 const CROWD: usize = 1_200;
-/// Connects of the crowd at once.
+/// Concurrent connects of the crowd.
 const AT_ONCE: usize = 100;
-/// Rooms beside the watched one, whose diffs help to fill an outbox.
+/// Additional rooms, whose diffs help to fill an outbox.
 const FURTHER_ROOMS: usize = 12;
-/// Members of all of them.
+/// Sockets that are members of all rooms.
 const WRITERS: usize = 16;
-/// Rounds of new data until a watcher that does not read must have missed a diff.
+/// The number of data updates after which a watcher that does not read must have missed a diff.
 const ROUNDS_MAX: usize = 300;
-/// Rounds after the first diff that is dropped: those of all rooms are, by then.
+/// Rounds after the first dropped diff, enough for every room to have a dropped diff.
 const ROUNDS_MISSED: usize = 4;
 /// Bytes of each member's data.
 const DATA_BYTES: usize = 4_000;
-/// Longer than any test: members do not read, so a PING would end them.
+/// Longer than any test. The members do not read, so a PING would disconnect them.
 const NO_PING_MS: &str = "600000";
 
-/// A node's death is noticed and its sessions end soon.
+/// A cluster that quickly detects a dead node and ends its sessions.
 fn spec(resume_window: &str) -> ClusterSpec {
     ClusterSpec::new(3)
         .flag("--lease", "4s")
@@ -39,7 +41,7 @@ fn spec(resume_window: &str) -> ClusterSpec {
         .flag("--resume-window", resume_window)
 }
 
-/// A socket of this name at a node, in the room.
+/// Connects a named socket to a node and joins it to the room.
 async fn member(addr: SocketAddr, name: &str) -> Session {
     let auth = json!({ "identity": name, "data": { "mood": "new" } });
     let mut session = Session::open(addr, "", &auth).await.unwrap();
@@ -99,7 +101,7 @@ async fn members_of_a_killed_node_are_away_and_back_elsewhere_or_leave() {
     }
 }
 
-/// Sockets at a node, all in the room.
+/// Connects many sockets to a node and joins them to the room.
 async fn crowd(addr: SocketAddr) -> Vec<LeanSocket> {
     let mut crowd = Vec::new();
     while crowd.len() < CROWD {

@@ -1,4 +1,4 @@
-//! A client that watches the room `r` by docs/presence.md, and is strict about it.
+//! A client that watches the room `r` as docs/presence.md describes, and checks every rule.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -10,19 +10,19 @@ use roomcast_cluster_tests::wire::{Packet, Wire, WireError, event};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-/// Longest wait for anything.
+/// The deadline of every wait.
 pub(crate) const SOON: Duration = Duration::from_secs(60);
 /// The room that is watched.
 pub(crate) const ROOM: &str = "r";
-/// Members that one diff names at most.
+/// The maximum number of members in one diff.
 const IDS_MAX: usize = 500;
-/// Between two diffs.
+/// The interval between diffs.
 const INTERVAL_MS: u128 = 100;
-/// A pause in what is told, in which the lists are compared.
+/// The lists are compared after this long without a diff.
 const PAUSE: Duration = Duration::from_millis(300);
 const LISTS: [&str; 5] = ["join", "leave", "away", "back", "update"];
 
-/// A member as it is kept: who, whether away, and its data.
+/// The stored state of a member: its identity, whether it is away, and its data.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Kept {
     pub(crate) identity: Value,
@@ -30,35 +30,35 @@ pub(crate) struct Kept {
     pub(crate) data: Value,
 }
 
-/// See the module's text.
+/// A client that maintains the member list of a room from presence diffs.
 pub(crate) struct Watcher {
     pub(crate) wire: Wire,
-    /// Where it asks for lists to compare.
+    /// The API port that serves the lists to compare with.
     api: SocketAddr,
     asked: u64,
     began: Instant,
     offset: Value,
     pub(crate) members: BTreeMap<String, Kept>,
-    /// What was told of each member, in order: the names of the lists.
+    /// For each member, the names of the diff lists in which it appeared, in order.
     pub(crate) told: BTreeMap<String, Vec<&'static str>>,
-    /// Diffs that came as events.
+    /// Diffs that arrived as events.
     pub(crate) diffs: u128,
-    /// Those that said `more`.
+    /// Diffs that had `more` set.
     pub(crate) more: usize,
-    /// Answers to `after` that were lists anew.
+    /// Responses to `after` that were full lists.
     pub(crate) anew: usize,
-    /// Pages of lists.
+    /// List pages received.
     pub(crate) pages: usize,
 }
 
 impl Watcher {
-    /// Connects to a node of the cluster and asks for the members.
+    /// Connects to a node and requests the members.
     pub(crate) async fn start(cluster: &Cluster, node: usize) -> Self {
         let wire = Wire::connect(cluster.addrs[node].client, "").await.unwrap();
         Self::over(wire, cluster, node).await
     }
 
-    /// The same over a connection that is there.
+    /// Like `start`, over an existing connection.
     pub(crate) async fn over(mut wire: Wire, cluster: &Cluster, node: usize) -> Self {
         let connected = wire.connect_namespace("/", &json!({})).await.unwrap();
         assert_eq!(connected.kind, '0', "{connected:?}");
@@ -80,8 +80,8 @@ impl Watcher {
         watcher
     }
 
-    /// Asks `presence`. Diffs that come before the answer belong to a page that is asked for, and
-    /// are passed over otherwise.
+    /// Calls `presence`. Diffs that arrive before the acknowledgement are used if `is_page` is set,
+    /// and skipped otherwise.
     pub(crate) async fn ask(&mut self, room: &str, options: &Value, is_page: bool) -> Value {
         self.asked += 1;
         let args = [json!(room), options.clone()];
@@ -102,7 +102,7 @@ impl Watcher {
         }
     }
 
-    /// Takes the first page and asks for the others; from there on it has all members.
+    /// Stores the first page and requests the remaining pages.
     async fn list(&mut self, first: Value) {
         self.members.clear();
         self.offset = first["offset"].clone();
@@ -131,7 +131,7 @@ impl Watcher {
         self.members.insert(text(&member["id"]), kept);
     }
 
-    /// A diff of the room among other events; counted, and within its bounds.
+    /// If the packet is a diff of the room, counts it, checks its bounds and returns it.
     fn counted(&mut self, packet: &Packet) -> Option<Value> {
         assert_eq!((packet.kind, &packet.data[0]), ('2', &json!("presence")));
         let diff = packet.data[1].clone();
@@ -149,7 +149,7 @@ impl Watcher {
         Some(diff)
     }
 
-    /// Applies a diff; false when it says that something was missed.
+    /// Applies a diff. Returns false if the diff shows that an earlier one was missed.
     fn apply(&mut self, diff: &Value) -> bool {
         if diff["more"] == true {
             return false;
@@ -178,7 +178,7 @@ impl Watcher {
         true
     }
 
-    /// Takes what comes next; asks again when something was missed. False when nothing comes.
+    /// Handles the next packet, and resynchronizes after a missed diff. Returns false on timeout.
     pub(crate) async fn step(&mut self, within: Duration) -> bool {
         let packet = match self.wire.packet(within).await {
             Err(WireError::Timeout) => return false,
@@ -201,7 +201,7 @@ impl Watcher {
         true
     }
 
-    /// Takes what comes until it is so.
+    /// Handles packets until the condition holds.
     pub(crate) async fn until(&mut self, what: &str, is: impl Fn(&Self) -> bool) {
         let deadline = Instant::now() + SOON;
         while !is(self) {
@@ -210,7 +210,7 @@ impl Watcher {
         }
     }
 
-    /// Takes what comes until it has the very members that the node lists.
+    /// Handles packets until the members equal those that the node lists.
     pub(crate) async fn agrees(&mut self) {
         let deadline = Instant::now() + SOON;
         loop {
@@ -224,7 +224,7 @@ impl Watcher {
         }
     }
 
-    /// Members in a state.
+    /// Counts the members that are away, or those that are not.
     pub(crate) fn count(&self, away: bool) -> usize {
         self.members
             .values()
@@ -233,7 +233,7 @@ impl Watcher {
     }
 }
 
-/// No diff names more members than it may, and one that says `more` names none.
+/// Asserts that a diff respects the member limit, and names no member if `more` is set.
 fn bounded(diff: &Value) {
     let mut ids = BTreeSet::new();
     for list in LISTS.iter().filter_map(|name| diff.get(*name)) {
@@ -252,7 +252,7 @@ fn text(value: &Value) -> String {
     value.as_str().unwrap().to_owned()
 }
 
-/// What a node lists, in pages.
+/// Fetches all pages of a node's member list.
 async fn listed(api: SocketAddr) -> BTreeMap<String, Kept> {
     let mut all = BTreeMap::new();
     let mut after = String::new();

@@ -1,5 +1,5 @@
-//! The data directories of three released nodes open whole in today's build, and are still whole
-//! after a snapshot and a restart of all. The backup of a release restores.
+//! Tests that the current build reads the data directories of three released nodes without loss,
+//! also after a snapshot and a full restart, and that it restores a release's backup.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -18,17 +18,17 @@ use serde_json::{Value, json};
 use super::{RELEASES, released};
 
 const LATER: Duration = Duration::from_secs(30);
-/// Who published everything, with a key for each.
+/// The identity that published all events, each with an idempotency key.
 const WRITER: &str = "ada";
-/// Whose session was away.
+/// The identity whose session was disconnected but recoverable.
 const AWAY: &str = "bob";
 
-/// What the nodes were told.
+/// The data that the released nodes stored.
 #[derive(Deserialize)]
 struct Want {
     /// By room: number and offset of each event, in order.
     rooms: BTreeMap<String, Vec<(u64, String)>>,
-    /// By room: who was connected.
+    /// By room: the connected members.
     members: BTreeMap<String, Vec<String>>,
     resume: Resume,
     subscriber: Subscriber,
@@ -37,7 +37,7 @@ struct Want {
 #[derive(Deserialize)]
 struct Resume {
     pid: String,
-    /// What its client had seen.
+    /// The last offset that the client received.
     offset: String,
     missed: usize,
     seen: usize,
@@ -49,7 +49,7 @@ struct Subscriber {
     owed: usize,
 }
 
-/// The first argument of an event, as the client wrote it: the order of its members counts.
+/// The first argument of an event, as the client wrote it. The order of its keys matters.
 fn text(number: u64) -> String {
     let line = format!("line {number} — “ü” 🎉");
     format!(r#"{{"n":{number},"text":"{line}","big":"12345678901234567890"}}"#)
@@ -65,7 +65,7 @@ fn attachment(number: u64) -> Option<Vec<u8>> {
     number.is_multiple_of(7).then(|| vec![0, 1, 2, last])
 }
 
-/// What a socket is told of an event.
+/// An event as a socket receives it.
 fn told(number: u64, offset: &str) -> Value {
     let bytes = attachment(number).map(|bytes| json!({ BINARY: hex(&bytes) }));
     json!(["line", argument(number), bytes, offset])
@@ -86,7 +86,7 @@ impl Want {
         }
     }
 
-    /// Events of some rooms in the log's order, which is that of their numbers.
+    /// The events of some rooms in log order, which is the order of their numbers.
     fn events(&self, rooms: &[&str]) -> Vec<Value> {
         let events = rooms.iter().flat_map(|room| &self.rooms[*room]);
         let events: BTreeMap<u64, &String> = events.map(|(n, offset)| (*n, offset)).collect();
@@ -124,7 +124,7 @@ impl Want {
         }
     }
 
-    /// Everything is published once more with its key: nothing is written.
+    /// Publishes every event again with its key. Nothing may be written.
     async fn keys_are_known(&self, cluster: &Cluster, node: usize) {
         let auth = json!({ "identity": WRITER });
         let mut writer = open(cluster, node, &auth).await;
@@ -151,7 +151,7 @@ impl Want {
         }
     }
 
-    /// Who was away gets exactly what it missed.
+    /// The disconnected client receives exactly the events that it missed.
     async fn a_session_resumes(&self, cluster: &Cluster, node: usize) {
         let Resume { pid, offset, .. } = &self.resume;
         let auth = json!({ "identity": AWAY, "pid": pid, "offset": offset });
@@ -165,7 +165,7 @@ impl Want {
         assert_eq!(session.events, all[self.resume.seen..]);
     }
 
-    /// It has acknowledged nothing, so everything comes each time.
+    /// The subscriber has acknowledged nothing, so it receives all events each time.
     async fn a_subscriber_is_served(&self, cluster: &Cluster, node: usize) {
         let auth = json!({ "subscriber": self.subscriber.name, "ack": "manual" });
         let mut session = open(cluster, node, &auth).await;

@@ -1,5 +1,5 @@
-//! The HTTP API, document against document: whatever could be asked can be asked, and whatever was
-//! in an answer is in it. That a node keeps to its own document, `api_fuzz` shows.
+//! Compares the current OpenAPI document with the released ones. Every request must remain valid,
+//! and every response must keep its fields. `api_fuzz` checks that a node follows its document.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use super::{RELEASES, expect_kept, released_text};
 
 const TODAY: &str = include_str!("../../../../node/src/api/http/json/openapi.json");
-/// Words for people, and what only forbids additions.
+/// Ignored keywords: descriptions, and keywords that only forbid additions.
 const SILENT: [&str; 8] = [
     "description",
     "summary",
@@ -19,7 +19,7 @@ const SILENT: [&str; 8] = [
     "deprecated",
     "additionalProperties",
 ];
-/// Bounds of what may be sent: (name, whether it may only grow).
+/// Bounds on request values: the keyword, and whether it may only grow.
 const BOUNDS: [(&str, bool); 6] = [
     ("maximum", true),
     ("maxItems", true),
@@ -29,7 +29,7 @@ const BOUNDS: [(&str, bool); 6] = [
     ("minLength", false),
 ];
 
-/// Which way a value goes.
+/// Whether a value is part of a request or a response.
 #[derive(Clone, Copy, PartialEq)]
 enum Way {
     Asked,
@@ -80,7 +80,7 @@ impl Comparison {
         self.content(at, &old["requestBody"], &new["requestBody"], Way::Asked);
         for (status, old) in old["responses"].as_object().unwrap() {
             let new = new["responses"][status].clone();
-            // A refusal that is not given any more breaks nobody.
+            // Removing an error response breaks no client.
             if new.is_null() && !status.starts_with('2') {
                 continue;
             }
@@ -119,10 +119,11 @@ impl Comparison {
                     }
                 }
                 "items" => self.schema(&format!("{at}[]"), old, new, way),
-                // A question may leave out what it could, an answer brings what it did.
+                // A request may still omit optional fields, and a response keeps its required
+                // fields.
                 "required" if way == Way::Answered && texts(old).is_subset(&texts(new)) => {}
                 "required" if way == Way::Asked && texts(new).is_subset(&texts(old)) => {}
-                // More may be asked with; no program has to understand more.
+                // Requests may accept more values. Responses may not add values.
                 "type" | "enum" if way == Way::Asked && texts(old).is_subset(&texts(new)) => {}
                 "type" | "enum"
                     if way == Way::Answered
@@ -138,7 +139,7 @@ impl Comparison {
                 _ => self.complain(at, &format!("{word} was {old} and is {new}")),
             }
         }
-        // Whatever else is said of a question forbids some.
+        // Any other new keyword would forbid some requests.
         let more = new.as_object().unwrap_or(&empty).keys();
         for word in more.filter(|word| old.get(word).is_none()) {
             if way == Way::Asked && !SILENT.contains(&word.as_str()) {
@@ -147,7 +148,7 @@ impl Comparison {
         }
     }
 
-    /// Each form that could be sent, or that can come, has to be one of the other document.
+    /// Each released request variant must remain, and each response variant must be a released one.
     fn choice(&mut self, at: &str, old: &Value, new: &Value, way: Way) {
         let none = Vec::new();
         let (old, new) = (old.as_array().unwrap(), new.as_array().unwrap_or(&none));
@@ -170,7 +171,7 @@ impl Comparison {
     }
 }
 
-/// What is broken in `today` for programs that were written for `released`.
+/// The changes in `today` that break clients written for `released`.
 fn broken(released: Value, today: Value) -> Vec<String> {
     let paths = released["paths"].as_object().unwrap().clone();
     let mut comparison = Comparison {
@@ -203,7 +204,7 @@ fn every_released_route_parameter_and_field_is_still_there() {
     }
 }
 
-/// The comparison itself: what an honest addition is, and what would break programs.
+/// Tests the comparison itself with compatible additions and with breaking changes.
 #[test]
 fn additions_pass_and_breaks_are_seen() {
     let changed = |pointer: &str, value: Value| {

@@ -1,5 +1,5 @@
-//! Protobuf: gRPC, the log's entries, and what nodes of two versions say to each other while a
-//! cluster is renewed.
+//! Tests the compatibility of the protobuf files: gRPC, log entries, and the peer protocol during a
+//! rolling upgrade.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind};
 
 use super::{RELEASES, expect_kept, released};
 
-/// Everything that whoever speaks by these files relies on, a sentence each.
+/// Lists everything that users of these files rely on, one sentence each.
 fn promises(folder: PathBuf) -> BTreeSet<String> {
     let files = std::fs::read_dir(&folder).unwrap();
     let files: Vec<PathBuf> = files.map(|file| file.unwrap().path()).collect();

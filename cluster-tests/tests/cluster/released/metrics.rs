@@ -1,4 +1,4 @@
-//! What dashboards and alerts read.
+//! Tests that the released metrics, which dashboards and alerts read, still exist.
 
 use roomcast::metrics::METRICS;
 

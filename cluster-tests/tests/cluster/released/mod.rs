@@ -1,5 +1,10 @@
-//! What users have from the first release on keeps working: their data, settings, programs that ask
-//! over HTTP and gRPC, and what they watch. `cluster-tests/released/` has it as it was.
+//! Tests compatibility with every release, against the copies in `cluster-tests/released/`.
+//!
+//! - `data`: data directories and backups.
+//! - `http_api`: the OpenAPI document.
+//! - `messages`: the protobuf files.
+//! - `metrics`: the metrics.
+//! - `settings`: flags, variables and file keys.
 
 mod data;
 mod http_api;
@@ -20,12 +25,12 @@ fn released(release: &str, name: &str) -> PathBuf {
         .join(name)
 }
 
-/// The same as text.
+/// The contents of a file of a release.
 fn released_text(release: &str, name: &str) -> String {
     std::fs::read_to_string(released(release, name)).unwrap()
 }
 
-/// Fails with everything that was released and is not there any more.
+/// Fails with a list of the released items that are missing.
 fn expect_kept(what: &str, missing: &[String]) {
     assert!(
         missing.is_empty(),

@@ -1,5 +1,5 @@
-//! Every flag, variable and file key of the released `--help` is still taken, with the value that
-//! stands there. Every released command still has its flags.
+//! Tests that every flag, variable and file key in a released `--help` still accepts the value
+//! shown there, and that every released command still has its flags.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -12,7 +12,7 @@ use roomcast_cluster_tests::authority::Authority;
 
 use super::{RELEASES, expect_kept, released_text};
 
-/// Values for keys whose default is nothing or said in words; `FILES` is a folder of files.
+/// Values for keys whose default is empty or described in prose. `FILES` stands for a folder.
 const VALUES: &[(&str, &str)] = &[
     ("node-id", "1"),
     ("data-dir", "FILES/data"),
@@ -119,7 +119,7 @@ fn helps(release: &str) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// The place where a value is given.
+/// Where a value is given.
 #[derive(Debug, Clone, Copy)]
 enum Place {
     Flag,
@@ -130,7 +130,7 @@ enum Place {
 /// One command with its `--help`, and the folder of the files that its values name.
 struct Command<'a> {
     name: &'static str,
-    /// Needed for any start.
+    /// The flags that every start requires.
     needed: &'a [&'static str],
     files: &'a Path,
 }
@@ -144,7 +144,7 @@ impl Command<'_> {
         value.replace("FILES", self.files.to_str().unwrap())
     }
 
-    /// Gives `value` at one place, and what is needed beside it by flags.
+    /// Passes `value` by `place`, and the settings that it requires as flags.
     fn check(&self, promise: &Promise, place: Place, value: &str) -> Result<String, ConfigErrors> {
         let mut line = vec!["roomcast".to_owned(), self.name.to_owned()];
         let together = TOGETHER
@@ -186,7 +186,7 @@ impl Command<'_> {
         }
     }
 
-    /// What is wrong with a promise now.
+    /// Lists the ways in which the current build breaks a promise.
     fn broken(&self, promise: &Promise) -> Vec<String> {
         let mut broken = Vec::new();
         let value = self.value(promise);
@@ -203,7 +203,7 @@ impl Command<'_> {
     }
 }
 
-/// A folder with everything that values name.
+/// Creates a folder with all files that the values name.
 fn files() -> tempfile::TempDir {
     let files = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| std::fs::write(files.path().join(name), text).unwrap();
