@@ -1,9 +1,9 @@
-//! What a flood does to honest clients: three nodes, 100 clients that publish once a second, and
-//! 100 that do as much as they can in five ways. Prints how long a publish of the honest ones
-//! takes, without the flood and with it.
+//! Measures how abusive clients affect normal clients on three nodes. 100 normal clients publish
+//! once per second, and 100 abusive clients flood in five ways. Prints the publish latency of the
+//! normal clients without and with the flood.
 //!
-//! The limits are those of production, and the flood comes from one address. Clients, flood and
-//! nodes share the cores of this machine, so part of what the flood costs is its own work.
+//! The limits are the production defaults, and the flood comes from one address. All clients and
+//! nodes share this machine's cores, so the result includes the flood's own CPU use.
 //!
 //! Environment: `PERIOD_S` (10), `LIMITS=off`, `ROOMCAST_BIN`.
 
@@ -24,14 +24,14 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout_at};
 
 const HONEST: usize = 100;
-/// Honest clients that hear each other.
+/// Normal clients per room.
 const ROOM_MEMBERS: usize = 10;
 const FLOODING: usize = 100;
-/// Where the flood comes from; the honest ones come from another address.
+/// The source address of the flood. The normal clients use another address.
 const FLOOD_FROM: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 const WARM_UP: Duration = Duration::from_secs(3);
 
-/// The defaults of production, whose addresses here are private ones.
+/// The production defaults, applied to the private addresses that are used here.
 const LIMITS: [(&str, &str); 8] = [
     ("--counted-addresses", "all"),
     ("--sessions-per-address", "10000"),
@@ -46,15 +46,15 @@ const LIMITS: [(&str, &str); 8] = [
 /// What a flooding client does.
 #[derive(Debug, Clone, Copy)]
 enum Way {
-    /// Connects and goes.
+    /// Connects and disconnects.
     Connects,
-    /// Sends events that nobody knows.
+    /// Sends unknown events.
     Events,
-    /// Sends large ones.
+    /// Sends large events.
     Bytes,
-    /// Publishes to a room with others of the flood.
+    /// Publishes to a room with other flooding clients.
     Publishes,
-    /// Joins rooms, each only once.
+    /// Joins ever new rooms.
     Joins,
 }
 
@@ -124,7 +124,7 @@ async fn main() -> io::Result<()> {
     Ok(())
 }
 
-/// Prints a line, and gives the p99 in microseconds.
+/// Prints a line, and returns the p99 in microseconds.
 async fn measure(flood: &str, cluster: &Cluster, times: &Times, period: Duration) -> u64 {
     let pids: Vec<u32> = cluster.nodes.iter().filter_map(NodeProcess::pid).collect();
     let (cpu, own) = (cpu_times(&pids), cpu_times(&[std::process::id()]));
@@ -149,10 +149,10 @@ async fn measure(flood: &str, cluster: &Cluster, times: &Times, period: Duration
     at(0.99)
 }
 
-/// Publishes once a second, and notes how long the acknowledgement took. Ends with its connection.
+/// Publishes once per second and records the latency, until the connection ends.
 async fn publish(mut socket: LeanSocket, room: String, times: Times) -> io::Result<()> {
     let event = format!(r#"421["publish","{room}","line","hello"]"#);
-    // Not all in the same moment.
+    // Spread the clients over the second.
     sleep(Duration::from_millis(rand::random_range(0..1000))).await;
     loop {
         let (started, mut is_done) = (Instant::now(), false);
@@ -170,7 +170,7 @@ async fn publish(mut socket: LeanSocket, room: String, times: Times) -> io::Resu
     }
 }
 
-/// Runs on a thread of its own.
+/// Starts the flood on its own thread.
 fn flood(nodes: Vec<SocketAddr>, sent: Arc<AtomicU64>) -> tokio::runtime::Runtime {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
@@ -182,7 +182,7 @@ fn flood(nodes: Vec<SocketAddr>, sent: Arc<AtomicU64>) -> tokio::runtime::Runtim
         let sent = Arc::clone(&sent);
         runtime.spawn(async move {
             loop {
-                // Whatever ends it, it comes again at once.
+                // Reconnect immediately after any failure.
                 let _ended = once(way, node, number, &sent).await.is_err();
             }
         });

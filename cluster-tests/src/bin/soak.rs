@@ -1,11 +1,11 @@
-//! `make soak MINUTES=n`: a cluster of three to five nodes and up to two gateways under random
-//! trouble with clients of every make, judged by the oracle. Prints its seed first, its totals and
-//! `N passed, N failed` last.
+//! `make soak MINUTES=n`: injects random faults into a cluster of three to five nodes and up to two
+//! gateways, with every kind of client, and checks the run with the oracle. Prints the seed first,
+//! and the totals and `N passed, N failed` last.
 //!
 //! Environment: `MINUTES` (5), `SEED` (random), `DISCOVERY` (`seeds` for an even seed, `static` for
-//! an odd one), and what may happen to nodes: `KINDS`, by default all of
-//! `kill,pause,drain,full,old,frozen,members,gateways`. `full` and `frozen` disks are skipped for
-//! users who may not mount any.
+//! an odd one), and `KINDS`, the node faults (by default all of
+//! `kill,pause,drain,full,old,frozen,members,gateways`). `full` and `frozen` are skipped if the
+//! user may not mount file systems.
 
 use std::io;
 use std::process::ExitCode;
@@ -34,36 +34,36 @@ use tokio::time::{Instant, interval};
 /// The nodes that bootstrap the cluster.
 const NODES: usize = 3;
 const ROOMS: usize = 6;
-/// Of each make, in the first namespace.
+/// Subscribers of each client kind in the first namespace.
 const SEATS_PER_MAKE: usize = 6;
 const SECOND_NAMESPACE: &str = "/second";
 const PROGRESS_EVERY: Duration = Duration::from_secs(15);
-/// Long enough for every client that comes back, short enough to see the end of those that do not.
+/// Long enough for every client that reconnects, and short enough to see other sessions expire.
 const RESUME_WINDOW: Duration = Duration::from_secs(60);
-/// Beside the resume window, for the log and the follower to come so far.
+/// Time in addition to the resume window for the log and the stream consumer to catch up.
 const TOLD_WITHIN: Duration = Duration::from_secs(30);
-/// A follower goes to the next node after this, if nothing has driven it there.
+/// The stream consumer moves to the next node after this time, unless a fault moves it earlier.
 const FOLLOWER_STAY: Duration = Duration::from_secs(5);
-/// What may happen to nodes unless `KINDS` says it.
+/// The default of `KINDS`.
 const KINDS: &str = "kill,pause,drain,full,old,frozen,members,gateways";
-/// Of each node's own disk, where they have one; nothing of it is taken before it is written.
+/// The size of each node's own disk, if it has one. Space is allocated only when written.
 const DISK_BYTES: u64 = 4 << 30;
-/// Before there is any trouble.
+/// The deadline for connecting, before any fault is injected.
 const CONNECTED_WITHIN: Duration = Duration::from_secs(20);
 /// Failed commands that the summary shows.
 const EXAMPLES_MAX: usize = 10;
 
-/// Who plays beside the seats and the publishers of the stage.
+/// The participants other than the stage's seats and publishers.
 #[derive(Default)]
 struct Cast {
-    /// Of the second namespace.
+    /// The publishers of the second namespace.
     publishers: Vec<Publisher>,
-    /// Clients that only publish, by their numbers.
+    /// Clients that only publish, with their lifecycle numbers.
     speakers: Vec<(Lifecycle, usize)>,
     visitors: Vec<Visitors>,
 }
 
-/// One thing that was checked at the end.
+/// The result of one final check.
 struct Check {
     what: String,
     passed: bool,
@@ -73,7 +73,7 @@ fn room(number: usize) -> String {
     format!("room {number}")
 }
 
-/// Single rooms, pairs, and one with an exception.
+/// Single rooms, pairs of rooms, and one target with an excluded room.
 fn targets(rng: &mut StdRng) -> Vec<Target> {
     let mut targets: Vec<Target> = (0..ROOMS)
         .map(|number| Target::room(&room(number)))
@@ -129,8 +129,8 @@ async fn seat(
     Seat::take(spec, oracle).await.expect("a link can listen")
 }
 
-/// Seats of all makes in the first namespace, some in the second; visitors in both; publishers on
-/// every node.
+/// Starts seats of every client kind in the first namespace and some in the second, visitors in
+/// both, and publishers on every node.
 async fn populate(stage: &mut Stage, second: &Oracle, rng: &mut StdRng) -> Cast {
     let makes = [stage.stock(), Make::Sdk, Make::Raw];
     let mut cast = Cast::default();
@@ -163,7 +163,7 @@ async fn populate(stage: &mut Stage, second: &Oracle, rng: &mut StdRng) -> Cast 
         cast.publishers
             .push(Publisher::start(client, second, publish_spec(rng)));
     }
-    // A subscriber of each make speaks as well.
+    // One subscriber of each client kind also publishes.
     for seat in stage.seats.iter().take(3) {
         let publisher = Publisher::start(seat.client.clone(), &stage.oracle, publish_spec(rng));
         stage.publishers.push(publisher);
@@ -171,7 +171,7 @@ async fn populate(stage: &mut Stage, second: &Oracle, rng: &mut StdRng) -> Cast 
     cast
 }
 
-/// A client in no room, at first on one node.
+/// Starts a client that joins no room and first connects to one given node.
 async fn speaker(
     stage: &Stage,
     cast: &mut Cast,
@@ -201,7 +201,7 @@ async fn follow(stage: &Stage, namespace: &str, lifecycle: &Lifecycle) -> Follow
     Follower::start(spec, lifecycle).await
 }
 
-/// Trouble until the end, with a line of progress now and then.
+/// Injects faults until the end of the run, and prints progress periodically.
 async fn make_trouble(
     stage: &mut Stage,
     second: &Oracle,
@@ -254,7 +254,7 @@ fn check_report(namespace: &str, report: &Report, checks: &mut Vec<Check>) {
     });
 }
 
-/// All ends have come: who went without a word has expired.
+/// Checks that every session's end was reported, including the expiry of vanished clients.
 async fn check_lifecycle(namespace: &str, lifecycle: &Lifecycle, checks: &mut Vec<Check>) {
     let report = lifecycle_calm(lifecycle, RESUME_WINDOW + TOLD_WITHIN).await;
     println!("soak: lifecycle of {namespace}: {report}");
@@ -297,7 +297,7 @@ fn check_clients(seats: &[Seat], checks: &mut Vec<Check>) {
     });
 }
 
-/// What may happen to nodes here: no disk fills or hangs where none can be mounted.
+/// The node faults for this run. Disk faults are omitted if no disk can be mounted.
 fn kinds() -> Vec<String> {
     let kinds = std::env::var("KINDS").unwrap_or_else(|_| KINDS.to_owned());
     let kinds = kinds.split(',').map(ToOwned::to_owned);
@@ -371,7 +371,7 @@ async fn soak(seed: u64, period: Duration) -> io::Result<Vec<Check>> {
     }
     check_report("/", &stage.calm().await, &mut checks);
     check_report(SECOND_NAMESPACE, &calm(&second).await, &mut checks);
-    // Their publishers have ended, and they with them.
+    // These clients ended with their publishers.
     for (lifecycle, number) in cast.speakers {
         lifecycle.closing(number);
     }

@@ -1,25 +1,25 @@
-//! How long things took, and what most of them did not exceed.
+//! Latency percentiles.
 
 /// Times in microseconds, sorted.
 #[derive(Debug, Clone, Default)]
 pub struct Ages(Vec<u32>);
 
 impl Ages {
-    /// Of times in any order.
+    /// Creates the set from unsorted times.
     #[must_use]
     pub fn new(mut times_us: Vec<u32>) -> Self {
         times_us.sort_unstable();
         Self(times_us)
     }
 
-    /// These and others.
+    /// Merges two sets.
     #[must_use]
     pub fn and(mut self, others: Self) -> Self {
         self.0.extend(others.0);
         Self::new(self.0)
     }
 
-    /// So many per cent took no longer, in milliseconds; 0 when there are none.
+    /// The percentile `share` in milliseconds, or 0 if the set is empty.
     #[must_use]
     pub fn ms(&self, share: usize) -> f64 {
         let age = self.0.get(self.0.len() * share / 100);

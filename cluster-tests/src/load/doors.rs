@@ -1,4 +1,4 @@
-//! Publishers that are no sockets: over gRPC and over HTTP, at a node's API port.
+//! Publishers that use a node's API port, over gRPC or HTTP.
 
 use std::io;
 use std::net::SocketAddr;
@@ -17,7 +17,7 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::publishers::{PAYLOAD_BYTES, Publishing};
 
-/// A room that nobody is in.
+/// A room without members.
 const ROOM: &str = "nobody";
 
 /// Calls `Publish`, or `PublishBatch` with several events each.
@@ -28,10 +28,10 @@ pub struct GrpcPublisher {
 }
 
 impl GrpcPublisher {
-    /// Over a connection of its own, which clones of it share.
+    /// Opens a connection, which clones of the publisher share.
     ///
     /// # Errors
-    /// When nobody listens there.
+    /// When the connection fails.
     pub async fn connect(addr: SocketAddr, batch: usize) -> io::Result<Self> {
         let endpoint = Endpoint::from_shared(format!("http://{addr}")).map_err(io::Error::other)?;
         let channel = endpoint.connect().await.map_err(io::Error::other)?;
@@ -74,7 +74,7 @@ fn request() -> PublishRequest {
     }
 }
 
-/// Posts to `/v1/publish`, on a connection that it keeps.
+/// Posts to `/v1/publish` on a persistent connection.
 #[derive(Debug)]
 pub struct HttpPublisher {
     sender: SendRequest<Full<Bytes>>,
@@ -83,10 +83,10 @@ pub struct HttpPublisher {
 }
 
 impl HttpPublisher {
-    /// Over a connection of its own.
+    /// Opens a connection.
     ///
     /// # Errors
-    /// When nobody listens there.
+    /// When the connection fails.
     pub async fn connect(addr: SocketAddr) -> io::Result<Self> {
         let stream = TcpStream::connect(addr).await?;
         stream.set_nodelay(true)?;

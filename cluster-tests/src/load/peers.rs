@@ -1,5 +1,5 @@
-//! Servers of others that answer the same events as our built-in handler, for `make bench PEERS=1`:
-//! their programs are in `peers/`, the floor that we hold them against is our own `bare`.
+//! Runs other servers that handle the same events as the built-in handler, for `make bench
+//! PEERS=1`. Their programs are in `peers/`. The baseline is our own `bare`.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,20 +13,20 @@ use tokio::time::sleep;
 use crate::ports::PortBlock;
 use crate::process::{Launch, NodeProcess};
 
-/// A server that does not listen by then has failed.
+/// The deadline for a server to listen.
 const READY_WITHIN: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(50);
-/// In the block of ports, behind those of the nodes: Redis, or where nodes find the first of them.
+/// The port slot after those of the nodes, for Redis or for the first node's peer port.
 const SHARED_SLOT: u16 = 15;
 
-/// What a peer is.
+/// A server to compare with.
 #[derive(Debug, Clone, Copy)]
 pub struct Peer {
-    /// As tables call it.
+    /// The name in the tables.
     pub name: &'static str,
     program: Program,
     nodes: u16,
-    /// How nodes reach each other through Redis; a single one does without.
+    /// The Redis adapter that connects the nodes. A single node has none.
     adapter: Option<&'static str>,
 }
 
@@ -37,7 +37,7 @@ enum Program {
     SocketIo,
 }
 
-/// All of them.
+/// All servers to compare with.
 pub const PEERS: [Peer; 7] = [
     Peer::single(BARE, Program::Bare),
     BARE_ON_DISK,
@@ -47,15 +47,15 @@ pub const PEERS: [Peer; 7] = [
     Peer::cluster("socket.io x 3, Redis", Program::SocketIo, "pubsub"),
     Peer::cluster("socket.io x 3, Redis Streams", Program::SocketIo, "streams"),
 ];
-/// The physical limit.
+/// The name of the baseline.
 pub const BARE: &str = "bare loop of writes";
-/// The same for three nodes that keep what they are given. The first one leads.
+/// The baseline for three nodes that store events on disk. The first node leads.
 pub const BARE_ON_DISK: Peer = Peer {
     nodes: 3,
     ..Peer::single("bare x 3, on disk", Program::Bare)
 };
 
-/// A peer's processes; they end with it.
+/// A server's processes. Dropping the value stops them.
 #[derive(Debug)]
 pub struct RunningPeer {
     /// Where clients connect.
@@ -66,7 +66,7 @@ pub struct RunningPeer {
 }
 
 impl RunningPeer {
-    /// Process ids, Redis's too.
+    /// Process ids, including that of Redis.
     #[must_use]
     pub fn pids(&self) -> Vec<u32> {
         self.processes.iter().filter_map(NodeProcess::pid).collect()
@@ -92,10 +92,10 @@ impl Peer {
         }
     }
 
-    /// Starts its servers and waits until they listen.
+    /// Starts the servers and waits until they listen.
     ///
     /// # Errors
-    /// When one does not; the text names it and shows its last words.
+    /// When a server does not listen. The error names it and contains its last output.
     pub async fn start(&self) -> io::Result<RunningPeer> {
         let (ports, dir) = (PortBlock::claim()?, tempfile::tempdir()?);
         let mut processes = Vec::new();
@@ -163,7 +163,7 @@ fn launch(name: &str, binary: PathBuf, args: &[&str], dir: &Path) -> Launch {
     launch.bound()
 }
 
-/// Starts a server, and waits until it takes connections.
+/// Starts a server, and waits until it accepts connections.
 async fn listening(launch: Launch, addr: SocketAddr) -> io::Result<NodeProcess> {
     let (name, started) = (launch.name.clone(), Instant::now());
     let process = NodeProcess::start(launch)?;

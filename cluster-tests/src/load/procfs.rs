@@ -1,10 +1,10 @@
-//! CPU time and memory of processes, from `/proc`.
+//! Reads the CPU time and memory of processes from `/proc`.
 
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-/// `USER_HZ`, in which `/proc` counts; 100 on every Linux that matters.
+/// `USER_HZ`, the unit of times in `/proc`. It is 100 on all common Linux systems.
 const TICKS_PER_SECOND: u64 = 100;
 
 /// User and system time of a process so far; zero when it is gone.
@@ -13,7 +13,7 @@ pub fn cpu_time(pid: u32) -> Duration {
     time_in(Path::new(&format!("/proc/{pid}")))
 }
 
-/// The same for each of its threads, the busiest first.
+/// The CPU time of each thread of a process, the busiest first.
 #[must_use]
 pub fn thread_times(pid: u32) -> Vec<Duration> {
     let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter();
@@ -25,7 +25,7 @@ pub fn thread_times(pid: u32) -> Vec<Duration> {
 
 fn time_in(folder: &Path) -> Duration {
     let stat = fs::read_to_string(folder.join("stat")).unwrap_or_default();
-    // The name may hold anything, parentheses too; what follows it starts at field 3.
+    // The name may contain any character, including parentheses. Field 3 follows it.
     let fields = stat.rsplit_once(')').map_or("", |(_, fields)| fields);
     let times = fields.split_whitespace().skip(11).take(2);
     ticks(times.filter_map(|field| field.parse::<u64>().ok()).sum())

@@ -1,5 +1,5 @@
-//! Many connections, each of which publishes and waits for its acknowledgement: how many durable
-//! publishes a second, and how long each takes. The same for us and for a peer.
+//! Measures the throughput and latency of durable publishes over many connections, each of which
+//! waits for its acknowledgement. Works for Roomcast and for other servers.
 
 use std::io;
 use std::sync::Arc;
@@ -22,16 +22,16 @@ pub trait Publishing: Send + 'static {
     fn publish(&mut self) -> impl Future<Output = io::Result<()>> + Send;
 }
 
-/// What a period came to.
+/// The result of a measurement.
 #[derive(Debug, Clone, Copy)]
 pub struct Rate {
-    /// Acknowledged publishes a second.
+    /// Acknowledged publishes per second.
     pub per_second: f64,
-    /// Half of them took no longer, milliseconds.
+    /// The median latency in milliseconds.
     pub p50_ms: f64,
-    /// 99 of 100 took no longer, milliseconds.
+    /// The 99th percentile of the latency in milliseconds.
     pub p99_ms: f64,
-    /// Acknowledged since the first, those of the warm-up too.
+    /// All acknowledged publishes, including those of the warm-up.
     pub total: u64,
 }
 
@@ -45,10 +45,10 @@ struct Shared {
     ages_us: Mutex<Vec<u32>>,
 }
 
-/// Publishes on all connections at once: for a while without counting, then for `period`.
+/// Publishes on all connections concurrently: first as a warm-up, then for `period`.
 ///
 /// # Errors
-/// When a connection ends, or a publish is refused.
+/// When a connection ends, or a publish is rejected.
 pub async fn measure<P: Publishing>(
     connections: Vec<P>,
     warm_up: Duration,
@@ -78,10 +78,10 @@ pub async fn measure<P: Publishing>(
     })
 }
 
-/// Publishes this many on each connection, all connections at once.
+/// Publishes `count` events on each connection, on all connections concurrently.
 ///
 /// # Errors
-/// When a connection ends, or a publish is refused.
+/// When a connection ends, or a publish is rejected.
 pub async fn publish_each<P: Publishing>(connections: Vec<P>, count: u64) -> io::Result<()> {
     let mut tasks = JoinSet::new();
     for mut connection in connections {
@@ -113,18 +113,18 @@ async fn publish_on<P: Publishing>(mut connection: P, shared: Arc<Shared>) -> io
     Ok(())
 }
 
-/// Which rooms events go to, by their number: `nobody`, or one of many in turn.
+/// Maps event numbers to rooms: always `nobody`, or one of many rooms in turn.
 #[derive(Debug, Clone, Copy)]
 struct Spread {
     /// The next event's number.
     next: u64,
-    /// Added for each.
+    /// The increment per event.
     step: u64,
-    /// Number of rooms; 0: only the one without members.
+    /// The number of rooms. With 0, all events go to the room without members.
     rooms: u64,
 }
 
-/// A socket of ours that publishes, to a room that nobody is in unless told otherwise.
+/// A socket that publishes to Roomcast, by default to a room without members.
 #[derive(Debug)]
 pub struct Publisher {
     socket: LeanSocket,
@@ -134,13 +134,13 @@ pub struct Publisher {
 }
 
 impl Publisher {
-    /// Over a connected socket, with payloads of [`PAYLOAD_BYTES`].
+    /// Wraps a connected socket, with payloads of [`PAYLOAD_BYTES`].
     #[must_use]
     pub fn new(socket: LeanSocket) -> Self {
         Self::with_bytes(socket, PAYLOAD_BYTES)
     }
 
-    /// With payloads of another size.
+    /// Wraps a connected socket, with payloads of `bytes` bytes.
     #[must_use]
     pub fn with_bytes(socket: LeanSocket, bytes: usize) -> Self {
         Self {
@@ -155,8 +155,8 @@ impl Publisher {
         }
     }
 
-    /// To the rooms `r0`, `r1`, … in turn: this is publisher `number` of `count`, whose events are
-    /// numbered in turn too.
+    /// Publishes to the rooms `r0`, `r1`, … in turn, as publisher `number` of `count`. The event
+    /// numbers of the publishers interleave.
     #[must_use]
     pub fn over_rooms(mut self, rooms: u64, number: u64, count: u64) -> Self {
         self.spread = Spread {
@@ -187,8 +187,8 @@ impl Publishing for Publisher {
     }
 }
 
-/// A socket that asks for a small answer and waits for it: for the members of a room without any,
-/// of which it wants none.
+/// A socket that sends requests with a small acknowledgement: it asks for zero members of an empty
+/// room.
 #[derive(Debug)]
 pub struct Asker {
     socket: LeanSocket,
@@ -196,7 +196,7 @@ pub struct Asker {
 }
 
 impl Asker {
-    /// Over a connected socket.
+    /// Wraps a connected socket.
     #[must_use]
     pub fn new(socket: LeanSocket) -> Self {
         Self { socket, seq: 1 }
@@ -212,7 +212,7 @@ impl Publishing for Asker {
     }
 }
 
-/// Sends an event, and waits until it is answered by an ok.
+/// Sends an event, and waits for a successful acknowledgement.
 async fn ask(socket: &mut LeanSocket, event: &str) -> io::Result<()> {
     socket.send(event.as_bytes()).await?;
     let (mut acked, mut refused) = (false, None);

@@ -1,4 +1,4 @@
-//! Many sockets in one room that count what they receive, shared with the one that speaks.
+//! Many sockets in one room that count their deliveries in a tally shared with the publisher.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,30 +15,30 @@ use tokio::time::timeout;
 use super::ages::Ages;
 use super::socket::LeanSocket;
 
-/// The room's name, and the beginning of each event in it.
+/// The room's name, and the prefix of each event in the room.
 pub const ROOM: &str = "bench";
 const EVENT_PREFIX: &[u8] = b"42[\"m\",";
 /// Connects in flight.
 const CONNECTING: usize = 64;
-/// A join that is not answered by then is sent again, a few times: socketioxide ignores what comes
-/// before its own handler of the connection has run.
+/// An unacknowledged join is retried a few times at this interval, because socketioxide ignores
+/// events that arrive before its connection handler has run.
 const JOINED_WITHIN: Duration = Duration::from_secs(1);
 const JOINS_MAX: usize = 10;
-/// One in so many sockets measures how old events are when they arrive.
+/// One in this many sockets measures the delivery latency.
 const SAMPLED: usize = 50;
-/// Events on their way at most, a power of two.
+/// The maximum number of events in flight, a power of two.
 const RING: usize = 4096;
 
 /// Whether an event counts among those in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Place {
-    /// The event took one of the places.
+    /// The event holds a permit.
     Held,
-    /// The event took no place, so none comes back.
+    /// The event holds no permit, so none is released.
     None,
 }
 
-/// What the sockets of a room and its speaker share.
+/// The counters that a room's sockets and its publisher share.
 #[derive(Debug)]
 pub struct Tally {
     started: Instant,
@@ -46,15 +46,15 @@ pub struct Tally {
     pub deliveries: AtomicU64,
     /// Sockets whose connection ended, or that received events out of order.
     pub faults: AtomicU64,
-    /// Free places for events that not all sockets have received.
+    /// Permits for events that not all sockets have received yet.
     pub places: Semaphore,
-    /// Sockets that have still to receive the event of this slot.
+    /// For each slot, the number of sockets that have yet to receive its event.
     missing: Vec<AtomicU32>,
-    /// When it was sent, in microseconds since `started`.
+    /// For each slot, when its event was sent, in microseconds since `started`.
     sent_us: Vec<AtomicU64>,
-    /// Ages in microseconds.
+    /// Delivery latencies in microseconds.
     ages_us: Mutex<Vec<u32>>,
-    /// Whether ages are taken.
+    /// Whether latencies are recorded.
     pub sampling: AtomicBool,
     /// Sockets that receive each event.
     sockets: u32,
@@ -63,13 +63,13 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// For this many sockets in one room, and at most `places` events in flight.
+    /// A tally for `sockets` sockets in one room, and at most `places` events in flight.
     #[must_use]
     pub fn new(sockets: usize, places: usize) -> Arc<Self> {
         Arc::new(Self::empty(sockets, places))
     }
 
-    /// For many rooms with this many sockets each, and at most `places` events in flight.
+    /// A tally for many rooms of `members` sockets each, and at most `places` events in flight.
     #[must_use]
     pub fn of_rooms(members: usize, places: usize) -> Arc<Self> {
         Arc::new(Self {
@@ -97,7 +97,8 @@ impl Tally {
         u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX)
     }
 
-    /// An event is about to be sent; its place, if it holds one, is free when all have received it.
+    /// Records an event before it is sent. Its permit, if any, is released when all sockets have
+    /// received it.
     pub fn sent(&self, seq: u64, place: Place) {
         let slot = slot(seq);
         let missing = match place {
@@ -124,13 +125,13 @@ impl Tally {
         }
     }
 
-    /// Takes the ages so far.
+    /// Takes the latencies recorded so far.
     #[must_use]
     pub fn take_ages(&self) -> Ages {
         Ages::new(std::mem::take(&mut *self.ages_us.lock()))
     }
 
-    /// Deliveries that are missing of so many events.
+    /// The number of missing deliveries after `events` events.
     #[must_use]
     pub fn missing(&self, events: u64) -> u64 {
         (events * u64::from(self.sockets)).saturating_sub(self.deliveries.load(Ordering::Relaxed))
@@ -141,13 +142,12 @@ fn slot(seq: u64) -> usize {
     usize::try_from(seq % RING as u64).unwrap_or(0)
 }
 
-/// How a socket comes to its WebSocket.
+/// How a socket opens its WebSocket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Way {
     /// The socket begins with a WebSocket.
     WebSocket,
-    /// The socket begins with a WebSocket, over a connection that takes in little of what is not
-    /// read.
+    /// The socket begins with a WebSocket that has a small receive buffer.
     Narrow,
     /// The socket begins with polling at one node, and upgrades at the next.
     Polling,
@@ -156,7 +156,7 @@ pub enum Way {
 /// Connects `count` sockets over the nodes in turn, each in `room`.
 ///
 /// # Errors
-/// When one is refused.
+/// When a socket is rejected.
 pub async fn connect(
     nodes: &[SocketAddr],
     way: Way,
@@ -166,10 +166,10 @@ pub async fn connect(
     connect_to_rooms(nodes, way, count, &[room.to_owned()]).await
 }
 
-/// The same over several rooms in turn.
+/// Connects sockets to several rooms in turn.
 ///
 /// # Errors
-/// When one is refused.
+/// When a socket is rejected.
 pub async fn connect_to_rooms(
     nodes: &[SocketAddr],
     way: Way,
@@ -212,7 +212,7 @@ pub fn listen(sockets: Vec<LeanSocket>, tally: &Arc<Tally>) -> JoinSet<()> {
     listeners
 }
 
-/// Lets the sockets read a byte each second until the set is dropped.
+/// Lets the sockets read one byte per second until the set is dropped.
 #[must_use]
 pub fn sip(sockets: Vec<LeanSocket>, tally: &Arc<Tally>) -> JoinSet<()> {
     let mut sipping = JoinSet::new();

@@ -1,4 +1,4 @@
-//! One Socket.IO connection, frame by frame: what arrives is looked at in the read buffer.
+//! A minimal Socket.IO connection that inspects incoming frames in its read buffer.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -9,9 +9,9 @@ use tokio::net::{TcpSocket, TcpStream};
 use crate::http::{self, Answer};
 use crate::wire::narrow;
 
-/// Grows when a frame does not fit.
+/// The initial buffer size. The buffer grows when a frame does not fit.
 const BUFFER_BYTES: usize = 8 * 1024;
-/// A handshake answer that is longer is none.
+/// The size limit of a handshake response.
 const HEAD_BYTES_MAX: usize = 4 * 1024;
 
 /// A connection after its WebSocket handshake.
@@ -26,41 +26,41 @@ pub struct LeanSocket {
 }
 
 impl LeanSocket {
-    /// Upgrades and connects the main namespace.
+    /// Opens a WebSocket and connects to the main namespace.
     ///
     /// # Errors
-    /// When the server refuses one of them.
+    /// When the server rejects the handshake or the CONNECT.
     pub async fn connect(addr: SocketAddr) -> io::Result<Self> {
         let mut socket = Self::open(addr).await?;
         socket.begin(addr, "").await?;
         Ok(socket)
     }
 
-    /// The same with something in CONNECT's payload (JSON, an object); answers with the server's.
+    /// Connects with a JSON object as the CONNECT payload, and also returns the server's payload.
     ///
     /// # Errors
-    /// When the server refuses one of them.
+    /// When the server rejects the handshake or the CONNECT.
     pub async fn connect_with(addr: SocketAddr, auth: &str) -> io::Result<(Self, String)> {
         let mut socket = Self::open(addr).await?;
         let mut answer = socket.begin(addr, auth).await?;
         Ok((socket, answer.split_off(2)))
     }
 
-    /// The same over a connection that takes in little of what is not read.
+    /// Connects with a small receive buffer.
     ///
     /// # Errors
-    /// When the server refuses one of them.
+    /// When the server rejects the handshake or the CONNECT.
     pub async fn connect_narrow(addr: SocketAddr) -> io::Result<Self> {
         let mut socket = Self::over(narrow(addr).await?)?;
         socket.begin(addr, "").await?;
         Ok(socket)
     }
 
-    /// As a stock client does it behind a balancer: connects over polling at one node, and upgrades
-    /// at another.
+    /// Connects over polling at one node and upgrades at another, like an unmodified client behind
+    /// a load balancer.
     ///
     /// # Errors
-    /// When a server refuses one of them.
+    /// When a server rejects the handshake, the CONNECT or the upgrade.
     pub async fn connect_by_polling(first: SocketAddr, second: SocketAddr) -> io::Result<Self> {
         const POLLING: &str = "/socket.io/?EIO=4&transport=polling&roomcast=1";
         let body = |answer: Result<Answer, _>| match answer {
@@ -85,10 +85,10 @@ impl LeanSocket {
         Ok(socket)
     }
 
-    /// As [`LeanSocket::connect`], from an address of this machine's choice.
+    /// Like [`LeanSocket::connect`], from a given local address.
     ///
     /// # Errors
-    /// When the server refuses one of them.
+    /// When the server rejects the handshake or the CONNECT.
     pub async fn connect_from(source: Ipv4Addr, addr: SocketAddr) -> io::Result<Self> {
         let socket = TcpSocket::new_v4()?;
         socket.bind((source, 0).into())?;
@@ -97,7 +97,7 @@ impl LeanSocket {
         Ok(socket)
     }
 
-    /// The connection itself, for whoever wants to write and read at the same time.
+    /// Returns the TCP stream, for concurrent reads and writes.
     #[must_use]
     pub fn into_stream(self) -> TcpStream {
         self.stream
@@ -107,7 +107,7 @@ impl LeanSocket {
         Self::over(TcpStream::connect(addr).await?)
     }
 
-    /// The whole of the server's CONNECT.
+    /// Connects, and returns the server's whole CONNECT packet.
     async fn begin(&mut self, addr: SocketAddr, auth: &str) -> io::Result<String> {
         self.upgrade(addr, "").await?;
         self.wait_for(b"0{").await?;
@@ -155,7 +155,7 @@ impl LeanSocket {
     /// Connects another namespace.
     ///
     /// # Errors
-    /// When the server refuses it, or the connection ends first.
+    /// When the server rejects it, or the connection ends first.
     pub async fn enter(&mut self, namespace: &str) -> io::Result<()> {
         self.send(format!("40{namespace},").as_bytes()).await?;
         self.wait_for(format!("40{namespace},{{").as_bytes())
@@ -183,8 +183,8 @@ impl LeanSocket {
         self.stream.write_all(&self.frame).await
     }
 
-    /// Reads once, if nothing is there yet, and hands over each complete message that is no ping.
-    /// Pings are answered. Cancel safe until the read is done.
+    /// Reads once if the buffer has no message, and passes each complete message except pings to
+    /// `heed`. Responds to pings. Cancel safe until the read completes.
     ///
     /// # Errors
     /// When the connection ends.
@@ -195,7 +195,7 @@ impl LeanSocket {
         self.take(&mut heed).await
     }
 
-    /// Takes one byte from the connection, whatever it means.
+    /// Reads and discards one byte.
     ///
     /// # Errors
     /// When the connection ends.
@@ -223,11 +223,11 @@ impl LeanSocket {
         Ok(())
     }
 
-    /// Reads up to the first message that begins so; what comes behind it is left to be read.
+    /// Reads up to the first message with this prefix. Later messages stay unread.
     async fn wait_for(&mut self, prefix: &[u8]) -> io::Result<String> {
         loop {
             let message = self.next().await?;
-            // A refusal has the length of no promise.
+            // Fail on a rejection, whatever prefix is expected.
             if message.starts_with(b"44") || message.starts_with(b"430[{\"ok\":false") {
                 return Err(io::Error::other(
                     String::from_utf8_lossy(&message).into_owned(),
@@ -239,7 +239,7 @@ impl LeanSocket {
         }
     }
 
-    /// The next message that is no ping.
+    /// The next message that is not a ping.
     async fn next(&mut self) -> io::Result<Vec<u8>> {
         loop {
             let Some((opcode, start, end)) = frame_at(&self.buffer[..self.filled]) else {
@@ -299,8 +299,8 @@ fn put_head(frame: &mut Vec<u8>, mask: u8, length: usize) {
     }
 }
 
-/// Opcode, start and end of the payload of the frame at the start; `None` while it is not whole.
-/// What is masked has to have the zero mask.
+/// The opcode and the payload range of the first frame, or `None` if it is incomplete. A masked
+/// frame must use the zero mask.
 #[must_use]
 pub fn frame_at(bytes: &[u8]) -> Option<(u8, usize, usize)> {
     let (first, second) = (*bytes.first()?, *bytes.get(1)?);

@@ -1,5 +1,5 @@
-//! The one socket that publishes: at a pace, as fast as the room receives, or as fast as publishes
-//! are acknowledged.
+//! A single publishing socket. It sends at a fixed rate, as fast as the room receives, or as fast
+//! as publishes are acknowledged.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -12,17 +12,17 @@ use super::socket::LeanSocket;
 
 /// Bytes of text in each event.
 const BODY_BYTES: usize = 128;
-/// What is in flight at the end has this long to be acknowledged.
+/// How long publishes in flight at the end may take to be acknowledged.
 const SETTLE: Duration = Duration::from_secs(5);
 
-/// What limits the sending.
+/// What limits the send rate.
 #[derive(Debug, Clone, Copy)]
 pub enum Pace {
-    /// So many events a second, whatever the room does.
+    /// A fixed number of events per second.
     PerSecond(u32),
-    /// The room's places: an event holds one until all sockets have received it.
+    /// The tally's permits: an event holds one until all sockets have received it.
     Places,
-    /// So many events at most that are not acknowledged.
+    /// A maximum number of unacknowledged events.
     Outstanding(u64),
 }
 
@@ -30,7 +30,7 @@ pub enum Pace {
 #[derive(Debug)]
 pub struct Speaker {
     socket: LeanSocket,
-    /// Each event goes to one of them, at random.
+    /// Each event goes to one of these rooms, at random.
     rooms: Vec<String>,
     body: String,
     seq: u64,
@@ -38,14 +38,14 @@ pub struct Speaker {
     refused: u64,
 }
 
-/// What a period of speaking came to.
+/// The result of a publishing period.
 #[derive(Debug, Clone, Copy)]
 pub struct Spoken {
     /// Acknowledged within the period.
     pub acked: u64,
-    /// Answered by anything but ok.
+    /// Acknowledged with an error.
     pub refused: u64,
-    /// How long it was.
+    /// The length of the period.
     pub elapsed: Duration,
 }
 
@@ -76,7 +76,7 @@ impl Speaker {
         }
     }
 
-    /// The same, with so many bytes of text in each event.
+    /// Sets the number of bytes of text in each event.
     #[must_use]
     pub fn with_body(mut self, bytes: usize) -> Self {
         self.body = "x".repeat(bytes);
@@ -157,7 +157,7 @@ impl Speaker {
             .await
     }
 
-    /// Waits for the acknowledgements of what is in flight.
+    /// Waits for the acknowledgements of the publishes in flight.
     async fn settle(&mut self) -> io::Result<()> {
         let end = TokioInstant::now() + SETTLE;
         while self.acked + self.refused < self.seq {

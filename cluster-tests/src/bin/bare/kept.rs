@@ -1,7 +1,8 @@
-//! The least that an event costs which three nodes keep on disk: the first one orders all events,
-//! each writes and syncs them, and once two have done so all deliver them. Connects and joins go
-//! the same way, and the first node sends heartbeats. Nothing is elected, read again or repaired,
-//! and whatever goes wrong ends the node: it is no server either.
+//! A baseline for the minimum cost of an event that three nodes store on disk.
+//!
+//! The first node orders all events. Each node writes and syncs them, and all deliver them once two
+//! have synced. Connects and joins take the same path, and the first node sends heartbeats. There
+//! is no election, replay or repair, and any error ends the process.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -17,45 +18,45 @@ use tokio::sync::Notify;
 use crate::{Event, Rooms, send};
 
 const NODES: usize = 3;
-/// More than is on its way between two nodes.
+/// More than is ever in flight between two nodes.
 const READ_BYTES: usize = 1024 * 1024;
 /// 64 MiB: more than a measurement writes in small pieces.
 const ZEROED_PAGES: usize = 16 * 1024;
 const DIAL_EVERY: Duration = Duration::from_millis(20);
-/// As often as a leader of Roomcast shows that it lives.
+/// The heartbeat interval of a Roomcast leader.
 const BEAT_EVERY: Duration = Duration::from_millis(150);
 
-/// Between nodes: a kind, whom the event came from, the length of what follows.
+/// The header of a peer message: its kind, the event's origin node, and the payload length.
 const HEAD_BYTES: usize = 6;
 const EVENT: u8 = 0;
-/// With a number of events, as the next.
+/// Like the next kind, this message carries an event count.
 const SYNCED: u8 = 1;
 const DELIVER: u8 = 2;
-/// Asks for a [`SYNCED`].
+/// Requests a [`SYNCED`].
 const BEAT: u8 = 3;
 
 /// One of the nodes.
 pub(crate) struct Node {
-    /// The first one, 0, leads.
+    /// Node 0 is the leader.
     number: u8,
     file: File,
     rooms: Rc<Rooms>,
-    /// The leader has one to each other node, they have one to it.
+    /// The leader has a link to each follower, and each follower has one to the leader.
     links: Vec<(u8, TcpStream)>,
-    /// Messages that the leader has to write and pass on.
+    /// Messages that the leader has yet to write and replicate.
     new: RefCell<Vec<u8>>,
     has_new: Notify,
-    /// Not yet delivered, with whom they came from.
+    /// Undelivered events, each with its origin node.
     open: RefCell<VecDeque<(u8, Event)>>,
     delivered: Cell<u64>,
-    /// How many events each node has on disk, as the leader knows.
+    /// The number of events that each node has synced, as known to the leader.
     synced: Cell<[u64; NODES]>,
-    /// Clients that published here, and what they are to hear.
+    /// Local publishers that wait, each with its acknowledgement.
     waiting: RefCell<VecDeque<(Rc<TcpStream>, Vec<u8>)>>,
 }
 
 impl Node {
-    /// Joins the others; `leader` is where the first one listens for them.
+    /// Connects to the other nodes. `leader` is the peer address of the first node.
     pub(crate) async fn start(
         number: &str,
         file: &str,
@@ -96,7 +97,7 @@ impl Node {
         std::process::exit(1);
     }
 
-    /// Keeps an event that a client published here, delivers it everywhere, then answers.
+    /// Stores a local client's event, delivers it on all nodes, then acknowledges it.
     pub(crate) fn publish(
         &self,
         event: &Event,
@@ -120,7 +121,7 @@ impl Node {
         self.has_new.notify_one();
     }
 
-    /// At the leader: whatever came in since the last sync shares the next one.
+    /// The leader's loop. All messages that arrived since the last sync share the next sync.
     async fn order(&self) -> io::Result<()> {
         loop {
             self.has_new.notified().await;
@@ -147,7 +148,7 @@ impl Node {
         self.delivered.get() + self.open.borrow().len() as u64
     }
 
-    /// Writes messages to disk; answers how many events this node has kept.
+    /// Writes messages to disk, and returns the number of events that this node has stored.
     fn keep(&self, messages: &[u8]) -> io::Result<u64> {
         (&self.file).write_all(messages)?;
         self.file.sync_data()?;
@@ -165,7 +166,7 @@ impl Node {
         Ok(self.kept())
     }
 
-    /// At the leader: what two nodes have is delivered.
+    /// At the leader: records a node's sync, and delivers the events that two nodes have.
     fn has_synced(&self, node: u8, count: u64) -> io::Result<()> {
         let mut synced = self.synced.get();
         synced[usize::from(node)] = count;
@@ -196,7 +197,7 @@ impl Node {
         Ok(())
     }
 
-    /// Reads what another node says.
+    /// Reads the messages of a peer.
     async fn hear(&self, link: usize) -> io::Result<()> {
         let (other, stream) = &self.links[link];
         let (mut read, mut filled) = (vec![0; READ_BYTES], 0);
@@ -237,7 +238,7 @@ impl Node {
     }
 }
 
-/// A file whose blocks are in use already: a sync then has nothing to write but the data.
+/// Creates a file with allocated blocks, so that a sync writes only the data.
 fn zeroed(path: &str) -> io::Result<File> {
     let mut file = File::create(path)?;
     for _ in 0..ZEROED_PAGES {
@@ -276,7 +277,8 @@ fn message(kind: u8, from: u8, content: &[u8]) -> Vec<u8> {
     [&[kind, from], &length.to_le_bytes()[..], content].concat()
 }
 
-/// Kind, sender and content of the first message, and what follows it; `None` until it is whole.
+/// Parses the first message into kind, sender, payload and the remaining bytes. Returns `None` if
+/// the message is incomplete.
 fn next(bytes: &[u8]) -> Option<(u8, u8, &[u8], &[u8])> {
     let (head, rest) = bytes.split_at_checked(HEAD_BYTES)?;
     let length = u32::from_le_bytes(head[2..].try_into().ok()?);
@@ -284,7 +286,7 @@ fn next(bytes: &[u8]) -> Option<(u8, u8, &[u8], &[u8])> {
     Some((head[0], head[1], content, rest))
 }
 
-/// All or nothing: what is on its way fits the socket's buffers.
+/// Writes all bytes or fails. The data in flight always fits the socket's buffers.
 fn write(stream: &TcpStream, bytes: &[u8]) -> io::Result<()> {
     match stream.try_write(bytes)? == bytes.len() {
         true => Ok(()),

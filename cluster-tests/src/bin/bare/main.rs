@@ -1,11 +1,13 @@
-//! What the sockets themselves cost: the peer that `make bench PEERS=1` holds all others against.
-//! One thread writes a frame that is made once to each socket of a room, with a plain write. It
-//! has no queues and waits for no pong; whoever reads too slowly loses events: it is no server.
+//! A baseline for the cost of the sockets alone, with which `make bench PEERS=1` compares all
+//! servers.
 //!
-//! `bare ADDRESS`. It knows `join` and `publish`, and answers whatever else asks for an answer.
-//! Frames come as the load generator writes them: whole, and masked by the zero key.
+//! One thread encodes a frame once and writes it to each socket of a room. There are no queues and
+//! no ping timeouts, and a slow reader loses events, so this is not a usable server.
 //!
-//! `bare ADDRESS NODE FILE LEADER` is one of three that keep what is published: see [`kept`].
+//! `bare ADDRESS` handles `join` and `publish`, and acknowledges any other event that asks for it.
+//! Frames must be as the load generator writes them: unfragmented, and masked with the zero key.
+//!
+//! `bare ADDRESS NODE FILE LEADER` runs one of three nodes that store events: see [`kept`].
 
 mod kept;
 
@@ -20,22 +22,22 @@ use roomcast_cluster_tests::load::socket::{frame_at, put_server_frame};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::LocalSet;
 
-/// The answer to the key that the load generator sends.
+/// The handshake response for the key that the load generator sends.
 const UPGRADED: &[u8] = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\n\
     Upgrade: websocket\r\nSec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n\r\n";
 const OPENED: &[u8] = br#"0{"sid":"s","upgrades":[],"pingInterval":25000,"pingTimeout":20000}"#;
 const PING_EVERY: Duration = Duration::from_secs(25);
-/// More than the load generator has on its way.
+/// More than the load generator has in flight.
 const READ_BYTES: usize = 256 * 1024;
 
-/// What a room's sockets get.
+/// An event for the sockets of a room.
 struct Event {
     room: Vec<u8>,
-    /// As it is written to each.
+    /// The encoded frame.
     frame: Vec<u8>,
 }
 
-/// Who is in which room.
+/// The members of each room.
 #[derive(Default)]
 struct Rooms(RefCell<HashMap<Vec<u8>, Vec<Rc<TcpStream>>>>);
 
@@ -48,12 +50,12 @@ impl Rooms {
 
     fn deliver(&self, event: &Event) {
         for member in self.0.borrow().get(&event.room).into_iter().flatten() {
-            // Who does not keep up misses it.
+            // A slow reader misses the event.
             let _written = member.try_write(&event.frame);
         }
     }
 
-    /// All at once, which costs least. Each socket of the load generator is in one room.
+    /// Pings all sockets together, which is cheapest. Each load generator socket is in one room.
     async fn ping(self: Rc<Self>) {
         loop {
             tokio::time::sleep(PING_EVERY).await;
@@ -64,11 +66,11 @@ impl Rooms {
     }
 }
 
-/// What all connections share.
+/// The state that all connections share.
 struct Server {
     rooms: Rc<Rooms>,
     read: RefCell<Vec<u8>>,
-    /// Where events go first, if they are kept.
+    /// The node that stores events before delivery, if any.
     node: Option<Rc<Node>>,
 }
 
@@ -98,7 +100,7 @@ fn main() -> io::Result<()> {
             let (stream, _) = listener.accept().await?;
             let server = Rc::clone(&server);
             tokio::task::spawn_local(async move {
-                // It ends with its connection.
+                // The task ends with its connection.
                 let _ended = server.serve(Rc::new(stream)).await;
             });
         }
@@ -134,7 +136,7 @@ impl Server {
         if text == b"40" {
             return self.note(stream, text, br#"40{"sid":"s"}"#);
         }
-        // `42`, the number of the answer, and an array with the event's name.
+        // The packet is `42`, the acknowledgement id, and an array that starts with the event name.
         let Some(array) = text.iter().position(|byte| *byte == b'[') else {
             return Ok(());
         };
@@ -165,7 +167,8 @@ impl Server {
         send(stream, &answer)
     }
 
-    /// Answers a connect or a join; one of three nodes keeps it first, as an event for nobody.
+    /// Responds to a connect or a join. A cluster node first stores it as an event without
+    /// recipients.
     fn note(&self, stream: &Rc<TcpStream>, text: &[u8], answer: &[u8]) -> io::Result<()> {
         let Some(node) = &self.node else {
             return send(stream, answer);

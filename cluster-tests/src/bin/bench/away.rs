@@ -1,4 +1,4 @@
-//! A socket that goes and comes back as the same.
+//! A socket that disconnects and recovers its session.
 
 use std::io;
 use std::net::SocketAddr;
@@ -6,15 +6,15 @@ use std::net::SocketAddr;
 use roomcast_cluster_tests::load::socket::LeanSocket;
 use serde_json::Value;
 
-/// What a socket comes back with.
+/// What a socket needs to recover its session.
 pub(crate) struct Away {
     auth: String,
-    /// Events that it misses.
+    /// The number of events that the socket misses.
     expected: u64,
 }
 
 impl Away {
-    /// Connects and joins; the socket is gone when it is dropped.
+    /// Connects and joins. Dropping the socket disconnects it.
     pub(crate) async fn join(
         addr: SocketAddr,
         room: &str,
@@ -28,7 +28,7 @@ impl Away {
         Ok((socket, Self { auth, expected }))
     }
 
-    /// Comes back and reads all it missed; how many there were.
+    /// Recovers the session, reads all missed events, and returns their number.
     pub(crate) async fn resume(&self, addr: SocketAddr) -> io::Result<u64> {
         let (mut socket, _) = LeanSocket::connect_with(addr, &self.auth).await?;
         let mut events = 0;

@@ -1,5 +1,5 @@
-//! What every server can do: each measurement with Roomcast and, with `PEERS=1`, with its peers, in
-//! turn.
+//! Runs the measurements that every server supports: on Roomcast and, with `PEERS=1`, on each of
+//! the other servers.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,10 +13,10 @@ use roomcast_cluster_tests::process::NodeProcess;
 use crate::sheet::{OURS, Sheet};
 use crate::{Meter, Settings, echo, fan_out, idle, latency, rooms, spec_of};
 
-/// In the order in which they are measured.
+/// The measurements, in the order in which they run.
 const PARTS: [&str; 6] = ["fan_out", "rooms", "latency", "echo", "connect", "idle"];
 
-/// A running server, ours or a peer's, of one node or several.
+/// A running server under test, with one or more nodes.
 pub(crate) struct Server {
     pub(crate) name: String,
     pub(crate) clients: Vec<SocketAddr>,
@@ -40,7 +40,7 @@ impl Server {
         Meter::of(self.pids.clone())
     }
 
-    /// A socket that publishes. It is in a room of its own, so the server heeds it.
+    /// Connects a publishing socket. It joins its own room, so that the server handles its events.
     pub(crate) async fn speaker(&self, node: usize) -> io::Result<LeanSocket> {
         let nodes = &self.clients[node..=node];
         let mut sockets = connect(nodes, Way::WebSocket, 1, "speaker").await?;
@@ -50,12 +50,12 @@ impl Server {
 
 pub(crate) async fn run(settings: &Settings, sheet: &mut Sheet) -> io::Result<()> {
     for part in PARTS {
-        // Who measures idle connections measures their connects as well.
+        // The `idle` measurement includes the `connect` measurement.
         let is_twice = part == "connect" && settings.measures("idle");
         if !settings.measures(part) || is_twice {
             continue;
         }
-        // A fresh server for each, so that none inherits memory or log from another.
+        // Start a new server each time, so that no measurement inherits memory or a log.
         for count in [1, 3] {
             let cluster = Cluster::start(&spec_of(count)).await?;
             measure(part, settings, &Server::of(&cluster), sheet).await?;

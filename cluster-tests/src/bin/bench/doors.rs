@@ -1,4 +1,4 @@
-//! Durable publishes from outside, over gRPC and HTTP, beside those of sockets in the same run.
+//! Measures durable publishes over gRPC and HTTP, compared with sockets in the same run.
 
 use std::io;
 
@@ -9,10 +9,10 @@ use roomcast_cluster_tests::load::socket::LeanSocket;
 
 use crate::{Meter, Settings, Table, WARM_UP, spec_of};
 
-/// Events of one call, where it carries several.
+/// Events per batch call.
 const BATCH: usize = 100;
 
-/// For each door and number of publishers: events acknowledged a second, and how long a call takes.
+/// Measures acknowledged events per second and call latency, by protocol and publisher count.
 pub(crate) async fn doors(settings: &Settings, table: &mut Table) -> io::Result<()> {
     for nodes in [1, 3] {
         for count in [1, 64] {

@@ -1,4 +1,4 @@
-//! Durable publishes through one socket.
+//! Measures durable publishes through one socket.
 
 use std::io;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use roomcast_cluster_tests::stage::group_of;
 
 use crate::{Meter, Settings, Table, WARM_UP};
 
-/// Durable publishes a second through one WebSocket, at the leader and elsewhere.
+/// Measures durable publishes per second through one WebSocket, at the leader and at a follower.
 pub(crate) async fn durable(
     settings: &Settings,
     cluster: &Cluster,
@@ -48,8 +48,8 @@ pub(crate) async fn durable(
     Ok(())
 }
 
-/// Publishes for a period after a warm-up, with so many outstanding. Also the server CPU of each,
-/// in microseconds.
+/// Publishes for a period after a warm-up, with a fixed number in flight. Also returns the server
+/// CPU time per publish, in microseconds.
 pub(crate) async fn publish(
     settings: &Settings,
     cluster: &Cluster,

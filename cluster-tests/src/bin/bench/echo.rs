@@ -1,4 +1,4 @@
-//! Requests with a small answer.
+//! Measures requests with a small acknowledgement.
 
 use std::io;
 
@@ -9,7 +9,7 @@ use crate::contest::Server;
 use crate::sheet::Sheet;
 use crate::{Settings, WARM_UP};
 
-/// Asks over one socket, then over many, each of which waits for its answer.
+/// Sends requests over one socket, then over many. Each socket waits for its acknowledgement.
 pub(crate) async fn echo(
     settings: &Settings,
     server: &Server,

@@ -1,4 +1,4 @@
-//! One large room: what a delivery costs.
+//! Measures the cost of a delivery in one large room.
 
 use std::io;
 
@@ -12,10 +12,10 @@ use crate::heard::Talk;
 use crate::sheet::Sheet;
 use crate::{Settings, Table, spec_of};
 
-/// Of them at once at saturation.
+/// Events in flight at saturation.
 const IN_FLIGHT: usize = 8;
 const PACED_PER_SECOND: u32 = 60;
-/// Threads of a node's runtime, as on a machine with so many cores.
+/// Worker threads of a node, as on a machine with that many cores.
 const WORKERS: usize = 8;
 
 /// Publishes to one room, whose members are spread over the nodes.
@@ -39,7 +39,7 @@ pub(crate) async fn fan_out(
         .await
 }
 
-/// The same for sockets that upgraded at another node than the one where they began.
+/// Measures the fan-out to sockets that upgraded at a node other than their first.
 pub(crate) async fn upgrade(
     settings: &Settings,
     table: &mut Table,
@@ -59,7 +59,7 @@ pub(crate) async fn upgrade(
     Ok(())
 }
 
-/// How one room's work spreads over the threads of a node that is set up for more cores.
+/// Measures how one room's work spreads over the threads of a node configured for more cores.
 pub(crate) async fn threads(settings: &Settings, table: &mut Table) -> io::Result<()> {
     let mut spec = spec_of(1);
     spec.env = vec![("TOKIO_WORKER_THREADS".to_owned(), WORKERS.to_string())];

@@ -1,4 +1,5 @@
-//! What gateways cost the nodes that vote, above all a group's leader: one, and twenty.
+//! Measures the load that one and twenty gateways put on the voters, especially on a group's
+//! leader.
 
 use std::io;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use roomcast_cluster_tests::stage::group_of;
 use crate::{Meter, Settings, Table, WARM_UP, spec_of};
 
 const MEMBERS: usize = 3;
-/// In the room, at all gateways together.
+/// Room members across all gateways.
 const SOCKETS: usize = 100;
 const PER_SECOND: u32 = 200;
 

@@ -1,5 +1,4 @@
-//! What grows with the number of sockets, of rooms and of events, and how: each at ten times the
-//! size before.
+//! Measures how costs grow with the number of sockets, rooms and events, in steps of ten times.
 
 use std::io;
 use std::time::Duration;
@@ -15,16 +14,16 @@ use crate::log::back_after_kill;
 use crate::sheet::Sheet;
 use crate::{REST, Settings, Table, spec_of};
 
-/// A process may open 20,000 files where others have no more, and the bench is one.
+/// Some machines allow only 20,000 open files per process, and the benchmark is one process.
 const SOCKETS: [usize; 4] = [100, 1_000, 10_000, 18_000];
 const ROOMS: [usize; 3] = [1, 1_000, 100_000];
 const EVENTS: [u64; 2] = [100_000, 1_000_000];
-/// Of them at once to a room of many sockets.
+/// Events in flight to a large room.
 const IN_FLIGHT: usize = 8;
-/// Publishes that are not acknowledged.
+/// Unacknowledged publishes in flight.
 const OUTSTANDING: u64 = 512;
 
-/// See the module's text. One node, so that nothing else takes part.
+/// Runs the growth measurements on a single node, to exclude other influences.
 pub(crate) async fn growth(
     settings: &Settings,
     table: &mut Table,
@@ -54,7 +53,7 @@ pub(crate) async fn growth(
     Ok(())
 }
 
-/// Memory of a node that keeps so many events, and how long it takes to be back.
+/// Measures the memory and the restart time of a node that retains `events` events.
 async fn restart(events: u64, table: &mut Table) -> io::Result<()> {
     let spec = spec_of(1)
         .flag("--retention-min", "10m")

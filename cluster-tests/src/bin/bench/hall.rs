@@ -1,5 +1,5 @@
-//! One room with more sockets than a process may have files: three nodes hold them, and for each
-//! node this program runs once more, to listen.
+//! Measures one room with more sockets than a process may have open files. Three nodes hold the
+//! sockets, and one child process of this program per node acts as their clients.
 
 use std::io;
 use std::net::SocketAddr;
@@ -19,15 +19,15 @@ use crate::contest::Server;
 use crate::sheet::Sheet;
 use crate::{REST, Settings, spec_of};
 
-/// Makes this program a listener at that node.
+/// The variable that makes this program a listener, with the node's address as its value.
 pub(crate) const LISTEN_AT: &str = "LISTEN_AT";
-/// Sockets of the room, and publishes a second: as many deliveries in each.
+/// Room sizes and publishes per second. Each pair gives the same delivery rate.
 const HALLS: [(usize, u32); 3] = [(510, 100), (5_100, 10), (51_000, 1)];
-/// What is on its way at the end has this long to arrive.
+/// How long events in flight at the end may take to arrive.
 const ARRIVED_WITHIN: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(10);
 
-/// See the module's text.
+/// Measures each room size.
 pub(crate) async fn halls(settings: &Settings, sheet: &mut Sheet) -> io::Result<()> {
     for (count, per_second) in HALLS {
         let cluster = Cluster::start(&spec_of(3)).await?;
@@ -52,7 +52,7 @@ pub(crate) async fn halls(settings: &Settings, sheet: &mut Sheet) -> io::Result<
             ("lost or late", faults as f64),
         ];
         let title = format!("{count} sockets in a room, {per_second} publishes/s");
-        // No doubts: to the meter the listeners are others who disturb.
+        // No caveats: the meter would count the listeners as interference from other processes.
         sheet.add(&title, &server.name, &figures, Vec::new());
     }
     Ok(())
@@ -66,7 +66,7 @@ struct Listener {
 }
 
 impl Listener {
-    /// Returns when all its sockets are in the room.
+    /// Starts a listener, and waits until all its sockets are in the room.
     async fn start(node: SocketAddr, count: usize) -> io::Result<Self> {
         let mut process = Command::new(std::env::current_exe()?)
             .env(LISTEN_AT, node.to_string())
@@ -86,7 +86,7 @@ impl Listener {
         Ok(listener)
     }
 
-    /// Waits until so many events have arrived; how many did not, or out of order.
+    /// Waits for `events` events. Returns how many were missing or out of order.
     async fn faults_after(&mut self, events: u64) -> io::Result<u64> {
         let ask = format!("{events}\n");
         self.asks.write_all(ask.as_bytes()).await?;
@@ -96,7 +96,7 @@ impl Listener {
     }
 }
 
-/// The listener's side; it ends with its input.
+/// The main function of a listener. It ends when its standard input closes.
 pub(crate) async fn listen_at(node: &str, count: usize) -> io::Result<()> {
     let node = node.parse().map_err(io::Error::other)?;
     let tally = Tally::new(count, 0);

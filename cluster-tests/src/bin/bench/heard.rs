@@ -1,4 +1,4 @@
-//! A speaker heard by its listeners: what arrived, how fast, and what it cost.
+//! Measures one publisher and its receivers: deliveries, latency and CPU cost.
 
 use std::io;
 use std::sync::Arc;
@@ -15,11 +15,11 @@ use crate::WARM_UP;
 use crate::contest::Server;
 use crate::sheet::Sheet;
 
-/// What is on its way at the end has this long to arrive.
+/// How long events in flight at the end may take to arrive.
 const ARRIVED_WITHIN: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(50);
 
-/// One socket that publishes, and those that count what they receive.
+/// One publishing socket, and the sockets that count what they receive.
 pub(crate) struct Talk<'a> {
     server: &'a Server,
     speaker: Speaker,
@@ -28,7 +28,7 @@ pub(crate) struct Talk<'a> {
 }
 
 impl<'a> Talk<'a> {
-    /// The sockets are in these rooms, and count with the tally.
+    /// Starts a measurement with sockets that are in these rooms and count with the tally.
     pub(crate) async fn begin(
         server: &'a Server,
         rooms: Vec<String>,
@@ -45,7 +45,7 @@ impl<'a> Talk<'a> {
         })
     }
 
-    /// At a pace, then as fast as the tally's places, `in_flight`, come free.
+    /// Measures at a fixed rate, then at saturation with `in_flight` events in flight.
     pub(crate) async fn hear_both(
         &mut self,
         per_second: u32,
@@ -61,7 +61,7 @@ impl<'a> Talk<'a> {
         self.hear(Pace::Places, period, &saturated, sheet).await
     }
 
-    /// Speaks for a period after a warm-up, and notes what it came to.
+    /// Publishes for a period after a warm-up, and records the results.
     pub(crate) async fn hear(
         &mut self,
         pace: Pace,

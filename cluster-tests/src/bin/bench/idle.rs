@@ -1,4 +1,4 @@
-//! Connections that do nothing: what a connect costs, and what it costs to keep them.
+//! Measures the cost of a connect and of an idle connection.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -11,14 +11,14 @@ use crate::contest::Server;
 use crate::sheet::Sheet;
 use crate::{REST, Settings};
 
-/// One heartbeat of each connection.
+/// Long enough for one heartbeat of each connection.
 const HEARTBEAT: Duration = Duration::from_secs(25);
-/// For so long a server is measured without them.
+/// How long a server is measured without the connections.
 const EMPTY: Duration = Duration::from_secs(4);
-/// Connections that a server has seen before it is measured.
+/// Connections that warm up a server before it is measured.
 const WARM: usize = 200;
 
-/// The first connections of a server, which cost more than others.
+/// Opens a server's first connections, which cost more than later ones.
 pub(crate) async fn warm_up(server: &Server) -> io::Result<JoinSet<()>> {
     let sockets = connect(&server.clients, Way::WebSocket, WARM, "warm").await?;
     let warm = listen(sockets, &Tally::new(WARM, 0));
@@ -26,7 +26,7 @@ pub(crate) async fn warm_up(server: &Server) -> io::Result<JoinSet<()>> {
     Ok(warm)
 }
 
-/// CPU per connect. The connections stay until the set is dropped.
+/// Measures CPU time per connect. The connections stay open until the set is dropped.
 pub(crate) async fn connects(
     settings: &Settings,
     server: &Server,
@@ -47,7 +47,7 @@ pub(crate) async fn connects(
     Ok(listen(sockets, &Tally::new(count, 0)))
 }
 
-/// The same, then memory and CPU of the idle connections, heartbeats included.
+/// Measures connects, then the memory and CPU time of the idle connections, including heartbeats.
 pub(crate) async fn idle(
     settings: &Settings,
     server: &Server,

@@ -1,5 +1,5 @@
-//! What the log takes on the disk for what it retains, with one namespace that is kept long and one
-//! that is kept for seconds in the same batches; and what reading the long one costs.
+//! Measures disk usage relative to retained data when the same batches hold one namespace with a
+//! long retention and one with a retention of seconds. Also measures reading the first namespace.
 
 use std::io;
 use std::sync::Arc;
@@ -14,24 +14,24 @@ use tokio::time::sleep;
 
 use crate::{Meter, REST, Settings, Table, spec_of};
 
-/// The namespaces, and the flag that says how long their events are kept.
+/// The retention of the two namespaces, as a flag value.
 const RETENTION: &str = "/audit=7d/7d,/chat=10s/1s";
-/// One event in so many goes to the namespace that is kept long.
+/// One in this many events goes to the namespace with the long retention.
 const SHARE: u64 = 25;
 /// Bytes of each.
 const EVENT_BYTES: usize = 4 * 1024;
-/// Connections, each with one outstanding.
+/// Connections, each with one publish in flight.
 const PUBLISHERS: u64 = 64;
-/// How often disk and what is retained are compared.
+/// How often disk usage and retained bytes are compared.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Before the first comparison: an empty log has a file too.
+/// The delay before the first comparison, because even an empty log has a segment.
 const FILLING: Duration = Duration::from_secs(20);
-/// Until a node that nobody writes to has given back what it can.
+/// How long an idle node needs to free all the space that it can.
 const RESTING: Duration = Duration::from_secs(150);
-/// Events of one page of a history.
+/// Events per history page.
 const PAGE: u64 = 100;
 
-/// Files of the log, and what is retained, in MB.
+/// The size of the log files and of the retained data, in MB.
 async fn sizes(cluster: &Cluster) -> (f64, f64) {
     let text = cluster.metrics(0).await;
     let sum = |name| metric(&text, name, &[]) / 1e6;
@@ -41,7 +41,7 @@ async fn sizes(cluster: &Cluster) -> (f64, f64) {
     )
 }
 
-/// Publishes to one namespace or the other, until told to stop.
+/// Publishes to both namespaces until `stopped` is set.
 async fn publish(mut socket: LeanSocket, number: u64, stopped: Arc<AtomicBool>) -> io::Result<()> {
     for namespace in ["/audit", "/chat"] {
         socket.enter(namespace).await?;
@@ -68,7 +68,7 @@ async fn publish(mut socket: LeanSocket, number: u64, stopped: Arc<AtomicBool>) 
     Ok(())
 }
 
-/// Reads all that is kept of the room of `/audit`, page by page; how many events.
+/// Reads the whole history of the room in `/audit`, and returns the number of events.
 async fn read_all(cluster: &Cluster) -> io::Result<u64> {
     let mut socket = LeanSocket::connect(cluster.addrs[0].client).await?;
     socket.enter("/audit").await?;
@@ -100,7 +100,7 @@ async fn read_all(cluster: &Cluster) -> io::Result<u64> {
     Ok(count)
 }
 
-/// See the module's text.
+/// Runs the retention measurement.
 pub(crate) async fn kept(settings: &Settings, table: &mut Table) -> io::Result<()> {
     let spec = spec_of(1)
         .flag("--groups", "1")

@@ -1,4 +1,4 @@
-//! From a publish at one node to its delivery at another.
+//! Measures the latency from a publish at one node to its delivery at another.
 
 use std::io;
 use std::sync::atomic::Ordering;
@@ -13,7 +13,7 @@ use crate::{Settings, WARM_UP};
 
 const PER_SECOND: u32 = 100;
 
-/// From each node to the next, one pair after the other: a group has its leader somewhere.
+/// Measures from each node to the next in turn, because the leader's location matters.
 pub(crate) async fn latency(
     settings: &Settings,
     server: &Server,

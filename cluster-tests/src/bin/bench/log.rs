@@ -1,4 +1,4 @@
-//! The log: durable publishes beside NATS JetStream, and a restart over a long log.
+//! Measures durable publishes compared with NATS JetStream, and a restart with a long log.
 
 use std::io;
 use std::net::SocketAddr;
@@ -18,13 +18,14 @@ use roomcast_cluster_tests::stage::group_of;
 use crate::sheet::{OURS, Sheet};
 use crate::{Meter, Settings, Table, WARM_UP, spec_of};
 
-/// The log that a restart reads.
+/// The size of the log that a restart reads.
 const LOG_BYTES: u64 = 1 << 30;
-/// Bytes of the events that it is filled with.
+/// The size of the events that fill the log.
 const LARGE_BYTES: usize = 64 * 1024;
 
-/// Durable publishes a second by many publishers that each wait for their acknowledgement, ours
-/// and JetStream's with three replicas: with a sync before each acknowledgement, and without.
+/// Measures durable publishes per second with many publishers that each wait for their
+/// acknowledgement. JetStream has three replicas, and runs with and without a sync before each
+/// acknowledgement.
 pub(crate) async fn publishers(settings: &Settings, sheet: &mut Sheet) -> io::Result<()> {
     for count in [1, 64, 1_024] {
         let cluster = Cluster::start(&spec_of(3)).await?;
@@ -66,7 +67,7 @@ pub(crate) async fn publishers(settings: &Settings, sheet: &mut Sheet) -> io::Re
     Ok(())
 }
 
-/// Publishers at the nodes in turn, the first one at the leader.
+/// Connects publishers to the nodes in turn, starting with the leader.
 async fn connect(nodes: &[SocketAddr], leader: usize, count: usize) -> io::Result<Vec<Publisher>> {
     let mut connections = Vec::with_capacity(count);
     for addr in nodes.iter().cycle().skip(leader).take(count) {
@@ -75,7 +76,7 @@ async fn connect(nodes: &[SocketAddr], leader: usize, count: usize) -> io::Resul
     Ok(connections)
 }
 
-/// How long a node with a long log takes from `kill -9` to being ready, and what the log takes.
+/// Measures the size of a long log, and the time from `kill -9` until its node is ready.
 pub(crate) async fn restart(settings: &Settings, table: &mut Table) -> io::Result<()> {
     let spec = spec_of(1).flag("--retention-bytes", &(4 * LOG_BYTES).to_string());
     let mut cluster = Cluster::start(&spec).await?;

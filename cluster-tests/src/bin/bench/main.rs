@@ -1,14 +1,17 @@
-//! `make bench`: figures of release builds as tables in Markdown, each a median with its range.
-//! Server CPU is user and system time of all server processes; the machine is shared, so each table
-//! says where others disturbed.
+//! `make bench`: measures release builds and prints Markdown tables of medians with their ranges.
 //!
-//! Environment: `RUNS` (3), `PERIOD_S` (10) per measurement, `SOCKETS` (1000) in the room,
-//! `CONNECTS` (10000) idle connections, `PEERS=1` for other servers in the same runs, `NATS_SERVER`
-//! (the peer of `publishers`), `ROOMCAST_BIN`, and `ONLY`: some of `fan_out,rooms,latency,echo`,
-//! `connect,idle,resume,catch_up,publishers`, and of those that `PEERS=1` leaves out unless they
-//! are named: `doors,restart,replay,kept,gateways,growth,halls,upgrade,slow,durable,observed`,
-//! `threads`.
-//! `BESIDE` names some of the peers, with `;` between. Data goes to `TMPDIR`: a real disk, please.
+//! Server CPU is the user and system time of all server processes. The machine is shared, so each
+//! table notes interference from other processes.
+//!
+//! Environment:
+//! - `RUNS` (3), and `PERIOD_S` (10) per measurement.
+//! - `SOCKETS` (1000) in the room, and `CONNECTS` (10000) idle connections.
+//! - `PEERS=1` measures other servers in the same runs. `BESIDE` selects some, separated by `;`.
+//! - `NATS_SERVER` is the program that `publishers` compares with. `ROOMCAST_BIN` is ours.
+//! - `ONLY` selects from `fan_out,rooms,latency,echo,connect,idle,resume,catch_up,publishers`, and
+//!   from those that `PEERS=1` skips unless they are named:
+//!   `doors,restart,replay,kept,gateways,growth,halls,upgrade,slow,durable,observed,threads`.
+//! - `TMPDIR` holds the data, and should be on a real disk.
 
 mod away;
 mod contest;
@@ -43,11 +46,11 @@ use crate::meter::Meter;
 use crate::sheet::Sheet;
 use crate::table::Table;
 
-/// Before each measurement.
+/// The warm-up before each measurement.
 const WARM_UP: Duration = Duration::from_secs(2);
-/// Until allocators and logs have come to rest.
+/// Time for allocators and logs to settle.
 const REST: Duration = Duration::from_secs(3);
-/// What is measured of Roomcast alone, and takes long.
+/// Long measurements that run only on Roomcast.
 const ALONE: [&str; 12] = [
     "doors", "restart", "replay", "kept", "gateways", "growth", "upgrade", "slow", "durable",
     "observed", "threads", "halls",
@@ -81,7 +84,7 @@ impl Settings {
         }
     }
 
-    /// Refuses a peer that there is not: it would be missed only after the last run.
+    /// Rejects an unknown peer name now. Otherwise the mistake would show only after the last run.
     fn check(&self) -> io::Result<()> {
         let known = PEERS.map(|peer| peer.name);
         let mut named = self.beside.iter().flat_map(|names| names.split(';'));
@@ -106,7 +109,7 @@ impl Settings {
     }
 }
 
-/// Nodes that end with this program, however it ends.
+/// A cluster whose nodes exit with this program, however it ends.
 fn spec_of(count: usize) -> ClusterSpec {
     ClusterSpec {
         is_bound: true,
@@ -170,7 +173,7 @@ async fn run(settings: &Settings, table: &mut Table, sheet: &mut Sheet) -> io::R
     Ok(())
 }
 
-/// One thread, as one core is the server's.
+/// One thread, to leave the other core to the server.
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> io::Result<()> {
     let settings = Settings::read();

@@ -1,4 +1,4 @@
-//! What a measurement costs the servers, this program and others.
+//! Measures the CPU time of the servers, of this program and of other processes.
 
 use std::time::{Duration, Instant};
 
@@ -6,12 +6,12 @@ use roomcast_cluster_tests::cluster::Cluster;
 use roomcast_cluster_tests::load::procfs::{busy_time, cpu_times, resident_bytes};
 use roomcast_cluster_tests::process::NodeProcess;
 
-/// Above it the load generator limits what is measured.
+/// Above this usage, the load generator limits the result.
 const GENERATOR_CORES_MAX: f64 = 0.9;
-/// Above it others took part of what the servers needed.
+/// Above this usage, other processes took CPU time that the servers needed.
 const FOREIGN_CORES_MAX: f64 = 0.3;
 
-/// CPU of the nodes, of this program and of everybody, from a point in time on.
+/// The CPU time of the nodes, of this program and of the whole machine since a starting point.
 pub(crate) struct Meter {
     pids: Vec<u32>,
     started: Instant,
@@ -50,7 +50,7 @@ impl Meter {
             .as_secs_f64()
     }
 
-    /// Why the figures since the start are to be taken with care.
+    /// Reasons why the results since the start may be unreliable.
     pub(crate) fn doubts(&self) -> Vec<&'static str> {
         // This program has one thread.
         let generator = self.own() / self.started.elapsed().as_secs_f64();
@@ -62,7 +62,7 @@ impl Meter {
         doubts.map(|(_, doubt)| doubt).collect()
     }
 
-    /// Cores that others used.
+    /// The number of cores that other processes used.
     pub(crate) fn foreign(&self) -> f64 {
         let all = busy_time().saturating_sub(self.all).as_secs_f64();
         (all - self.own() - self.server()).max(0.0) / self.started.elapsed().as_secs_f64()

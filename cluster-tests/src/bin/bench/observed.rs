@@ -1,5 +1,5 @@
-//! What it costs to be seen: the same traffic while nobody looks, and with a console open at each
-//! node and traces of events on their way to a collector.
+//! Measures the cost of observability. The same traffic runs unobserved, and then with a console
+//! open at each node and event traces exported to a collector.
 
 use std::io;
 use std::net::SocketAddr;
@@ -18,12 +18,12 @@ use crate::{Meter, Settings, Table, WARM_UP, spec_of};
 
 const SOCKETS: usize = 100;
 const PER_SECOND: u32 = 500;
-/// As often as the console asks.
+/// The console's polling interval.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 const PATHS: [&str; 3] = ["/v1/status", "/v1/problems", "/v1/series?last=1"];
 const TAKEN: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
 
-/// Takes traces and throws them away.
+/// Accepts traces and discards them.
 async fn collect(listener: TcpListener) {
     while let Ok((mut connection, _)) = listener.accept().await {
         tokio::spawn(async move {

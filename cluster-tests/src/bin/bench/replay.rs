@@ -1,5 +1,5 @@
-//! What a resume costs: by what was missed, or by what was published? And what memory the log and
-//! the state take for what they keep.
+//! Measures whether the cost of a recovery depends on the missed events or on all published events.
+//! Also measures the memory that the log and the state use for retained events.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -13,16 +13,16 @@ use tokio::time::timeout;
 use crate::away::Away;
 use crate::{Meter, REST, Table, spec_of};
 
-/// Events published while the sockets are away.
+/// Events published while the sockets are disconnected.
 const EVENTS: u64 = 512_000;
-/// Publishers, each with one outstanding.
+/// Publishers, each with one publish in flight.
 const PUBLISHERS: u64 = 256;
-/// Sockets that resume, one after the other, for each figure.
+/// Sockets that recover sequentially for each result.
 const RESUMES: u64 = 20;
-/// Longest wait for one replay.
+/// The deadline for one replay.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Rooms that get one event in so many.
+/// Measures recoveries in rooms that receive different shares of the events.
 pub(crate) async fn replay(table: &mut Table) -> io::Result<()> {
     let spec = spec_of(1)
         .flag("--retention-min", "10m")
@@ -71,7 +71,7 @@ pub(crate) async fn replay(table: &mut Table) -> io::Result<()> {
     Ok(())
 }
 
-/// What is kept of a million small events.
+/// Reports the memory retained per million small events.
 async fn memory(table: &mut Table, cluster: &Cluster, grown: u64) {
     let millions = EVENTS as f64 / 1e6;
     let text = cluster.metrics(0).await;

@@ -1,5 +1,5 @@
-//! Crowds that come back at once: to a backlog, and when their node was killed. Roomcast alone:
-//! what socket.io keeps for a socket is written when it leaves, so not by a node that is killed.
+//! Measures many clients that reconnect at once, to a backlog or after their node was killed. Only
+//! Roomcast is measured: socket.io saves a session on disconnect, which a killed node cannot do.
 
 use std::io;
 use std::net::SocketAddr;
@@ -17,20 +17,20 @@ use crate::contest::Server;
 use crate::sheet::Sheet;
 use crate::{REST, Settings, spec_of};
 
-/// The room that a [`Publisher`] of one room speaks to.
+/// The room of a [`Publisher`] that has one room.
 const ROOM: &str = "r0";
-/// Events that wait for each.
+/// Pending events per socket.
 const BACKLOG: u64 = 1_000;
 /// Events published after a node was killed.
 const MISSED: u64 = 20;
-/// Connects and returns under way.
+/// Concurrent connects and recoveries.
 const AT_ONCE: usize = 64;
-/// Between attempts to come back.
+/// The pause between attempts to reconnect.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Until everybody is back.
+/// The deadline for all clients to recover.
 const WITHIN: Duration = Duration::from_secs(60);
 
-/// Sockets that were away read a backlog.
+/// Measures disconnected sockets that read a backlog.
 pub(crate) async fn catch_up(settings: &Settings, sheet: &mut Sheet) -> io::Result<()> {
     for count in [1, 3] {
         let cluster = Cluster::start(&spec_of(count)).await?;
@@ -41,7 +41,7 @@ pub(crate) async fn catch_up(settings: &Settings, sheet: &mut Sheet) -> io::Resu
         publish_each(vec![publisher], BACKLOG).await?;
         sleep(REST).await;
         let (meter, started) = (server.meter(), Instant::now());
-        // Each at another node than before.
+        // Each socket reconnects to a different node.
         return_all(&away, &clients, 1, AT_ONCE).await?;
         let seconds = started.elapsed().as_secs_f64();
         let events = (BACKLOG * away.len() as u64) as f64;
@@ -55,7 +55,7 @@ pub(crate) async fn catch_up(settings: &Settings, sheet: &mut Sheet) -> io::Resu
     Ok(())
 }
 
-/// The node that holds all sockets is killed: they are back when they have all events since.
+/// Kills the node that holds all sockets. A socket has recovered when it has all later events.
 pub(crate) async fn resume(settings: &Settings, sheet: &mut Sheet) -> io::Result<()> {
     let mut cluster = Cluster::start(&spec_of(3)).await?;
     let clients = cluster.clients();
@@ -68,7 +68,7 @@ pub(crate) async fn resume(settings: &Settings, sheet: &mut Sheet) -> io::Result
     let mut publisher = Publisher::new(publisher).over_rooms(1, 0, 1);
     sleep(REST).await;
     cluster.nodes[0].kill9()?;
-    // Without the killed one.
+    // Exclude the killed node.
     let server = Server::of(&cluster);
     let (meter, started) = (server.meter(), Instant::now());
     drop(sockets);
@@ -107,7 +107,7 @@ async fn gather(
     joins.try_collect().await
 }
 
-/// How long each took from now on until it had all.
+/// Recovers all sockets, and returns how long each took to receive all events.
 async fn return_all(
     away: &[Away],
     nodes: &[SocketAddr],

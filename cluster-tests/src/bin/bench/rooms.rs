@@ -1,4 +1,4 @@
-//! Many small rooms: what a delivery costs where each publish reaches few of many sockets.
+//! Measures the cost of a delivery in many small rooms, where each publish reaches few sockets.
 
 use std::io;
 

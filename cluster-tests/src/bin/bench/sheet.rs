@@ -1,19 +1,19 @@
-//! Servers side by side: a table for each measurement, a row for each server.
+//! Comparison tables: one table per measurement, one row per server.
 
 use std::collections::BTreeMap;
 
 use roomcast_cluster_tests::load::peers::BARE;
 
-/// What others are compared with, beside the physical limit.
+/// The server with which the others are compared, in addition to the baseline.
 pub(crate) const OURS: &str = "Roomcast x 3";
 
-/// All tables, in the order of their first figures.
+/// All tables, in the order of their first results.
 #[derive(Default)]
 pub(crate) struct Sheet(Vec<Part>);
 
 struct Part {
     title: String,
-    /// The first is what is compared.
+    /// The first column is the one that is compared.
     columns: Vec<&'static str>,
     rows: Vec<Row>,
 }
@@ -22,12 +22,12 @@ struct Part {
 struct Row {
     server: String,
     runs: Vec<Vec<f64>>,
-    /// With the number of runs that have them.
+    /// Caveats, each with the number of runs to which it applies.
     doubts: BTreeMap<&'static str, usize>,
 }
 
 impl Sheet {
-    /// One run's figures, and why they are to be taken with care.
+    /// Adds the results of one run, with their caveats.
     pub(crate) fn add(
         &mut self,
         title: &str,
@@ -130,7 +130,7 @@ impl Row {
     }
 }
 
-/// With three digits or more, counts as they are.
+/// Formats a value with at least three digits. Counts are printed unchanged.
 fn shown(value: f64) -> String {
     let digits = match value {
         _ if value.fract() == 0.0 => 0,

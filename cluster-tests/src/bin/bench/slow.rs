@@ -1,4 +1,4 @@
-//! What slow sockets take from the others.
+//! Measures how slow sockets affect the other sockets.
 
 use std::io;
 use std::sync::atomic::Ordering;
@@ -13,11 +13,12 @@ use tokio::time::sleep;
 
 use crate::{Meter, Settings, Table, WARM_UP, spec_of};
 
-/// Events beside slow sockets: they are to fill outboxes within the warm-up.
+/// The event rate with slow sockets. It must fill their outboxes during the warm-up.
 const BESIDE_SLOW_PER_SECOND: u32 = 30;
 const BESIDE_SLOW_BYTES: usize = 8 * 1024;
 
-/// Deliveries to one room, alone and then beside as many sockets that read one byte a second.
+/// Measures deliveries to one room, first alone and then with as many sockets that read one byte
+/// per second.
 pub(crate) async fn slow(settings: &Settings, table: &mut Table) -> io::Result<()> {
     let cluster = Cluster::start(&spec_of(1)).await?;
     let (nodes, count) = (1, settings.sockets);

@@ -1,4 +1,4 @@
-//! Figures of Roomcast alone: rows of all kinds, for one node and for three.
+//! The table of results for Roomcast alone, with columns for one node and for three.
 
 use std::collections::BTreeMap;
 

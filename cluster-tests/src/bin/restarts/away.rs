@@ -1,5 +1,5 @@
-//! Idle clients that come back when their connection ends, each to the next node, as stock clients
-//! do behind a balancer; and how long they were away.
+//! Idle clients that measure their downtime. When a connection ends, its client reconnects to the
+//! next node, as an unmodified client does behind a load balancer.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,36 +13,35 @@ use roomcast_cluster_tests::load::socket::LeanSocket;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-/// Connects in flight at the beginning.
+/// Concurrent connects at the start.
 const CONNECTING: usize = 64;
-/// As the official client does it: a second, half of it more or less, twice as long each time, five
-/// seconds at most.
+/// The official client's backoff: 1 s with 50% jitter, doubled on each attempt, at most 5 s.
 const DELAY_MS: u64 = 1_000;
 const DELAY_MS_MAX: u64 = 5_000;
 
-/// What happened to a crowd.
+/// The reconnect statistics of a crowd.
 #[derive(Debug, Default)]
 pub(crate) struct Returns {
-    /// When a connection ended, and when the client was back.
+    /// When each connection ended, and when its client had reconnected.
     pub(crate) back: Mutex<Vec<(Instant, Instant)>>,
-    /// Clients that are away.
+    /// Clients that are disconnected now.
     pub(crate) away: AtomicUsize,
-    /// Came back with another session.
+    /// Reconnects that got a new session.
     pub(crate) unrecovered: AtomicUsize,
-    /// Attempts that were answered by 503.
+    /// Attempts that got a 503.
     pub(crate) told_to_wait: AtomicUsize,
     /// Attempts that failed otherwise.
     pub(crate) failed: AtomicUsize,
 }
 
-/// A crowd; it ends when this is dropped.
+/// A set of idle clients. Dropping it stops them.
 pub(crate) struct Crowd {
     pub(crate) returns: Arc<Returns>,
     _tasks: JoinSet<()>,
 }
 
 impl Crowd {
-    /// Connects `count` clients, `home` says at which node each begins.
+    /// Connects `count` clients. `home` chooses each client's first node.
     pub(crate) async fn gather(
         nodes: &[SocketAddr],
         count: usize,

@@ -1,5 +1,8 @@
-//! What clients notice of nodes that go: a rolling restart under load, and the storm after a killed
-//! node. Clients and nodes share the cores of this machine.
+//! Measures how node restarts affect clients. Clients and nodes share this machine's cores.
+//!
+//! - `away`: idle clients that measure their downtime.
+//! - `rolling`: a rolling restart under load.
+//! - `storm`: the reconnect storm after a node is killed.
 //!
 //! Environment: `ONLY` (`rolling` or `storm`), `RUNS` (3), `NODES` (5 and 3), `SOCKETS` (idle ones,
 //! 1,000 and 6,000), `ROOMCAST_BIN`.

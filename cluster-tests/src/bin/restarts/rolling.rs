@@ -1,4 +1,4 @@
-//! Every node is drained and started again, one after the other, while clients publish.
+//! Drains and restarts every node in turn while clients publish.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,13 +14,13 @@ use tokio::time::{Instant, sleep};
 
 use super::away::Crowd;
 
-/// A drained node ends within this.
+/// The deadline for a drained node to exit.
 const END_WITHIN: Duration = Duration::from_secs(60);
 /// Rooms, each with a publisher on every node.
 const ROOMS: [&str; 2] = ["lobby", "hall"];
-/// Before and after.
+/// The undisturbed time before and after the restarts.
 const QUIET: Duration = Duration::from_secs(3);
-/// The slowest publishes are shown with what happened at that time.
+/// How many of the slowest publishes are printed, with the step in progress at that time.
 const SHOWN: usize = 8;
 
 pub(crate) async fn measure(nodes: usize, sockets: usize) -> io::Result<()> {
@@ -77,7 +77,7 @@ pub(crate) async fn measure(nodes: usize, sockets: usize) -> io::Result<()> {
     Ok(())
 }
 
-/// What was done when.
+/// The steps of the restart, with their times.
 type Steps = Vec<(Instant, String)>;
 
 /// Drains each node and starts it again.
@@ -96,7 +96,7 @@ async fn restart_all(stage: &mut Stage) -> io::Result<Steps> {
     Ok(steps)
 }
 
-/// How long publishes took, and what happened while the slowest were under way.
+/// Prints the publish latencies, and the steps during which the slowest occurred.
 fn tell(took: Vec<Took>, steps: &[(Instant, String)], refusals: &BTreeMap<String, u64>) {
     let (whole, failed): (Vec<Took>, Vec<Took>) =
         took.into_iter().partition(|took| took.failed == 0);

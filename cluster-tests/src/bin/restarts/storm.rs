@@ -1,4 +1,4 @@
-//! One node is killed, and all of its clients come back at once.
+//! Kills one node, so that all its clients reconnect at once.
 
 use std::io;
 use std::sync::atomic::Ordering;
@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::away::Crowd;
 
-/// Until everybody is back.
+/// The deadline for all clients to reconnect.
 const WITHIN: Duration = Duration::from_secs(60);
 const REST: Duration = Duration::from_secs(3);
 
