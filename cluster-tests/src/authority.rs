@@ -1,28 +1,28 @@
-//! Certificates for nodes, from an authority of the test's own.
+//! A certificate authority that issues certificates for test nodes.
 
 use std::io;
 use std::path::Path;
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedKey, DnType, IsCa, Issuer, KeyPair};
 
-/// Signs certificates for this machine's loopback.
+/// Signs certificates for the loopback address.
 #[derive(Debug)]
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
-    /// Its own certificate.
+    /// The authority's certificate as PEM.
     pub pem: String,
-    /// The same as bytes.
+    /// The authority's certificate as DER.
     pub der: Vec<u8>,
 }
 
-/// On the usual curve. With P-384, the library's choice, the handshakes of five nodes take more
-/// than a busy machine has.
+/// Generates a key on the usual curve. With the library's default, P-384, the handshakes of five
+/// nodes take too long on a busy machine.
 fn new_key() -> io::Result<KeyPair> {
     KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(io::Error::other)
 }
 
 impl Authority {
-    /// A new one, which nobody trusts yet.
+    /// Creates an authority.
     ///
     /// # Errors
     /// When no certificate can be made.
@@ -38,14 +38,14 @@ impl Authority {
         })
     }
 
-    /// A new certificate and its key.
+    /// Issues a certificate with a new key.
     ///
     /// # Errors
     /// When no certificate can be made.
     pub fn sign(&self) -> io::Result<CertifiedKey<KeyPair>> {
         let names = ["localhost", "127.0.0.1"].map(str::to_owned);
         let mut params = CertificateParams::new(names).map_err(io::Error::other)?;
-        // OpenSSL takes a certificate for its own authority when both have one name.
+        // OpenSSL treats a certificate as self-signed if it has the same name as its issuer.
         params.distinguished_name.push(DnType::CommonName, "node");
         let signing_key = new_key()?;
         let cert = params.signed_by(&signing_key, &self.issuer);
@@ -53,7 +53,8 @@ impl Authority {
         Ok(CertifiedKey { cert, signing_key })
     }
 
-    /// Writes its own certificate, and a new one with its key, which it also gives.
+    /// Writes the authority's certificate, and a new certificate with its key. Returns the new
+    /// pair.
     ///
     /// # Errors
     /// When a file cannot be written.

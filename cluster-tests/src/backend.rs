@@ -1,5 +1,5 @@
-//! A backend that serves `/app` by itself: it admits everybody who does not ask to be refused,
-//! takes numbers and remembers them, and dials the next node when its stream ends.
+//! A gRPC backend for `/app`. It admits every client that does not ask to be rejected, records the
+//! numbers that it receives, and connects to the next node when its stream ends.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -21,36 +21,36 @@ use tokio::time::sleep;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-/// The namespace that it serves.
+/// The namespace that the backend serves.
 pub const NAMESPACE: &str = "/app";
-/// The event whose first argument is a number: it is remembered, then answered by itself.
+/// An event whose first argument is a number. The backend records the number, then echoes it.
 pub const TAKE: &str = "take";
-/// The event that it never answers.
+/// An event that the backend never acknowledges.
 pub const KEEP: &str = "keep";
-/// Member of a client's `auth`: it is refused with the `message` and the `data` in it.
+/// An `auth` key that asks for a rejection with the `message` and `data` in its value.
 pub const REFUSE: &str = "refuse";
 
-/// Pause before the next node is dialled.
+/// The pause before connecting to the next node.
 const DIAL_PAUSE: Duration = Duration::from_millis(100);
-/// Time that a node has to answer a dial.
+/// The timeout for connecting to a node.
 const DIAL_WITHIN: Duration = Duration::from_secs(5);
-/// Messages that wait for its stream.
+/// The capacity of the send queue.
 const QUEUE: usize = 256;
 
 /// What a backend has done.
 #[derive(Debug, Default)]
 pub struct Record {
-    /// Numbers, in no order.
+    /// The numbers received.
     pub taken: BTreeSet<u64>,
-    /// Sockets that it was told of, and whether they were known.
+    /// The sockets reported as connected, each with its `known` flag.
     pub connected: Vec<(String, bool)>,
-    /// Times that it was welcome, and by which node.
+    /// The id of the node that sent each welcome.
     pub welcomes: Vec<u64>,
-    /// Offsets of its operations that it has heard of.
+    /// The offsets in the results of the backend's operations.
     pub offsets: Vec<String>,
 }
 
-/// A running backend; it dies when this is dropped.
+/// A running backend. Dropping it stops the backend.
 #[derive(Debug)]
 pub struct TestBackend {
     record: Arc<Mutex<Record>>,
@@ -58,13 +58,13 @@ pub struct TestBackend {
 }
 
 impl TestBackend {
-    /// Dials the API ports in turn, from the first on.
+    /// Starts a backend that connects to the API ports in turn.
     #[must_use]
     pub fn start(nodes: Vec<SocketAddr>) -> Self {
         Self::with_window(nodes, 0)
     }
 
-    /// One that takes so many calls at once.
+    /// Starts a backend that accepts `window` concurrent calls.
     #[must_use]
     pub fn with_window(nodes: Vec<SocketAddr>, window: u32) -> Self {
         let record = Arc::new(Mutex::new(Record::default()));
@@ -72,12 +72,12 @@ impl TestBackend {
         Self { record, task }
     }
 
-    /// Looks at what it has done.
+    /// Inspects the backend's record.
     pub fn with<T>(&self, look: impl FnOnce(&Record) -> T) -> T {
         look(&self.record.lock())
     }
 
-    /// Ends it as a process that is killed: its stream breaks.
+    /// Stops the backend abruptly, so that its stream breaks.
     pub fn kill(&self) {
         self.task.abort();
     }
@@ -142,7 +142,7 @@ async fn say(
     sent.map_err(|_| Status::unavailable("the stream is gone"))
 }
 
-/// What is said to a message; a number is remembered before its sender can know.
+/// The responses to a message. A number is recorded before it is acknowledged.
 fn answers(
     call: u64,
     message: to_backend::Message,
@@ -201,7 +201,7 @@ fn answers(
     }
 }
 
-/// Whoever does not ask to be refused is welcome.
+/// Admits every client that does not ask to be rejected.
 fn decision(auth: &str) -> Decision {
     let auth: Value = serde_json::from_str(auth).unwrap_or_default();
     match &auth[REFUSE] {

@@ -1,4 +1,4 @@
-//! HAProxy and nginx before the nodes, configured as docs/operations.md, "Balancer" shows.
+//! Runs HAProxy and nginx in front of the nodes, configured as in docs/operations.md, "Balancer".
 
 use std::fs;
 use std::io;
@@ -13,21 +13,21 @@ use tokio::time::{Instant, sleep};
 use crate::ports::PortBlock;
 use crate::process::{Launch, NodeProcess};
 
-/// Where the page has the balancers themselves, and the nodes.
+/// The addresses that the manual uses for the load balancers and for the nodes.
 const PAGE_FRONTS: [&str; 2] = ["127.0.0.1:3000", "127.0.0.1:3010"];
 const PAGE_NODES: [&str; 3] = ["127.0.0.1:3001", "127.0.0.1:3002", "127.0.0.1:3003"];
 const STARTED_WITHIN: Duration = Duration::from_secs(30);
 
-/// Which balancer.
+/// A load balancer program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Program {
-    /// HAProxy, which asks the nodes whether they are ready.
+    /// HAProxy, which probes the nodes' readiness.
     Haproxy,
-    /// nginx, which learns it from clients' requests.
+    /// nginx, which infers readiness from the responses to client requests.
     Nginx,
 }
 
-/// A running balancer; it ends when this is dropped.
+/// A running load balancer. Dropping it stops the process.
 #[derive(Debug)]
 pub struct Balancer {
     /// Where clients connect.
@@ -45,7 +45,7 @@ impl Program {
         }
     }
 
-    /// Its part of the page, and all that it needs around that.
+    /// The program's configuration from the manual, completed to a whole file.
     fn configuration(self) -> io::Result<String> {
         let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations.md");
         let page = fs::read_to_string(page)?;
@@ -53,7 +53,7 @@ impl Program {
             Self::Haproxy => "\nbackend roomcast\n",
             Self::Nginx => "\nupstream roomcast {\n",
         };
-        // What stands between two fences is every other part.
+        // Every second part is the inside of a code fence.
         let mut blocks = page.split("\n```").skip(1).step_by(2);
         let block = blocks.find(|block| block.contains(mark));
         let block = block.ok_or_else(|| io::Error::other("the page has no such block"))?;
@@ -63,7 +63,7 @@ impl Program {
         })
     }
 
-    /// Runs in the foreground, as one process.
+    /// Arguments that run the program in the foreground, as one process.
     fn arguments(self, folder: &Path, file: &Path) -> Vec<String> {
         let [folder, file] = [folder, file].map(|path| path.display().to_string());
         match self {
@@ -78,7 +78,7 @@ impl Program {
 }
 
 impl Balancer {
-    /// Starts one before three nodes, and waits until it listens.
+    /// Starts a load balancer in front of three nodes, and waits until it listens.
     ///
     /// # Errors
     /// When it is not installed, or does not start.
@@ -117,7 +117,7 @@ impl Balancer {
     }
 }
 
-/// Debian has it where only root's shell looks.
+/// Finds a program. Debian installs it in a directory that only root has in its `PATH`.
 fn find(name: &str) -> io::Result<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut folders: Vec<PathBuf> = std::env::split_paths(&path).collect();

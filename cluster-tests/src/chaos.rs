@@ -1,6 +1,10 @@
-//! Random trouble for a running cluster and its clients, from a seed: connections are cut, frozen
-//! and made half-open, nodes are killed, paused and drained, their disks fill, hang and are
-//! restored, members and gateways come and go, and everything comes back.
+//! Injects random faults into a running cluster and its clients, reproducibly from a seed.
+//!
+//! Connections are cut, frozen and made half-open. Nodes are killed, paused and drained. Every
+//! fault is repaired afterwards.
+//!
+//! - `disks`: disks that fill, hang, or are restored from an older copy.
+//! - `members`: members and gateways that join and leave.
 
 mod disks;
 mod members;
@@ -20,11 +24,10 @@ use crate::link::Route;
 use crate::operator::Operator;
 use crate::seat::Seat;
 
-/// A drained node of a busy cluster ends within this.
+/// The deadline for a drained node of a busy cluster to exit.
 const DRAINED_WITHIN: Duration = Duration::from_secs(40);
 
-/// One kind of trouble, how often it is chosen, and the word that asks for it; connections always
-/// have theirs.
+/// Each fault with its weight and the name that enables it. Connection faults are always enabled.
 const TROUBLES: [(Trouble, u32, &str); 21] = [
     (Trouble::Cut, 30, ""),
     (Trouble::CloseByClient, 10, ""),
@@ -48,29 +51,29 @@ const TROUBLES: [(Trouble, u32, &str); 21] = [
     (Trouble::WipeGateway, 4, GATEWAYS),
     (Trouble::ReplaceGateway, 4, GATEWAYS),
 ];
-/// Asks for disks that fill; each node needs one of its own.
+/// Enables full disks. Each node needs its own disk.
 pub const FULL: &str = "full";
-/// Asks for disks that are restored from older copies.
+/// Enables disks that are restored from older copies.
 pub const OLD: &str = "old";
-/// Asks for disks that hang; each node needs one of its own.
+/// Enables hung disks. Each node needs its own disk.
 pub const FROZEN: &str = "frozen";
-/// Asks for nodes that are added, removed, wiped and replaced.
+/// Enables adding, removing, wiping and replacing nodes.
 const MEMBERS: &str = "members";
-/// Asks for gateways that are added, removed, wiped and replaced.
+/// Enables adding, removing, wiping and replacing gateways.
 const GATEWAYS: &str = "gateways";
 /// A kind that has not happened yet is this much more likely, so that a short run has all kinds.
 const FIRST_TIME_FACTOR: u32 = 20;
 
-/// What can happen; from `Kill` on to nodes, from `AddNode` on to the membership.
+/// A fault. Variants from `Kill` on affect nodes, and those from `AddNode` on the membership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Trouble {
     /// Some connections end.
     Cut,
     /// Some clients close their transports.
     CloseByClient,
-    /// Some clients lose connections that their nodes keep.
+    /// Some clients lose connections that stay open at their nodes.
     HalfOpen,
-    /// Some connections stand still for a while.
+    /// Some connections stall for a while.
     Freeze,
     /// A client cannot connect for many seconds.
     StayAway,
@@ -82,11 +85,11 @@ pub enum Trouble {
     Pause,
     /// SIGTERM of a node, and a restart.
     Drain,
-    /// All members but one die at once and come back after seconds.
+    /// All members but one die at once and restart after some seconds.
     LoseQuorum,
     /// A node's disk is full for a while.
     FullDisk,
-    /// A node comes back with older data.
+    /// A node restarts with older data.
     OldDisk,
     /// A node's disk hangs for a while.
     FrozenDisk,
@@ -112,13 +115,13 @@ fn pick(rng: &mut StdRng, indexes: &[usize]) -> usize {
     indexes[rng.random_range(0..indexes.len())]
 }
 
-/// The breaker: one trouble after the other, so that never more than it says is broken.
+/// The fault injector. It injects one fault at a time, so that faults never overlap.
 #[derive(Debug)]
 pub struct Chaos {
     rng: StdRng,
-    /// What it chooses from, with weights.
+    /// The enabled faults with their weights.
     troubles: Vec<(Trouble, u32)>,
-    /// How often each kind that was asked for happened.
+    /// How often each enabled fault was injected.
     pub counts: BTreeMap<Trouble, u64>,
     /// Rooms that seats move between.
     rooms: Vec<String>,
@@ -127,7 +130,8 @@ pub struct Chaos {
 }
 
 impl Chaos {
-    /// A breaker that does the same for the same seed and the same `kinds` of trouble for nodes.
+    /// Creates an injector. The same seed and the same `kinds` of node faults give the same
+    /// choices.
     ///
     /// # Errors
     /// When a kind is unknown.
@@ -157,7 +161,7 @@ impl Chaos {
         })
     }
 
-    /// Makes trouble until `end`; then all nodes are up and ready.
+    /// Injects faults until `end`. All nodes are up and ready afterwards.
     ///
     /// # Errors
     /// When a node cannot be started again or is not ready in time.
@@ -209,7 +213,7 @@ impl Chaos {
         seats: &[Seat],
     ) -> io::Result<()> {
         if trouble >= Trouble::Kill {
-            // A client of a node that goes down comes back over the others.
+            // Let the clients of a failed node reconnect to the other nodes.
             for seat in seats {
                 seat.link.route(Route::RoundRobin);
             }
@@ -283,7 +287,7 @@ impl Chaos {
         let Some(room) = self.rooms.choose(&mut self.rng).cloned() else {
             return;
         };
-        // A lost answer is no fault: the oracle knows what is uncertain then.
+        // A lost acknowledgement is not an error: the oracle tracks the uncertainty.
         if seat.rooms().contains(&room) && seat.rooms().len() > 1 {
             let _certain = seat.leave(&room).await;
         } else {

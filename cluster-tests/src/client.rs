@@ -1,6 +1,5 @@
-//! What the suite sees of any client: signals in the order they happened, a state to wait for, and
-//! calls with an answer. [`crate::stock`], [`crate::sdk`]
-//! and [`crate::raw`] are the clients.
+//! The common interface of all test clients: ordered signals, a state to wait for, and calls with
+//! an acknowledgement. [`crate::stock`], [`crate::sdk`] and [`crate::raw`] implement it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,59 +16,59 @@ use crate::stock::StockSocket;
 /// An event from the server.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Event {
-    /// Its name.
+    /// The event name.
     pub name: String,
-    /// Its arguments without the offset; binary ones as `{"$binary": hex}`.
+    /// The arguments without the offset. Binary arguments appear as `{"$binary": hex}`.
     pub args: Vec<Value>,
     /// The trailing offset.
     pub offset: Option<String>,
 }
 
-/// What a client reports, in the order it happened.
+/// Something that a client reports. Signals arrive in the order in which they happened.
 #[derive(Debug, Clone)]
 pub enum Signal {
-    /// CONNECT was answered.
+    /// The server accepted the CONNECT.
     Connected {
         /// Socket id.
         id: String,
-        /// Whether the session is the one it had.
+        /// Whether the session was recovered.
         recovered: bool,
-        /// The `resume` member of the answer, if the client shows it.
+        /// The `resume` field of the response, if the client exposes it.
         resume: Value,
     },
-    /// The transport or the namespace is gone.
+    /// The transport or the namespace was disconnected.
     Disconnected {
-        /// As the client words it.
+        /// The reason, in the client's own words.
         reason: String,
-        /// Whether the client comes back by itself.
+        /// Whether the client reconnects automatically.
         returns: bool,
     },
     /// An attempt to connect failed.
     ConnectError {
-        /// As the client words it.
+        /// The error, in the client's own words.
         message: String,
-        /// Whether the client tries again by itself.
+        /// Whether the client retries automatically.
         returns: bool,
     },
     /// An event.
     Event(Event),
 }
 
-/// Is called by the client's own task with each signal, in order; must not block.
+/// A callback that the client's task calls with each signal, in order. It must not block.
 pub type Tap = Arc<dyn Fn(&Signal) + Send + Sync>;
 
-/// What became of a client so far.
+/// A summary of a client's signals so far.
 #[derive(Debug, Clone, Default)]
 pub struct State {
     /// Whether the namespace is connected now.
     pub connected: bool,
     /// Socket id of the latest session.
     pub id: String,
-    /// Answered CONNECTs.
+    /// Accepted CONNECTs.
     pub connects: u64,
-    /// Of these, resumed sessions.
+    /// Connects that recovered a session.
     pub recovered: u64,
-    /// Of these, sessions that are not resumed ones, the first included.
+    /// Connects that created a session, including the first.
     pub fresh: u64,
     /// Reasons of disconnects, oldest first.
     pub disconnects: Vec<String>,
@@ -77,11 +76,11 @@ pub struct State {
     pub connect_errors: Vec<String>,
     /// What made the client give up: `44` or `41`.
     pub gave_up: Option<String>,
-    /// The `resume` member of the latest CONNECT.
+    /// The `resume` field of the latest CONNECT.
     pub resume: Value,
 }
 
-/// Keeps a [`State`] and passes signals on.
+/// Maintains a [`State`] and forwards signals to a tap.
 pub struct Monitor {
     state: watch::Sender<State>,
     tap: Tap,
@@ -105,7 +104,7 @@ impl Monitor {
         })
     }
 
-    /// Takes the next signal: the tap sees it before anybody who waits for the state.
+    /// Handles a signal. The tap sees it before any task that waits for the state.
     pub fn signal(&self, signal: &Signal) {
         (self.tap)(signal);
         if matches!(signal, Signal::Event(_)) {
@@ -114,7 +113,7 @@ impl Monitor {
         self.state.send_modify(|state| apply(state, signal));
     }
 
-    /// The state, to look at or to wait for.
+    /// Subscribes to the state.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<State> {
         self.state.subscribe()
@@ -152,28 +151,28 @@ fn apply(state: &mut State, signal: &Signal) {
     }
 }
 
-/// Why a call has no answer.
+/// Why a call was not acknowledged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// The call was not sent.
     #[error("not connected")]
     NotConnected,
-    /// The connection ended before the answer.
+    /// The connection ended before the acknowledgement.
     #[error("the connection was lost")]
     Lost,
-    /// No answer came in time.
+    /// The acknowledgement timed out.
     #[error("no answer in time")]
     Timeout,
 }
 
-/// A client of any make.
+/// A client of any kind.
 #[derive(Debug, Clone)]
 pub enum Client {
     /// The official JavaScript client.
     Stock(StockSocket),
     /// Our Rust client.
     Sdk(SdkSocket),
-    /// The suite's own client on the raw wire.
+    /// The harness's own raw protocol client.
     Raw(RawClient),
 }
 
@@ -181,7 +180,7 @@ impl Client {
     /// Emits an event and waits for the first argument of its acknowledgement.
     ///
     /// # Errors
-    /// When there is no answer.
+    /// When there is no response.
     pub async fn call(
         &self,
         event: &str,
@@ -204,7 +203,7 @@ impl Client {
         }
     }
 
-    /// Closes the transport in the client; it comes back by itself.
+    /// Closes the transport on the client side. The client reconnects automatically.
     pub async fn cut(&self) {
         match self {
             Self::Stock(client) => client.cut().await,
@@ -213,7 +212,7 @@ impl Client {
         }
     }
 
-    /// Disconnects for good.
+    /// Disconnects permanently.
     pub async fn close(&self) {
         match self {
             Self::Stock(client) => client.close().await,
@@ -222,7 +221,7 @@ impl Client {
         }
     }
 
-    /// The state, to look at or to wait for.
+    /// Subscribes to the state.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<State> {
         match self {
@@ -238,10 +237,10 @@ impl Client {
         self.watch().borrow().clone()
     }
 
-    /// Waits for a state.
+    /// Waits until the state satisfies a condition.
     ///
     /// # Panics
-    /// When it does not come in time; `what` is in the message.
+    /// On timeout. The message contains `what`.
     pub async fn wait_for(
         &self,
         what: &str,
@@ -259,7 +258,7 @@ impl Client {
     /// Calls an event of the `pubsub` handler.
     ///
     /// # Errors
-    /// When there is no answer, or a refusal.
+    /// When the call is rejected or not acknowledged.
     pub async fn ask(
         &self,
         event: &str,
@@ -269,31 +268,31 @@ impl Client {
         Reply::read(self.call(event, args, wait).await?)
     }
 
-    /// Joins a room and gives the offset of the join.
+    /// Joins a room and returns the offset of the join.
     ///
     /// # Errors
-    /// When there is no answer, or a refusal.
+    /// When the call is rejected or not acknowledged.
     pub async fn join(&self, room: &str, wait: Duration) -> Result<Offset, AskError> {
         self.ask("join", vec![json!(room)], wait).await?.offset()
     }
 }
 
-/// Why the `pubsub` handler gave no good answer.
+/// Why a call to the `pubsub` handler failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AskError {
-    /// The call has no answer at all.
+    /// The call was not acknowledged.
     #[error("no answer")]
     Call(#[from] CallError),
-    /// The handler has refused: `{"ok":false,...}` with this code.
+    /// The handler rejected the call: `{"ok":false,...}` with this code.
     #[error("refused: {0}")]
     Refused(String),
-    /// The answer is none that the contract knows.
+    /// The acknowledgement does not match the protocol.
     #[error("not an answer: {0}")]
     Malformed(String),
 }
 
 impl AskError {
-    /// The code of a refusal.
+    /// The error code of a rejection.
     #[must_use]
     pub fn code(&self) -> Option<&str> {
         match self {
@@ -303,7 +302,7 @@ impl AskError {
     }
 }
 
-/// A good answer of the `pubsub` handler.
+/// A successful acknowledgement of the `pubsub` handler.
 #[derive(Debug, Clone)]
 pub struct Reply(pub Value);
 
@@ -320,7 +319,7 @@ impl Reply {
         }
     }
 
-    /// The offset in it.
+    /// The offset in the acknowledgement.
     ///
     /// # Errors
     /// When there is none.

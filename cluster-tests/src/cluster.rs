@@ -1,4 +1,7 @@
-//! A cluster of real node processes on loopback: started, asked for its leaders, broken, restarted.
+//! Starts, inspects, kills and restarts a cluster of real node processes on loopback.
+//!
+//! - `launch`: the command line of a node.
+//! - `spec`: the specification of a cluster.
 
 mod launch;
 mod spec;
@@ -20,20 +23,20 @@ use crate::http;
 use crate::ports::PortBlock;
 use crate::process::NodeProcess;
 
-/// A node of a debug build on a busy machine is ready within this.
+/// The deadline for a node to become ready, in a debug build on a busy machine.
 const READY_WITHIN: Duration = Duration::from_secs(30);
-/// Step of the bounded waits.
+/// The polling interval of wait loops.
 const POLL: Duration = Duration::from_millis(25);
-/// What a metric has to tell is told within this.
+/// The deadline for a metric to reach its expected value.
 const COUNTED_WITHIN: Duration = Duration::from_secs(60);
 
 /// Nodes whose ports fit one block.
 const NODES_PER_BLOCK: usize = 5;
 
-/// What `GET /v1/status` answers, as far as the tests read it.
+/// The fields of `GET /v1/status` that the tests read.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Status {
-    /// Who answered.
+    /// The id of the responding node.
     pub node_id: u64,
     /// Empty until the node belongs to a cluster.
     #[serde(default)]
@@ -46,7 +49,7 @@ pub struct Status {
     pub groups: Vec<GroupStatus>,
 }
 
-/// One member as the answering node sees it.
+/// One member as the responding node sees it.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct NodeStatus {
@@ -58,7 +61,7 @@ pub struct NodeStatus {
     pub votes: bool,
 }
 
-/// One Raft group as the answering node sees it.
+/// One Raft group as the responding node sees it.
 #[derive(Debug, Clone, Deserialize)]
 pub struct GroupStatus {
     /// Its number.
@@ -75,7 +78,7 @@ pub struct GroupStatus {
     /// Sessions connected anywhere in the cluster.
     #[serde(default)]
     pub connected: u64,
-    /// Sessions whose resume window runs.
+    /// Sessions that are disconnected but recoverable.
     #[serde(default)]
     pub away: u64,
     /// Hash of the replicated state at `applied`, in [`Cluster::hashed_status`].
@@ -92,26 +95,26 @@ pub struct NodeAddrs {
     pub api: SocketAddr,
     /// Node to node.
     pub peer: SocketAddr,
-    /// Where the other nodes look for that port; a [`crate::mesh::Mesh`] may be there.
+    /// The peer address that other nodes use. A [`crate::mesh::Mesh`] may listen there.
     pub known: SocketAddr,
 }
 
-/// Running nodes; they are killed and their data is removed when this is dropped.
+/// Running nodes. Dropping the cluster kills them and removes their data.
 #[derive(Debug)]
 pub struct Cluster {
-    /// By index from 0; the node id is one more.
+    /// The processes by index from 0. The node id is the index plus one.
     pub nodes: Vec<NodeProcess>,
     /// Addresses, by the same index.
     pub addrs: Vec<NodeAddrs>,
-    /// Their disks, by the same index, where they have some of their own.
+    /// The nodes' own disks, if they have any, by the same index.
     pub disks: Vec<Disk>,
     /// Data directories and output.
     folder: TempDir,
     /// See [`ClusterSpec::node_within`].
     node_within: BTreeMap<usize, PathBuf>,
-    /// Whether plain requests to the client ports are in vain.
+    /// Whether the client ports require TLS.
     has_client_tls: bool,
-    /// Keeps the ports ours.
+    /// Reserves the ports.
     _ports: Vec<PortBlock>,
 }
 
@@ -139,7 +142,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Starts the nodes of a cluster that [`Cluster::prepare`] gave, and waits until each is ready.
+    /// Starts the nodes of a cluster from [`Cluster::prepare`], and waits until each is ready.
     ///
     /// # Errors
     /// When a node cannot be started or is not ready in time.
@@ -160,8 +163,8 @@ impl Cluster {
         self.wait_ready(index).await
     }
 
-    /// Ports and folders for all nodes, none of which runs yet: what is put into
-    /// [`Cluster::data_dir`] now is what they find.
+    /// Allocates ports and folders without starting any node. The caller may put files into
+    /// [`Cluster::data_dir`] before the start.
     ///
     /// # Errors
     /// When there are no free ports or no folder.
@@ -248,13 +251,13 @@ impl Cluster {
         self.addrs.iter().map(|addrs| addrs.client).collect()
     }
 
-    /// Addresses for programs, by index.
+    /// API addresses of all nodes, by index.
     #[must_use]
     pub fn apis(&self) -> Vec<SocketAddr> {
         self.addrs.iter().map(|addrs| addrs.api).collect()
     }
 
-    /// Client addresses in turn, `first` before the others.
+    /// Client addresses of all nodes, rotated to start at `first`.
     #[must_use]
     pub fn clients_from(&self, first: usize) -> Vec<SocketAddr> {
         let mut clients = self.clients();
@@ -271,7 +274,8 @@ impl Cluster {
         self.wait_ready(index).await
     }
 
-    /// The same as a new node under this id, which its own founding list has for the old one.
+    /// Restarts a node under a new id, which also replaces the old id in its own initial cluster
+    /// list.
     ///
     /// # Errors
     /// When it cannot be started or is not ready in time.
@@ -314,22 +318,22 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until `/readyz` says so.
+    /// Waits until `/readyz` reports ready.
     ///
     /// # Errors
-    /// When it is not ready in time; the text holds the last answer.
+    /// On timeout. The error contains the last response.
     pub async fn wait_ready(&self, index: usize) -> io::Result<()> {
         self.wait_ready_within(index, READY_WITHIN).await
     }
 
-    /// The same with another time limit.
+    /// Like [`Cluster::wait_ready`], with another deadline.
     ///
     /// # Errors
-    /// When it is not ready in time; the text holds the last answer.
+    /// On timeout. The error contains the last response.
     pub async fn wait_ready_within(&self, index: usize, within: Duration) -> io::Result<()> {
         let deadline = Instant::now() + within;
         loop {
-            // The API port tells the same of a node whose client port has TLS.
+            // If the client port uses TLS, read the readiness from the API port.
             let (port, path, ready) = match self.has_client_tls {
                 true => (self.addrs[index].api, "/v1/status", "\"ready\":true"),
                 false => (self.addrs[index].client, "/readyz", ""),
@@ -349,12 +353,12 @@ impl Cluster {
         }
     }
 
-    /// What a node says of itself; `None` when it does not answer.
+    /// A node's status, or `None` if the node does not respond.
     pub async fn status(&self, index: usize) -> Option<Status> {
         self.ask_status(index, "/v1/status").await
     }
 
-    /// The same, with the hash of each group's state.
+    /// A node's status, including the hash of each group's state.
     pub async fn hashed_status(&self, index: usize) -> Option<Status> {
         self.ask_status(index, "/v1/status?hash=true").await
     }
@@ -364,7 +368,7 @@ impl Cluster {
         serde_json::from_str(&answer.body).ok()
     }
 
-    /// A node's `/metrics`; empty when it does not answer.
+    /// A node's `/metrics`, or an empty string if the node does not respond.
     pub async fn metrics(&self, index: usize) -> String {
         http::get(self.addrs[index].api, "/metrics")
             .await
@@ -372,11 +376,11 @@ impl Cluster {
             .unwrap_or_default()
     }
 
-    /// Waits until the sums of a metric, node by node, are as they should be: what a node counts it
-    /// may count a little later than its clients see it.
+    /// Waits until the per-node sums of a metric satisfy a condition. A node may count something
+    /// shortly after its clients see it.
     ///
     /// # Errors
-    /// When they are not in time; the text holds the last ones.
+    /// On timeout. The error contains the last sums.
     pub async fn wait_metric(
         &self,
         (name, labels): (&str, &[&str]),
@@ -402,7 +406,7 @@ impl Cluster {
     /// Index of the node that leads a group, by the highest term that any running node knows.
     ///
     /// # Errors
-    /// When nobody knows a leader in time.
+    /// When no node knows a leader in time.
     pub async fn leader(&self, group: u32) -> io::Result<usize> {
         let deadline = Instant::now() + READY_WITHIN;
         while Instant::now() < deadline {

@@ -1,6 +1,7 @@
-//! Disks for nodes that are to meet a bad one: a file system in memory that can be filled, and one
-//! in a file that can be frozen. Only users who may mount have them. Declare one before the cluster
-//! that uses it: it is unmounted when it is dropped.
+//! Disks for fault tests: an in-memory file system that can be filled, and a file-backed one that
+//! can be frozen. Both require permission to mount.
+//!
+//! Declare a disk before the cluster that uses it, because dropping the disk unmounts it.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -14,25 +15,26 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::statvfs::statvfs;
 use tempfile::TempDir;
 
-/// What takes the room.
+/// The file that fills the disk.
 const BALLAST: &str = "ballast";
-/// The last bytes are taken in steps down to this.
+/// The smallest step in which the disk is filled.
 const CRUMB: u64 = 4 * 1024;
-/// Freezes `$0`, says so, and thaws it when its input ends, at the latest after a minute.
+/// Freezes `$0` and prints a line. Thaws it when standard input closes, or after one minute.
 const FREEZE: &str = r#"fsfreeze -f "$0" && echo && timeout 60 cat; fsfreeze -u "$0""#;
 
 /// A mounted file system.
 #[derive(Debug)]
 pub struct Disk {
-    /// Where it is mounted, and the image beside it.
+    /// Holds the mount point and the image.
     folder: TempDir,
-    /// While it is frozen, the shell that thaws it. It outlives this process: `sync` waits for a
-    /// frozen file system, so one that is left behind hangs the whole machine.
+    /// While the disk is frozen, the shell that thaws it. The shell outlives this process, because
+    /// `sync` waits for a frozen file system and would hang the whole machine.
     frozen: Option<Child>,
 }
 
 impl Disk {
-    /// In memory, of `size` as `mount` reads it; `None` for a user who may not mount.
+    /// Mounts an in-memory disk, with `size` in the syntax of `mount`. Returns `None` if the user
+    /// may not mount.
     ///
     /// # Errors
     /// When it cannot be mounted for another reason.
@@ -46,11 +48,11 @@ impl Disk {
         }
     }
 
-    /// In a file of `bytes`, with ext4 on it, so that it can be frozen; `None` where that cannot be
+    /// Mounts an ext4 image of `bytes` bytes, which can be frozen. Returns `None` if it cannot be
     /// mounted.
     ///
     /// # Errors
-    /// When there is no place for the file.
+    /// When the image cannot be created.
     pub fn that_freezes(bytes: u64) -> io::Result<Option<Self>> {
         let disk = Self::folder()?;
         let image = disk.folder.path().join("image");
@@ -64,7 +66,7 @@ impl Disk {
         Ok(mounted.then_some(disk))
     }
 
-    /// Whether this user can have one that freezes.
+    /// Whether this user can mount a disk that freezes.
     #[must_use]
     pub fn can_freeze() -> bool {
         Self::that_freezes(16 << 20).is_ok_and(|disk| disk.is_some())
@@ -77,20 +79,20 @@ impl Disk {
         Ok(Self { folder, frozen })
     }
 
-    /// Its root.
+    /// The mount point.
     #[must_use]
     pub fn path(&self) -> PathBuf {
         self.folder.path().join("mounted")
     }
 
-    /// Takes its room, but for `left` bytes.
+    /// Fills the disk until `left` bytes are free.
     ///
     /// # Errors
-    /// When that cannot be done.
+    /// When the disk cannot be filled.
     pub fn fill(&self, left: u64) -> io::Result<()> {
         let mut options = OpenOptions::new();
         let mut ballast = options.create(true).append(true).open(self.ballast())?;
-        // What is free is not all for one file: some goes into finding it again.
+        // One file cannot take all free space, because its metadata needs some.
         let mut step = i64::MAX.cast_unsigned();
         while step >= CRUMB {
             let taken = ballast.metadata()?.len().cast_signed();
@@ -112,7 +114,7 @@ impl Disk {
         if left > 0 {
             return Ok(());
         }
-        // What is left are parts of blocks.
+        // Fill the remaining partial blocks.
         loop {
             match ballast.write_all(&[1; 4096]) {
                 Ok(()) => {}
@@ -122,10 +124,10 @@ impl Disk {
         }
     }
 
-    /// Gives the room back.
+    /// Frees the space that [`Disk::fill`] took.
     ///
     /// # Errors
-    /// When nothing was taken.
+    /// When the disk was not filled.
     pub fn empty(&self) -> io::Result<()> {
         fs::remove_file(self.ballast())
     }
@@ -134,12 +136,12 @@ impl Disk {
         self.path().join(BALLAST)
     }
 
-    /// Whoever writes to it waits from now on, for a minute at most; false when that cannot be had.
+    /// Blocks all writes for at most one minute. Returns false if the disk cannot be frozen.
     #[must_use]
     pub fn freeze(&mut self) -> bool {
         let mut shell = Command::new("sh");
         shell.args(["-c", FREEZE]).arg(self.path());
-        // Ctrl-C is not for the shell.
+        // Keep Ctrl-C from reaching the shell.
         shell.process_group(0);
         let shell = shell.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
         self.frozen = shell.ok();
@@ -147,7 +149,7 @@ impl Disk {
         said.is_some_and(|said| said.read_exact(&mut [0]).is_ok())
     }
 
-    /// It goes on; false when it could not.
+    /// Unblocks writes. Returns false on failure.
     #[must_use]
     pub fn thaw(&mut self) -> bool {
         let shell = self.frozen.take().map(Child::wait_with_output);
@@ -157,7 +159,7 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // A frozen one would keep its processes for ever.
+        // A frozen disk would block its processes forever.
         if self.thaw() {
             println!("{} was frozen until its end", self.path().display());
         }
@@ -170,13 +172,13 @@ impl Drop for Disk {
 /// Bytes that can still be written to the file system of a directory.
 ///
 /// # Errors
-/// When the directory is not there.
+/// When the directory does not exist.
 pub fn free_bytes(dir: &Path) -> io::Result<u64> {
     let space = statvfs(dir)?;
     Ok(space.blocks_available() * space.fragment_size())
 }
 
-/// Whether a program was there and did it.
+/// Runs a program, and returns whether it exists and succeeded.
 fn run(program: &str, args: &[&Path]) -> bool {
     let output = Command::new(program).args(args).output();
     output.is_ok_and(|output| output.status.success())

@@ -1,6 +1,7 @@
-//! A program that follows a namespace's lifecycle over gRPC as one should: it goes on behind the
-//! last offset that it was told whole, at the next node, whenever its stream ends or says nothing
-//! any more, and now and then of its own accord. All that it is told goes to the judge.
+//! A stream consumer that follows a namespace's lifecycle over gRPC and reports it to the oracle.
+//!
+//! The consumer moves to the next node when its stream ends or goes silent, and also periodically.
+//! It resumes after the last offset whose messages it has received completely.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -17,39 +18,39 @@ use tonic::{Status, Streaming};
 use crate::offset::Offset;
 use crate::oracle::lifecycle::{Fate, Lifecycle, Told};
 
-/// A node marks its place every 3 s: one that is silent for so long is as good as dead.
+/// A node sends a mark every 3 s, so a stream that is silent for this long counts as dead.
 const SILENCE_MAX: Duration = Duration::from_secs(7);
-/// Time that a node has to begin a stream.
+/// The timeout for opening a stream.
 const DIAL_WITHIN: Duration = Duration::from_secs(3);
-/// Pause before the next node is asked.
+/// The pause before trying the next node.
 const DIAL_PAUSE: Duration = Duration::from_millis(100);
-/// When the first stream must have begun.
+/// The deadline for the first stream to start.
 const STARTED_WITHIN: Duration = Duration::from_secs(20);
 
 /// What to follow, and where.
 #[derive(Debug, Clone)]
 pub struct FollowerSpec {
-    /// API ports; the first one serves first.
+    /// API addresses, in the order in which they are tried.
     pub nodes: Vec<SocketAddr>,
-    /// With its leading slash.
+    /// The namespace, with its leading slash.
     pub namespace: String,
-    /// How long it stays with a node that serves it well.
+    /// How long the consumer stays with a healthy node.
     pub stay: Duration,
 }
 
-/// A running follower; it ends when this is dropped.
+/// A running stream consumer. Dropping it stops the consumer.
 #[derive(Debug)]
 pub struct Follower {
-    /// Index of the node that serves it.
+    /// Index of the node that serves the stream.
     serving: watch::Receiver<Option<usize>>,
     task: JoinHandle<()>,
 }
 
 impl Follower {
-    /// Begins now, and returns when it has: nothing that happens later may be missing.
+    /// Starts following, and returns once the stream is open. Every later event must be reported.
     ///
     /// # Panics
-    /// When no node lets it begin.
+    /// When no node opens a stream.
     pub async fn start(spec: FollowerSpec, lifecycle: &Lifecycle) -> Self {
         let (report, mut serving) = watch::channel(None);
         let task = Task {
@@ -66,7 +67,7 @@ impl Follower {
         Self { serving, task }
     }
 
-    /// Index of the node that serves it, or did last.
+    /// Index of the node that serves the stream, or served it last.
     #[must_use]
     pub fn node(&self) -> Option<usize> {
         *self.serving.borrow()
@@ -82,9 +83,9 @@ impl Drop for Follower {
 struct Task {
     spec: FollowerSpec,
     lifecycle: Lifecycle,
-    /// Told whole up to here.
+    /// The last offset that was received completely.
     after: String,
-    /// Told of the next offset: told again if the stream ends before its last message.
+    /// Messages of the next offset. They are sent again if the stream ends before the last one.
     open: Vec<(Offset, bool, Told)>,
     report: watch::Sender<Option<usize>>,
 }
@@ -93,14 +94,14 @@ impl Task {
     async fn run(mut self) {
         let nodes = self.spec.nodes.clone();
         for (index, node) in nodes.iter().enumerate().cycle() {
-            // Why a stream ended is the node's affair, as long as another one goes on.
+            // Why a stream ended does not matter, as long as another node continues it.
             let _ended = self.follow(index, *node).await.is_err();
             self.open.clear();
             sleep(DIAL_PAUSE).await;
         }
     }
 
-    /// Follows one node until its stream ends, or it is time to go.
+    /// Follows one node until its stream ends or the stay is over.
     async fn follow(&mut self, index: usize, node: SocketAddr) -> Result<(), Status> {
         let mut stream = timeout(DIAL_WITHIN, self.dial(node))
             .await
@@ -126,7 +127,7 @@ impl Task {
         dial(node, &self.spec.namespace, &self.after).await
     }
 
-    /// Keeps what is told of an offset until it is whole.
+    /// Buffers the messages of an offset until its last message arrives.
     fn tell(&mut self, followed: api::Followed) {
         let api::Followed { offset, last, what } = followed;
         let at = Offset::parse(&offset).expect("an offset is told");
@@ -141,10 +142,10 @@ impl Task {
     }
 }
 
-/// What one node tells behind an offset, so many things of it or fewer if no more come in time.
+/// Reads a number of messages after an offset from one node. Returns fewer on timeout.
 ///
 /// # Errors
-/// When the stream does not begin, or breaks.
+/// When the stream does not open, or breaks.
 pub async fn read_behind(
     node: SocketAddr,
     namespace: &str,

@@ -1,4 +1,4 @@
-//! One HTTP request on a connection of its own: health, readiness, status, metrics, long-polling.
+//! Sends single HTTP requests, each on a new connection: probes, status, metrics and long-polling.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,28 +12,28 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// A request that takes longer has failed: a paused node accepts and never answers. A publish
-/// may wait for an election, and the server itself answers within 5 s.
+/// The request timeout. A paused node accepts connections but never responds. A publish may wait
+/// for an election, but the server responds within 5 s.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Why there was no answer.
+/// Why a request got no response.
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {
-    /// There was no connection, or it broke.
+    /// The connection failed or broke.
     #[error("cannot connect")]
     Connect(#[from] std::io::Error),
-    /// The answer was not HTTP.
+    /// The response was not valid HTTP.
     #[error("http failed")]
     Protocol(#[from] hyper::Error),
     /// The request could not be built.
     #[error("bad request")]
     Request(#[from] hyper::http::Error),
-    /// No answer came in time.
+    /// The request timed out.
     #[error("no answer in time")]
     Timeout,
 }
 
-/// Status code and body.
+/// An HTTP response.
 #[derive(Debug)]
 pub struct Answer {
     /// HTTP status code.
@@ -47,15 +47,15 @@ pub struct Answer {
 /// GET.
 ///
 /// # Errors
-/// When there is no answer.
+/// When there is no response.
 pub async fn get(addr: SocketAddr, path: &str) -> Result<Answer, HttpError> {
     get_within(addr, path, REQUEST_TIMEOUT).await
 }
 
-/// GET of something that lets its client wait.
+/// GET with a custom timeout, for long-polling.
 ///
 /// # Errors
-/// When there is no answer in time.
+/// When there is no response in time.
 pub async fn get_within(
     addr: SocketAddr,
     path: &str,
@@ -68,15 +68,15 @@ pub async fn get_within(
 /// POST with a JSON body.
 ///
 /// # Errors
-/// When there is no answer.
+/// When there is no response.
 pub async fn post(addr: SocketAddr, path: &str, body: &str) -> Result<Answer, HttpError> {
     post_as(addr, path, "application/json", body).await
 }
 
-/// POST with a body of the type that is given.
+/// POST with a body of the given content type.
 ///
 /// # Errors
-/// When there is no answer.
+/// When there is no response.
 pub async fn post_as(
     addr: SocketAddr,
     path: &str,

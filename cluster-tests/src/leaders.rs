@@ -1,4 +1,4 @@
-//! How the leaders of a cluster's groups are spread over its nodes.
+//! Inspects how group leaders are spread over the nodes of a cluster.
 
 use std::io;
 use std::time::Duration;
@@ -21,10 +21,10 @@ pub async fn counts(cluster: &Cluster) -> io::Result<Vec<usize>> {
     Ok(counts)
 }
 
-/// Waits until no node leads two groups more than another one.
+/// Waits until the numbers of groups that the nodes lead differ by at most one.
 ///
 /// # Errors
-/// When that takes too long; the text holds the last counts.
+/// On timeout. The error contains the last counts.
 pub async fn wait_spread(cluster: &Cluster, within: Duration) -> io::Result<()> {
     let deadline = Instant::now() + within;
     loop {

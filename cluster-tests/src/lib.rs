@@ -1,8 +1,9 @@
-//! Multi-node tests, soak and benchmarks with real node processes and real clients.
+//! The harness for multi-node tests, the soak test and benchmarks, with real node processes and
+//! real clients.
 //!
-//! Everything here sees the server from outside: its command line, its ports, its signals. A test
-//! opens a [`stage::Stage`], seats subscribers, starts publishers, breaks something, and lets the
-//! [`oracle::Oracle`] judge all of it:
+//! The harness uses only the server's external interfaces: its command line, ports and signals. A
+//! test opens a [`stage::Stage`], adds subscribers ("seats"), starts publishers, injects a fault,
+//! and lets the [`oracle::Oracle`] check the run:
 //!
 //! ```no_run
 //! # async fn example() -> std::io::Result<()> {
@@ -16,6 +17,39 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! - `authority`: a certificate authority.
+//! - `backend`: a gRPC backend.
+//! - `balancer`: HAProxy and nginx.
+//! - `chaos`: random fault injection.
+//! - `client`: the common interface of all clients.
+//! - `cluster`: a cluster of node processes.
+//! - `disk`: disks that can be filled or frozen.
+//! - `follower`: a consumer of the lifecycle stream.
+//! - `http`: single HTTP requests.
+//! - `leaders`: the distribution of group leaders.
+//! - `ledger`: acknowledged writes in every Raft group.
+//! - `link`: a TCP proxy with faults, between clients and nodes.
+//! - `load`: the load generator of the benchmarks.
+//! - `mesh`: a network with partitions, between nodes.
+//! - `offset`: an independent offset parser.
+//! - `operator`: membership changes by the operator's commands.
+//! - `oracle`: the checker of deliveries and lifecycle events.
+//! - `package`: the third-party client libraries.
+//! - `payload`: verifiable event payloads.
+//! - `polling`: a raw long-polling client.
+//! - `ports`: reserved port blocks.
+//! - `process`: a node as a child process.
+//! - `publisher`: a publisher that reports to the oracle.
+//! - `raw`: a reconnecting raw client.
+//! - `replicas`: the comparison of replica states.
+//! - `sdk`: the adapter for the Rust client.
+//! - `seat`: a subscriber that reports to the oracle.
+//! - `session`: a raw socket that does not reconnect.
+//! - `stage`: the fixture that most tests share.
+//! - `stock`: the driver of third-party clients.
+//! - `visitor`: short-lived clients.
+//! - `wire`: a raw WebSocket connection.
 
 pub mod authority;
 pub mod backend;

@@ -1,7 +1,7 @@
-//! A TCP balancer without stickiness whose connections can be cut, frozen or made half-open. With
-//! one upstream it is a link between a client and a node.
+//! A TCP load balancer without sticky sessions, whose connections can be cut, frozen or made
+//! half-open. With one upstream, it is a link between a client and a node.
 //!
-//! It never looks at what it carries and never loses a byte of a connection that is not cut.
+//! The link never inspects its traffic, and loses bytes only when a connection is cut.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,32 +18,32 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-/// Bytes a direction holds at most while it is frozen, beside the kernel's buffers.
+/// The buffer size of each direction while frozen, in addition to the kernel's buffers.
 const BUFFER_BYTES: usize = 16 * 1024;
-/// A node that does not even accept in this time counts as down.
+/// A node that does not accept a connection in this time counts as down.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Where new connections go.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Route {
-    /// To the next upstream each time; one that refuses is skipped.
+    /// To each upstream in turn, skipping those that refuse the connection.
     RoundRobin,
-    /// To this upstream alone.
+    /// Only to this upstream.
     Only(usize),
-    /// Nowhere: accepted and closed at once.
+    /// Connections are accepted and closed immediately.
     Nowhere,
 }
 
-/// What happens to a connection.
+/// The state of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
     /// Bytes flow.
     Open,
-    /// Both ends are open and nothing moves.
+    /// Both ends are open, but no bytes flow.
     Frozen,
-    /// The client's end is gone, the node's end stays open and takes what it is sent.
+    /// The client's end is closed. The node's end stays open and discards what it receives.
     HalfOpen,
-    /// Both ends are gone.
+    /// Both ends are closed.
     Cut,
 }
 
@@ -59,13 +59,13 @@ struct Shared {
     route: Mutex<Route>,
     /// Counts round-robin choices.
     turn: AtomicUsize,
-    /// Those that are open at one end at least, oldest first.
+    /// The connections with at least one open end, oldest first.
     connections: Mutex<BTreeMap<u64, Connection>>,
-    /// All there were.
+    /// The total number of connections so far.
     carried: AtomicUsize,
 }
 
-/// A running balancer; connections end when it is dropped.
+/// A running link. Dropping it closes its connections.
 #[derive(Debug)]
 pub struct Link {
     addr: SocketAddr,
@@ -96,38 +96,38 @@ impl Link {
         })
     }
 
-    /// Where clients connect to.
+    /// The address to which clients connect.
     #[must_use]
     pub fn addr(&self) -> SocketAddr {
         self.addr
     }
 
-    /// Chooses where new connections go; open ones stay.
+    /// Sets the route of new connections. Open connections are unaffected.
     pub fn route(&self, route: Route) {
         *self.shared.route.lock() = route;
     }
 
-    /// Ends all connections, both ends, without a word of the protocol above.
+    /// Closes both ends of all connections, without any protocol-level close.
     pub fn cut(&self) {
         self.set_all(Mode::Cut);
     }
 
-    /// Nothing moves from now on, and neither end learns of it.
+    /// Stalls all connections without notifying either end.
     pub fn freeze(&self) {
         self.set_all(Mode::Frozen);
     }
 
-    /// What was frozen flows again, without loss.
+    /// Resumes frozen connections without loss.
     pub fn thaw(&self) {
         self.set_all(Mode::Open);
     }
 
-    /// The client loses its connections, the nodes keep theirs.
+    /// Closes the client's end of all connections, and keeps the node's end open.
     pub fn half_open(&self) {
         self.set_all(Mode::HalfOpen);
     }
 
-    /// Upstream of the youngest connection whose two ends are there.
+    /// The upstream of the newest connection that is open at both ends.
     #[must_use]
     pub fn upstream(&self) -> Option<usize> {
         let connections = self.shared.connections.lock();
@@ -155,7 +155,7 @@ impl Link {
             .count()
     }
 
-    /// A connection that has lost its client never gets it back.
+    /// Sets the mode of all connections. A connection that has lost its client never reopens.
     fn set_all(&self, mode: Mode) {
         for connection in self.shared.connections.lock().values() {
             connection.mode.send_if_modified(|now| {
@@ -197,7 +197,7 @@ async fn serve(number: u64, client: TcpStream, shared: Arc<Shared>) {
         .connections
         .lock()
         .insert(number, Connection { upstream, mode });
-    // Small frames must not wait for each other; a socket that is gone already shows at the read.
+    // Do not delay small frames. If a socket is already closed, the next read reports that.
     let _gone = client
         .set_nodelay(true)
         .and_then(|()| server.set_nodelay(true))
@@ -216,7 +216,7 @@ async fn serve(number: u64, client: TcpStream, shared: Arc<Shared>) {
     shared.connections.lock().remove(&number);
 }
 
-/// The upstream to use now; `None` when there is none.
+/// Connects to the upstream that the route selects, if any.
 async fn connect(shared: &Shared) -> Option<(usize, TcpStream)> {
     let route = *shared.route.lock();
     let count = shared.upstreams.len();
@@ -237,7 +237,7 @@ async fn connect(shared: &Shared) -> Option<(usize, TcpStream)> {
     None
 }
 
-/// Carries one direction until it ends, and gives both halves back.
+/// Copies one direction until it ends, and returns both halves.
 pub(crate) async fn pump<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     mut from: R,
     mut to: W,
@@ -251,7 +251,7 @@ pub(crate) async fn pump<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
             count = from.read(&mut buffer) => count.unwrap_or(0),
         };
         if count == 0 {
-            // The end is news as well: a frozen link keeps it back.
+            // A frozen link also delays the end of the stream.
             if open(&mut mode).await {
                 let _already_gone = to.shutdown().await.is_err();
             }
@@ -276,13 +276,13 @@ pub(crate) async fn pump<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     (from, to)
 }
 
-/// Waits while frozen; false when the connection is to end.
+/// Waits while the connection is frozen. Returns false if the connection must end.
 async fn open(mode: &mut watch::Receiver<Mode>) -> bool {
     let now = mode.wait_for(|mode| *mode != Mode::Frozen).await;
     now.is_ok_and(|mode| *mode == Mode::Open)
 }
 
-/// Resolves when the connection is to end.
+/// Resolves when the connection must end.
 async fn ended(mode: &mut watch::Receiver<Mode>) {
     let over = mode
         .wait_for(|mode| matches!(mode, Mode::Cut | Mode::HalfOpen))
@@ -290,7 +290,7 @@ async fn ended(mode: &mut watch::Receiver<Mode>) {
     drop(over);
 }
 
-/// Takes what the node still sends, as a dead client's network does, until the node closes.
+/// Discards what the node sends until it closes, like the network of a dead client.
 async fn drain(from: &mut OwnedReadHalf, mut mode: watch::Receiver<Mode>) {
     let mut buffer = vec![0; BUFFER_BYTES];
     loop {

@@ -1,13 +1,12 @@
-//! The network between the nodes of a cluster: what one node asks of another one takes the way from
-//! the first to the second, and each way can be cut alone.
+//! A proxy network between the nodes of a cluster, in which each route from a caller to a callee
+//! can be cut separately.
 //!
-//! The founding list has the mesh's addresses, so everybody calls it, and it knows who calls by the
-//! certificate. Nodes also tell each other where they listen, which would be a way around a cut. So
-//! each has an authority of its own, and trusts no other one but the mesh's.
+//! The initial cluster list contains the mesh's addresses, and the mesh identifies a caller by its
+//! certificate. Nodes also advertise their own addresses, which would bypass a cut. Each node
+//! therefore has its own authority, and trusts only that and the mesh's.
 //!
-//! A way that is cut is like a network that drops packets: nobody learns of it but by waiting. TCP
-//! needs both directions, so one that is broken in one direction only looks like this from above:
-//! a node that can be called, and cannot call.
+//! A cut route behaves like a network that drops packets: only timeouts reveal it. TCP needs both
+//! directions, so a one-way failure appears as a node that can be called but cannot call.
 
 use std::fs;
 use std::io;
@@ -31,10 +30,10 @@ use crate::cluster::{Cluster, ClusterSpec};
 use crate::link::{Mode, pump};
 use crate::ports::loopback;
 
-/// What nodes speak with each other.
+/// The ALPN protocol between nodes.
 const PROTOCOL: &[u8] = b"h2";
 
-/// The ways between some nodes; closed when this is dropped.
+/// The routes between nodes. Dropping the mesh closes them.
 #[derive(Debug)]
 pub struct Mesh {
     nodes: Arc<Vec<Node>>,
@@ -44,14 +43,14 @@ pub struct Mesh {
 /// A node as the mesh knows it.
 #[derive(Debug)]
 struct Node {
-    /// Where it listens for the mesh.
+    /// The node's real peer address.
     peer: SocketAddr,
     certificate: Vec<u8>,
-    /// The ways to it, by the node that calls.
+    /// The routes to this node, by caller.
     from: Vec<watch::Sender<Mode>>,
 }
 
-/// How the mesh takes calls, and passes them on.
+/// The TLS configurations with which the mesh accepts and forwards connections.
 #[derive(Clone)]
 struct Ends {
     acceptor: TlsAcceptor,
@@ -59,7 +58,7 @@ struct Ends {
 }
 
 impl Mesh {
-    /// Starts a cluster whose nodes reach each other over a mesh alone.
+    /// Starts a cluster whose nodes reach each other only through a mesh.
     ///
     /// # Errors
     /// As [`Cluster::start`], or when the mesh has no port or certificate.
@@ -96,12 +95,12 @@ impl Mesh {
         Ok((cluster, mesh))
     }
 
-    /// From now on a node cannot call another one.
+    /// Cuts the route from one node to another.
     pub fn cut(&self, from: usize, to: usize) {
         self.nodes[to].from[from].send_replace(Mode::Frozen);
     }
 
-    /// All ways are open again; what stood still goes on.
+    /// Reopens all routes. Stalled connections continue.
     pub fn heal(&self) {
         self.turn_all(Mode::Open);
     }
@@ -122,7 +121,7 @@ impl Drop for Mesh {
     }
 }
 
-/// Tells a node where its certificates are.
+/// Adds the flags for a node's certificates.
 fn secured(mut spec: ClusterSpec, index: usize, directory: &Path) -> ClusterSpec {
     for (flag, file) in [("cert", "tls.crt"), ("key", "tls.key"), ("ca", "ca.crt")] {
         let file = directory.join(file).display().to_string();
@@ -131,7 +130,8 @@ fn secured(mut spec: ClusterSpec, index: usize, directory: &Path) -> ClusterSpec
     spec
 }
 
-/// Writes them: besides its own authority the node trusts that of the mesh. The node's certificate.
+/// Writes a node's certificates and returns the node's own. The node trusts its own authority and
+/// the mesh's.
 fn certify(authority: &Authority, mesh: &Authority, directory: &Path) -> io::Result<Vec<u8>> {
     fs::create_dir(directory)?;
     let certified = authority.write(directory)?;
@@ -172,13 +172,13 @@ async fn accept(listener: TcpListener, to: usize, nodes: Arc<Vec<Node>>, ends: E
         };
         let (nodes, ends) = (Arc::clone(&nodes), ends.clone());
         tokio::spawn(async move {
-            // Both ends see that a connection ends, and the nodes' logs say why.
+            // Both ends see the connection end, and the nodes log the reason.
             let _ended = carry(stream, &nodes, to, ends).await.is_err();
         });
     }
 }
 
-/// Carries a call until it ends.
+/// Forwards a connection until it ends.
 async fn carry(stream: TcpStream, nodes: &[Node], to: usize, ends: Ends) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let caller = ends.acceptor.accept(stream).await?;
@@ -188,7 +188,7 @@ async fn carry(stream: TcpStream, nodes: &[Node], to: usize, ends: Ends) -> io::
     let from = from.ok_or(io::ErrorKind::PermissionDenied)?;
     let mut mode = nodes[to].from[from].subscribe();
     if *mode.borrow() != Mode::Open {
-        // Nothing of it has arrived, so the caller has to begin anew.
+        // The callee never saw this connection, so the caller must reconnect.
         let _over = mode.wait_for(|mode| *mode != Mode::Frozen).await.is_err();
         return Ok(());
     }

@@ -1,12 +1,12 @@
-//! Offsets as the wire shows them, read without the server's own code.
+//! Parses offsets from the wire, independently of the server's code.
 
 use std::fmt;
 
-/// A position in a namespace's log: `<epoch>.<index>.<op>`, base 36. Positions of one epoch compare
-/// as they stand in the log.
+/// A position in a namespace's log: `<epoch>.<index>.<op>` in base 36. Positions of one epoch
+/// compare in log order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Offset {
-    /// Which log.
+    /// Identifies the log.
     pub epoch: u64,
     /// Entry in that log.
     pub index: u64,
@@ -23,7 +23,7 @@ impl Offset {
         let (epoch, index, op) = (number()?, number()?, number()?);
         let op = u32::try_from(op).ok()?;
         let parsed = Self { epoch, index, op };
-        // Canonical only: the text of the value is the text that was read.
+        // Accept only the canonical form.
         (parsed.to_string() == text).then_some(parsed)
     }
 

@@ -237,7 +237,7 @@ impl Operator {
         }
     }
 
-    /// Repeats a command until it succeeds, at each running member in turn; returns its output.
+    /// Repeats a command at each running member in turn until it succeeds, and returns its output.
     ///
     /// # Errors
     /// When it keeps failing.

@@ -1,5 +1,5 @@
-//! Clients from package registries, each with a program of ours that drives any number of them:
-//! JSON lines in, JSON lines out (`interop/`).
+//! Third-party client libraries. Each has a driver in `interop/` that runs any number of clients
+//! and exchanges JSON lines with the harness.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ pub enum Package {
 }
 
 impl Package {
-    /// As its registry names it.
+    /// The package's name in its registry.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -28,17 +28,17 @@ impl Package {
         }
     }
 
-    /// Whether it brings back its session when it returns. The others start anew: they show what
-    /// comes without recovery, and the application joins again.
+    /// Whether the client recovers its session when it reconnects. Other clients start a new
+    /// session, receive only live events, and must join their rooms again.
     #[must_use]
     pub fn resumes(self) -> bool {
         self == Self::SocketIoClient
     }
 
-    /// Its driver, ready to be started.
+    /// The command that starts the package's driver.
     ///
     /// # Errors
-    /// When it is not installed; the text says how to.
+    /// When the driver is not installed. The error says how to install it.
     pub fn command(self) -> io::Result<Command> {
         let interop = Path::new(env!("CARGO_MANIFEST_DIR")).join("interop");
         let installed = match self {

@@ -1,15 +1,15 @@
-//! What publishers put into events, so that a receiver can check every byte of it.
+//! Event payloads whose every byte a receiver can verify.
 //!
-//! The event `e` carries publisher, sequence number, body length and a body whose every byte
-//! follows from those; the body is text or one binary attachment.
+//! The event `e` carries the publisher, the sequence number, the body length, and a body derived
+//! from those values. The body is text or one binary attachment.
 
 use serde_json::{Value, json};
 
 use crate::oracle::EventId;
 
-/// Name of every event that the oracle judges.
+/// The name of every event that the oracle checks.
 pub const EVENT: &str = "e";
-/// Key under which a binary argument stands in a [`Value`], as hexadecimal text.
+/// The key that holds a binary argument in a [`Value`], as hexadecimal text.
 pub const BINARY: &str = "$binary";
 
 /// The body of an event.
@@ -31,7 +31,7 @@ pub fn arguments(id: EventId, body: Body) -> Vec<Value> {
     vec![json!(id.publisher), json!(id.seq), json!(length), body]
 }
 
-/// Reads the arguments back; `None` when one byte is not what it was.
+/// Verifies the arguments and returns the event's id, or `None` if any byte is wrong.
 #[must_use]
 pub fn check(arguments: &[Value]) -> Option<EventId> {
     let [publisher, seq, length, body] = arguments else {
@@ -58,7 +58,7 @@ fn text(id: EventId, length: usize) -> String {
     char::from(letter(id)).to_string().repeat(length)
 }
 
-/// All byte values occur, so that nothing can take it for text.
+/// A binary body. It contains all byte values, so that it cannot be mistaken for text.
 fn bytes(id: EventId, length: usize) -> Vec<u8> {
     let mut byte = letter(id);
     let mut step = || {

@@ -1,5 +1,5 @@
-//! Engine.IO long-polling, packet by packet and without any of the server's code: each request goes
-//! to the next node, and what it is answered with is shown as it is.
+//! A raw Engine.IO long-polling client, independent of the server's code. Each request goes to the
+//! next node, and responses are returned unmodified.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,12 +9,12 @@ use serde_json::Value;
 use crate::http::{self, Answer};
 use crate::wire::{Packet, WireError, prefix};
 
-/// Between the packets of a payload.
+/// The separator between the packets of a payload.
 const SEPARATOR: char = '\u{1e}';
 /// CONNECT is held for up to 5 s without a leader, then the transport is closed.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// One session. It sends what it is told and reads what it is told to, one request at a time.
+/// One polling session. It sends only the requests that the test makes, one at a time.
 #[derive(Debug)]
 pub struct Polling {
     /// Nodes, in the order of requests.
@@ -28,10 +28,11 @@ pub struct Polling {
 }
 
 impl Polling {
-    /// Takes the Engine.IO handshake from the first node. `query` is added to the usual parameters.
+    /// Performs the Engine.IO handshake with the first node. `query` is added to the usual
+    /// parameters.
     ///
     /// # Errors
-    /// When the server refuses or is not there.
+    /// When the server is unreachable or rejects the handshake.
     pub async fn connect(addrs: Vec<SocketAddr>, query: &str) -> Result<Self, WireError> {
         let path = format!("/socket.io/?EIO=4&transport=polling&roomcast=1{query}");
         let mut polling = Self {
@@ -52,20 +53,20 @@ impl Polling {
         Ok(polling)
     }
 
-    /// GET: the packets of the next payload, Engine.IO pings included; nothing is answered.
+    /// GETs the packets of the next payload, including Engine.IO pings. Does not respond to pings.
     ///
     /// # Errors
-    /// When nothing comes in time, or another status than 200.
+    /// On timeout, or when the status is not 200.
     pub async fn get(&mut self, within: Duration) -> Result<Vec<String>, WireError> {
         let addr = self.next_addr();
         let body = expect_ok(http::get_within(addr, &self.path, within).await?)?;
         Ok(body.split(SEPARATOR).map(ToOwned::to_owned).collect())
     }
 
-    /// POST: packets in one payload.
+    /// POSTs packets in one payload.
     ///
     /// # Errors
-    /// When the server does not take them.
+    /// When the server does not accept them.
     pub async fn post(&mut self, packets: &[String]) -> Result<(), WireError> {
         let body = packets.join(&SEPARATOR.to_string());
         let addr = self.next_addr();
@@ -76,10 +77,10 @@ impl Polling {
         }
     }
 
-    /// POSTs CONNECT and gives the answer with the packets that came in the same payload behind it.
+    /// POSTs CONNECT. Returns the response, and the packets that follow it in the same payload.
     ///
     /// # Errors
-    /// When there is no answer.
+    /// When there is no response.
     pub async fn connect_namespace(
         &mut self,
         namespace: &str,
@@ -93,7 +94,7 @@ impl Polling {
         Ok((packet, packets))
     }
 
-    /// Lets all further requests go to this node.
+    /// Sends all further requests to this node.
     pub fn only(&mut self, addr: SocketAddr) {
         self.addrs = vec![addr];
     }

@@ -1,6 +1,7 @@
-//! Ports that stay ours while a node is down: blocks below the ephemeral range, each guarded by a
-//! listener that is held as long as the block, so that neither another test nor an outgoing
-//! connection of the kernel's choice takes a port between a kill and the restart.
+//! Reserves ports, so that they stay free between a node's kill and its restart.
+//!
+//! Blocks lie below the ephemeral range, so outgoing connections cannot take their ports. A guard
+//! listener on each block keeps other tests from claiming it.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -11,7 +12,7 @@ use rand::Rng;
 const BLOCK: u16 = 16;
 /// First port of the range that is searched.
 const LOWEST: u16 = 11_000;
-/// End of that range: with the 2,000 that `dev` adds it stays below Linux's ephemeral ports.
+/// The end of that range. With the 2,000 that `dev` adds, it is below Linux's ephemeral ports.
 const HIGHEST: u16 = 29_000;
 /// Blocks tried before giving up.
 const ATTEMPTS: usize = 2_000;
@@ -19,9 +20,9 @@ const ATTEMPTS: usize = 2_000;
 /// A block of loopback ports; freed on drop.
 #[derive(Debug)]
 pub struct PortBlock {
-    /// Held, never accepted from: its port is the claim on the block.
+    /// A listener that never accepts. Its port marks the block as claimed.
     _guard: TcpListener,
-    /// The guard's port; those of the user follow it.
+    /// The guard's port. The usable ports follow it.
     base: u16,
 }
 

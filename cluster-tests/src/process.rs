@@ -1,5 +1,5 @@
-//! A node as a real child process: started, killed, paused, drained and restarted with the same
-//! arguments. Its output goes to a file that is shown when the test that owns it fails.
+//! Runs a node as a child process that can be killed, paused, drained and restarted. Its output
+//! goes to a file, which is printed when the test fails.
 
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -12,13 +12,13 @@ use nix::unistd::Pid;
 
 /// Lines of a node's output that a failed test prints.
 const TAIL_LINES: usize = 60;
-/// Step of the bounded wait for an exit.
+/// The polling interval of the wait for an exit.
 const EXIT_POLL: Duration = Duration::from_millis(10);
-/// A node whose input has ended is killed after this.
+/// A node that is still running this long after its standard input closed is killed.
 const EXIT_WITHIN: Duration = Duration::from_secs(10);
 /// A thread that waits for a hung disk cannot stop, so a pause does not wait longer than this.
 const PAUSE_WITHIN: Duration = Duration::from_secs(1);
-/// Tells a node to end when its input does.
+/// Makes a node exit when its standard input closes.
 const PARENT_VARIABLE: &str = "ROOMCAST_PARENT_PIPE";
 
 /// Whether any thread of a process is not stopped.
@@ -31,7 +31,7 @@ fn has_active_thread(pid: u32) -> bool {
         .any(|stat| !stat.contains(") T "))
 }
 
-/// What a process is started with, each time it is started.
+/// The parameters of every start of a process.
 #[derive(Debug, Clone)]
 pub struct Launch {
     /// Shown in failures.
@@ -42,13 +42,13 @@ pub struct Launch {
     pub args: Vec<String>,
     /// Added to the environment.
     pub env: Vec<(String, String)>,
-    /// Output of every start is appended here.
+    /// The file to which the output of every start is appended.
     pub log: PathBuf,
 }
 
 impl Launch {
-    /// The same, ended by the kernel when the thread that started it ends, whatever ends that. Not
-    /// for a runtime of several threads.
+    /// Makes the kernel end the process when the thread that started it ends, for any reason. Do
+    /// not use this in a multi-threaded runtime.
     #[must_use]
     pub fn bound(mut self) -> Self {
         let binary = self.binary.display().to_string();
@@ -58,8 +58,8 @@ impl Launch {
         self
     }
 
-    /// The same for a node, which can exit by itself when its owner is gone: a build that counts
-    /// its branches writes them down then.
+    /// Makes a node exit on its own when its parent is gone, so that a coverage build can write its
+    /// counters.
     #[must_use]
     pub fn bound_node(mut self) -> Self {
         self.env.push((PARENT_VARIABLE.to_owned(), "1".to_owned()));
@@ -74,7 +74,7 @@ impl Launch {
     }
 }
 
-/// A child process that is ended when this is dropped.
+/// A child process. Dropping the value ends the process.
 #[derive(Debug)]
 pub struct NodeProcess {
     /// Kept for restarts.
@@ -83,11 +83,11 @@ pub struct NodeProcess {
     child: Option<Child>,
 }
 
-/// The `roomcast` program under test: `ROOMCAST_BIN`, or the one that `cargo build` left beside
-/// this test's own program.
+/// The `roomcast` program under test: `ROOMCAST_BIN`, or the one that `cargo build` put next to the
+/// test program.
 ///
 /// # Errors
-/// When it is not there.
+/// When the program does not exist.
 pub fn roomcast_binary() -> io::Result<PathBuf> {
     let path = match std::env::var_os("ROOMCAST_BIN") {
         Some(path) => PathBuf::from(path),
@@ -106,7 +106,7 @@ pub fn roomcast_binary() -> io::Result<PathBuf> {
 /// The binary of the newest release: `.ci/released` builds it once, which takes minutes.
 ///
 /// # Errors
-/// When it is not there and cannot be built.
+/// When it does not exist and cannot be built.
 pub fn released_binary() -> io::Result<PathBuf> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../.ci/released");
     let output = Command::new(script).stderr(Stdio::inherit()).output()?;
@@ -139,13 +139,13 @@ impl NodeProcess {
         Ok(process)
     }
 
-    /// Starts it again with the same arguments; it must be down.
+    /// Restarts the process with the same arguments.
     ///
     /// # Errors
     /// When it cannot be started.
     ///
     /// # Panics
-    /// When it runs.
+    /// When the process is still running.
     pub fn restart(&mut self) -> io::Result<()> {
         assert!(self.child.is_none(), "{} already runs", self.launch.name);
         let log = OpenOptions::new()
@@ -163,12 +163,12 @@ impl NodeProcess {
         Ok(())
     }
 
-    /// Its arguments from the next start on.
+    /// The arguments for later starts.
     pub fn args_mut(&mut self) -> &mut Vec<String> {
         &mut self.launch.args
     }
 
-    /// What runs from the next start on.
+    /// Sets the program for later starts.
     pub fn set_binary(&mut self, binary: PathBuf) {
         self.launch.binary = binary;
     }
@@ -185,17 +185,17 @@ impl NodeProcess {
         self.child.is_some()
     }
 
-    /// Whether it was started and has ended by itself.
+    /// Whether the process was started and has exited on its own.
     #[must_use]
     pub fn has_ended(&self) -> bool {
         let Some(pid) = self.pid() else { return false };
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-        // Nobody has waited for it: it is a zombie.
+        // The process has not been waited for, so it is a zombie.
         stat.rsplit_once(')')
             .is_none_or(|(_, fields)| fields.trim_start().starts_with('Z'))
     }
 
-    /// `kill -9`, and waits for the end, so that its ports and files are free.
+    /// Sends SIGKILL and waits for the exit, so that the process's ports and files are free.
     ///
     /// # Errors
     /// When the signal or the wait fails.
@@ -208,7 +208,7 @@ impl NodeProcess {
         Ok(())
     }
 
-    /// SIGSTOP: the process stands still, its sockets stay open.
+    /// Sends SIGSTOP. The process stops, and its sockets stay open.
     ///
     /// # Errors
     /// When the signal cannot be sent.
@@ -230,7 +230,7 @@ impl NodeProcess {
         self.signal(Signal::SIGCONT)
     }
 
-    /// SIGTERM: asks it to drain and leave.
+    /// Sends SIGTERM, which makes a node drain and exit.
     ///
     /// # Errors
     /// When the signal cannot be sent.
@@ -238,7 +238,7 @@ impl NodeProcess {
         self.signal(Signal::SIGTERM)
     }
 
-    /// SIGHUP: asks it to read its configuration anew.
+    /// Sends SIGHUP, which makes a node reload its configuration.
     ///
     /// # Errors
     /// When the signal cannot be sent.
@@ -246,7 +246,7 @@ impl NodeProcess {
         self.signal(Signal::SIGHUP)
     }
 
-    /// Waits for the end, at most `within`; `None` when it still runs then.
+    /// Waits for the exit for at most `within`. Returns `None` if the process is still running.
     ///
     /// # Errors
     /// When the wait fails.

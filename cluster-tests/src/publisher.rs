@@ -1,8 +1,8 @@
-//! A publisher under the oracle's eyes: paced, with a bounded number of publishes in flight, each
-//! with an idempotency key that is sent again until the outcome is known.
+//! A paced publisher that reports to the oracle and limits its publishes in flight. Each publish
+//! has an idempotency key and is retried until its outcome is known.
 //!
-//! A key counts per session in development mode, so an unknown outcome stays unknown when the
-//! session is not the one that sent it first.
+//! In development mode a key is scoped to its session, so an outcome stays unknown if the session
+//! changes after the first attempt.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,25 +22,25 @@ use crate::oracle::{EventId, Oracle, Outcome, Target};
 use crate::payload::{Body, EVENT, arguments};
 use crate::seat::is_passing;
 
-/// One attempt: the server itself answers within 5 s.
+/// The timeout of one attempt. The server responds within 5 s.
 const ASK_WAIT: Duration = Duration::from_secs(7);
 /// Pause before an event is sent again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// After a stop, what is in flight may take this long.
+/// How long publishes in flight may take after a stop.
 const SETTLE_WITHIN: Duration = Duration::from_secs(40);
 
 /// What one publisher sends.
 #[derive(Debug, Clone)]
 pub struct PublishSpec {
-    /// Chosen from at random.
+    /// Each event has one of these targets, at random.
     pub targets: Vec<Target>,
-    /// Chosen from at random.
+    /// Each event has one of these bodies, at random.
     pub bodies: Vec<Body>,
-    /// Time between two sends; with nothing, as fast as the acknowledgements allow.
+    /// The interval between sends. With `None`, only the acknowledgements limit the rate.
     pub pace: Option<Duration>,
-    /// Publishes without an answer at most.
+    /// The maximum number of unacknowledged publishes.
     pub in_flight: usize,
-    /// For the choices.
+    /// The seed of the random choices.
     pub seed: u64,
 }
 
@@ -58,17 +58,17 @@ impl PublishSpec {
     }
 }
 
-/// Refusals of any kind, by code, of all publishes together.
+/// The number of rejections by error code, over all publishes.
 pub type Refusals = Arc<Mutex<BTreeMap<String, u64>>>;
 
-/// How one publish went that was acknowledged in the end.
+/// The timing of one publish that was eventually acknowledged.
 #[derive(Debug, Clone, Copy)]
 pub struct Took {
-    /// When it was sent first.
+    /// When the first attempt was sent.
     pub sent: Instant,
-    /// From then to the acknowledgement.
+    /// The time from the first attempt to the acknowledgement.
     pub time: Duration,
-    /// Attempts that were refused or lost with their connection.
+    /// Attempts that were rejected or lost with their connection.
     pub failed: u32,
 }
 
@@ -77,11 +77,11 @@ pub struct Took {
 pub struct Publisher {
     /// The client, for its state.
     pub client: Client,
-    /// What the server refused, by code.
+    /// The server's rejections, by error code.
     pub refusals: Refusals,
-    /// How many were acknowledged.
+    /// The number of acknowledged publishes.
     pub acked: Arc<AtomicUsize>,
-    /// How long each of these took.
+    /// The timing of each acknowledged publish.
     pub took: Arc<Mutex<Vec<Took>>>,
     stop: Arc<AtomicBool>,
     task: JoinHandle<()>,
@@ -115,7 +115,7 @@ impl Publisher {
         }
     }
 
-    /// Sends nothing new, and waits until the outcome of everything sent is known or given up.
+    /// Stops publishing, and waits until every publish has an outcome or is abandoned.
     ///
     /// # Panics
     /// When that takes too long.
@@ -187,7 +187,7 @@ async fn run(desk: Arc<Desk>, spec: PublishSpec) {
     while flights.join_next().await.is_some() {}
 }
 
-/// Sends one event until its outcome is known, or cannot become known any more.
+/// Retries one event until its outcome is known or can no longer be determined.
 async fn publish(desk: &Desk, id: EventId, target: &Target, body: Body) -> Outcome {
     let mut args = vec![
         target_json(target, &format!("k{}-{}", id.publisher, id.seq)),

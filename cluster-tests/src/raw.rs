@@ -1,5 +1,5 @@
-//! A reconnecting client on the raw wire that keeps its session as the stock client does: the pid
-//! of the last CONNECT, and the offset of the last event that was handed over.
+//! A reconnecting raw protocol client. Like the official client, it recovers its session with the
+//! pid of the last CONNECT and the offset of the last delivered event.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -13,26 +13,26 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use crate::client::{CallError, Event, Monitor, Signal, Tap};
 use crate::wire::{Frame, Packet, Wire, event, prefix};
 
-/// Calls in line at most; more wait.
+/// The capacity of the call queue. Further callers wait.
 const CALLS_MAX: usize = 1024;
 /// Pause between attempts to connect.
 const RETRY_PAUSE: Duration = Duration::from_millis(150);
 /// After this long without a handshake, the client tries the next endpoint.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What a client is made with.
+/// The options of a raw client.
 #[derive(Debug, Clone)]
 pub struct RawSpec {
-    /// Tried in turn, one step further at each attempt.
+    /// The endpoints. Each attempt uses the next one.
     pub endpoints: Vec<SocketAddr>,
-    /// With its leading slash.
+    /// The namespace, with its leading slash.
     pub namespace: String,
-    /// CONNECT's payload, under pid and offset.
+    /// The CONNECT payload, to which the pid and the offset are added.
     pub auth: Map<String, Value>,
 }
 
 impl RawSpec {
-    /// The main namespace, nothing in auth.
+    /// Options for the main namespace with an empty `auth`.
     #[must_use]
     pub fn new(endpoints: Vec<SocketAddr>) -> Self {
         Self {
@@ -55,17 +55,17 @@ enum Command {
     Close,
 }
 
-/// Why a connection was given up.
+/// Why a connection ended.
 enum End {
-    /// The connection was lost: the client comes back.
+    /// The connection was lost, and the client reconnects.
     Gone(String),
-    /// The server disconnected the socket (`41`): the client does not come back.
+    /// The server disconnected the socket (`41`), and the client does not reconnect.
     Dismissed,
     /// The test closed the connection.
     Closed,
 }
 
-/// A handle; the client ends when the last one is dropped.
+/// A handle to a raw client. The client stops when the last handle is dropped.
 #[derive(Debug, Clone)]
 pub struct RawClient {
     commands: mpsc::Sender<Command>,
@@ -132,7 +132,7 @@ impl RawClient {
         self.send(Command::Close).await;
     }
 
-    /// A client that was closed takes no commands: its calls fail by their dropped answer.
+    /// Queues a command. A closed client drops it, which fails the call.
     async fn send(&self, command: Command) {
         let _closed = self.commands.send(command).await.is_err();
     }
@@ -173,7 +173,7 @@ impl Task {
         }
     }
 
-    /// `Err(None)`: refused by `44`, which is for good.
+    /// Connects once. `Err(None)` means a rejection by `44`, which is permanent.
     async fn connect(&mut self) -> Result<Wire, Option<String>> {
         let addr = self.spec.endpoints[self.attempt % self.spec.endpoints.len()];
         self.attempt += 1;
@@ -211,7 +211,7 @@ impl Task {
     fn connected(&mut self, answer: &Packet) {
         let pid = answer.text("/pid").map(ToOwned::to_owned);
         let recovered = pid.is_some() && pid == self.pid;
-        // The offset of an earlier session is kept, as the stock client does.
+        // Keep the offset of an earlier session, as the official client does.
         self.pid = pid;
         let id = answer.text("/sid").unwrap_or_default().to_owned();
         let resume = answer.data.get("resume").cloned().unwrap_or_default();
@@ -292,7 +292,7 @@ impl Task {
         None
     }
 
-    /// The offset moves after the event was handed over, from any trailing text.
+    /// Delivers an event, then takes any trailing string as the new offset.
     fn event(&mut self, packet: Packet) {
         let Value::Array(mut args) = packet.data else {
             return;
@@ -324,7 +324,7 @@ impl Task {
         }
     }
 
-    /// Whether that was the last connection.
+    /// Handles the end of a connection, and returns whether it was the last one.
     async fn ended(&mut self, end: End, wire: &mut Wire) -> bool {
         for (_, answer) in self.calls.drain() {
             let _caller_left = answer.send(Err(CallError::Lost)).is_err();
@@ -339,14 +339,14 @@ impl Task {
             }
         };
         let over = !returns;
-        // Only what the server did makes a client stuck.
+        // Only a disconnect by the server counts as giving up.
         let returns = returns || reason == "io client disconnect";
         self.monitor
             .signal(&Signal::Disconnected { reason, returns });
         over
     }
 
-    /// Refuses calls until it is time for the next attempt; true when the client was closed.
+    /// Rejects calls until the next attempt is due. Returns true if the client was closed.
     async fn pause(&mut self) -> bool {
         let over = sleep(RETRY_PAUSE);
         tokio::pin!(over);

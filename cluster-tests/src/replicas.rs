@@ -1,4 +1,4 @@
-//! Whether the replicas of each group have the same state.
+//! Checks that the replicas of each group have the same state.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,15 +10,15 @@ use crate::cluster::Cluster;
 const COMPARED_WITHIN: Duration = Duration::from_secs(30);
 
 /// Compares the nodes' hashes whenever all have applied the same entry of a group, until each group
-/// was compared `comparisons` times. For a time at which little is written.
+/// was compared `comparisons` times. Call this while few entries are written.
 ///
 /// # Panics
-/// When two differ, or the nodes never stand at the same entry.
+/// When two hashes differ, or the nodes never reach the same entry.
 pub async fn assert_equal(cluster: &Cluster, comparisons: u32) {
     let mut agreed: BTreeMap<u32, u32> = BTreeMap::new();
     let deadline = Instant::now() + COMPARED_WITHIN;
     loop {
-        // Hashes of each group, with the entry up to which they count, by node.
+        // For each group, every node's applied index and hash.
         let mut states: BTreeMap<u32, Vec<(u64, String)>> = BTreeMap::new();
         for node in 0..cluster.nodes.len() {
             let status = cluster.hashed_status(node).await;

@@ -1,4 +1,4 @@
-//! Our Rust client as the suite sees any client.
+//! Adapts the Rust client to the harness's common client interface.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,16 +14,16 @@ use crate::client::{CallError, Event, Monitor, Signal, Tap};
 use crate::payload::{BINARY, unhex};
 use crate::wire::put_attachments;
 
-/// A node that accepts and never answers is given up after this.
+/// The timeout for a node that accepts a connection but never responds.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// The stock driver's delays.
+/// The same delays as in the official client's driver.
 const BACKOFF: BackoffOptions = BackoffOptions {
     initial: Duration::from_millis(150),
     max: Duration::from_millis(600),
     jitter: 0.5,
 };
 
-/// One socket on a connection of its own; it ends when the last clone is dropped.
+/// One socket on its own connection. It closes when the last clone is dropped.
 #[derive(Debug, Clone)]
 pub struct SdkSocket {
     client: Client,
@@ -35,7 +35,7 @@ impl SdkSocket {
     /// Starts connecting.
     ///
     /// # Panics
-    /// When the client takes these for wrong options.
+    /// When the client rejects the options.
     #[must_use]
     pub fn start(addr: SocketAddr, namespace: &str, auth: Map<String, Value>, tap: Tap) -> Self {
         let options = ClientOptions {
@@ -86,7 +86,7 @@ impl SdkSocket {
         }
     }
 
-    /// An emit that finds no place in the client's buffer is as lost as one that is cut.
+    /// Emits an event. If the client's buffer is full, the event is lost, as it is in a cut.
     pub(crate) async fn emit(&self, event: &str, args: Vec<Value>) {
         let _not_sent = self.socket.emit(event, arguments(args)).is_err();
     }

@@ -1,5 +1,5 @@
-//! A subscriber under the oracle's eyes: a client of any make behind a link of its own, that joins
-//! its rooms whenever its session is not the one it had, as an application would.
+//! A seat is a subscriber that reports to the oracle. It is a client of any kind behind its own
+//! link. Like an application, it joins its rooms again whenever it gets a new session.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -22,38 +22,38 @@ use crate::raw::{RawClient, RawSpec};
 use crate::sdk::SdkSocket;
 use crate::stock::{StockDriver, StockSpec};
 
-/// One attempt at a join or leave.
+/// The timeout of one attempt to join or leave.
 const ASK_WAIT: Duration = Duration::from_secs(6);
 /// Pause after a failed attempt.
 const ASK_PAUSE: Duration = Duration::from_millis(100);
-/// How often a wait looks again.
+/// The polling interval of wait loops.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// Joining all rooms may take this long in a test that breaks nodes meanwhile.
+/// The deadline for joining all rooms, even while the test injects node faults.
 const SEATED_WITHIN: Duration = Duration::from_secs(30);
 
-/// Which client sits there.
+/// A kind of client.
 #[derive(Debug, Clone)]
 pub enum Make {
-    /// A client from a registry, over WebSocket.
+    /// A third-party client, over WebSocket.
     Stock(Arc<StockDriver>),
-    /// A client from a registry, with these options of its manager over those of the driver.
+    /// A third-party client, with manager options that override the driver's.
     StockWith(Arc<StockDriver>, Map<String, Value>),
     /// Our Rust client.
     Sdk,
-    /// The suite's own client.
+    /// The harness's own raw client.
     Raw,
 }
 
-/// What a seat is made with.
+/// The options of a seat.
 #[derive(Clone)]
 pub struct SeatSpec {
     /// Shown in faults.
     pub name: String,
-    /// Which client.
+    /// The kind of client.
     pub make: Make,
-    /// With its leading slash.
+    /// The namespace, with its leading slash.
     pub namespace: String,
-    /// Joined at first and after every session that was not resumed.
+    /// The rooms that every new session joins.
     pub rooms: Vec<String>,
     /// CONNECT's payload.
     pub auth: Map<String, Value>,
@@ -61,7 +61,7 @@ pub struct SeatSpec {
     pub upstreams: Vec<SocketAddr>,
     /// The node for the first connection.
     pub route: Route,
-    /// Sees all signals too, before the oracle does.
+    /// A tap that sees every signal before the oracle does.
     pub witness: Option<Tap>,
 }
 
@@ -73,28 +73,28 @@ impl std::fmt::Debug for SeatSpec {
     }
 }
 
-/// A subscriber; its client ends when this is dropped.
+/// A subscriber. Dropping it stops its client.
 #[derive(Debug)]
 pub struct Seat {
     /// Shown in faults.
     pub name: String,
-    /// Between the client and the nodes.
+    /// The proxy between the client and the nodes.
     pub link: Link,
     /// The client.
     pub client: Client,
-    /// Its number in the oracle.
+    /// The subscriber's number in the oracle.
     pub number: usize,
-    /// Whether its client brings back its session when it returns.
+    /// Whether the client recovers its session when it reconnects.
     pub resumes: bool,
     oracle: Oracle,
     wanted: Arc<Mutex<BTreeSet<String>>>,
-    /// Session whose rooms are all joined.
+    /// The number of the last session that has joined all its rooms.
     seated: watch::Receiver<u64>,
     keeper: JoinHandle<()>,
 }
 
 impl Make {
-    /// Whether it brings back its session when it returns.
+    /// Whether this kind of client recovers its session when it reconnects.
     #[must_use]
     pub fn resumes(&self) -> bool {
         match self {
@@ -103,7 +103,7 @@ impl Make {
         }
     }
 
-    /// A new client of a namespace, with CONNECT's payload.
+    /// Opens a client for a namespace, with a CONNECT payload.
     pub async fn open(
         self,
         addr: SocketAddr,
@@ -113,7 +113,7 @@ impl Make {
         let namespace = namespace.to_owned();
         let mut stock_auth = auth.clone();
         if !self.resumes() {
-            // The oracle reads offsets, which clients that do not resume get on request only.
+            // The oracle needs offsets, which clients without recovery receive only on request.
             stock_auth.insert("recovery".to_owned(), Value::Bool(true));
         }
         let stock = |options| StockSpec {
@@ -170,14 +170,14 @@ impl Seat {
         Ok(seat)
     }
 
-    /// A seat for another namespace on the connection of a stock client's seat; its own link
-    /// carries nothing.
+    /// Takes a seat in another namespace on the connection of a third-party client's seat. The new
+    /// seat's link is unused.
     ///
     /// # Errors
     /// When the link cannot listen.
     ///
     /// # Panics
-    /// When `other` is no stock client, or it is not seated in time.
+    /// When `other` is not a third-party client, or the seat is not ready in time.
     pub async fn take_beside(
         other: &Self,
         driver: &Arc<StockDriver>,
@@ -229,12 +229,12 @@ impl Seat {
         }
     }
 
-    /// Waits until all rooms of the present session are joined.
+    /// Waits until the current session has joined all rooms.
     ///
     /// # Panics
     /// When that takes too long.
     pub async fn wait_seated(&self) {
-        // Both may change: a session that is seated can lose its connection and come back.
+        // Check both together: a seated session can lose its connection and reconnect.
         let seated = async {
             loop {
                 let state = self.client.state();
@@ -253,10 +253,10 @@ impl Seat {
         );
     }
 
-    /// Waits until the client has come back `resumes` times with its session.
+    /// Waits until the client has recovered its session `resumes` times.
     ///
     /// # Panics
-    /// When it does not in time, or comes back with another session.
+    /// On timeout, or when the client gets a new session.
     pub async fn wait_resumed(&self, resumes: u64, within: Duration) -> State {
         let what = format!("{} resumed {resumes} times", self.name);
         let test =
@@ -290,13 +290,14 @@ impl Seat {
         );
     }
 
-    /// Joins one more room, for good.
+    /// Joins another room, in this and all later sessions.
     pub async fn join(&self, room: &str) {
         self.wanted.lock().insert(room.to_owned());
         join(&self.client, &self.oracle, self.number, room).await;
     }
 
-    /// Leaves a room, for good; false when the answer did not come or the session changed.
+    /// Leaves a room permanently. Returns false if the leave was not acknowledged or the session
+    /// changed.
     pub async fn leave(&self, room: &str) -> bool {
         self.wanted.lock().remove(room);
         let session = self.client.state().fresh;
@@ -309,20 +310,20 @@ impl Seat {
         true
     }
 
-    /// Ends the session for good; the link is needed until the node has read that.
+    /// Ends the session permanently. Keep the link until the node has read the disconnect.
     pub async fn close(&self) {
         self.oracle.closing(self.number);
         self.client.close().await;
     }
 
-    /// Goes without a word and never comes back.
+    /// Drops the connection without a DISCONNECT, and never reconnects.
     pub async fn vanish(&self) {
         self.link.route(Route::Nowhere);
         self.link.cut();
         self.close().await;
     }
 
-    /// Rooms it is to be in.
+    /// The rooms that the seat should be in.
     #[must_use]
     pub fn rooms(&self) -> Vec<String> {
         self.wanted.lock().iter().cloned().collect()
@@ -335,7 +336,7 @@ impl Drop for Seat {
     }
 }
 
-/// Tells the oracle what arrives, in the order it arrives.
+/// Reports signals to the oracle in the order of their arrival.
 fn tap(oracle: Oracle, number: usize, witness: Option<Tap>) -> Tap {
     Arc::new(move |signal: &Signal| {
         if let Some(witness) = &witness {
@@ -363,7 +364,7 @@ fn hear(oracle: &Oracle, number: usize, event: &Event) {
     }
 }
 
-/// Joins the rooms of every session that is not a resumed one.
+/// Joins the rooms in every new session.
 struct Keeper {
     client: Client,
     number: usize,
@@ -395,7 +396,7 @@ impl Keeper {
     }
 }
 
-/// Joins a room, trying again until the session in which it tried is the one that joined.
+/// Joins a room, and retries until a join succeeds within one session.
 async fn join(client: &Client, oracle: &Oracle, number: usize, room: &str) {
     loop {
         let session = client.state().fresh;
@@ -415,7 +416,7 @@ async fn join(client: &Client, oracle: &Oracle, number: usize, room: &str) {
     }
 }
 
-/// Refusals that pass by themselves: the same call may succeed later.
+/// Whether an error code is a temporary failure, so that the call may succeed later.
 #[must_use]
 pub fn is_passing(code: &str) -> bool {
     matches!(

@@ -1,5 +1,5 @@
-//! One socket in the main namespace on the raw wire, for tests of what stands where: nothing that
-//! arrives is dropped, nothing is answered but pings, and it never comes back by itself.
+//! One raw socket in the main namespace, for tests of packet order. It keeps every event, responds
+//! only to pings, and never reconnects.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 use crate::offset::Offset;
 use crate::wire::{Frame, Packet, Wire, WireError, event};
 
-/// The server itself answers within 5 s.
+/// The deadline for an acknowledgement. The server responds within 5 s.
 const ANSWER_WITHIN: Duration = Duration::from_secs(20);
-/// Where the socket lives.
+/// The socket's namespace.
 const NAMESPACE: &str = "/";
 
 /// A connected socket.
@@ -19,11 +19,11 @@ const NAMESPACE: &str = "/";
 pub struct Session {
     /// Its connection.
     pub wire: Wire,
-    /// The answer to its CONNECT.
+    /// The response to the socket's CONNECT.
     pub connected: Packet,
-    /// Events in the order they came: name, arguments, and the offset where there is one.
+    /// Events in the order of arrival: name, arguments, and the offset if there is one.
     pub events: Vec<Value>,
-    /// Acknowledgement id of the latest question.
+    /// The acknowledgement id of the latest request.
     last_id: u64,
 }
 
@@ -31,7 +31,7 @@ impl Session {
     /// Connects. `query` is added to the usual parameters of the handshake.
     ///
     /// # Errors
-    /// When the server is not there, or answers CONNECT with anything else than a socket.
+    /// When the server is unreachable or does not accept the CONNECT.
     pub async fn open(addr: SocketAddr, query: &str, auth: &Value) -> Result<Self, WireError> {
         let mut wire = Wire::connect(addr, query).await?;
         let connected = wire.connect_namespace(NAMESPACE, auth).await?;
@@ -46,19 +46,20 @@ impl Session {
         })
     }
 
-    /// Its id.
+    /// The socket id.
     #[must_use]
     pub fn sid(&self) -> &str {
         self.connected.text("/sid").unwrap_or_default()
     }
 
-    /// What it can resume with.
+    /// The private session id for recovery.
     #[must_use]
     pub fn pid(&self) -> Option<&str> {
         self.connected.text("/pid")
     }
 
-    /// CONNECT's payload for a resume from where it is; without an event, without an offset.
+    /// The CONNECT payload that recovers this session. It has an offset only if an event has
+    /// arrived.
     #[must_use]
     pub fn auth(&self) -> Value {
         let mut auth = json!({ "pid": self.pid() });
@@ -68,10 +69,10 @@ impl Session {
         auth
     }
 
-    /// Asks, and keeps the events that come before the answer.
+    /// Emits with acknowledgement, and keeps the events that arrive before the acknowledgement.
     ///
     /// # Errors
-    /// When there is no answer, or something comes that is neither.
+    /// On timeout, or when another kind of packet arrives.
     pub async fn ask(&mut self, name: &str, args: &[Value]) -> Result<Value, WireError> {
         self.last_id += 1;
         let (text, attachments) = event(NAMESPACE, Some(self.last_id), name, args);
@@ -88,15 +89,15 @@ impl Session {
     /// Joins a room.
     ///
     /// # Errors
-    /// When the answer is no offset.
+    /// When the acknowledgement has no offset.
     pub async fn join(&mut self, room: &str) -> Result<Offset, WireError> {
         read_offset(&self.ask("join", &[json!(room)]).await?)
     }
 
-    /// Publishes; `target` as the `pubsub` handler takes it.
+    /// Publishes to a `target` in the format of the `pubsub` handler.
     ///
     /// # Errors
-    /// When the answer is no offset.
+    /// When the acknowledgement has no offset.
     pub async fn publish(
         &mut self,
         target: Value,
@@ -108,10 +109,10 @@ impl Session {
         read_offset(&self.ask("publish", &all).await?)
     }
 
-    /// Reads until it has `count` events.
+    /// Reads until the session has `count` events.
     ///
     /// # Errors
-    /// When they do not come in time, or something else does.
+    /// On timeout, or when another kind of packet arrives.
     pub async fn wait_events(&mut self, count: usize, within: Duration) -> Result<(), WireError> {
         while self.events.len() < count {
             let packet = self.wire.packet(within).await?;
@@ -120,10 +121,10 @@ impl Session {
         Ok(())
     }
 
-    /// Reads until the connection ends; keeps the events and gives the close code and its word.
+    /// Reads until the connection ends, keeps the events, and returns the close code and reason.
     ///
     /// # Errors
-    /// When it does not end in time, or something else than an event comes before.
+    /// On timeout, or when a packet other than an event arrives.
     pub async fn wait_closed(
         &mut self,
         within: Duration,

@@ -1,5 +1,5 @@
-//! What most tests share: a cluster, the official client's process, an oracle, subscribers in their
-//! seats and publishers on every node, and the verdict at the end.
+//! The fixture that most tests share: a cluster, the official client's process, an oracle,
+//! subscribers and publishers, and the final audit.
 
 use std::io;
 use std::sync::Arc;
@@ -19,11 +19,11 @@ use crate::raw::{RawClient, RawSpec};
 use crate::seat::{Make, Seat, SeatSpec};
 use crate::stock::StockDriver;
 
-/// What is on its way at the end must arrive within this.
+/// The deadline for events in flight at the end of a test.
 const CALM_WITHIN: Duration = Duration::from_secs(25);
-/// Publishes that show which group's log grows: far more than ticks in that time.
+/// Publishes that reveal which group's log grows. They far outnumber the ticks in that time.
 const PROBES: u64 = 30;
-/// After everything has arrived, what comes too much has this long to show itself.
+/// How long to wait for surplus deliveries after everything has arrived.
 const EXTRA_CALM: Duration = Duration::from_millis(500);
 
 /// A running stage for one namespace.
@@ -33,9 +33,9 @@ pub struct Stage {
     pub cluster: Cluster,
     /// The official client's process.
     pub driver: Arc<StockDriver>,
-    /// The judge.
+    /// The oracle of the run.
     pub oracle: Oracle,
-    /// With its leading slash.
+    /// The namespace, with its leading slash.
     pub namespace: String,
     /// Subscribers, in the order they were seated.
     pub seats: Vec<Seat>,
@@ -52,7 +52,7 @@ impl Stage {
         Self::on(Cluster::start(spec).await?)
     }
 
-    /// The same with a network between the nodes that can be cut.
+    /// Like [`Stage::open`], with a network between the nodes that can be partitioned.
     ///
     /// # Errors
     /// When something does not start.
@@ -61,7 +61,7 @@ impl Stage {
         Ok((Self::on(cluster)?, mesh))
     }
 
-    /// The same with nodes that run.
+    /// Creates a stage on a running cluster.
     ///
     /// # Errors
     /// When the client process does not start.
@@ -76,7 +76,7 @@ impl Stage {
         })
     }
 
-    /// A cluster of three with the flags that most tests want: long enough for slow machines.
+    /// Opens a stage of three nodes, with settings that allow for slow machines.
     ///
     /// # Errors
     /// When it does not start.
@@ -84,26 +84,26 @@ impl Stage {
         Self::open(&ClusterSpec::new(3)).await
     }
 
-    /// The official client as a make.
+    /// The official client, as a client kind.
     #[must_use]
     pub fn stock(&self) -> Make {
         Make::Stock(Arc::clone(&self.driver))
     }
 
-    /// The official client over other transports than WebSocket alone.
+    /// The official client with the given transports.
     #[must_use]
     pub fn stock_over(&self, transports: &'static [&'static str]) -> Make {
         self.stock_with([("transports", json!(transports))])
     }
 
-    /// The official client with other options than the driver's.
+    /// The official client with options that override the driver's.
     #[must_use]
     pub fn stock_with<const N: usize>(&self, options: [(&str, Value); N]) -> Make {
         let options = options.map(|(name, value)| (name.to_owned(), value));
         Make::StockWith(Arc::clone(&self.driver), Map::from_iter(options))
     }
 
-    /// Seats a client, at first on one node, in some rooms; its index.
+    /// Seats a client that first connects to `node` and joins `rooms`. Returns the seat's index.
     ///
     /// # Errors
     /// When its link cannot listen.
@@ -111,7 +111,7 @@ impl Stage {
         self.seat_seen(make, node, rooms, None).await
     }
 
-    /// As [`Stage::seat`], with somebody who sees all of the client's signals too.
+    /// Like [`Stage::seat`], with a tap that also sees all of the client's signals.
     ///
     /// # Errors
     /// When its link cannot listen.
@@ -145,7 +145,7 @@ impl Stage {
         Ok(self.seats.len() - 1)
     }
 
-    /// Seats a stock client and one of ours on each node: the suite's own, or the SDK's.
+    /// Seats two clients on each node: the official client, and the raw or the Rust client.
     ///
     /// # Errors
     /// When a link cannot listen.
@@ -159,7 +159,7 @@ impl Stage {
         Ok(())
     }
 
-    /// A raw client without a link that starts at one node and goes on to the others.
+    /// A raw client without a link, which starts at one node and fails over to the others.
     #[must_use]
     pub fn raw(&self, node: usize) -> Client {
         let spec = RawSpec {
@@ -207,7 +207,7 @@ impl Stage {
         group_of(&self.cluster, &self.raw(0)).await
     }
 
-    /// Stops the publishers and waits until everything owed has arrived.
+    /// Stops the publishers and waits until all pending events have arrived.
     pub async fn calm(&mut self) -> Report {
         for publisher in self.publishers.drain(..) {
             publisher.finish().await;
@@ -215,11 +215,11 @@ impl Stage {
         calm(&self.oracle).await
     }
 
-    /// As [`Stage::calm`]; then prints the counts and demands that nothing is wrong, that no client
-    /// gave up, and that no resume was refused to those that ask for one.
+    /// Calls [`Stage::calm`] and prints the counts. Asserts that there is no fault, that no client
+    /// gave up, and that no requested recovery was rejected.
     ///
     /// # Panics
-    /// When one of these is not so.
+    /// When an assertion fails.
     pub async fn finish(mut self, title: &str) -> Report {
         let report = self.calm().await;
         if !report.is_clean() {
@@ -253,7 +253,7 @@ impl Stage {
     }
 }
 
-/// Waits until everything owed has arrived, or it is late; the verdict.
+/// Waits until all pending events have arrived or the deadline passes, and returns the audit.
 pub async fn calm(oracle: &Oracle) -> Report {
     let deadline = Instant::now() + CALM_WITHIN;
     while oracle.audit().lost > 0 && Instant::now() < deadline {
@@ -263,7 +263,7 @@ pub async fn calm(oracle: &Oracle) -> Report {
     oracle.audit()
 }
 
-/// Waits until everything that became of sessions has been told, or it is late; the verdict.
+/// Waits until all lifecycle events are reported or the deadline passes, and returns the audit.
 pub async fn lifecycle_calm(lifecycle: &Lifecycle, within: Duration) -> LifecycleReport {
     let deadline = Instant::now() + within;
     while lifecycle.audit().lost > 0 && Instant::now() < deadline {
@@ -273,8 +273,8 @@ pub async fn lifecycle_calm(lifecycle: &Lifecycle, within: Duration) -> Lifecycl
     lifecycle.audit()
 }
 
-/// Group that a client's namespace lives in: the one whose log grows while it publishes there. Must
-/// be called while nothing else is published.
+/// Finds the group of a client's namespace by watching which log grows while the client publishes.
+/// Nothing else may publish meanwhile.
 ///
 /// # Errors
 /// When no group's log grows.
@@ -301,7 +301,7 @@ pub async fn group_of(cluster: &Cluster, client: &Client) -> io::Result<u32> {
         )
     };
     let (grown, group) = after.iter().map(growth).max().unwrap_or_default();
-    // Node 1 may still have to apply the last of them.
+    // Node 1 may not have applied the last publishes yet.
     if grown < PROBES / 2 {
         return Err(io::Error::other(format!(
             "no group's log grew: {before:?}, {after:?}"

@@ -1,6 +1,5 @@
-//! Clients as their registries have them, the official `socket.io-client` before all: one process
-//! with any number of clients of one package, told what to do over its stdin and heard over its
-//! stdout.
+//! Drives unmodified third-party clients, chiefly the official `socket.io-client`. One process runs
+//! any number of clients of one package. It reads commands from stdin and reports on stdout.
 
 use std::collections::HashMap;
 use std::io;
@@ -20,26 +19,26 @@ use tokio::time::timeout;
 use crate::client::{CallError, Event, Monitor, Signal, Tap};
 use crate::package::Package;
 
-/// Commands in line at most; more wait.
+/// The capacity of the command queue. Further callers wait.
 const COMMANDS_MAX: usize = 4096;
-/// The client's own timer decides; this one ends a call whose client process died.
+/// Added to the client's own timeout, to end a call whose client process has died.
 const EXTRA_WAIT: Duration = Duration::from_secs(5);
 
-/// What a client is made with.
+/// The options of a client.
 #[derive(Debug, Clone)]
 pub struct StockSpec {
-    /// The server or a balancer.
+    /// The address of a node or a load balancer.
     pub addr: SocketAddr,
-    /// With its leading slash.
+    /// The namespace, with its leading slash.
     pub namespace: String,
     /// CONNECT's payload.
     pub auth: Map<String, Value>,
-    /// Options as the package takes them, over those of the driver.
+    /// Options in the package's format, which override the driver's.
     pub options: Map<String, Value>,
 }
 
 impl StockSpec {
-    /// The main namespace, nothing in auth.
+    /// Options for the main namespace with an empty `auth`.
     #[must_use]
     pub fn new(addr: SocketAddr) -> Self {
         Self {
@@ -57,10 +56,10 @@ struct Desk {
     calls: HashMap<u32, oneshot::Sender<Result<Value, CallError>>>,
 }
 
-/// The process; it ends when this is dropped.
+/// A driver process. Dropping the value ends the process.
 #[derive(Debug)]
 pub struct StockDriver {
-    /// What it drives.
+    /// The package that the process drives.
     package: Package,
     commands: mpsc::Sender<Value>,
     desk: Arc<Mutex<Desk>>,
@@ -103,13 +102,13 @@ impl StockDriver {
         }))
     }
 
-    /// What it drives.
+    /// The package that the process drives.
     #[must_use]
     pub fn package(&self) -> Package {
         self.package
     }
 
-    /// A new client on a connection of its own.
+    /// Opens a client on a new connection.
     pub async fn open(self: &Arc<Self>, spec: StockSpec, tap: Tap) -> StockSocket {
         let manager = self.number();
         self.open_on(manager, spec, tap).await
@@ -137,7 +136,7 @@ impl StockDriver {
             .monitors
             .insert(number, Arc::clone(&monitor));
         let (driver, addr) = (Arc::clone(self), spec.addr);
-        // Who names a CA means TLS.
+        // A `ca` option implies TLS.
         let scheme = match spec.options.contains_key("ca") {
             true => "https",
             false => "http",
@@ -160,13 +159,13 @@ impl StockDriver {
         self.numbers.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// A process that died takes no commands: its calls run into their deadline.
+    /// Sends a command. If the process has died, its calls time out.
     async fn send(&self, command: Value) {
         let _died = self.commands.send(command).await.is_err();
     }
 }
 
-/// One client in that process.
+/// One client in a driver process.
 #[derive(Debug, Clone)]
 pub struct StockSocket {
     driver: Arc<StockDriver>,

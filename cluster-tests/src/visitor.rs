@@ -1,6 +1,6 @@
-//! Clients that come and go while others stay: each connects, joins some rooms, leaves some, comes
-//! back from a cut perhaps, and ends its session or lets it expire. What it does goes to the judge
-//! of the lifecycle; what it hears does not matter.
+//! Short-lived clients that exercise the lifecycle stream. Each connects, joins and leaves some
+//! rooms, may recover from a cut, and then ends its session or lets it expire. Its actions go to
+//! the lifecycle oracle, and the events that it receives are ignored.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,33 +19,33 @@ use crate::link::{Link, Route};
 use crate::oracle::lifecycle::{Change, Lifecycle};
 use crate::seat::Make;
 
-/// Who is not connected by then goes without a visit.
+/// A visitor that has not connected by this deadline gives up.
 const CONNECTED_WITHIN: Duration = Duration::from_secs(15);
-/// One attempt at a join or leave; there is no second.
+/// The timeout of a join or leave, which is not retried.
 const ASK_WAIT: Duration = Duration::from_secs(4);
-/// A node has this long to read a farewell.
+/// The time that a node gets to read a DISCONNECT.
 const FAREWELL: Duration = Duration::from_millis(300);
-/// The last visit is over within this.
+/// The deadline for the last visit to end.
 const OVER_WITHIN: Duration = Duration::from_secs(60);
-/// Rooms that one visitor joins at most.
+/// The maximum number of rooms that one visitor joins.
 const ROOMS_MAX: usize = 3;
 
 /// How visitors behave.
 #[derive(Debug, Clone)]
 pub struct VisitorSpec {
-    /// Which client each of them is.
+    /// The kind of client.
     pub make: Make,
-    /// With its leading slash.
+    /// The namespace, with its leading slash.
     pub namespace: String,
     /// Rooms to choose from.
     pub rooms: Vec<String>,
     /// Nodes.
     pub upstreams: Vec<SocketAddr>,
-    /// Of all choices.
+    /// The seed of the random choices.
     pub seed: u64,
 }
 
-/// Visitors, one after the other.
+/// A task that runs visitors one after another.
 #[derive(Debug)]
 pub struct Visitors {
     stop: Arc<AtomicBool>,
@@ -53,7 +53,7 @@ pub struct Visitors {
 }
 
 impl Visitors {
-    /// Lets the first one in.
+    /// Starts the first visitor.
     #[must_use]
     pub fn start(spec: VisitorSpec, lifecycle: &Lifecycle) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
@@ -67,10 +67,10 @@ impl Visitors {
         Self { stop, task }
     }
 
-    /// Lets nobody in any more, and waits until the last one has gone.
+    /// Starts no more visitors, and waits until the last one has left.
     ///
     /// # Panics
-    /// When it does not go.
+    /// On timeout.
     pub async fn finish(self) {
         self.stop.store(true, Ordering::Relaxed);
         let over = timeout(OVER_WITHIN, self.task).await;
@@ -114,7 +114,7 @@ async fn visit(spec: &VisitorSpec, lifecycle: &Lifecycle, rng: &mut StdRng) {
     sleep(FAREWELL).await;
 }
 
-/// One that is connected.
+/// A connected visitor.
 struct Visitor<'a> {
     client: &'a Client,
     lifecycle: &'a Lifecycle,

@@ -1,5 +1,5 @@
-//! Socket.IO v5 over one Engine.IO v4 WebSocket, byte by byte and without any of the server's or
-//! the SDK's code: what is sent is exactly what the test says, what arrives is shown as it is.
+//! A raw Socket.IO v5 connection over an Engine.IO v4 WebSocket, independent of the server's and
+//! the SDK's code. It sends exactly what the test specifies, and returns frames unmodified.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -21,16 +21,16 @@ const READ_TIMEOUT: Duration = Duration::from_secs(20);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
 /// CONNECT is held for up to 5 s without a leader, then the transport is closed.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
-/// Receive buffer of a narrow connection; the system doubles it.
+/// The receive buffer of a narrow connection. The kernel doubles this size.
 const NARROW_BYTES: u32 = 4 * 1024;
 
-/// Why there is no connection.
+/// Why an operation on a connection failed.
 #[derive(Debug, thiserror::Error)]
 pub enum WireError {
     /// The TCP connection failed.
     #[error("cannot connect")]
     Connect(#[from] std::io::Error),
-    /// The handshake was answered by another status than 101.
+    /// The handshake got a status other than 101.
     #[error("refused by status {status}")]
     Status {
         /// HTTP status.
@@ -46,26 +46,26 @@ pub enum WireError {
     /// An HTTP request of a polling client failed.
     #[error("http failed")]
     Http(#[from] HttpError),
-    /// The server did not keep to the protocol.
+    /// The server violated the protocol.
     #[error("not the protocol: {0}")]
     Protocol(String),
-    /// No answer came in time.
+    /// The operation timed out.
     #[error("no answer in time")]
     Timeout,
 }
 
-/// What arrives.
+/// An incoming frame.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Frame {
     /// One Engine.IO packet as text.
     Text(String),
     /// A binary message.
     Binary(Bytes),
-    /// The end: the close frame's code and word, if there was one.
+    /// The connection ended, with the close frame's code and reason if there was one.
     Closed {
         /// WebSocket close code.
         code: Option<u16>,
-        /// The word with it.
+        /// The close reason.
         word: String,
     },
 }
@@ -75,7 +75,7 @@ pub enum Frame {
 pub struct Packet {
     /// The type digit.
     pub kind: char,
-    /// With its leading slash.
+    /// The namespace, with its leading slash.
     pub namespace: String,
     /// Acknowledgement id.
     pub id: Option<u64>,
@@ -94,20 +94,20 @@ pub struct Wire {
 }
 
 impl Wire {
-    /// Connects and takes the Engine.IO handshake, as a client that knows offsets and the codes of
-    /// closes. `query` is added to the usual parameters.
+    /// Performs the Engine.IO handshake as a client that supports offsets and close codes. `query`
+    /// is added to the usual parameters.
     ///
     /// # Errors
-    /// When the server refuses or is not there.
+    /// When the server is unreachable or rejects the handshake.
     pub async fn connect(addr: SocketAddr, query: &str) -> Result<Self, WireError> {
         let query = format!("EIO=4&transport=websocket&roomcast=1{query}");
         Self::connect_as(addr, &query).await
     }
 
-    /// The same with the whole query, as some other client has it.
+    /// Like [`Wire::connect`], with the whole query given, to imitate another client.
     ///
     /// # Errors
-    /// When the server refuses or is not there.
+    /// When the server is unreachable or rejects the handshake.
     pub async fn connect_as(addr: SocketAddr, query: &str) -> Result<Self, WireError> {
         let handshake = async { Self::begin(TcpStream::connect(addr).await?, addr, query).await };
         timeout(READ_TIMEOUT, handshake)
@@ -115,11 +115,10 @@ impl Wire {
             .map_err(|_| WireError::Timeout)?
     }
 
-    /// As [`Wire::connect`], over a connection that takes in little of what is not read: what a
-    /// slow client is to the server.
+    /// Like [`Wire::connect`], with a small receive buffer, to imitate a slow client.
     ///
     /// # Errors
-    /// When the server refuses or is not there.
+    /// When the server is unreachable or rejects the handshake.
     pub async fn connect_narrow(addr: SocketAddr, query: &str) -> Result<Self, WireError> {
         let query = format!("EIO=4&transport=websocket&roomcast=1{query}");
         let handshake = async { Self::begin(narrow(addr).await?, addr, &query).await };
@@ -148,7 +147,7 @@ impl Wire {
         }
     }
 
-    /// Milliseconds after which silence means that the server is gone.
+    /// How long the server may be silent before it counts as gone.
     #[must_use]
     pub fn silence(&self) -> Duration {
         let millis = |key| self.open.get(key).and_then(Value::as_u64).unwrap_or(25_000);
@@ -160,7 +159,7 @@ impl Wire {
         self.send_message(Message::text(text)).await
     }
 
-    /// Sends Engine.IO packets in one write, so that they arrive in one breath; false when the
+    /// Sends Engine.IO packets in one write, so that they arrive together. Returns false if the
     /// connection is gone.
     pub async fn send_together(&mut self, packets: &[String]) -> bool {
         let sending = async {
@@ -188,7 +187,7 @@ impl Wire {
         )
     }
 
-    /// The next frame, Engine.IO pings included; nothing is answered.
+    /// The next frame, including Engine.IO pings. Does not respond to pings.
     pub async fn recv(&mut self) -> Frame {
         loop {
             match self.ws.next().await {
@@ -212,10 +211,10 @@ impl Wire {
         }
     }
 
-    /// The next frame that is no ping; pings are answered.
+    /// The next frame that is not a ping. Responds to pings.
     ///
     /// # Errors
-    /// When nothing comes in time.
+    /// On timeout.
     pub async fn next(&mut self, within: Duration) -> Result<Frame, WireError> {
         let step = async {
             loop {
@@ -229,11 +228,11 @@ impl Wire {
         timeout(within, step).await.map_err(|_| WireError::Timeout)
     }
 
-    /// Calls an event of the main namespace with acknowledgement 1 and gives the first argument of
-    /// the answer; events on the way are dropped.
+    /// Emits an event in the main namespace with acknowledgement id 1, and returns the first
+    /// argument of the acknowledgement. Events that arrive meanwhile are dropped.
     ///
     /// # Errors
-    /// As [`Wire::packet`]; each packet has that long.
+    /// As [`Wire::packet`]. The timeout applies to each packet.
     pub async fn ask(
         &mut self,
         name: &str,
@@ -252,10 +251,11 @@ impl Wire {
         }
     }
 
-    /// The next Socket.IO packet, its attachments put into its arguments; pings are answered.
+    /// The next Socket.IO packet, with its attachments inserted into its arguments. Responds to
+    /// pings.
     ///
     /// # Errors
-    /// When nothing comes in time, or something that is not a Socket.IO packet.
+    /// On timeout, or when the frame is not a Socket.IO packet.
     pub async fn packet(&mut self, within: Duration) -> Result<Packet, WireError> {
         let frame = self.next(within).await?;
         let Frame::Text(text) = &frame else {
@@ -270,10 +270,10 @@ impl Wire {
         Ok(packet)
     }
 
-    /// Takes the attachments that follow a packet, and puts them into its arguments.
+    /// Reads the attachments that follow a packet, and inserts them into its arguments.
     ///
     /// # Errors
-    /// When they do not come in time, or something else does.
+    /// On timeout, or when another frame arrives.
     pub async fn attachments(&mut self, packet: &mut Packet) -> Result<(), WireError> {
         let mut attachments = Vec::new();
         while attachments.len() < packet.attachment_count {
@@ -289,10 +289,10 @@ impl Wire {
         Ok(())
     }
 
-    /// Sends CONNECT and gives the answer: `0`, `4`, or an error when the transport is closed.
+    /// Sends CONNECT and returns the response, a packet of type `0` or `4`.
     ///
     /// # Errors
-    /// When there is no answer.
+    /// On timeout, or when the transport is closed.
     pub async fn connect_namespace(
         &mut self,
         namespace: &str,
@@ -303,7 +303,7 @@ impl Wire {
     }
 }
 
-/// A connection that takes in little of what is not read.
+/// Opens a TCP connection with a small receive buffer.
 pub(crate) async fn narrow(addr: SocketAddr) -> std::io::Result<TcpStream> {
     let socket = match addr {
         SocketAddr::V4(_) => TcpSocket::new_v4()?,
@@ -327,7 +327,7 @@ fn refusal(error: tungstenite::Error) -> WireError {
     }
 }
 
-/// The namespace as it stands in a packet: nothing for the main one.
+/// The namespace prefix of a packet, which is empty for the main namespace.
 pub(crate) fn prefix(namespace: &str) -> String {
     match namespace {
         "/" => String::new(),
@@ -335,7 +335,7 @@ pub(crate) fn prefix(namespace: &str) -> String {
     }
 }
 
-/// An EVENT, binary when an argument is: the text, then its attachments.
+/// Encodes an EVENT as text and attachments. It is a binary event if any argument is binary.
 #[must_use]
 pub fn event(
     namespace: &str,
@@ -430,7 +430,7 @@ impl Packet {
         })
     }
 
-    /// A member of an object payload as text.
+    /// A string field of an object payload.
     #[must_use]
     pub fn text(&self, pointer: &str) -> Option<&str> {
         self.data.pointer(pointer).and_then(Value::as_str)

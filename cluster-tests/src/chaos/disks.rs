@@ -1,4 +1,4 @@
-//! What happens to the disks of running nodes: they fill, they hang, and an older one comes back.
+//! Disk faults of running nodes: a disk fills, hangs, or is restored from an older copy.
 
 use std::io;
 use std::path::Path;
@@ -13,15 +13,15 @@ use tokio::time::sleep;
 use super::pick;
 use crate::cluster::Cluster;
 
-/// What a full disk may have left: nothing, less than a snapshot needs, less than the reserve.
+/// The free space of a full disk: none, less than a snapshot needs, or less than the reserve.
 const LEFT_BYTES: [u64; 3] = [0, 4 << 20, 200 << 20];
 
 fn some(rng: &mut StdRng, milliseconds: std::ops::Range<u64>) -> Duration {
     Duration::from_millis(rng.random_range(milliseconds))
 }
 
-/// Something else takes the space of a node's disk, and gives it back. Sometimes the node is killed
-/// meanwhile, and has to start without space.
+/// Fills a node's disk and frees it again. Sometimes the node is killed meanwhile and must start
+/// without space.
 pub(super) async fn fill(
     rng: &mut StdRng,
     cluster: &mut Cluster,
@@ -40,7 +40,7 @@ pub(super) async fn fill(
     cluster.wait_ready(node).await
 }
 
-/// A node's disk takes and gives nothing for a while.
+/// Freezes a node's disk for a while.
 pub(super) async fn freeze(
     rng: &mut StdRng,
     cluster: &mut Cluster,
@@ -58,8 +58,8 @@ pub(super) async fn freeze(
     cluster.wait_ready(node).await
 }
 
-/// A node comes back with the data that it had some seconds ago: a restored volume. In the worse
-/// order the one that was away meanwhile comes back first, and who knows better comes last.
+/// Restarts a node with its data of some seconds ago, like a restored volume. In the worst order,
+/// the node that was down meanwhile starts first, and the node with the newest data starts last.
 pub(super) async fn restore(
     rng: &mut StdRng,
     cluster: &mut Cluster,

@@ -1,5 +1,5 @@
-//! Changes of the membership: nodes and gateways are added, removed, wiped and replaced. A step
-//! begins as soon as `/readyz` of every process responds with 200, and waits for nothing else.
+//! Membership changes: nodes and gateways are added, removed, wiped and replaced. A step begins as
+//! soon as `/readyz` of every process responds with 200, and waits for nothing else.
 
 use std::io;
 use std::ops::RangeInclusive;

@@ -1,4 +1,4 @@
-//! The command line of a node: how it finds its cluster, its ports, its flags.
+//! Builds the command line of a node: discovery, ports and flags.
 
 use std::io;
 use std::path::PathBuf;
@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use super::{Cluster, ClusterSpec};
 use crate::process::{Launch, NodeProcess, roomcast_binary};
 
-/// What a process is started as. Other nodes are named by their index in the cluster.
+/// The role in which a process starts. Other nodes are identified by their index in the cluster.
 #[derive(Debug, Clone)]
 pub enum Role {
     /// A node with `--node-id` and `--initial-cluster`.

@@ -1,35 +1,35 @@
-//! What a cluster is started with: how many nodes of which kind, with which flags, on which disks.
+//! The specification of a cluster: its nodes, their flags and their disks.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-/// What a cluster is started with.
+/// The parameters with which a cluster starts.
 #[derive(Debug, Clone)]
 pub struct ClusterSpec {
-    /// How many nodes; their ids are 1 to this.
+    /// The number of nodes. Their ids start at 1.
     pub nodes: usize,
-    /// How many gateways beside them: they come last, and have neither a number nor a disk.
+    /// The number of additional gateways. They have the last indexes, and no id or disk.
     pub gateways: usize,
-    /// With seeds, so many of the first nodes found the cluster, and no node is told its id. The
-    /// others come by [`Cluster::join`].
+    /// With seeds, the number of nodes that bootstrap the cluster. No node is given an id, and the
+    /// remaining nodes start with [`Cluster::join`].
     pub founders: Option<usize>,
-    /// Flags of every node, name and value in turn.
+    /// Flags of every node, as alternating names and values.
     pub flags: Vec<String>,
-    /// Further flags of single nodes, by index from 0; they come last.
+    /// Additional flags of single nodes, by index from 0. They follow the common flags.
     pub node_flags: BTreeMap<usize, Vec<String>>,
-    /// Where their data goes; otherwise to the directory for temporary files.
+    /// The parent of the data directories. The default is the temporary directory.
     pub within: Option<PathBuf>,
-    /// The same for the data of single nodes, by index from 0.
+    /// Overrides `within` for single nodes, by index from 0.
     pub node_within: BTreeMap<usize, PathBuf>,
-    /// Files that each node may open; otherwise as many as this process may.
+    /// The open file limit of each node. The default is this process's limit.
     pub open_files: Option<u32>,
-    /// Gives each node a disk of its own of that many bytes; only root can.
+    /// Gives each node its own disk of this size. Requires root.
     pub disk_bytes: Option<u64>,
-    /// The program; otherwise the one under test.
+    /// The program to run. The default is the build under test.
     pub binary: Option<PathBuf>,
     /// Added to the environment of every node.
     pub env: Vec<(String, String)>,
-    /// Whether nodes end with this program, see [`crate::process::Launch::bound_node`].
+    /// Whether nodes exit with this program. See [`crate::process::Launch::bound_node`].
     pub is_bound: bool,
 }
 
@@ -60,7 +60,7 @@ impl ClusterSpec {
         Self { gateways, ..self }
     }
 
-    /// Lets the first nodes found the cluster as each other's seeds, and the others join it.
+    /// Makes the first nodes bootstrap the cluster as each other's seeds. The others join later.
     #[must_use]
     pub fn founded_by(self, founders: usize) -> Self {
         Self {

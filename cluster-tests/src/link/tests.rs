@@ -1,4 +1,4 @@
-//! The link over loopback, with echo servers that say who they are.
+//! Tests the link on loopback, with echo servers that identify themselves.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! From the record of a run to its verdict.
+//! Computes the report of a run from its record.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -6,7 +6,7 @@ use super::report::Report;
 use super::{Book, EventId, Outcome, Sent, Subscriber};
 use crate::offset::Offset;
 
-/// Where each event stands, as far as anybody was told.
+/// The position of each event, as far as any client learned it.
 type Log = BTreeMap<Offset, EventId>;
 
 pub(super) fn audit(book: &Book) -> Report {
@@ -39,7 +39,7 @@ fn count_outcomes(book: &Book, report: &mut Report) {
     }
 }
 
-/// One event, one offset, one log: for acknowledgements and every subscriber alike.
+/// Checks that all acknowledgements and deliveries agree on one log and one offset per event.
 fn agree(book: &Book, report: &mut Report) -> Log {
     let acks = book
         .sent
@@ -71,7 +71,7 @@ fn agree(book: &Book, report: &mut Report) -> Log {
     log
 }
 
-/// What was sent after an acknowledgement stands after it.
+/// Checks that an event sent after an acknowledgement follows the acknowledged event in the log.
 fn causality(book: &Book, report: &mut Report) {
     for (id, sent) in &book.sent {
         let Outcome::Acked(offset) = sent.outcome else {
@@ -89,7 +89,7 @@ fn causality(book: &Book, report: &mut Report) {
     }
 }
 
-/// Order, duplicates, and the right to have each event at all.
+/// Checks a subscriber's deliveries for order, duplicates and room membership.
 fn check_arrivals(book: &Book, subscriber: &Subscriber, report: &mut Report) {
     let name = &subscriber.name;
     let mut seen = HashSet::new();
@@ -123,7 +123,7 @@ fn check_arrivals(book: &Book, subscriber: &Subscriber, report: &mut Report) {
     }
 }
 
-/// Everything owed was received. Neighbours that are missing are told as one hole.
+/// Checks that a subscriber received every required event. Adjacent losses are reported as one gap.
 fn check_owed(
     book: &Book,
     subscriber: &Subscriber,

@@ -1,8 +1,12 @@
-//! The judge of a run in one namespace: what was published and acknowledged, who was a member when,
-//! what each subscriber received, and the verdict over all of it.
+//! Checks the deliveries in one namespace against the publishes and the room memberships.
 //!
-//! It keeps everything and decides nothing while the run goes on: [`Oracle::audit`] looks at the
-//! whole, so a fault cannot hide behind the order in which tasks happened to report.
+//! The oracle only records during a run. [`Oracle::audit`] then checks the whole record, so the
+//! order in which tasks report cannot hide a fault.
+//!
+//! - `audit`: the checks.
+//! - `lifecycle`: the oracle for lifecycle events.
+//! - `report`: the counts and faults.
+//! - `stay`: the interval of one room membership.
 
 mod audit;
 pub mod lifecycle;
@@ -31,9 +35,9 @@ pub struct EventId {
 /// Where an event goes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Target {
-    /// Members of any of these get it,
+    /// Members of any of these rooms receive the event.
     pub rooms: Vec<String>,
-    /// unless they are members of one of these.
+    /// Members of any of these rooms are excluded.
     pub except: Vec<String>,
 }
 
@@ -53,24 +57,24 @@ impl Target {
 pub enum Outcome {
     /// The publish was acknowledged at this offset.
     Acked(Offset),
-    /// The publish was refused by an error that says it was not written.
+    /// The publish was rejected with an error that guarantees that it was not written.
     Refused,
-    /// The publisher was told nothing: the publish may be in the log or not, but not in part.
+    /// The outcome is unknown: the publish is either wholly in the log or not at all.
     Unknown,
 }
 
 #[derive(Debug)]
 struct Sent {
     target: Target,
-    /// The publisher's greatest acknowledged offset when it first sent this: this stands after it.
+    /// The publisher's greatest acknowledged offset at the first attempt. The event must follow it.
     after: Option<Offset>,
     outcome: Outcome,
 }
 
-/// Joins of one room, none of which was answered.
+/// Unacknowledged joins of one room.
 #[derive(Debug)]
 struct Attempts {
-    /// Had been received at the first of them: events may come after it.
+    /// The last offset received before the first attempt. Events after it are allowed.
     after: Offset,
     count: u32,
 }
@@ -78,21 +82,21 @@ struct Attempts {
 #[derive(Debug)]
 struct Subscriber {
     name: String,
-    /// Its number in the lifecycle.
+    /// The subscriber's client number in the lifecycle.
     client: usize,
-    /// Counts its sessions: a resume keeps it, a fresh session adds one.
+    /// Counts sessions: a recovery keeps the number, and a new session increments it.
     generation: u64,
     /// In the order of arrival.
     received: Vec<(EventId, Offset)>,
     stays: Vec<Stay>,
-    /// Joins without an answer so far.
+    /// Joins that have not been acknowledged yet.
     joining: HashMap<String, Attempts>,
-    /// Events whose arguments were not what their publisher sent, or had no offset.
+    /// Events whose arguments differ from those sent, or that had no offset.
     corrupted: u64,
 }
 
 impl Subscriber {
-    /// The greatest position received, before everything when there is none.
+    /// The greatest position received, or a position before all events if there is none.
     fn last(&self) -> Offset {
         self.received
             .iter()
@@ -120,7 +124,7 @@ struct Book {
 #[derive(Debug, Clone, Default)]
 pub struct Oracle {
     book: Arc<Mutex<Book>>,
-    /// What became of the subscribers' sessions.
+    /// The lifecycle record of the subscribers' sessions.
     pub lifecycle: Lifecycle,
 }
 
@@ -139,7 +143,7 @@ impl Oracle {
         u32::try_from(book.publishers.len() - 1).expect("tests have few publishers")
     }
 
-    /// An event is about to be sent for the first time.
+    /// Records an event before its first attempt is sent.
     pub fn sent(&self, id: EventId, target: Target) {
         let mut book = self.book.lock();
         let after = book.publishers[id.publisher as usize];
@@ -153,7 +157,7 @@ impl Oracle {
         );
     }
 
-    /// The publisher knows how it ended.
+    /// Records the outcome of a publish.
     pub fn settled(&self, id: EventId, outcome: Outcome) {
         let mut book = self.book.lock();
         if let Outcome::Acked(offset) = outcome {
@@ -165,7 +169,7 @@ impl Oracle {
         }
     }
 
-    /// Registers a subscriber; it is in no room.
+    /// Registers a subscriber that is in no room.
     #[must_use]
     pub fn subscriber(&self, name: &str) -> usize {
         let client = self.lifecycle.client(name);
@@ -182,8 +186,8 @@ impl Oracle {
         book.subscribers.len() - 1
     }
 
-    /// A subscriber got a session that is not a resumed one: nothing is owed to the old session
-    /// after what was received. Returns the number of the new one, from 1.
+    /// Records that a subscriber has a new session, and returns its number, from 1. The old session
+    /// requires no events after those that it received.
     pub fn fresh(&self, subscriber: usize, id: &str) -> u64 {
         let mut book = self.book.lock();
         let subscriber = &mut book.subscribers[subscriber];
@@ -201,7 +205,7 @@ impl Oracle {
         subscriber.generation
     }
 
-    /// A join is about to be sent.
+    /// Records a join before it is sent.
     pub fn joining(&self, subscriber: usize, room: &str) {
         let mut book = self.book.lock();
         let subscriber = &mut book.subscribers[subscriber];
@@ -218,7 +222,7 @@ impl Oracle {
             .count += 1;
     }
 
-    /// A join of session `generation` was acknowledged at `offset`.
+    /// Records that a join of session `generation` was acknowledged at `offset`.
     pub fn joined(&self, subscriber: usize, generation: u64, room: &str, offset: Offset) {
         let mut book = self.book.lock();
         let subscriber = &mut book.subscribers[subscriber];
@@ -227,7 +231,7 @@ impl Oracle {
         if subscriber.generation != generation {
             return;
         }
-        // The only attempt is the one that worked: nothing of the room before it.
+        // If this was the only attempt, no event of the room may precede it.
         let unanswered = subscriber
             .joining
             .remove(room)
@@ -235,14 +239,14 @@ impl Oracle {
         let possible = unanswered.map_or(offset, |attempts| attempts.after);
         match subscriber.open_stay(room) {
             Some(stay) if stay.must.before.is_none() => return,
-            // A leave without an answer: from here on the new stay is the one that counts.
+            // A leave was not acknowledged. From this offset on, the new stay applies.
             Some(stay) => stay.may.before = Some(offset),
             None => {}
         }
         subscriber.stays.push(Stay::certain(room, offset, possible));
     }
 
-    /// A leave is about to be sent.
+    /// Records a leave before it is sent.
     pub fn leaving(&self, subscriber: usize, room: &str) {
         let mut book = self.book.lock();
         let subscriber = &mut book.subscribers[subscriber];
@@ -254,7 +258,7 @@ impl Oracle {
         }
     }
 
-    /// A leave of session `generation` was acknowledged at `offset`.
+    /// Records that a leave of session `generation` was acknowledged at `offset`.
     pub fn left(&self, subscriber: usize, generation: u64, room: &str, offset: Offset) {
         let mut book = self.book.lock();
         let subscriber = &mut book.subscribers[subscriber];
@@ -270,20 +274,20 @@ impl Oracle {
         }
     }
 
-    /// A subscriber goes for good. Not for who is owed events still.
+    /// Records that a subscriber leaves permanently. It must have no pending events.
     pub fn closing(&self, subscriber: usize) {
         let client = self.book.lock().subscribers[subscriber].client;
         self.lifecycle.closing(client);
     }
 
-    /// An event arrived.
+    /// Records a delivery.
     pub fn received(&self, subscriber: usize, id: EventId, offset: Offset) {
         self.book.lock().subscribers[subscriber]
             .received
             .push((id, offset));
     }
 
-    /// Something arrived that no publisher sent like this.
+    /// Records a delivery that matches nothing that a publisher sent.
     pub fn corrupted(&self, subscriber: usize) {
         self.book.lock().subscribers[subscriber].corrupted += 1;
     }
@@ -304,7 +308,7 @@ impl Oracle {
             .count()
     }
 
-    /// The verdict over everything so far. While events are on their way they count as lost.
+    /// Checks the record so far. Events still in flight count as lost.
     #[must_use]
     pub fn audit(&self) -> Report {
         audit::audit(&self.book.lock())

@@ -1,43 +1,43 @@
-//! The verdict over a run: counts, and the first faults in words.
+//! The result of an audit: counts, and descriptions of the first faults.
 
 use std::fmt;
 
-/// Faults described in words at most; all are counted.
+/// The maximum number of faults that are described. All faults are counted.
 const EXAMPLES_MAX: usize = 12;
 
-/// Counts of a run. The faults are what a correct server has none of.
+/// The counts of a run. With a correct server, all fault counts are zero.
 #[derive(Debug, Clone, Default)]
 pub struct Report {
     /// Events that publishers sent.
     pub published: u64,
-    /// Of these, acknowledged.
+    /// Publishes that were acknowledged.
     pub acknowledged: u64,
-    /// Of these, refused for certain.
+    /// Publishes that were rejected and not applied.
     pub refused: u64,
-    /// Of these, without an answer.
+    /// Publishes with an unknown outcome.
     pub unknown: u64,
     /// Subscribers.
     pub subscribers: u64,
-    /// Events received by all of them.
+    /// Events received by all subscribers together.
     pub deliveries: u64,
-    /// Owed to a member and not received.
+    /// Events that a room member should have received but did not.
     pub lost: u64,
-    /// Acknowledged events that a member they are owed to did not receive.
+    /// Acknowledged events that a room member should have received but did not.
     pub undelivered: u64,
     /// Received again by the same subscriber.
     pub duplicated: u64,
-    /// Received after an event that stands later in the log; also a publish that was sent after the
-    /// acknowledgement of another one and stands before it.
+    /// Events received out of log order. Also publishes that were sent after another one's
+    /// acknowledgement but precede it in the log.
     pub reordered: u64,
     /// An event with two offsets, an offset with two events, or an offset of another log.
     pub disagreed: u64,
-    /// Received by somebody who was no member at its position.
+    /// Received by a subscriber that was not a member at the event's position.
     pub misplaced: u64,
-    /// Received although never sent, or refused as not written.
+    /// Received although never sent, or although rejected as not written.
     pub phantom: u64,
-    /// Received with other arguments than sent.
+    /// Received with arguments that differ from those sent.
     pub corrupted: u64,
-    /// The first faults in words.
+    /// Descriptions of the first faults.
     pub examples: Vec<String>,
 }
 
@@ -63,7 +63,7 @@ impl Report {
         self.faults().iter().all(|(_, count)| *count == 0)
     }
 
-    /// Prints the counts and demands zero faults and some traffic.
+    /// Prints the counts, and asserts that there was traffic and no fault.
     ///
     /// # Panics
     /// When there is a fault, or when nothing was acknowledged or delivered.

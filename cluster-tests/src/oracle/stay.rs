@@ -1,4 +1,4 @@
-//! One stay of a subscriber in a room, as far as the subscriber can know it.
+//! The interval of one room membership, as far as the subscriber can know it.
 
 use crate::offset::Offset;
 
@@ -6,7 +6,7 @@ use crate::offset::Offset;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Span {
     pub(super) after: Offset,
-    /// None: to the end of the log.
+    /// `None` means the end of the log.
     pub(super) before: Option<Offset>,
 }
 
@@ -16,8 +16,8 @@ impl Span {
     }
 }
 
-/// `must` is where events are owed for certain, `may` where they are allowed; they differ while the
-/// answer to a join or a leave is outstanding, or was lost.
+/// One room membership. Events are required in `must` and allowed in `may`. The two differ while
+/// the acknowledgement of a join or leave is pending or was lost.
 #[derive(Debug)]
 pub(super) struct Stay {
     pub(super) room: String,
@@ -26,7 +26,7 @@ pub(super) struct Stay {
 }
 
 impl Stay {
-    /// Joined at `offset`; an earlier attempt may have worked from `possible` on.
+    /// A join at `offset`. An earlier attempt may have been applied from `possible` on.
     pub(super) fn certain(room: &str, offset: Offset, possible: Offset) -> Self {
         let must = Span {
             after: offset,
@@ -43,7 +43,7 @@ impl Stay {
         }
     }
 
-    /// A join that was never answered.
+    /// A join that was never acknowledged.
     pub(super) fn possible(room: String, after: Offset, before: Option<Offset>) -> Self {
         let must = Span {
             after,
@@ -56,7 +56,7 @@ impl Stay {
         }
     }
 
-    /// The session ended for the subscriber: nothing from `before` on belongs to it.
+    /// Ends the stay with its session: positions from `before` on are excluded.
     pub(super) fn cut(&mut self, before: Offset) {
         for span in [&mut self.must, &mut self.may] {
             span.before = Some(span.before.map_or(before, |known| known.min(before)));

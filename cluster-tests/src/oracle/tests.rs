@@ -1,4 +1,4 @@
-//! Each kind of fault is planted once and must be found, and only that one.
+//! Injects each kind of fault once, and checks that the audit finds exactly that fault.
 
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;

@@ -1,4 +1,4 @@
-//! Packets as literal text, both ways.
+//! Tests packet encoding and parsing against literal text.
 
 use super::*;
 

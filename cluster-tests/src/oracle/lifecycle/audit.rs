@@ -1,4 +1,4 @@
-//! From the record of a lifecycle to its verdict.
+//! Computes the lifecycle report from its record.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -7,24 +7,24 @@ use super::report::LifecycleReport;
 use super::{Attempts, Fate, Message, Register, Session, Told, Wishes};
 use crate::offset::Offset;
 
-/// What the follower knows of a session.
+/// What the stream consumer knows about a session.
 #[derive(Debug, Default)]
 struct Life {
     connected: bool,
     is_away: bool,
-    /// Where it ended.
+    /// The offset at which the session ended.
     ended: Option<Offset>,
-    /// Is a member of these now.
+    /// The rooms that the session is in.
     rooms: BTreeSet<String>,
-    /// All joins (true) and leaves (false), told as they can happen, by room.
+    /// All valid joins (true) and leaves (false), by room.
     changes: BTreeMap<String, Vec<(Offset, bool)>>,
 }
 
-/// What is wrong with a thing told, beside its position.
+/// What is wrong with a message, other than its position.
 enum Fault {
-    /// It was told before.
+    /// The message is a duplicate.
     Doubled,
-    /// It cannot follow what was told before.
+    /// The message cannot follow the earlier messages.
     Reordered,
 }
 
@@ -62,7 +62,7 @@ fn invent(report: &mut LifecycleReport, text: impl FnOnce() -> String) {
     report.example(text);
 }
 
-/// Ascending, and nothing more of an offset after its last message, nor of one that is marked.
+/// Checks that offsets ascend, and that no message repeats an offset that is complete or marked.
 fn check_positions(messages: &[Message], report: &mut LifecycleReport) {
     for pair in messages.windows(2) {
         if !follows(&pair[0], &pair[1]) {
@@ -85,7 +85,7 @@ fn follows(before: &Message, message: &Message) -> bool {
         }
 }
 
-/// Each session as the follower sees it become what it is.
+/// Reconstructs each session from the stream.
 fn live(messages: &[Message], report: &mut LifecycleReport) -> HashMap<String, Life> {
     let mut lives: HashMap<String, Life> = HashMap::new();
     for message in messages {
@@ -169,7 +169,7 @@ impl Life {
         changes.push((offset, joins));
     }
 
-    /// Whether it is a member behind this offset.
+    /// Whether the session is in the room after this offset.
     fn is_in(&self, room: &str, offset: Offset) -> bool {
         let mut changes = self.changes.get(room).into_iter().flatten();
         let last = changes.rfind(|(at, _)| *at <= offset);
@@ -177,7 +177,7 @@ impl Life {
     }
 }
 
-/// It has begun. One that is over has ended; one that is not is there, and not away.
+/// Checks that a session has started, and that it has ended if `is_over` or is connected otherwise.
 fn check_end(name: &str, life: &Life, is_over: bool, report: &mut LifecycleReport) {
     if !life.connected {
         lose(report, 1, || {
@@ -194,8 +194,8 @@ fn check_end(name: &str, life: &Life, is_over: bool, report: &mut LifecycleRepor
     }
 }
 
-/// Answered joins and leaves have worked where they stand, and nothing else has, but once at most
-/// what was not answered.
+/// Checks that acknowledged joins and leaves took effect at their offsets. The only other changes
+/// allowed are unacknowledged ones, at most once each.
 fn check_rooms(name: &str, session: &Session, life: &Life, report: &mut LifecycleReport) {
     for (room, Wishes { joins, leaves }) in &session.rooms {
         for at in joins.answered.iter().filter(|at| !life.is_in(room, **at)) {
@@ -226,7 +226,8 @@ fn check_rooms(name: &str, session: &Session, life: &Life, report: &mut Lifecycl
     }
 }
 
-/// What is told beyond the answered attempts, the end of the session and as many as are open.
+/// The reported changes that acknowledged attempts, the session's end and open attempts do not
+/// explain.
 fn unexplained(
     told: impl Iterator<Item = Offset>,
     attempts: &Attempts,
@@ -238,8 +239,8 @@ fn unexplained(
         .collect()
 }
 
-/// Sessions that no client knows: no more than there were unanswered CONNECTs, in no room, and
-/// ended, for nobody can resume them.
+/// Checks sessions that no client knows. Their number may not exceed the unanswered CONNECTs. They
+/// must be in no room, and must have ended because no client can recover them.
 fn check_unclaimed(
     register: &Register,
     lives: &HashMap<String, Life>,

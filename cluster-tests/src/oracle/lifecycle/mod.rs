@@ -1,9 +1,11 @@
-//! The judge of a namespace's lifecycle: what clients did to their sessions, what a follower was
-//! told of them, and the verdict.
+//! Checks a namespace's lifecycle stream against what clients did to their sessions.
 //!
-//! A client knows when its session began, where each answered join and leave stands, and that it is
-//! over. An unanswered one may have worked or not, but once at most. All that the follower is told
-//! must come from one of these, each once, and all of these must be told.
+//! A client knows when its session began, the offset of each acknowledged join and leave, and that
+//! the session is over. An unacknowledged change may have been applied at most once. The stream
+//! must report each of these facts exactly once, and nothing else.
+//!
+//! - `audit`: the checks.
+//! - `report`: the counts and faults.
 
 mod audit;
 mod report;
@@ -17,52 +19,52 @@ pub use self::report::LifecycleReport;
 use crate::client::{Signal, Tap};
 use crate::offset::Offset;
 
-/// What a client asks for about a room.
+/// A change of room membership that a client requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Change {
-    /// The client wants to be a member.
+    /// The client joins the room.
     Join,
-    /// The client wants to be no member any more.
+    /// The client leaves the room.
     Leave,
 }
 
-/// What became of a session, as a follower is told it.
+/// A lifecycle event of a session, as the stream reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fate {
     /// The session is new.
     Connected,
-    /// The session is a member of this room from here on.
+    /// The session joined this room.
     Joined(String),
-    /// The session is no member of this room any more.
+    /// The session left this room.
     Left(String),
-    /// The session's connection is gone.
+    /// The session lost its connection.
     Away,
-    /// The session was away and has resumed.
+    /// The session was recovered.
     Back,
     /// The session has ended.
     Disconnected,
     /// The session has ended because its resume window ran out.
     Expired,
-    /// The session has other data.
+    /// The session's data changed.
     Updated,
 }
 
-/// What a follower is told.
+/// The content of a stream message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Told {
-    /// What became of a session, with its socket's id.
+    /// A lifecycle event, with the socket id.
     Fate(String, Fate),
-    /// Everything up to here has been told.
+    /// Everything up to this offset has been reported.
     Mark,
-    /// Something between the last message and this one is not kept any more.
+    /// Some events between the previous message and this one are no longer retained.
     Gap,
 }
 
-/// One message of a follower's stream.
+/// One message of the stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Message {
     offset: Offset,
-    /// Nothing more has this offset.
+    /// Whether this is the last message with this offset.
     last: bool,
     told: Told,
 }
@@ -71,18 +73,18 @@ struct Message {
 #[derive(Debug, Default)]
 struct Attempts {
     count: usize,
-    /// Where the answered ones stand.
+    /// The offsets of the acknowledged attempts.
     answered: Vec<Offset>,
 }
 
 impl Attempts {
-    /// Of which nobody knows whether they worked.
+    /// The number of attempts with an unknown outcome.
     fn open_count(&self) -> usize {
         self.count.saturating_sub(self.answered.len())
     }
 }
 
-/// What a client asked of one room.
+/// A client's requests for one room.
 #[derive(Debug, Default)]
 struct Wishes {
     joins: Attempts,
@@ -100,7 +102,7 @@ impl Wishes {
 
 #[derive(Debug)]
 struct Session {
-    /// Whose it is.
+    /// The client that owns the session.
     client: usize,
     rooms: BTreeMap<String, Wishes>,
 }
@@ -108,26 +110,26 @@ struct Session {
 #[derive(Debug)]
 struct Client {
     name: String,
-    /// Ids, the present one last.
+    /// Socket ids, with the current one last.
     sessions: Vec<String>,
-    /// It has gone for good.
+    /// Whether the client has left permanently.
     is_over: bool,
 }
 
 #[derive(Debug, Default)]
 struct Register {
     clients: Vec<Client>,
-    /// By the ids of their sockets.
+    /// The sessions by socket id.
     sessions: HashMap<String, Session>,
-    /// Connections whose client has not learned whether they made it a session.
+    /// Connections whose client never learned whether they created a session.
     unanswered: usize,
     messages: Vec<Message>,
-    /// Streams of the follower.
+    /// The number of streams that the consumer opened.
     streams: u64,
 }
 
 impl Register {
-    /// What the client's session of this number, from 1, asked of a room.
+    /// The requests for a room in one session of a client. Sessions are numbered from 1.
     fn wishes(&mut self, client: usize, session: usize, room: &str) -> Option<&mut Wishes> {
         let id = self.clients[client].sessions.get(session.checked_sub(1)?)?;
         let rooms = &mut self.sessions.get_mut(id)?.rooms;
@@ -158,7 +160,7 @@ impl Lifecycle {
         register.clients.len() - 1
     }
 
-    /// A client has a session that is not a resumed one.
+    /// Records that a client has a new session.
     pub fn connected(&self, client: usize, id: &str) {
         let mut register = self.0.lock();
         register.clients[client].sessions.push(id.to_owned());
@@ -168,7 +170,7 @@ impl Lifecycle {
             .insert(id.to_owned(), Session { client, rooms });
     }
 
-    /// Sees all signals of a registered client.
+    /// Returns a tap for the signals of a registered client.
     #[must_use]
     pub fn tap(&self, client: usize) -> Tap {
         let lifecycle = self.clone();
@@ -184,7 +186,7 @@ impl Lifecycle {
         })
     }
 
-    /// A client is about to ask for a change in its present session.
+    /// Records that a client is about to request a change in its current session.
     pub fn asking(&self, client: usize, change: Change, room: &str) {
         let mut register = self.0.lock();
         let present = register.clients[client].sessions.len();
@@ -193,7 +195,7 @@ impl Lifecycle {
         }
     }
 
-    /// A change in the client's session of this number, from 1, was answered.
+    /// Records the acknowledgement of a change in a client's session. Sessions are numbered from 1.
     pub fn answered(
         &self,
         (client, session): (usize, u64),
@@ -208,28 +210,28 @@ impl Lifecycle {
         }
     }
 
-    /// A client goes for good: its session is to end, now or by its resume window.
+    /// Records that a client leaves permanently. Its session must end, now or by expiry.
     pub fn closing(&self, client: usize) {
         self.0.lock().clients[client].is_over = true;
     }
 
-    /// Connections of clients without a session that were lost before CONNECT's answer: each may
-    /// have made a session that nobody knows of.
+    /// Records connections of clients without a session that were lost before the CONNECT response.
+    /// Each may have created a session that no client knows.
     pub fn unanswered(&self, count: usize) {
         self.0.lock().unanswered += count;
     }
 
-    /// The follower has a new stream.
+    /// Records that the consumer opened a stream.
     pub fn followed(&self) {
         self.0.lock().streams += 1;
     }
 
-    /// The follower was told, and goes on behind `offset` if it was its `last` message.
+    /// Records a stream message. If `last` is set, the consumer resumes after `offset`.
     pub fn told(&self, offset: Offset, last: bool, told: Told) {
         self.0.lock().messages.push(Message { offset, last, told });
     }
 
-    /// Everything that the follower was told, in this order, but for its marks.
+    /// All stream messages in order, except marks.
     #[must_use]
     pub fn story(&self) -> Vec<(Offset, Told)> {
         let register = self.0.lock();
@@ -237,7 +239,7 @@ impl Lifecycle {
         told.filter(|(_, told)| *told != Told::Mark).collect()
     }
 
-    /// The verdict over everything so far. What is on its way counts as lost.
+    /// Checks the record so far. Messages still in flight count as lost.
     #[must_use]
     pub fn audit(&self) -> LifecycleReport {
         audit::audit(&self.0.lock())

@@ -1,45 +1,45 @@
-//! The verdict on a lifecycle in numbers, and the first faults in words.
+//! The result of a lifecycle audit: counts, and descriptions of the first faults.
 
 use std::fmt;
 
-/// Faults described in words at most; all are counted.
+/// The maximum number of faults that are described. All faults are counted.
 const EXAMPLES_MAX: usize = 12;
 
-/// Counts of a run. The faults are what a correct server has none of.
+/// The counts of a run. With a correct server, all fault counts are zero.
 #[derive(Debug, Clone, Default)]
 pub struct LifecycleReport {
-    /// Streams that the follower had, one after the other.
+    /// Streams that the consumer opened.
     pub streams: u64,
-    /// Sessions that clients know of.
+    /// Sessions that their clients know.
     pub sessions: u64,
-    /// Sessions told of whose clients never learned that they had them.
+    /// Reported sessions that their clients never learned of.
     pub unclaimed: u64,
-    /// New sessions told.
+    /// Reported new sessions.
     pub connects: u64,
-    /// Memberships told.
+    /// Reported joins.
     pub joins: u64,
-    /// Ends of memberships told.
+    /// Reported leaves.
     pub leaves: u64,
-    /// Departures told.
+    /// Reported connection losses.
     pub aways: u64,
-    /// Returns told.
+    /// Reported recoveries.
     pub backs: u64,
-    /// Ends of sessions told, but for the next.
+    /// Reported session ends, excluding expiries.
     pub disconnects: u64,
-    /// Ends by the resume window told.
+    /// Reported expiries of the resume window.
     pub expiries: u64,
-    /// Happened and not told.
+    /// Events that happened but were not reported.
     pub lost: u64,
-    /// Told again.
+    /// Events that were reported more than once.
     pub doubled: u64,
-    /// Told at a position that does not come after what was told, of a session before its beginning
-    /// or after its end, or of a member that is none.
+    /// Events reported at a non-ascending position, outside their session's lifetime, or for a room
+    /// that the session is not in.
     pub reordered: u64,
-    /// Told, and nobody did it.
+    /// Events that were reported but never happened.
     pub phantom: u64,
-    /// Times that the follower was told that something is not kept any more.
+    /// Reports that events are no longer retained.
     pub gaps: u64,
-    /// The first faults in words.
+    /// Descriptions of the first faults.
     pub examples: Vec<String>,
 }
 
@@ -62,7 +62,7 @@ impl LifecycleReport {
         self.faults().iter().all(|(_, count)| *count == 0)
     }
 
-    /// Whether clients came, joined, left and went.
+    /// Whether clients connected, joined, left and disconnected.
     #[must_use]
     pub fn has_traffic(&self) -> bool {
         let ends = self.disconnects + self.expiries;
@@ -71,10 +71,10 @@ impl LifecycleReport {
             .all(|count| *count > 0)
     }
 
-    /// Prints the counts and demands zero faults and some traffic.
+    /// Prints the counts, and asserts that there was traffic and no fault.
     ///
     /// # Panics
-    /// When there is a fault, or when one of the things to tell never happened.
+    /// When there is a fault, or when a kind of event never happened.
     pub fn assert_clean(&self, title: &str) {
         println!("{title}: {self}");
         let examples = self.examples.join("\n");

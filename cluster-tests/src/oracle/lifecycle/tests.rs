@@ -1,4 +1,4 @@
-//! Each kind of fault is planted once and must be found, and only that one.
+//! Injects each kind of fault once, and checks that the audit finds exactly that fault.
 
 use super::*;
 
@@ -18,8 +18,8 @@ fn left(room: &str) -> Fate {
     Fate::Left(room.to_owned())
 }
 
-/// What a follower is told of ann, who joins `r` and leaves it, joins `s`, is away for a while and
-/// goes for good, and of bob, who stays in `r`.
+/// A correct stream. Ann joins and leaves `r`, joins `s`, is disconnected for a while, and then
+/// leaves permanently. Bob stays in `r`.
 fn story() -> Vec<Message> {
     [
         (10, "ann", Fate::Connected),
@@ -41,7 +41,7 @@ fn story() -> Vec<Message> {
     .to_vec()
 }
 
-/// What the two did themselves.
+/// The record of what the two clients did.
 fn done() -> Lifecycle {
     let lifecycle = Lifecycle::new();
     for (number, id) in ["ann", "bob"].into_iter().enumerate() {
@@ -73,7 +73,7 @@ fn faults_of(lifecycle: &Lifecycle) -> Vec<(&'static str, u64)> {
     faults.filter(|(_, count)| *count > 0).collect()
 }
 
-/// The faults when the story is told like this.
+/// The faults found after `change` has modified the stream.
 fn faults(change: impl FnOnce(&mut Vec<Message>)) -> Vec<(&'static str, u64)> {
     let (lifecycle, mut messages) = (done(), story());
     change(&mut messages);
@@ -105,7 +105,7 @@ fn each_thing_that_is_not_told_is_found() {
     for missing in 0..story().len() {
         let found = faults(|story| drop(story.remove(missing)));
         let kinds: Vec<_> = found.iter().map(|(kind, _)| *kind).collect();
-        // What follows from it may be impossible then.
+        // Without this message, later messages may be invalid too.
         match &story()[missing].told {
             Told::Fate(_, Fate::Away) => assert_eq!(found, [("doubled", 1)]),
             Told::Fate(_, Fate::Back) => assert_eq!(found, [], "it went while it was away"),
@@ -122,7 +122,7 @@ fn each_thing_that_is_told_again_is_found() {
             offset: last.offset.next(),
             ..last.clone()
         };
-        // At its own position, and at the next.
+        // Duplicate the message at its own position, and at the next.
         let found = faults(|story| {
             story.insert(place, story[place].clone());
             story[place].last = false;
@@ -144,7 +144,7 @@ fn an_offset_that_comes_again_after_its_last_message_is_found() {
     assert_eq!(found, [("doubled", 2), ("out of order", 1)]);
     let found = faults(|story| story[3].offset = at(12));
     assert!(found.contains(&("out of order", 1)), "{found:?}");
-    // An offset that never becomes whole.
+    // An offset whose last message never arrives.
     assert_eq!(faults(|story| story[4].last = false), [("out of order", 1)]);
     let found = faults(|story| {
         let mark = Message {
