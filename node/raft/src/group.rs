@@ -390,6 +390,11 @@ impl Group {
         members
     }
 
+    /// Whether this node is the group's only voter.
+    pub(crate) fn is_sole_voter(&self) -> bool {
+        self.raft.voter_ids().eq([*self.raft.node_id()])
+    }
+
     /// The newest membership in the log.
     pub(super) fn stored_membership(&self) -> Arc<StoredMembership> {
         let metrics = self.raft.metrics();

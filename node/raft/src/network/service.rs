@@ -30,8 +30,7 @@ fn in_doubt() -> Status {
 /// No other node can lead beside a sole voter. If one tries, the voter's disk is an old one, and
 /// following would hide that its log has forked. [`crate::safety::other_cluster`] finds that out.
 fn reject_if_leading_alone(group: &Group) -> Result<(), Status> {
-    let raft = &group.raft;
-    match raft.is_leader() && raft.voter_ids().eq([*raft.node_id()]) {
+    match group.raft.is_leader() && group.is_sole_voter() {
         true => Err(Status::unavailable("this node leads as the only voter")),
         false => Ok(()),
     }

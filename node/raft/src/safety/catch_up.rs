@@ -50,8 +50,7 @@ impl From<Needs> for Furthest {
 
 /// Enables elections at start-up, unless the node has to ask its peers first.
 pub(crate) fn allow_elections(barrier: &VoteBarrier, groups: &[Arc<Group>], has_run_before: bool) {
-    let is_alone = |group: &Arc<Group>| group.raft.voter_ids().eq([*group.raft.node_id()]);
-    if has_run_before && groups.iter().any(is_alone) {
+    if has_run_before && groups.iter().any(|group| group.is_sole_voter()) {
         barrier.begin_check();
     }
     enable_elections(groups, !barrier.is_closed());
