@@ -16,7 +16,7 @@ pub struct Counters {
     bytes_out: AtomicU64,
     writes: AtomicU64,
     outbox_full: AtomicU64,
-    refused: AtomicU64,
+    handshakes_rejected: AtomicU64,
     bad_handshakes: AtomicU64,
     connections_refused: AtomicU64,
 }
@@ -71,7 +71,7 @@ impl Counters {
             bytes_out: self.bytes_out.load(Relaxed),
             writes: self.writes.load(Relaxed),
             outbox_full: self.outbox_full.load(Relaxed),
-            refused: self.refused.load(Relaxed),
+            refused: self.handshakes_rejected.load(Relaxed),
             bad_handshakes: self.bad_handshakes.load(Relaxed),
             connections_refused: self.connections_refused.load(Relaxed),
         }
@@ -101,8 +101,8 @@ impl Counters {
     }
 
     #[doc(hidden)]
-    pub fn handshake_refused(&self) {
-        self.refused.fetch_add(1, Relaxed);
+    pub fn handshake_rejected(&self) {
+        self.handshakes_rejected.fetch_add(1, Relaxed);
     }
 
     #[doc(hidden)]
@@ -111,7 +111,7 @@ impl Counters {
     }
 
     #[doc(hidden)]
-    pub fn connection_refused(&self) {
+    pub fn connection_rejected(&self) {
         self.connections_refused.fetch_add(1, Relaxed);
     }
 }

@@ -78,7 +78,7 @@ pub(super) fn select_headers(headers: &HeaderMap) -> HeaderMap {
     }
     let parts: Vec<&[u8]> = chosen.iter().map(|(_, value)| value.as_bytes()).collect();
     let mut values = Bytes::from(parts.concat());
-    let mut kept = HeaderMap::with_capacity(chosen.len());
+    let mut selected = HeaderMap::with_capacity(chosen.len());
     for (name, value) in chosen {
         let own = values.split_to(value.len());
         let mut own = HeaderValue::from_maybe_shared(own)
@@ -86,9 +86,9 @@ pub(super) fn select_headers(headers: &HeaderMap) -> HeaderMap {
         // An unknown header may hold a credential.
         let is_secret = !has_priority(name) || *name == AUTHORIZATION || *name == COOKIE;
         own.set_sensitive(is_secret);
-        kept.append(name, own);
+        selected.append(name, own);
     }
-    kept
+    selected
 }
 
 /// Decodes a header value as UTF-8, falling back to Latin-1.
@@ -127,7 +127,7 @@ mod tests {
             ("x-tenant", b"2"),
         ]);
         let names: Vec<&str> = came.headers.keys().map(HeaderName::as_str).collect();
-        let kept = [
+        let selected = [
             "host",
             "sec-websocket-protocol",
             "x-forwarded-user",
@@ -135,7 +135,7 @@ mod tests {
             "x-api-key",
             "x-tenant",
         ];
-        assert_eq!(names, kept);
+        assert_eq!(names, selected);
         assert_eq!(came.header("x-forwarded-user"), Some("Céline"));
         assert_eq!(header_text(&came.headers["x-old"]), "Céline");
         assert_eq!(came.headers.get_all("x-tenant").iter().count(), 2);

@@ -78,18 +78,18 @@ impl Registry {
     pub async fn drain(&self, pace: DrainPace, reason: CloseReason) {
         let start = Instant::now();
         let per_second = u128::from(pace.sessions_per_second.max(1));
-        let mut asked: u128 = 0;
+        let mut started: u128 = 0;
         let mut draining = VecDeque::new();
         while self.count() > 0 {
             for session in self.sessions() {
                 if session.is_closed() || session.is_draining() {
                     continue;
                 }
-                while asked > start.elapsed().as_millis() * per_second / 1000 {
+                while started > start.elapsed().as_millis() * per_second / 1000 {
                     close_overdue(&mut draining, reason);
                     tokio::time::sleep(limits::DRAIN_STEP).await;
                 }
-                asked += 1;
+                started += 1;
                 if reason == CloseReason::Draining && session.request_drain() {
                     draining.push_back((Instant::now(), session));
                 } else {
@@ -141,8 +141,8 @@ impl Registry {
 /// Closes draining sessions that are past their deadline, so that a stuck handler cannot keep its
 /// session open.
 fn close_overdue(draining: &mut VecDeque<(Instant, SessionHandle)>, reason: CloseReason) {
-    while let Some((asked, session)) = draining.front()
-        && asked.elapsed() > limits::PARTING_DEADLINE
+    while let Some((since, session)) = draining.front()
+        && since.elapsed() > limits::PARTING_DEADLINE
     {
         session.close(reason);
         draining.pop_front();

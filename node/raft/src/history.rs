@@ -109,7 +109,7 @@ impl Consensus {
                 indexes: &rest,
                 background: false,
             };
-            let entries = self.ask_all(member, &request).await.into_iter();
+            let entries = self.fetch_all(member, &request).await.into_iter();
             let entries: Vec<_> = entries.filter_map(command).collect();
             if let Role::Gateway(gateway) = &*self.role {
                 gateway.group(group).remember(&entries);
@@ -149,16 +149,16 @@ impl Consensus {
         indexes: &[u64],
         bytes_max: usize,
     ) -> Result<Vec<(u64, Bytes)>, ReadError> {
-        let asked = &indexes[..indexes.len().min(PAGE_ENTRY_COUNT_MAX as usize)];
+        let requested = &indexes[..indexes.len().min(PAGE_ENTRY_COUNT_MAX as usize)];
         let Some(here) = self.group(group) else {
             // A gateway keeps no history.
             return self
-                .read_anywhere(group, &asked[..asked.len().min(REMOTE_ENTRY_COUNT)])
+                .read_anywhere(group, &requested[..requested.len().min(REMOTE_ENTRY_COUNT)])
                 .await;
         };
-        let (here, looked_at) = here.read_some(asked.to_vec(), bytes_max).await?;
+        let (here, looked_at) = here.read_some(requested.to_vec(), bytes_max).await?;
         let mut found: BTreeMap<u64, Bytes> = here.into_iter().filter_map(command).collect();
-        let mut holes = asked[..looked_at].to_vec();
+        let mut holes = requested[..looked_at].to_vec();
         holes.retain(|index| !found.contains_key(index));
         if let Some(later) = holes.get(REMOTE_ENTRY_COUNT) {
             // This entry and all later ones are left for the next call.
@@ -207,23 +207,23 @@ impl Consensus {
         let mut rest = indexes.to_vec();
         for member in members {
             let mut lacking = Vec::new();
-            let mut asked = rest.as_slice();
-            while !asked.is_empty() && state.wal.space() == Space::Enough {
+            let mut requested = rest.as_slice();
+            while !requested.is_empty() && state.wal.space() == Space::Enough {
                 let request = EntryRequest {
                     group,
-                    indexes: &asked[..asked.len().min(BACKFILL_ENTRY_COUNT_MAX)],
+                    indexes: &requested[..requested.len().min(BACKFILL_ENTRY_COUNT_MAX)],
                     background: true,
                 };
-                let Some((entries, looked_at)) = self.ask(member, &request).await else {
+                let Some((entries, looked_at)) = self.fetch_page(member, &request).await else {
                     break;
                 };
-                let (answered, later) = asked.split_at(looked_at.clamp(1, asked.len()));
+                let (answered, later) = requested.split_at(looked_at.clamp(1, requested.len()));
                 let found: BTreeSet<u64> = entries.iter().map(|e| e.log_id.index).collect();
                 lacking.extend(answered.iter().filter(|index| !found.contains(index)));
                 backfill.take(entries).await?;
-                asked = later;
+                requested = later;
             }
-            lacking.extend_from_slice(asked);
+            lacking.extend_from_slice(requested);
             rest = lacking;
         }
         backfill.store().await?;
@@ -236,7 +236,7 @@ impl Consensus {
     }
 
     /// Fetches the requested entries that a member has. Stops early if the member stops responding.
-    async fn ask_all(&self, member: NodeId, request: &EntryRequest<'_>) -> Vec<LogEntry> {
+    async fn fetch_all(&self, member: NodeId, request: &EntryRequest<'_>) -> Vec<LogEntry> {
         let mut found = Vec::new();
         let mut rest = request.indexes;
         while !rest.is_empty() {
@@ -244,7 +244,7 @@ impl Consensus {
                 indexes: rest,
                 ..*request
             };
-            let Some((entries, looked_at)) = self.ask(member, &page).await else {
+            let Some((entries, looked_at)) = self.fetch_page(member, &page).await else {
                 break;
             };
             found.extend(entries);
@@ -254,7 +254,7 @@ impl Consensus {
     }
 
     /// Fetches one page of entries. Also returns how many of the indexes the member has examined.
-    async fn ask(
+    async fn fetch_page(
         &self,
         member: NodeId,
         request: &EntryRequest<'_>,
@@ -280,8 +280,8 @@ impl Consensus {
             }
             Err(_) => return None,
         };
-        let asked: BTreeSet<u64> = request.indexes.iter().copied().collect();
-        let wanted = |entry: &LogEntry| asked.contains(&entry.log_id.index);
+        let requested: BTreeSet<u64> = request.indexes.iter().copied().collect();
+        let wanted = |entry: &LogEntry| requested.contains(&entry.log_id.index);
         let entries = response.entries.into_iter();
         let entries = entries.map_while(|entry| entry_from_wire(entry).ok());
         Some((

@@ -466,7 +466,7 @@ impl Adapter {
         self.server_events
             .handle(ServerEvent { namespace, event }, move |data| {
                 if let (Some(request), Some(adapter)) = (request, adapter.upgrade()) {
-                    adapter.relay.server_answer(from, request, data);
+                    adapter.relay.send_server_ack(from, request, data);
                 }
             });
     }
@@ -498,12 +498,12 @@ impl Adapter {
     }
 
     /// Routes a client's acknowledgement to the node that requested it.
-    pub(crate) fn answer(&self, number: u64, socket: SocketId, answer: Answer) {
+    pub(crate) fn route_ack(&self, number: u64, socket: SocketId, ack: Answer) {
         let requester = Requests::requester(number);
         if requester == self.consensus.node_id() {
-            self.requests.answer(number, socket, answer);
+            self.requests.record_ack(number, socket, ack);
         } else {
-            self.relay.answer(requester, number, socket, answer);
+            self.relay.send_ack(requester, number, socket, ack);
         }
     }
 }

@@ -201,8 +201,8 @@ impl Group {
     /// Submits an operation to the proposer. It fails immediately without a lease. A publish also
     /// fails immediately if the leader's disk is full.
     pub(crate) fn submit(&self, kind: Kind, completion: Completion) {
-        let is_refused = matches!(kind, Kind::Publish(_)) && self.refuses_new_events();
-        if !self.holds_lease() || is_refused {
+        let is_rejected = matches!(kind, Kind::Publish(_)) && self.refuses_new_events();
+        if !self.holds_lease() || is_rejected {
             completion.fail(Failure::Unavailable);
             return;
         }
@@ -257,12 +257,12 @@ impl Group {
     /// known from the last lease renewal.
     fn refuses_new_events(&self) -> bool {
         let consensus = &self.history.consensus;
-        let has_refused = self.refuses_events.read().is_some();
-        let is_in_doubt = has_refused || !consensus.has_space();
+        let was_rejecting = self.refuses_events.read().is_some();
+        let is_in_doubt = was_rejecting || !consensus.has_space();
         is_in_doubt
             && match consensus.status(self.id).leading {
                 true => consensus.disk_trouble().is_some(),
-                false => has_refused,
+                false => was_rejecting,
             }
     }
 

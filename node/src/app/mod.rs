@@ -128,7 +128,7 @@ fn serve_api(
 /// The client side of a node. It listens before the node joins a cluster, and admits clients after.
 struct ClientSide {
     port: ClientPort,
-    door: Arc<Door>,
+    client_acceptor: Arc<Door>,
     forwarder: Arc<Forwarder>,
     tasks: Tasks,
 }
@@ -142,14 +142,14 @@ impl ClientSide {
         gate: Option<Gate>,
         tasks: Tasks,
     ) -> Result<Self, ServeError> {
-        let door = Door::behind(gate);
-        let door = Arc::new(match config.messages_follow_events() {
-            true => door.following_events(),
-            false => door,
+        let client_acceptor = Door::behind(gate);
+        let client_acceptor = Arc::new(match config.messages_follow_events() {
+            true => client_acceptor.following_events(),
+            false => client_acceptor,
         });
         let heartbeat = config.engine.ping_interval + config.engine.ping_timeout;
         let forwarder = Forwarder::new(heartbeat);
-        let acceptor = Arc::<Door>::clone(&door);
+        let acceptor = Arc::<Door>::clone(&client_acceptor);
         let sessions = EngineConfig {
             intake: (&config.rates).into(),
             ..(&config.engine).into()
@@ -178,7 +178,7 @@ impl ClientSide {
         let port = ClientPort::start(listener, parts, tasks.child())?;
         Ok(Self {
             port,
-            door,
+            client_acceptor,
             forwarder,
             tasks,
         })
@@ -200,7 +200,7 @@ impl ClientSide {
         let (adapter_of, connects) = (Arc::clone(adapter), config.rates.connects_per_connection);
         let clients = Clients::limited(adapter_of, namespaces, event_bytes_max, connects);
         if config.role != Role::Core {
-            self.door.unlock(clients);
+            self.client_acceptor.unlock(clients);
         }
         let (engine, metrics) = (Arc::clone(self.port.engine()), node.metrics.clone());
         let report = sampler::run(

@@ -16,8 +16,8 @@ use crate::socketio::Namespaces;
 pub(super) fn trace(config: &ServeConfig, tasks: &Tasks) -> io::Result<()> {
     let observing = &config.observing;
     if let Some(endpoint) = &observing.trace_endpoint {
-        let telling = traces::start(endpoint, observing.trace_one_in, config.node_id)?;
-        tasks.spawn(tasks.token().run_until_cancelled_owned(telling));
+        let exporter = traces::start(endpoint, observing.trace_one_in, config.node_id)?;
+        tasks.spawn(tasks.token().run_until_cancelled_owned(exporter));
     }
     Ok(())
 }

@@ -25,7 +25,7 @@ impl PortTls {
         let port = |name, key: &'static str, files: &Option<_>, protocols| {
             let files = files.clone();
             let opened = files.map(|files| TlsPort::open(name, key, files, protocols));
-            opened.transpose().map_err(refused(key))
+            opened.transpose().map_err(invalid_setting(key))
         };
         let (client, api) = ("client-tls-cert-file", "api-tls-cert-file");
         let plain = match tls.members_may_be_plain {
@@ -38,7 +38,7 @@ impl PortTls {
         Ok(Self {
             client_port: port("client", client, &tls.client_port, CLIENT_PROTOCOLS)?,
             api_port: port("api", api, &tls.api_port, API_PROTOCOLS)?,
-            members: members.transpose().map_err(refused(key))?,
+            members: members.transpose().map_err(invalid_setting(key))?,
         })
     }
 
@@ -53,6 +53,6 @@ impl PortTls {
     }
 }
 
-fn refused(key: &'static str) -> impl Fn(String) -> io::Error {
+fn invalid_setting(key: &'static str) -> impl Fn(String) -> io::Error {
     move |wrong| io::Error::new(io::ErrorKind::InvalidData, format!("{key}: {wrong}"))
 }

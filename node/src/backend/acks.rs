@@ -28,8 +28,8 @@ impl DeferredAcks {
         is_silent: bool,
     ) {
         let waiting = tokio::spawn(async move {
-            match deferred.answer().await {
-                Ok(answer) => send_in_order(&socket, ack, answer).await,
+            match deferred.response().await {
+                Ok(response) => send_in_order(&socket, ack, response).await,
                 Err(_) if is_silent => drop(ack),
                 Err(error) => ack.refuse(&call_refusal(error)),
             }
@@ -60,33 +60,33 @@ impl Drop for DeferredAcks {
 }
 
 /// Acknowledges an event with the outcome that the backend returned.
-pub(super) fn answer(socket: &Socket, ack: Option<Ack>, outcome: Option<done::Outcome>) {
+pub(super) fn respond(socket: &Socket, ack: Option<Ack>, outcome: Option<done::Outcome>) {
     let Some(ack) = ack else { return };
     match outcome {
-        Some(done::Outcome::Answer(answer)) if answer.after.is_empty() => send(ack, answer),
-        Some(done::Outcome::Answer(answer)) => {
+        Some(done::Outcome::Answer(response)) if response.after.is_empty() => send(ack, response),
+        Some(done::Outcome::Answer(response)) => {
             let socket = socket.clone();
-            tokio::spawn(async move { send_in_order(&socket, ack, answer).await });
+            tokio::spawn(async move { send_in_order(&socket, ack, response).await });
         }
-        Some(done::Outcome::Error(error)) => refuse_with_backend_error(ack, &error),
+        Some(done::Outcome::Error(error)) => reject_with_backend_error(ack, &error),
         // The client gets no acknowledgement.
         _ => drop(ack),
     }
 }
 
 /// Sends an acknowledgement after the client has received the events up to `answer.after`.
-async fn send_in_order(socket: &Socket, ack: Ack, answer: done::Answer) {
-    match answer.after.parse::<Offset>() {
+async fn send_in_order(socket: &Socket, ack: Ack, response: done::Answer) {
+    match response.after.parse::<Offset>() {
         Ok(after) => socket.wait_for_fanout(after).await,
-        Err(_) if answer.after.is_empty() => {}
+        Err(_) if response.after.is_empty() => {}
         Err(wrong) => tracing::warn!(%wrong,
             "a backend's acknowledgement has an invalid `after` offset"),
     }
-    send(ack, answer);
+    send(ack, response);
 }
 
-fn send(ack: Ack, answer: done::Answer) {
-    match messages::json("answer", answer.args, answer.attachments) {
+fn send(ack: Ack, response: done::Answer) {
+    match messages::json("answer", response.args, response.attachments) {
         Ok(Payload { json, attachments }) => ack.send_raw(&json, attachments),
         Err(wrong) => {
             tracing::warn!(%wrong, "a backend's acknowledgement is invalid");
@@ -97,14 +97,14 @@ fn send(ack: Ack, answer: done::Answer) {
 
 /// Rejects an event with the backend's own error code. The metric uses one label for all such
 /// codes.
-fn refuse_with_backend_error(ack: Ack, error: &api::Error) {
+fn reject_with_backend_error(ack: Ack, error: &api::Error) {
     metrics::refusals("backend").increment(1);
     ack.note_refusal(&error.code, &error.message);
     let error = json!({ "code": error.code, "message": error.message });
     ack.send(json!({ "ok": false, "error": error }));
 }
 
-pub(super) fn refuse(ack: Option<Ack>, refusal: &Refusal) {
+pub(super) fn reject(ack: Option<Ack>, refusal: &Refusal) {
     match ack {
         Some(ack) => ack.refuse(refusal),
         None => metrics::refusals(refusal.code.word()).increment(1),

@@ -25,27 +25,32 @@ pub(super) fn send(
     hub: &Arc<Hub>,
     io: &Io,
     sender: &Arc<Backend>,
-    tell: Tell,
+    request: Tell,
 ) -> Result<BoxFuture<'static, result::Outcome>, Refusal> {
-    messages::payload(tell.event.clone())?;
-    let deadline = messages::timeout(tell.timeout_ms)?;
+    messages::payload(request.event.clone())?;
+    let deadline = messages::timeout(request.timeout_ms)?;
     let event = BackendEvent {
         namespace: io.namespace().to_owned(),
         from: sender.id.clone(),
-        event: tell.event,
-        wants_answer: tell.with_ack,
+        event: request.event,
+        wants_answer: request.with_ack,
     };
     let others = hub.registry.serving(io.namespace()).into_iter();
     let others =
         others.filter(|binding| binding.registered().hears && binding.backend.id != sender.id);
     let replies = others.map(|binding| {
-        let answer = send_to_one(
+        let response = send_to_one(
             Arc::clone(hub),
             io.clone(),
             binding.backend.clone(),
             event.clone(),
         );
-        async move { (binding.backend.id.clone(), timeout(deadline, answer).await) }
+        async move {
+            (
+                binding.backend.id.clone(),
+                timeout(deadline, response).await,
+            )
+        }
     });
     let replies = join_all(replies);
     Ok(async move {
@@ -83,7 +88,7 @@ fn send_to_one(
         let event = to_backend::Message::BackendEvent(event);
         match call_backend(&hub, &backend, event, &executor).await {
             Ok(from_backend::Message::Done(done)) => match done.outcome {
-                Some(done::Outcome::Answer(answer)) => Some(answer),
+                Some(done::Outcome::Answer(response)) => Some(response),
                 _ => None,
             },
             _ => None,

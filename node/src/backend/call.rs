@@ -47,7 +47,7 @@ pub(super) struct DeferredAck {
 
 impl DeferredAck {
     /// Waits for the deferred acknowledgement.
-    pub(super) async fn answer(mut self) -> Result<done::Answer, CallError> {
+    pub(super) async fn response(mut self) -> Result<done::Answer, CallError> {
         let reply = self.received.recv().await.map(|reply| reply.what);
         match reply {
             Some(ReplyKind::Message(from_backend::Message::LateAnswer(late))) => {

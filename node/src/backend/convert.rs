@@ -110,10 +110,10 @@ pub(super) fn answered(answers: Result<Answers, OperationError>) -> result::Outc
             let answers: EmitWithAckResponse = messages::answers(answers);
             result::Outcome::Answers(answers)
         }
-        Err(error) => refused(error),
+        Err(error) => error_outcome(error),
     }
 }
 
-fn refused(error: OperationError) -> result::Outcome {
+fn error_outcome(error: OperationError) -> result::Outcome {
     result::Outcome::Error(messages::error_of(&Refusal::from(error)))
 }

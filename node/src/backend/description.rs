@@ -114,7 +114,7 @@ impl Description {
             registrations: registrations.collect::<Result<_, _>>()?,
             window: match hello.window {
                 0 => limits::BACKEND_WINDOW,
-                asked => asked.min(limits::BACKEND_WINDOW_MAX),
+                requested => requested.min(limits::BACKEND_WINDOW_MAX),
             },
         })
     }

@@ -78,8 +78,8 @@ impl Executor {
                 Code::Overloaded,
                 "too many emits are waiting for acknowledgements",
             );
-            let refused = result::Outcome::Error(messages::error_of(&refusal));
-            return report(&self.backend, number, refused).await;
+            let rejection = result::Outcome::Error(messages::error_of(&refusal));
+            return report(&self.backend, number, rejection).await;
         }
         let started = match operation.what {
             Some(what) => self.begin(what),
@@ -89,17 +89,17 @@ impl Executor {
         };
         let outcome: BoxFuture<'static, result::Outcome> = match started {
             Ok(Started::Logged(logged)) => {
-                let result = logged.start_or_refuse();
+                let result = logged.start_or_reject();
                 async move { convert::published(result.await) }.boxed()
             }
-            Ok(Started::AwaitingAcks(asked)) => asked,
+            Ok(Started::AwaitingAcks(acks)) => acks,
             Ok(Started::Done) => {
                 let done = result::Outcome::Done(PublishResponse::default());
                 std::future::ready(done).boxed()
             }
             Err(refusal) => {
-                let refused = result::Outcome::Error(messages::error_of(&refusal));
-                std::future::ready(refused).boxed()
+                let rejection = result::Outcome::Error(messages::error_of(&refusal));
+                std::future::ready(rejection).boxed()
             }
         };
         self.report_when_done(number, outcome, Arc::clone(permits))
@@ -141,11 +141,11 @@ impl Executor {
                 return Ok(Started::Done);
             }
             What::Emit(emit) => return self.emit(emit),
-            What::Ask(ask) => return self.ask(ask),
-            What::Tell(tell) => {
+            What::Ask(request) => return self.emit_with_ack(request),
+            What::Tell(request) => {
                 let io = self.io(String::new())?;
-                let told = backend_events::send(&self.hub, &io, &self.backend, tell)?;
-                return Ok(Started::AwaitingAcks(told));
+                let acks = backend_events::send(&self.hub, &io, &self.backend, request)?;
+                return Ok(Started::AwaitingAcks(acks));
             }
             What::SocketsJoin(join) => {
                 let sockets = self.at(join.namespace, join.target)?;
@@ -193,12 +193,12 @@ impl Executor {
         Ok(logged.map_or(Started::Done, |logged| Started::Logged(Box::new(logged))))
     }
 
-    fn ask(&self, ask: Ask) -> Result<Started, Refusal> {
-        let Payload { json, attachments } = messages::payload(ask.event)?;
-        let timeout = messages::timeout(ask.timeout_ms)?;
-        let asked = self.to(ask.target)?.timeout(timeout);
-        let asked = asked.emit_with_ack_raw(json, attachments);
-        Ok(Started::AwaitingAcks(asked.map(convert::answered).boxed()))
+    fn emit_with_ack(&self, request: Ask) -> Result<Started, Refusal> {
+        let Payload { json, attachments } = messages::payload(request.event)?;
+        let timeout = messages::timeout(request.timeout_ms)?;
+        let acks = self.to(request.target)?.timeout(timeout);
+        let acks = acks.emit_with_ack_raw(json, attachments);
+        Ok(Started::AwaitingAcks(acks.map(convert::answered).boxed()))
     }
 
     /// Selects the recipients of an emit. The default is the call's socket, or the whole namespace
@@ -234,11 +234,11 @@ impl Executor {
 }
 
 /// Rejects an operation whose call is not open.
-pub(super) async fn refuse_closed(backend: &Backend, message: &from_backend::Message) {
+pub(super) async fn reject_closed(backend: &Backend, message: &from_backend::Message) {
     if let from_backend::Message::Operation(operation) = message {
         let refusal = Refusal::invalid("the call is not open");
-        let refused = result::Outcome::Error(messages::error_of(&refusal));
-        report(backend, operation.number, refused).await;
+        let rejection = result::Outcome::Error(messages::error_of(&refusal));
+        report(backend, operation.number, rejection).await;
     }
 }
 

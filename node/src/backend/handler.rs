@@ -14,7 +14,7 @@ use roomcast_proto::api::{admission, done, from_backend, to_backend};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::acks::{answer, call_refusal, refuse};
+use super::acks::{call_refusal, reject, respond};
 use super::binding::{BindError, LockedSocket, TrackedSocket, wait_for_backend, wait_until_gone};
 use super::call::{CallError, DeferredAck, call_backend, call_deferrable};
 use super::convert;
@@ -32,7 +32,7 @@ use crate::socketio::{
 /// The maximum number of backends that are tried, one after another, for an expired session.
 const EXPIRED_ATTEMPTS_MAX: usize = 2;
 
-static REFUSED: LogThrottle = LogThrottle::new();
+static REJECTED: LogThrottle = LogThrottle::new();
 
 /// The result of offering a handler call to the backends.
 #[must_use]
@@ -246,7 +246,7 @@ impl LockedSocket<'_> {
                         }
                         break call_refusal(CallError::NotWritten);
                     }
-                    Ok((done, _)) => answer(socket, ack, done),
+                    Ok((done, _)) => respond(socket, ack, done),
                     Err(CallError::NotWritten) => {
                         sleep(limits::BACKEND_RETRY_PAUSE).await;
                         continue;
@@ -261,7 +261,7 @@ impl LockedSocket<'_> {
                     return Routed::ToBuiltin(ack);
                 };
                 let message = format!("the room {room:?} is reserved for the application");
-                refuse(ack, &Refusal::new(Code::Forbidden, message));
+                reject(ack, &Refusal::new(Code::Forbidden, message));
             } else {
                 let name = &event.name;
                 let message = format!("this namespace has no handler for the event {name:?}");
@@ -271,7 +271,7 @@ impl LockedSocket<'_> {
         };
         // A silent backend's client gets no acknowledgement and runs into its own timeout.
         if !self.state.is_silent() {
-            refuse(ack, &refusal);
+            reject(ack, &refusal);
         }
         Routed::Handled
     }
@@ -393,7 +393,7 @@ fn invalid_admission(binding: &Binding) -> Unadmitted {
 }
 
 fn reject_without_backend(namespace: &str) -> Rejection {
-    REFUSED.count(namespace, |namespace, count| {
+    REJECTED.count(namespace, |namespace, count| {
         tracing::warn!(
             namespace,
             count,

@@ -222,10 +222,10 @@ impl Registry {
     /// Unregisters the backends that match, and returns their number.
     pub(super) fn remove(&self, matches: impl Fn(&Backend) -> bool) -> usize {
         let mut inner = self.inner.write();
-        let (gone, kept) = std::mem::take(&mut inner.backends)
+        let (gone, remaining) = std::mem::take(&mut inner.backends)
             .into_iter()
             .partition::<Vec<_>, _>(|backend| matches(backend));
-        inner.backends = kept;
+        inner.backends = remaining;
         for backend in &gone {
             backend.gone.cancel();
             inner.lose(backend);

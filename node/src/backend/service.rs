@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::description::Description;
-use super::executor::{Executor, refuse_closed};
+use super::executor::{Executor, reject_closed};
 use super::hub::{BackendDoor, Hub};
 use super::registry::{Backend, Transport};
 use super::stream::{BackendStream, Sent};
@@ -50,7 +50,7 @@ async fn run(hub: Arc<Hub>, stream: Arc<BackendStream>, mut incoming: Streaming<
         Ok(()) => stream.end(),
         Err(status) => {
             tracing::info!(%status, "a backend's stream ended with an error");
-            stream.refuse(status).await;
+            stream.reject(status).await;
         }
     }
 }
@@ -163,7 +163,7 @@ async fn handle_message(
         message => {
             let call = call_of(&message).unwrap_or_default();
             if let Err(message) = stream.deliver(call, message).await {
-                refuse_closed(backend, &message).await;
+                reject_closed(backend, &message).await;
             }
         }
     }

@@ -132,7 +132,7 @@ impl BackendStream {
     }
 
     /// Ends the stream with an error status.
-    pub(super) async fn refuse(&self, status: Status) {
+    pub(super) async fn reject(&self, status: Status) {
         self.send(Err(status)).await;
         self.window.close();
         self.calls.end();

@@ -224,7 +224,7 @@ pub(super) fn call_of(message: &from_backend::Message) -> Option<u64> {
         from_backend::Message::Admission(admission) => Some(admission.call),
         from_backend::Message::Done(done) => Some(done.call),
         from_backend::Message::Operation(operation) => Some(operation.call),
-        from_backend::Message::LateAnswer(answer) => Some(answer.call),
+        from_backend::Message::LateAnswer(ack) => Some(ack.call),
         from_backend::Message::Hello(_)
         | from_backend::Message::Goodbye(_)
         | from_backend::Message::Operations(_) => None,
@@ -237,7 +237,7 @@ pub(super) fn renumbered(mut message: from_backend::Message, call: u64) -> from_
         from_backend::Message::Admission(admission) => admission.call = call,
         from_backend::Message::Done(done) => done.call = call,
         from_backend::Message::Operation(operation) => operation.call = call,
-        from_backend::Message::LateAnswer(answer) => answer.call = call,
+        from_backend::Message::LateAnswer(ack) => ack.call = call,
         from_backend::Message::Hello(_)
         | from_backend::Message::Goodbye(_)
         | from_backend::Message::Operations(_) => {}

@@ -43,7 +43,7 @@ pub(crate) struct Restored {
     /// The number of entries whose events are lost.
     pub(crate) lacking: u64,
     /// Where the directory's previous contents were moved.
-    pub(crate) kept: Option<std::path::PathBuf>,
+    pub(crate) set_aside: Option<std::path::PathBuf>,
 }
 
 /// Creates a node's data directory from a backup. A failure leaves no partial data. Blocks.
@@ -58,13 +58,13 @@ pub(crate) fn restore(
         return Err(FileError::NotABackup.into());
     }
     let cluster_id = cluster_id(&header, cluster);
-    let founded = InitialCluster {
+    let initial = InitialCluster {
         cluster_id: cluster_id.clone(),
         node_id: cluster.node_id,
         members: cluster.members.clone(),
         groups,
     };
-    let mut directory = NewDirectory::begin(reserved, &founded)?;
+    let mut directory = NewDirectory::begin(reserved, &initial)?;
     let mut lacking = 0;
     for (group, of) in (0..).zip(&header.groups) {
         let group = GroupRestore {
@@ -79,12 +79,12 @@ pub(crate) fn restore(
         Part::End => {}
         _ => return Err(reader.misplaced().into()),
     }
-    let kept = directory.finish()?;
+    let set_aside = directory.finish()?;
     Ok(Restored {
         cluster_id,
         header,
         lacking,
-        kept,
+        set_aside,
     })
 }
 

@@ -53,7 +53,7 @@ pub(super) struct Args {
 pub(super) async fn run(args: &Args) -> Result<String, OperatorError> {
     let client = &args.client;
     if args.refused {
-        return list_all_nodes(client, "/v1/refused?limit=100", refused_lines).await;
+        return list_all_nodes(client, "/v1/refused?limit=100", denial_lines).await;
     }
     if args.slow {
         return list_all_nodes(client, "/v1/slow?", slow_lines).await;
@@ -118,22 +118,24 @@ async fn list_all_nodes(
 }
 
 #[derive(Deserialize)]
-struct RefusedResponse {
+struct DenialsResponse {
     refused: Vec<Denial>,
 }
 
-fn refused_lines(client: &ApiClient, value: Value) -> Result<Vec<(u64, String)>, OperatorError> {
-    let response: RefusedResponse = client.decode(value)?;
+fn denial_lines(client: &ApiClient, value: Value) -> Result<Vec<(u64, String)>, OperatorError> {
+    let response: DenialsResponse = client.decode(value)?;
     let line = |denial: Denial| {
-        let asker = denial.caller;
-        let who = asker.identity.or(asker.socket);
+        let caller = denial.caller;
+        let who = caller.identity.or(caller.socket);
         let who = who.unwrap_or_else(|| "unknown client".to_owned());
-        let place = asker.namespace.unwrap_or_else(|| "the API port".to_owned());
-        let what = asker
+        let location = caller
+            .namespace
+            .unwrap_or_else(|| "the API port".to_owned());
+        let what = caller
             .event
             .map_or(String::new(), |name| format!(" {name:?}"));
         let (ago, code, message) = (age(denial.at_ms), denial.code, denial.message);
-        let line = format!("{ago:>8} ago  {who} at {place}{what}: {message} ({code})");
+        let line = format!("{ago:>8} ago  {who} at {location}{what}: {message} ({code})");
         (denial.at_ms, line)
     };
     Ok(response.refused.into_iter().map(line).collect())

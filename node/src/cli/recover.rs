@@ -68,19 +68,19 @@ pub(super) fn run(args: &Args) -> Result<String, Failure> {
         )?;
         return Ok(output);
     }
-    let founding = NewCluster {
+    let new_cluster = NewCluster {
         node_id: disk.node_id(),
         members: vec![own(&config, &disk)?],
         token: random_cluster_token(),
     };
-    let restored = backup::recover(&disk, &config.data_dir, &founding)?;
+    let restored = backup::recover(&disk, &config.data_dir, &new_cluster)?;
     write!(output, "\n\n{dir} now holds a new cluster")?;
-    output.push_str(&describe_cluster(&restored, &founding));
-    if let Some(kept) = restored.kept {
+    output.push_str(&describe_cluster(&restored, &new_cluster));
+    if let Some(set_aside) = restored.set_aside {
         write!(
             output,
             "\nthe previous data was moved to {}",
-            kept.display()
+            set_aside.display()
         )?;
     }
     Ok(output)
@@ -121,7 +121,7 @@ fn report(dir: &str, disk: &Disk) -> String {
     );
     let mut lacking = 0;
     for (number, group) in disk.groups().iter().enumerate() {
-        let place = group.summary();
+        let summary = group.summary();
         let (term, index) = group.end.map_or((0, 0), |end| (end.term, end.index));
         let written = group.written_ms.map_or("never".to_owned(), |ms| {
             let at = UNIX_EPOCH + Duration::from_millis(ms.min(backup::LAST_DATE_MS));
@@ -129,7 +129,7 @@ fn report(dir: &str, disk: &Disk) -> String {
         });
         output.push_str(&format!(
             "\n{number:>5}  {term:>4}  {index:>10}  {:>6}  {:>8}  {written}",
-            place.events, place.sessions
+            summary.events, summary.sessions
         ));
         lacking += group.lacking.len();
     }

@@ -49,8 +49,8 @@ impl Addresses {
     pub(super) fn connection(&self, remote: IpAddr) -> Result<Option<Place>, Full> {
         match (&self.connections, self.limit_key(remote)) {
             (Some(connections), Some(address)) => {
-                let place = connections.take(address).ok_or(Full);
-                place.map(Some).inspect_err(|_| count(SESSIONS, remote))
+                let slot = connections.take(address).ok_or(Full);
+                slot.map(Some).inspect_err(|_| count(SESSIONS, remote))
             }
             _ => Ok(None),
         }
@@ -68,15 +68,15 @@ impl Addresses {
             && handshakes.try_take(address, Instant::now()).is_err()
         {
             count("handshakes_per_address", remote);
-            return Err(refused("too many handshakes from this address"));
+            return Err(rejection("too many handshakes from this address"));
         }
         let Some(sessions) = &self.sessions else {
             return Ok(None);
         };
-        let place = sessions.take(address).map(Some);
-        place.ok_or_else(|| {
+        let slot = sessions.take(address).map(Some);
+        slot.ok_or_else(|| {
             count(SESSIONS, remote);
-            refused("too many sessions from this address")
+            rejection("too many sessions from this address")
         })
     }
 
@@ -110,7 +110,7 @@ fn count(limit: &'static str, address: IpAddr) {
     });
 }
 
-fn refused(reason: &str) -> Refused {
+fn rejection(reason: &str) -> Refused {
     Refused {
         retry_after_s: limits::RETRY_AFTER_S,
         reason: reason.to_owned(),
@@ -174,8 +174,8 @@ mod tests {
         let session = |text: &str| addresses.session(text.parse().unwrap());
         let first = session("2001:db8::1").unwrap();
         let second = session("2001:db8::2").unwrap();
-        let refused = session("2001:db8::3").unwrap_err();
-        assert_eq!(refused.reason, "too many sessions from this address");
+        let rejection = session("2001:db8::3").unwrap_err();
+        assert_eq!(rejection.reason, "too many sessions from this address");
         assert!(session("2001:db8:0:1::3").is_ok(), "a neighbour");
         drop(first);
         assert!(session("2001:db8::4").is_ok());
@@ -183,8 +183,8 @@ mod tests {
         for _ in 0..6 {
             assert!(session("2001:db8::5").is_ok());
         }
-        let refused = session("2001:db8::5").unwrap_err();
-        assert_eq!(refused.reason, "too many handshakes from this address");
+        let rejection = session("2001:db8::5").unwrap_err();
+        assert_eq!(rejection.reason, "too many handshakes from this address");
         let connection = addresses.connection("1.2.3.4".parse().unwrap()).unwrap();
         let full = addresses.connection("1.2.3.4".parse().unwrap());
         assert_eq!(full.unwrap_err(), Full);

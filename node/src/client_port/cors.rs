@@ -63,8 +63,8 @@ impl Cors {
         );
         self.allow(request.headers().get(ORIGIN).cloned(), headers);
         headers.append(VARY, HeaderValue::from_name(ACCESS_CONTROL_REQUEST_HEADERS));
-        if let Some(asked) = request.headers().get(ACCESS_CONTROL_REQUEST_HEADERS) {
-            headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, asked.clone());
+        if let Some(requested) = request.headers().get(ACCESS_CONTROL_REQUEST_HEADERS) {
+            headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, requested.clone());
         }
         if let Some(max_age) = max_age {
             headers.insert(ACCESS_CONTROL_MAX_AGE, max_age.as_secs().into());

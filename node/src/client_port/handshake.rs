@@ -80,18 +80,18 @@ pub(super) async fn handle(
             }
             response
         }
-        Err(RequestRejection::Temporary(refused)) => {
-            counters.handshake_refused();
-            debug!(%remote, reason = %refused.reason, "rejected a handshake temporarily");
-            respond::refused(StatusCode::SERVICE_UNAVAILABLE, &refused)
+        Err(RequestRejection::Temporary(rejection)) => {
+            counters.handshake_rejected();
+            debug!(%remote, reason = %rejection.reason, "rejected a handshake temporarily");
+            respond::retry_later(StatusCode::SERVICE_UNAVAILABLE, &rejection)
         }
-        Err(RequestRejection::AddressLimit(refused)) => {
-            counters.handshake_refused();
-            debug!(%remote, reason = %refused.reason,
+        Err(RequestRejection::AddressLimit(rejection)) => {
+            counters.handshake_rejected();
+            debug!(%remote, reason = %rejection.reason,
                 "rejected a handshake at a per-address limit");
             // Delay the response, so that a client gains nothing by retrying immediately.
-            sleep(Duration::from_secs(refused.retry_after_s.into())).await;
-            respond::refused(StatusCode::TOO_MANY_REQUESTS, &refused)
+            sleep(Duration::from_secs(rejection.retry_after_s.into())).await;
+            respond::retry_later(StatusCode::TOO_MANY_REQUESTS, &rejection)
         }
     };
     if !knows_version {
@@ -211,7 +211,7 @@ async fn admit(
         Err(Denied::Forbidden(forbidden)) => {
             Err(HandshakeError::Forbidden(forbidden.message.into()).into())
         }
-        Err(Denied::Refused(refused)) => Err(RequestRejection::Temporary(refused)),
+        Err(Denied::Refused(rejection)) => Err(RequestRejection::Temporary(rejection)),
     }
 }
 

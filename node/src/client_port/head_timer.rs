@@ -44,9 +44,9 @@ impl HeadTimer {
     /// Runs a request handler with the timer stopped.
     pub(super) async fn serving<F: Future>(&self, answering: F) -> F::Output {
         *self.0.lock() = Phase::Serving;
-        let answer = answering.await;
+        let response = answering.await;
         *self.0.lock() = Phase::Idle;
-        answer
+        response
     }
 
     /// Completes when a request head times out. It is polled whenever the task runs, and therefore

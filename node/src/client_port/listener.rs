@@ -57,13 +57,13 @@ pub(super) struct Accepted {
 }
 
 /// Accepts connections until shutdown and spawns `serve` for each. A connection over the limit
-/// receives a 503 and is counted by `refused`.
+/// receives a 503 and is counted by `on_reject`.
 pub(super) async fn accept_loop<S, F>(
     listener: TcpListener,
     limit: ConnectionLimit,
     tasks: Tasks,
     serve: S,
-    refused: impl Fn(),
+    on_reject: impl Fn(),
 ) where
     S: Fn(Accepted) -> F,
     F: Future<Output = ()> + Send + 'static,
@@ -83,15 +83,15 @@ pub(super) async fn accept_loop<S, F>(
                 }));
             }
             None => {
-                refused();
-                refuse(stream, &limit, &tasks);
+                on_reject();
+                reject(stream, &limit, &tasks);
             }
         }
     }
 }
 
 /// Sends a 503, or just drops the connection if too many rejections are in flight.
-fn refuse(mut stream: TcpStream, limit: &ConnectionLimit, tasks: &Tasks) {
+fn reject(mut stream: TcpStream, limit: &ConnectionLimit, tasks: &Tasks) {
     let Ok(permit) = Arc::clone(&limit.refusing).try_acquire_owned() else {
         return;
     };

@@ -71,7 +71,7 @@ async fn get(
     };
     match payload {
         Ok(payload) => Ok(get_response(shared, payload, accepted).await),
-        Err(error) => refuse(error),
+        Err(error) => reject(error),
     }
 }
 
@@ -97,7 +97,7 @@ async fn post(
     };
     let upload = match polling.post() {
         Ok(upload) => upload,
-        Err(error) => return refuse(error),
+        Err(error) => return reject(error),
     };
     if is_binary(&request) {
         // Binary payloads belong to Engine.IO v3. Dropping the upload closes the session.
@@ -147,7 +147,7 @@ async fn forward(
         }
         Err(ReceiveError::Aborted) => match owners.forward(sid, Forwarded::BrokenPost).await {
             Ok(_) => Ok(empty(StatusCode::BAD_REQUEST)),
-            Err(error) => refuse(error),
+            Err(error) => reject(error),
         },
     }
 }
@@ -160,7 +160,7 @@ fn is_binary<B>(request: &Request<B>) -> bool {
 fn handled(outcome: Result<(), RequestError>) -> Result<Response<Body>, RequestRejection> {
     match outcome {
         Ok(()) => Ok(ok_response(Bytes::from_static(b"ok"), "text/html")),
-        Err(error) => refuse(error),
+        Err(error) => reject(error),
     }
 }
 
@@ -214,7 +214,7 @@ async fn discard(mut body: Incoming) {
     timeout(limits::CLOSE_LINGER_DEADLINE, reading).await.ok();
 }
 
-fn refuse(error: RequestError) -> Result<Response<Body>, RequestRejection> {
+fn reject(error: RequestError) -> Result<Response<Body>, RequestRejection> {
     match error {
         RequestError::Overlap => {
             metrics::protocol_errors("overlap").increment(1);

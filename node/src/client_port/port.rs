@@ -121,7 +121,7 @@ impl ClientPort {
             limit,
             shared.tasks.clone(),
             move |accepted| serve_connection(Arc::clone(&owner), accepted),
-            move || counters.connection_refused(),
+            move || counters.connection_rejected(),
         );
         shared.tasks.spawn(accepting);
         Ok(Self { shared, local })
@@ -169,7 +169,7 @@ impl ClientPort {
 #[derive(Debug)]
 #[expect(dead_code, reason = "held for as long as the session lives")]
 pub(super) struct SessionPermit {
-    place: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
     address: Option<Place>,
 }
 
@@ -188,8 +188,8 @@ impl Shared {
 
     /// Acquires a node-wide session permit and combines it with the per-IP one.
     pub(super) fn session_permit(&self, address: Option<Place>) -> Option<SessionPermit> {
-        let place = Arc::clone(&self.sessions).try_acquire_owned().ok()?;
-        Some(SessionPermit { place, address })
+        let permit = Arc::clone(&self.sessions).try_acquire_owned().ok()?;
+        Some(SessionPermit { permit, address })
     }
 
     /// Spawns a task that runs only the session and releases its permit at the end.
@@ -226,12 +226,12 @@ async fn serve_connection(shared: Arc<Shared>, accepted: Accepted) {
     } = accepted;
     // Clients behind a trusted proxy are limited by sessions only, not by connections.
     let is_proxy = shared.http.trusted_proxies.contains(remote.ip());
-    let place = match is_proxy {
+    let permit = match is_proxy {
         true => Ok(None),
         false => shared.http.addresses.connection(remote.ip()),
     };
-    let Ok(_place) = place else {
-        shared.engine.counters().connection_refused();
+    let Ok(_permit) = permit else {
+        shared.engine.counters().connection_rejected();
         return debug!(%remote, "too many connections from this address");
     };
     let negotiated = tokio::select! {

@@ -49,10 +49,10 @@ pub(super) fn bad_handshake(error: &HandshakeError) -> Response<Body> {
 }
 
 /// A temporary rejection. The client retries, possibly on another node.
-pub(super) fn refused(status: StatusCode, refused: &Refused) -> Response<Body> {
-    let mut response = text(status, format!("{}\n", refused.reason));
+pub(super) fn retry_later(status: StatusCode, rejection: &Refused) -> Response<Body> {
+    let mut response = text(status, format!("{}\n", rejection.reason));
     let headers = response.headers_mut();
-    headers.insert(RETRY_AFTER, HeaderValue::from(refused.retry_after_s));
+    headers.insert(RETRY_AFTER, HeaderValue::from(rejection.retry_after_s));
     headers.insert(CONNECTION, HeaderValue::from_static("close"));
     response
 }

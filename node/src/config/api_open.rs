@@ -45,14 +45,14 @@ impl ApiOpen {
             return Ok(open);
         }
         let expected = || "none, or a list of status, metrics and openapi".to_owned();
-        for word in pairs::items(text) {
-            match word {
+        for item in pairs::items(text) {
+            match item {
                 "status" => open.status = true,
                 "metrics" => open.metrics = true,
                 "openapi" => open.openapi = true,
                 _ => {
                     return Err((
-                        format!("has `{word}`, which is not a valid value"),
+                        format!("has `{item}`, which is not a valid value"),
                         expected(),
                     ));
                 }

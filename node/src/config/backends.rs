@@ -137,15 +137,19 @@ impl BackendConfig {
 
 fn policies(text: &str) -> Result<Vec<(NamespacePattern, Policy)>, Invalid> {
     let mut policies: Vec<(NamespacePattern, Policy)> = Vec::new();
-    for (name, word) in pairs::split(text, "a policy", POLICIES_FORM)? {
+    for (name, value) in pairs::split(text, "a policy", POLICIES_FORM)? {
         let reject = |problem: String| (problem, POLICIES_FORM.to_owned());
         let pattern = NamespacePattern::parse(name)
             .map_err(|problem| reject(format!("has `{name}`, which {problem}")))?;
-        let policy = match word {
+        let policy = match value {
             "wait" => Policy::Wait,
             "refuse" => Policy::Refuse,
             "builtin" => Policy::Builtin,
-            _ => return Err(reject(format!("has `{word}`, which is not a valid policy"))),
+            _ => {
+                return Err(reject(format!(
+                    "has `{value}`, which is not a valid policy"
+                )));
+            }
         };
         if policies.iter().any(|(known, _)| *known == pattern) {
             return Err(reject(format!("lists `{name}` twice")));

@@ -144,8 +144,8 @@ impl ApiTokens {
 }
 
 fn read_line(line: &str, number: u32) -> Result<ApiToken, String> {
-    let words: Vec<&str> = line.split_whitespace().collect();
-    let (name, scopes, token) = match words[..] {
+    let fields: Vec<&str> = line.split_whitespace().collect();
+    let (name, scopes, token) = match fields[..] {
         [token] => (format!("line {number}"), Scopes::ALL, token),
         [name, scopes, token] => {
             if !is_name(name) {
@@ -163,7 +163,7 @@ fn read_line(line: &str, number: u32) -> Result<ApiToken, String> {
     }
     Ok(ApiToken {
         token: token.to_owned(),
-        is_plain: words.len() == 1,
+        is_plain: fields.len() == 1,
         principal: Arc::new(Principal { name, scopes }),
     })
 }
@@ -234,7 +234,7 @@ mod tests {
 
     #[test]
     fn a_file_without_good_tokens_says_what_is_wrong() {
-        for (text, words) in [
+        for (text, fields) in [
             ("", "has no token"),
             (" \n\n", "has no token"),
             (
@@ -259,7 +259,7 @@ mod tests {
                 "has a duplicate token in line 2",
             ),
         ] {
-            assert_eq!(ApiTokens::parse(text).unwrap_err(), words, "{text:?}");
+            assert_eq!(ApiTokens::parse(text).unwrap_err(), fields, "{text:?}");
         }
         let many = "0123456789abcdef\n".repeat(65);
         assert_eq!(

@@ -214,9 +214,9 @@ pub(super) struct Responder<Next> {
 
 #[async_trait]
 impl<Next: ApiRequestHandler> ApiRequestHandler for Responder<Next> {
-    async fn answer(&self, path: String, body: Option<Bytes>) -> AskResponse {
+    async fn respond(&self, path: String, body: Option<Bytes>) -> AskResponse {
         if path != DEPARTED_PATH {
-            return self.next.answer(path, body).await;
+            return self.next.respond(path, body).await;
         }
         let mut gateways = self.watch.0.lock();
         gateways.depart(ids(&body.unwrap_or_default()));

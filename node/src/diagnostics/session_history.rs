@@ -56,21 +56,21 @@ fn describe_record(kind: &LifecycleKind) -> Option<(Severity, String)> {
 
 /// The response to `GET /v1/refused`.
 #[derive(Debug, Deserialize)]
-struct RefusedResponse {
+struct DenialsResponse {
     refused: Vec<Denial>,
 }
 
 /// One line for each matching rejection on any node, and one for each node that did not respond.
 pub(super) async fn refusals(adapter: &Adapter, query: &ExplainQuery) -> Vec<Line> {
     let path = format!("/v1/refused?limit={}", limits::DENIALS_MAX);
-    let (others, unreached) = remote::query_all::<RefusedResponse>(adapter, &path).await;
+    let (others, unreached) = remote::query_all::<DenialsResponse>(adapter, &path).await;
     let subject = &query.subject;
     let socket = subject.socket.map(|socket| socket.to_string());
     let is_match = |denial: &Denial| {
-        let asker = &denial.caller;
-        let is_here = asker.namespace.as_deref() == Some(&query.namespace);
-        let same_socket = socket.is_some() && asker.socket == socket;
-        let same_identity = subject.identity.is_some() && asker.identity == subject.identity;
+        let caller = &denial.caller;
+        let is_here = caller.namespace.as_deref() == Some(&query.namespace);
+        let same_socket = socket.is_some() && caller.socket == socket;
+        let same_identity = subject.identity.is_some() && caller.identity == subject.identity;
         is_here && (same_socket || same_identity)
     };
     let own = denials::recent(limits::DENIALS_MAX, is_match);
@@ -81,10 +81,12 @@ pub(super) async fn refusals(adapter: &Adapter, query: &ExplainQuery) -> Vec<Lin
         let text = format!("the rejections on node {node} are unknown: {why}");
         Line::now(Severity::Warning, text)
     });
-    all.map(|denial| refused(&denial)).chain(unknown).collect()
+    all.map(|denial| denial_line(&denial))
+        .chain(unknown)
+        .collect()
 }
 
-fn refused(denial: &Denial) -> Line {
+fn denial_line(denial: &Denial) -> Line {
     let what = match (&denial.caller.event, denial.kind) {
         (Some(event), _) => format!("the event {event:?}"),
         (None, denials::DenialKind::Connect) => "a connection attempt".to_owned(),

@@ -11,7 +11,7 @@ use roomcast_base::rates::Buckets;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::reply::{Refusal, refused};
+use super::reply::{Refusal, error_ack};
 use super::request;
 use crate::config::RatesConfig;
 use crate::socketio::{Code, Event, Socket};
@@ -86,7 +86,7 @@ impl Floods {
         }
         metrics::limits_reached("rooms_per_namespace").increment(1);
         let message = format!("this namespace has reached its limit of {max} rooms");
-        Some(refused(&Refusal::new(Code::Overloaded, message)))
+        Some(error_ack(&Refusal::new(Code::Overloaded, message)))
     }
 }
 

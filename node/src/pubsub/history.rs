@@ -18,7 +18,7 @@ struct Options {
 }
 
 /// Answers a `history` request.
-pub(crate) async fn answer(socket: &Socket, event: &Event, ack: Option<Ack>) {
+pub(crate) async fn respond(socket: &Socket, event: &Event, ack: Option<Ack>) {
     let Some(ack) = ack else { return };
     let (room, from, limit) = match read(event) {
         Ok(request) => request,
@@ -76,10 +76,10 @@ fn cut(page: &mut HistoryPage, attachments_max: usize) {
             event.attachments.is_empty() && binary::has_false_placeholder(&event.event, 0);
         count <= attachments_max && !(needs_text && count > 0)
     });
-    let kept = fitting.count().max(1);
-    if kept < page.events.len() {
-        page.events.truncate(kept);
-        page.offset.clone_from(&page.events[kept - 1].0);
+    let page_len = fitting.count().max(1);
+    if page_len < page.events.len() {
+        page.events.truncate(page_len);
+        page.offset.clone_from(&page.events[page_len - 1].0);
         page.more = true;
     }
 }
@@ -96,11 +96,11 @@ fn page_json(page: &HistoryPage) -> (String, Vec<Bytes>) {
         offset,
         ..
     } = page;
-    let answer = format!(
+    let response = format!(
         r#"[{{"ok":true,"events":[{}],"complete":{complete},"more":{more},"offset":"{offset}"}}]"#,
         events.join(",")
     );
-    (answer, attachments)
+    (response, attachments)
 }
 
 /// Formats one event with its original name and arguments. Its placeholders are renumbered to

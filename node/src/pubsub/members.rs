@@ -24,7 +24,7 @@ struct Options {
 }
 
 /// Answers a `members` request.
-pub(crate) fn answer(socket: &Socket, event: &Event) -> Result<String, Refusal> {
+pub(crate) fn respond(socket: &Socket, event: &Event) -> Result<String, Refusal> {
     let room = room_name(event)?;
     let options: Options = argument(event, 1, "the options")?.unwrap_or_default();
     let after = match &options.after {
@@ -45,14 +45,14 @@ pub(crate) fn answer(socket: &Socket, event: &Event) -> Result<String, Refusal> 
     }
     let (members, cut) = fit_page(page.members.iter(), limit);
     let next = cut.or(page.next);
-    let answer = json!([{
+    let response = json!([{
         "ok": true,
         "offset": offset.to_string(),
         "count": page.count,
         "members": members,
         "next": next.map(|id| id.to_string()),
     }]);
-    Ok(answer.to_string())
+    Ok(response.to_string())
 }
 
 /// Returns the members that fit one response. If some are left over, also returns the ID of the

@@ -39,7 +39,7 @@ pub(crate) use authorizer::Authorizer;
 pub use floods::Floods;
 pub(crate) use name::names;
 pub use presence::Presence;
-use reply::{Code, Refusal, ok_offset, refused, reply};
+use reply::{Code, Refusal, error_ack, ok_offset, reply};
 use request::Publish;
 pub(crate) use request::rooms_named;
 use roomcast_core::limits;
@@ -201,7 +201,7 @@ impl Handler for Pubsub {
             "ack" => socket.take_acknowledgement(&event, ack),
             "members" => {
                 let members = may(Right::Members);
-                reply(ack, members.and_then(|()| members::answer(socket, &event)));
+                reply(ack, members.and_then(|()| members::respond(socket, &event)));
             }
             // Both futures are boxed, so that they do not enlarge the future of every publish.
             "presence" => match may(Right::Presence) {
@@ -209,7 +209,7 @@ impl Handler for Pubsub {
                 Err(refusal) => reply(ack, Err(refusal)),
             },
             "history" => match may(Right::History) {
-                Ok(()) => Box::pin(history::answer(socket, &event, ack)).await,
+                Ok(()) => Box::pin(history::respond(socket, &event, ack)).await,
                 Err(refusal) => reply(ack, Err(refusal)),
             },
             name => {
@@ -237,18 +237,18 @@ fn with<T>(request: Result<T, Refusal>, ack: Option<Ack>, go: impl FnOnce(T, Opt
 /// Acknowledges at the operation's position in the log. The client gets no event of a room before
 /// the acknowledgement of its join, and misses none after it.
 fn in_order(operation: Operation, ack: Option<Ack>) {
-    operation.answer(ack, AckTiming::InOrder, |result| match result {
+    operation.send_ack(ack, AckTiming::InOrder, |result| match result {
         Ok((offset, _)) => ok_offset(&offset, false),
-        Err(refusal) => refused(&refusal),
+        Err(refusal) => error_ack(&refusal),
     });
 }
 
 fn send(socket: &Socket, publish: Publish, ack: Option<Ack>) {
     let broadcast = socket.publish(publish.target).key(publish.key);
     match broadcast.emit_as(publish.class, publish.event, publish.attachments) {
-        Ok(Some(logged)) => logged.answer(ack, AckTiming::Immediate, |result| match result {
+        Ok(Some(logged)) => logged.send_ack(ack, AckTiming::Immediate, |result| match result {
             Ok((offset, duplicate)) => ok_offset(&offset, duplicate),
-            Err(refusal) => refused(&refusal),
+            Err(refusal) => error_ack(&refusal),
         }),
         Ok(None) => reply(ack, Ok(ok_offset(&socket.delivered(), false))),
         Err(error) => reply(ack, Err(error.into())),

@@ -17,14 +17,14 @@ pub(crate) fn ok_offset(offset: &Offset, duplicate: bool) -> String {
 }
 
 /// Formats `[{"ok":false,"error":{…}}]`.
-pub(crate) fn refused(refusal: &Refusal) -> String {
-    let answer = refusal.to_answer();
-    String::from_utf8_lossy(&answer.data).into_owned()
+pub(crate) fn error_ack(refusal: &Refusal) -> String {
+    let response = refusal.to_answer();
+    String::from_utf8_lossy(&response.data).into_owned()
 }
 
 /// Sends the acknowledgement, if the client requested one.
-pub(crate) fn reply(ack: Option<Ack>, answer: Result<String, Refusal>) {
-    let args = answer.unwrap_or_else(|refusal| refused(&refusal));
+pub(crate) fn reply(ack: Option<Ack>, response: Result<String, Refusal>) {
+    let args = response.unwrap_or_else(|refusal| error_ack(&refusal));
     if let Some(ack) = ack {
         ack.send_raw(args.as_bytes(), Vec::new());
     }

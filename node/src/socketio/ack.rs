@@ -51,7 +51,7 @@ impl Ack {
 
     /// Like [`Ack::send`], but takes a JSON array and the binary attachments for its placeholders.
     pub fn send_raw(mut self, args: &[u8], attachments: Vec<Bytes>) {
-        self.answer(args, &attachments);
+        self.send_args(args, &attachments);
     }
 
     /// Replies with an error, and counts the error in the metrics.
@@ -86,7 +86,7 @@ impl Ack {
         self.socket.send_now(&frames);
     }
 
-    fn answer(&mut self, args: &[u8], attachments: &[Bytes]) {
+    fn send_args(&mut self, args: &[u8], attachments: &[Bytes]) {
         let frames = self.frames(args, attachments);
         self.answered = true;
         self.socket.ack_after_operations(frames);
@@ -102,7 +102,7 @@ impl Drop for Ack {
     fn drop(&mut self) {
         if !self.answered && std::thread::panicking() {
             let Answer { data, attachments } = Refusal::internal().to_answer();
-            self.answer(&data, &attachments);
+            self.send_args(&data, &attachments);
         }
         self.socket.ack_closed();
     }

@@ -101,7 +101,7 @@ impl Answers {
     pub fn read<T: DeserializeOwned>(&self) -> BTreeMap<String, Result<T, ArgumentError>> {
         let answers = self.answers.iter();
         answers
-            .map(|(socket, answer)| (socket.to_string(), answer.read()))
+            .map(|(socket, ack)| (socket.to_string(), ack.read()))
             .collect()
     }
 }

@@ -123,7 +123,7 @@ impl Broadcast {
     pub fn emit<A: Serialize>(self, name: &str, args: A) -> Operation {
         match arguments::event(name, &args) {
             Ok((event, attachments)) => self.emit_raw(event, attachments),
-            Err(error) => Operation::refused(self.origin.group, serialization_error(&error)),
+            Err(error) => Operation::rejected(self.origin.group, serialization_error(&error)),
         }
     }
 
@@ -212,7 +212,7 @@ impl Broadcast {
             ..
         } = self.origin;
         if let Err(error) = check(&event, &attachments, group.event_bytes_max()) {
-            return Operation::refused(group, error);
+            return Operation::rejected(group, error);
         }
         roomcast_base::metrics::events_published().increment(1);
         let publish = Publish {

@@ -145,7 +145,7 @@ impl Acceptor for Door {
     fn allow<'a>(&'a self, handshake: &'a Handshake) -> BoxFuture<'a, Result<HeaderMap, Denied>> {
         match &self.gate {
             None => ready(Ok(HeaderMap::new())).boxed(),
-            Some(gate) => gate.ask(handshake).boxed(),
+            Some(gate) => gate.check(handshake).boxed(),
         }
     }
 
@@ -205,10 +205,10 @@ impl Handler for Client {
             Ok(Some(Assembled::TooLarge { packet, .. })) => {
                 let bytes_max = self.clients.packet_bytes_max();
                 let message = format!("an event may have at most {bytes_max} bytes");
-                self.refuse(&packet, &Refusal::new(Code::TooLarge, message))
+                self.reject_event(&packet, &Refusal::new(Code::TooLarge, message))
             }
             Ok(Some(Assembled::Refused { packet, error })) => {
-                self.refuse(&packet, &Refusal::new(Code::Invalid, error.to_string()))
+                self.reject_event(&packet, &Refusal::new(Code::Invalid, error.to_string()))
             }
             Err(error) => {
                 tracing::debug!(%error, "closing a session that sent a malformed packet");
@@ -279,7 +279,7 @@ impl Client {
                     Ok(args) => args,
                     Err(error @ DecodeError::TooManyArguments { .. }) => {
                         let refusal = Refusal::new(Code::Invalid, error.to_string());
-                        return self.refuse(&packet, &refusal);
+                        return self.reject_event(&packet, &refusal);
                     }
                     Err(_) => return Err(violation()),
                 };
@@ -306,7 +306,7 @@ impl Client {
                 {
                     let answer = Answer { data, attachments };
                     let adapter = &self.clients.adapter;
-                    adapter.answer(request, socket.local.id, answer);
+                    adapter.route_ack(request, socket.local.id, answer);
                 }
                 Ok(())
             }
@@ -324,7 +324,7 @@ impl Client {
     }
 
     /// Rejects an event, and tells the client if it requested an acknowledgement.
-    fn refuse(&self, packet: &Packet, refusal: &Refusal) -> Result<(), CloseReason> {
+    fn reject_event(&self, packet: &Packet, refusal: &Refusal) -> Result<(), CloseReason> {
         let slot = self.slot(packet.namespace().as_str())?;
         let socket = slot.and_then(|slot| slot.socket());
         if let (Packet::Event { id: Some(id), .. }, Some(socket)) = (packet, socket) {

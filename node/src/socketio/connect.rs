@@ -327,7 +327,7 @@ impl Connecting {
         new_id: SocketId,
         deadline: Instant,
     ) -> Result<AttachedSocket, AttachError> {
-        let mut refused = None;
+        let mut rejection = None;
         if self.session.is_closed() {
             return Err(Failure::Unavailable.into());
         }
@@ -340,12 +340,12 @@ impl Connecting {
                 }
                 Err(reason) => {
                     metrics::resumes(reason.word()).increment(1);
-                    refused = Some(reason);
+                    rejection = Some(reason);
                 }
             }
         }
         self.connect_queue.yield_to_resumes().await;
-        self.connect(params, refused, new_id, deadline).await
+        self.connect(params, rejection, new_id, deadline).await
     }
 
     async fn resume(
@@ -378,7 +378,7 @@ impl Connecting {
             token: params.token.clone(),
         };
         let opening = Opening::Connect {
-            resume_refused: None,
+            resume_rejection: None,
         };
         let attach = |reply| self.attach_request(params, pid, None, opening.clone(), reply);
         match self
@@ -395,7 +395,7 @@ impl Connecting {
     async fn connect(
         &self,
         params: &ConnectParams,
-        refused: Option<ResumeRefusal>,
+        rejection: Option<ResumeRefusal>,
         id: SocketId,
         deadline: Instant,
     ) -> Result<AttachedSocket, AttachError> {
@@ -415,7 +415,7 @@ impl Connecting {
         };
         let kind = Kind::Connect(connect);
         let opening = Opening::Connect {
-            resume_refused: refused,
+            resume_rejection: rejection,
         };
         let attach = |reply| self.attach_request(params, pid, Some(id), opening.clone(), reply);
         match self.submit_until(deadline, &kind, attach).await {
@@ -639,13 +639,13 @@ impl Rejection {
     /// Records the rejection in the list of denials.
     pub(super) fn note(&self, namespace: &str, identity: Option<String>) {
         let code = self.data.as_ref().and_then(|data| data["code"].as_str());
-        let asker = denials::Caller {
+        let caller = denials::Caller {
             namespace: Some(namespace.to_owned()),
             identity,
             ..denials::Caller::default()
         };
         let code = code.unwrap_or("rejected");
-        denials::record(DenialKind::Connect, asker, code, &self.message);
+        denials::record(DenialKind::Connect, caller, code, &self.message);
     }
 
     /// Encodes the rejection as a CONNECT_ERROR packet.

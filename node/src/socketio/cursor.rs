@@ -45,7 +45,7 @@ impl Socket {
         match acknowledged_offset(event).and_then(of_this_log) {
             Ok(offset) => self
                 .acknowledge(offset)
-                .answer(ack, AckTiming::InOrder, |result| match result {
+                .send_ack(ack, AckTiming::InOrder, |result| match result {
                     Ok((offset, _)) => format!(r#"[{{"ok":true,"offset":"{offset}"}}]"#),
                     Err(refusal) => {
                         let Answer { data, .. } = refusal.to_answer();

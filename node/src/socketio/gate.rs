@@ -37,9 +37,9 @@ impl Gate {
     }
 
     /// Runs the filter. A timeout is a temporary failure, and a panic rejects the client.
-    pub(super) async fn ask(&self, handshake: &Handshake) -> Result<HeaderMap, Denied> {
-        let asked = catch_panic("allow", (self.0)(handshake.clone()));
-        match timeout(limits::ALLOW_DEADLINE, asked).await {
+    pub(super) async fn check(&self, handshake: &Handshake) -> Result<HeaderMap, Denied> {
+        let verdict = catch_panic("allow", (self.0)(handshake.clone()));
+        match timeout(limits::ALLOW_DEADLINE, verdict).await {
             Ok(Some(allowed)) => Ok(allowed?),
             Ok(None) => Err(Denied::Forbidden(Forbidden {
                 message: "internal error".to_owned(),

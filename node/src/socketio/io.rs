@@ -142,7 +142,7 @@ impl Io {
 pub(super) fn set_data(origin: Origin, socket: SocketId, data: &impl Serialize) -> Operation {
     match serde_json::to_vec(data) {
         Ok(data) => set_data_raw(origin, socket, data.into()),
-        Err(_) => Operation::refused(origin.group, OperationError::Arguments),
+        Err(_) => Operation::rejected(origin.group, OperationError::Arguments),
     }
 }
 

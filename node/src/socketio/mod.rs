@@ -97,7 +97,7 @@ pub use namespaces::Opener;
 pub(crate) use operation::{AckTiming, OperationResult};
 pub use operation::{Operation, OperationError};
 pub use query::{HistoryFrom, HistoryPage, RemoteSocket};
-pub(crate) use refusal::refused;
+pub(crate) use refusal::error_ack;
 pub use refusal::{Code, Refusal};
 pub(crate) use socket::WeakSocket;
 pub use socket::{Question, Socket};

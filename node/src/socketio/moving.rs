@@ -211,14 +211,14 @@ impl Connecting {
             token: None,
         };
         let ids = moved.asked_ids.into_iter().map(Some).chain(repeat(None));
-        let asked = moved.asked.into_iter().zip(ids);
-        let asked = asked.map(|(request, id)| PendingAck {
+        let pending_acks = moved.asked.into_iter().zip(ids);
+        let pending_acks = pending_acks.map(|(request, id)| PendingAck {
             // A node of the previous version used the request number as the acknowledgement ID.
             id: id.unwrap_or(request),
             request,
         });
         let opening = Opening::Moved {
-            asked: asked.collect(),
+            pending_acks: pending_acks.collect(),
         };
         let attach = |reply| self.attach_request(&params, pid, None, opening.clone(), reply);
         let deadline = Instant::now() + limits::OPERATION_DEADLINE;
@@ -239,8 +239,12 @@ fn moved_socket(socket: &Socket, frozen: Frozen) -> MovedSocket {
         epoch: socket.group.epoch(),
         index: frozen.delivered.index,
         op: frozen.delivered.op,
-        asked: frozen.asked.iter().map(|open| open.request).collect(),
-        asked_ids: frozen.asked.iter().map(|open| open.id).collect(),
+        asked: frozen
+            .pending_acks
+            .iter()
+            .map(|open| open.request)
+            .collect(),
+        asked_ids: frozen.pending_acks.iter().map(|open| open.id).collect(),
         auth: socket.connection.auth_text(),
         token: socket
             .connection

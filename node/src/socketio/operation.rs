@@ -86,7 +86,7 @@ impl Operation {
         }
     }
 
-    pub(crate) fn refused(group: Arc<Group>, error: OperationError) -> Self {
+    pub(crate) fn rejected(group: Arc<Group>, error: OperationError) -> Self {
         Self {
             group,
             socket: None,
@@ -96,11 +96,11 @@ impl Operation {
 
     /// Submits the operation, and acknowledges with the JSON array that `answer` makes of the
     /// result.
-    pub(crate) fn answer(
+    pub(crate) fn send_ack(
         self,
         ack: Option<Ack>,
         timing: AckTiming,
-        answer: impl FnOnce(Result<(Offset, bool), Refusal>) -> String + Send + 'static,
+        render: impl FnOnce(Result<(Offset, bool), Refusal>) -> String + Send + 'static,
     ) {
         let (group, context) = (Arc::clone(&self.group), event_context::current());
         self.issue(move |result| {
@@ -114,9 +114,9 @@ impl Operation {
                 .ok()
                 .map(|(offset, _)| Position::new(offset.index, offset.op));
             let args = match result {
-                Ok(applied) => answer(Ok(applied)),
+                Ok(applied) => render(Ok(applied)),
                 Err(error) => {
-                    event_context::run_with(context, || answer(Err(refusal(&group, error))))
+                    event_context::run_with(context, || render(Err(refusal(&group, error))))
                 }
             };
             match (timing, position) {
@@ -142,7 +142,7 @@ impl Operation {
     }
 
     /// Like `start`, but converts a failure to the error that a client gets.
-    pub(crate) fn start_or_refuse(self) -> BoxFuture<'static, Result<(Offset, bool), Refusal>> {
+    pub(crate) fn start_or_reject(self) -> BoxFuture<'static, Result<(Offset, bool), Refusal>> {
         let group = Arc::clone(&self.group);
         let result = self.start();
         async move { result.await.map_err(|error| refusal(&group, error)) }.boxed()

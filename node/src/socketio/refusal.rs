@@ -117,13 +117,13 @@ impl Refusal {
         let code = self.code.word();
         tracing::debug!(code, message = %self.message, "an event was rejected");
         metrics::refusals(code).increment(1);
-        let (kind, asker) = match event_context::current() {
-            Some(asker) => (DenialKind::Event, (&asker).into()),
+        let (kind, caller) = match event_context::current() {
+            Some(caller) => (DenialKind::Event, (&caller).into()),
             None => (DenialKind::Request, Caller::default()),
         };
         // A caller without a token has no identity to record.
         if code != UNAUTHENTICATED {
-            denials::record(kind, asker, code, &self.message);
+            denials::record(kind, caller, code, &self.message);
         }
     }
 
@@ -131,14 +131,14 @@ impl Refusal {
     pub(crate) fn to_answer(&self) -> Answer {
         self.count();
         Answer {
-            data: refused(self.code.word(), &self.message),
+            data: error_ack(self.code.word(), &self.message),
             attachments: Vec::new(),
         }
     }
 }
 
 /// Encodes an error acknowledgement. The code may be one that a backend defines.
-pub(crate) fn refused(code: &str, message: &str) -> Bytes {
+pub(crate) fn error_ack(code: &str, message: &str) -> Bytes {
     let error = json!({ "code": code, "message": message });
     format!(r#"[{{"ok":false,"error":{error}}}]"#).into()
 }

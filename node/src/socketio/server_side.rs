@@ -91,8 +91,8 @@ impl Io {
 impl Application for Clients {
     fn on_server_event(self: Arc<Self>, event: ServerEvent) -> BoxFuture<'static, Bytes> {
         let answered = async move {
-            let answer = catch_panic("server_event", self.handle(event)).await;
-            answer.unwrap_or_else(|| Refusal::internal().to_answer().data)
+            let response = catch_panic("server_event", self.handle(event)).await;
+            response.unwrap_or_else(|| Refusal::internal().to_answer().data)
         };
         answered.boxed()
     }
@@ -142,11 +142,11 @@ impl Clients {
             attachments: Vec::new(),
         };
         match handler.on_server_event(&io, event).await {
-            Ok(Some(answer)) if !answer.attachments.is_empty() => {
+            Ok(Some(response)) if !response.attachments.is_empty() => {
                 tracing::error!("an acknowledgement to another node cannot have attachments");
                 Refusal::internal().to_answer().data
             }
-            Ok(Some(answer)) => answer.data,
+            Ok(Some(response)) => response.data,
             Ok(None) => Bytes::from_static(b"[]"),
             Err(refusal) => refusal.to_answer().data,
         }

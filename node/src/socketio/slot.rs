@@ -146,10 +146,10 @@ impl Slot {
                 stop(&socket, how);
             }
         }
-        let holder: Arc<dyn DisconnectListener> = Arc::<Self>::clone(&self);
+        let listener: Arc<dyn DisconnectListener> = Arc::<Self>::clone(&self);
         socket
             .local
-            .set_disconnect_listener(Arc::downgrade(&holder));
+            .set_disconnect_listener(Arc::downgrade(&listener));
         if panicked("connect", self.handler.on_connect(&socket)).await {
             // The handler's setup, such as joining rooms, may be incomplete.
             self.disconnect();

@@ -492,8 +492,8 @@ impl Question<'_> {
         args: impl Serialize,
     ) -> Result<T, OperationError> {
         let answers = self.broadcast().emit_with_ack(name, args).await?;
-        let answer = self.take_answer(answers)?;
-        answer.read().map_err(|error| {
+        let ack = self.take_ack(answers)?;
+        ack.read().map_err(|error| {
             tracing::debug!(%error, "a client's acknowledgement does not match the expected type");
             OperationError::Invalid
         })
@@ -513,15 +513,15 @@ impl Question<'_> {
             .broadcast()
             .emit_with_ack_raw(event, attachments)
             .await?;
-        self.take_answer(answers)
+        self.take_ack(answers)
     }
 
     fn broadcast(&self) -> Broadcast {
         self.socket.own().timeout(self.timeout)
     }
 
-    fn take_answer(&self, mut answers: Answers) -> Result<Answer, OperationError> {
-        let answer = answers.answers.remove(&self.socket.local.id);
-        answer.ok_or(OperationError::Unanswered)
+    fn take_ack(&self, mut answers: Answers) -> Result<Answer, OperationError> {
+        let ack = answers.answers.remove(&self.socket.local.id);
+        ack.ok_or(OperationError::Unanswered)
     }
 }

@@ -55,7 +55,7 @@ pub(super) struct Namespace {
     /// The bytes charged for the pinned events.
     pub(super) pinned_bytes: u64,
     /// The low-water mark: the last event that has left retention.
-    pub(super) floor: Position,
+    pub(super) low_water_mark: Position,
     /// Last dropped positions of deleted rooms.
     pub(super) tombstones: Tombstones,
     /// Idempotency keys.
@@ -77,8 +77,8 @@ pub(super) struct Namespace {
 
 impl Namespace {
     /// Creates an empty namespace. A deleted namespace of the same name may have had events up to
-    /// `floor`.
-    pub(super) fn new(name: Arc<str>, floor: Position, settings: &Settings) -> Self {
+    /// `low_water_mark`.
+    pub(super) fn new(name: Arc<str>, low_water_mark: Position, settings: &Settings) -> Self {
         Self {
             retention: settings.retention_of(&name),
             name,
@@ -86,14 +86,14 @@ impl Namespace {
             cursors: Cursors::default(),
             subscribers: Subscribers::default(),
             rooms: OrdMap::new(),
-            broadcasts: Track::starting_at(floor),
+            broadcasts: Track::starting_at(low_water_mark),
             events: Vector::new(),
             bytes: 0,
             leaving: Vector::new(),
             pinned: OrdMap::new(),
             pinned_bytes: 0,
-            floor,
-            tombstones: Tombstones::starting_at(floor),
+            low_water_mark,
+            tombstones: Tombstones::starting_at(low_water_mark),
             keys: Keys::default(),
             dormant_at: None,
             retention_due_us: None,
@@ -217,7 +217,7 @@ impl Namespace {
             return;
         };
         self.bytes -= u64::from(event.bytes);
-        self.floor = event.position;
+        self.low_water_mark = event.position;
         if self.subscribers.by_name.is_empty() {
             self.forget_event(&event);
         } else {

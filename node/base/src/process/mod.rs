@@ -42,8 +42,8 @@ pub fn raise_open_files() -> u64 {
 #[must_use]
 pub fn client_files_max() -> RawFd {
     let files = getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(soft, _)| soft);
-    let kept = limits::OPEN_FILES_KEPT.min(files / 2);
-    RawFd::try_from(files - kept).unwrap_or(RawFd::MAX)
+    let reserved = limits::OPEN_FILES_KEPT.min(files / 2);
+    RawFd::try_from(files - reserved).unwrap_or(RawFd::MAX)
 }
 
 /// Like [`client_files_max`], for API connections. It is higher, so that clients cannot lock out
@@ -51,8 +51,8 @@ pub fn client_files_max() -> RawFd {
 #[must_use]
 pub fn api_files_max() -> RawFd {
     let clients = client_files_max();
-    let kept = RawFd::try_from(limits::OPEN_FILES_KEPT).unwrap_or(RawFd::MAX);
-    clients.saturating_add(kept.min(clients) / 2)
+    let reserved = RawFd::try_from(limits::OPEN_FILES_KEPT).unwrap_or(RawFd::MAX);
+    clients.saturating_add(reserved.min(clients) / 2)
 }
 
 /// Exits the process as soon as stdin closes, if [`PARENT_VARIABLE`] is set to 1.

@@ -108,8 +108,8 @@ impl PollingLink {
             return Err(RequestError::Repeated);
         }
         state.stamp = stamp;
-        let (answer, answered) = oneshot::channel();
-        state.get = Some(answer);
+        let (respond, answered) = oneshot::channel();
+        state.get = Some(respond);
         outbox.set_output(Output::Get);
         drop(state);
         outbox.wake_task();
@@ -200,7 +200,7 @@ impl PollingLink {
         if !matches!(state.transport, ActiveTransport::Probed) {
             return Err(sink);
         }
-        state.refuse_late_get();
+        state.reject_late_get();
         state.transport = ActiveTransport::WebSocket(Some(source), Some(sink));
         outbox.set_output(Output::Connection);
         drop(state);
@@ -218,7 +218,7 @@ impl PollingLink {
         ) {
             return None;
         }
-        state.refuse_late_get();
+        state.reject_late_get();
         let (to, departing) = oneshot::channel();
         state.transport = ActiveTransport::Moving(Some(to));
         drop(state);
@@ -328,7 +328,7 @@ impl State {
 
     /// Rejects a pending GET. A client confirms an upgrade only after its last GET has completed,
     /// so this GET arrived late on another connection.
-    fn refuse_late_get(&mut self) {
+    fn reject_late_get(&mut self) {
         if let Some(late) = self.get.take() {
             late.send(Err(RequestError::Upgraded)).ok();
         }

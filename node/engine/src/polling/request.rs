@@ -68,9 +68,9 @@ impl Polling {
         let begun = self.link().begin_get(self.session.outbox(), stamp);
         let answered = self.close_on_violation(begun)?;
         let mut guard = AbortGuard::armed(self);
-        let answer = answered.await;
+        let response = answered.await;
         guard.armed = false;
-        answer.unwrap_or(Err(RequestError::Unknown))
+        response.unwrap_or(Err(RequestError::Unknown))
     }
 
     /// Begins a POST.

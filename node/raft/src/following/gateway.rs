@@ -14,7 +14,7 @@ use tonic::{Status, Streaming};
 use super::followed::FollowedGroup;
 use super::{pull, replaced};
 use crate::api::{Config, StartError, StateMachine};
-use crate::network::survey::ask_one;
+use crate::network::survey::identify_one;
 use crate::peers::{
     AppendStream, Class, FollowStream, Outside, PeerAddress, PeerHandler, PeerPort, Peers,
     PortHandle, Prober, QUERY_TIMEOUT, RaftHandler, SnapshotStream,
@@ -127,7 +127,7 @@ async fn find(seeds: &[String], peers: &Peers, advertised: &[String]) -> u32 {
                 from: peers.node_id(),
                 ..pb::IdentifyRequest::default()
             };
-            match ask_one(seed, peers, request, QUERY_TIMEOUT).await {
+            match identify_one(seed, peers, request, QUERY_TIMEOUT).await {
                 Ok(response) if response.stage() == pb::Stage::Member && response.groups > 0 => {
                     peers.set_cluster_id(response.cluster_id);
                     peers.learn(response.node_id, seed);

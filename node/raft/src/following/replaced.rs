@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::followed::FollowedGroup;
 use super::pull::is_up;
 use crate::api::FatalHook;
-use crate::network::survey::ask_one;
+use crate::network::survey::identify_one;
 use crate::peers::{Peers, QUERY_TIMEOUT};
 
 /// Time between two checks.
@@ -50,7 +50,7 @@ async fn cluster_at(seed: &str, peers: &Peers) -> Option<String> {
         from: peers.node_id(),
         ..pb::IdentifyRequest::default()
     };
-    let response = ask_one(seed, peers, request, QUERY_TIMEOUT).await;
+    let response = identify_one(seed, peers, request, QUERY_TIMEOUT).await;
     let response = response.ok()?;
     (response.stage() == pb::Stage::Member).then_some(response.cluster_id)
 }

@@ -34,7 +34,7 @@ use crate::api::ChangeError;
 use crate::consensus::{Consensus, MemberState, Role};
 use crate::group::Group;
 use crate::local::LocalNode;
-use crate::network::survey::ask_members;
+use crate::network::survey::identify_members;
 use crate::peers::{PeerAddress, QUERY_TIMEOUT};
 use crate::rules::change::{Membership, has_vote, is_safe, pending};
 use crate::rules::plan::stands_in_for;
@@ -296,7 +296,9 @@ async fn check_quorum(
 ) -> Result<(), ChangeError> {
     let mut others = local.other_members();
     others.retain(|member| voters.contains(&member.id));
-    let responses = ask_members(local, &others, QUERY_TIMEOUT).await.into_iter();
+    let responses = identify_members(local, &others, QUERY_TIMEOUT)
+        .await
+        .into_iter();
     let healthy = responses.filter(|it| !it.cannot_store && !it.in_doubt);
     let mut healthy: BTreeSet<NodeId> = healthy.map(|it| it.node_id).collect();
     if space::can_store(&group.wal) && !local.generations.barrier.is_closed() {

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::memberships;
 use crate::local::LocalNode;
-use crate::network::survey::ask_members;
+use crate::network::survey::identify_members;
 use crate::peers::QUERY_TIMEOUT;
 use crate::rules::change::has_vote;
 use crate::rules::plan::awaited_vote;
@@ -41,7 +41,7 @@ pub(super) async fn complete_learners(local: &LocalNode) -> BTreeSet<NodeId> {
     let voters = local.started()[0].membership().voters;
     let mut learners = local.other_members();
     learners.retain(|member| !voters.contains(&member.id));
-    let responses = ask_members(local, &learners, QUERY_TIMEOUT).await;
+    let responses = identify_members(local, &learners, QUERY_TIMEOUT).await;
     let complete = responses
         .iter()
         .filter(|it| it.is_complete && !it.cannot_store);

@@ -17,7 +17,7 @@ use super::{memberships, readiness, removal, set_voters};
 use crate::api::ChangeError;
 use crate::group::Group;
 use crate::local::{LocalNode, log_end};
-use crate::network::survey::ask_members;
+use crate::network::survey::identify_members;
 use crate::peers::QUERY_TIMEOUT;
 use crate::rules::change::{LogReport, Membership, pending, read_index};
 use crate::rules::plan::{MemberView, plan};
@@ -225,7 +225,7 @@ async fn follow(
 /// Whether this membership is the newest one that group 0 has committed. Following an older one
 /// would undo a change.
 async fn is_current(local: &LocalNode, first: &Group, membership: &Membership) -> bool {
-    let Some(index) = ask_read_index(local, first, membership).await else {
+    let Some(index) = request_read_index(local, first, membership).await else {
         return false;
     };
     let deadline = Instant::now() + QUERY_TIMEOUT;
@@ -237,12 +237,16 @@ async fn is_current(local: &LocalNode, first: &Group, membership: &Membership) -
 
 /// Asks every member, because a leader that finishes its own removal has no vote. Does not wait
 /// for silent members after a majority has responded.
-async fn ask_read_index(local: &LocalNode, first: &Group, membership: &Membership) -> Option<u64> {
+async fn request_read_index(
+    local: &LocalNode,
+    first: &Group,
+    membership: &Membership,
+) -> Option<u64> {
     let own = LogReport::of(first.status().leading, &log_end(first));
     let mut reports = BTreeMap::from([(local.peers.node_id(), own)]);
     let members = local.other_members();
-    let ask = |member| ask_members(local, member, QUERY_TIMEOUT);
-    let mut requests: FuturesUnordered<_> = members.chunks(1).map(ask).collect();
+    let query = |member| identify_members(local, member, QUERY_TIMEOUT);
+    let mut requests: FuturesUnordered<_> = members.chunks(1).map(query).collect();
     loop {
         if let Some(index) = read_index(&membership.voters, &reports) {
             timeout(FINISH_REQUESTS, requests.count()).await.ok();

@@ -184,10 +184,10 @@ impl NetVote<TypeConfig> for GroupClient {
         request: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        let (asked, last) = (Instant::now(), request.last_log_id);
+        let (sent_at, last) = (Instant::now(), request.last_log_id);
         let response = self.request_vote(request, true).await?;
         let is_rival = response.vote_granted && response.last_log_id == last;
-        if is_rival && self.gives_way(asked.elapsed()) {
+        if is_rival && self.gives_way(sent_at.elapsed()) {
             return Err(unreachable("a node with a lower id may stand first"));
         }
         Ok(response)

@@ -41,13 +41,13 @@ pub(crate) async fn survey_with(
                 .map(|address| PeerAddress { id, address }),
         );
     }
-    let mut asked: BTreeSet<String> = local.advertised.iter().cloned().collect();
-    known.retain(|peer| asked.insert(peer.address.clone()));
-    let mut responses = ask(local, &known, limit).await;
+    let mut queried: BTreeSet<String> = local.advertised.iter().cloned().collect();
+    known.retain(|peer| queried.insert(peer.address.clone()));
+    let mut responses = identify_all(local, &known, limit).await;
 
     let mut referred = referrals(local.peers.cluster_id(), &responses);
-    referred.retain(|peer| asked.insert(peer.address.clone()));
-    responses.extend(ask(local, &referred, limit).await);
+    referred.retain(|peer| queried.insert(peer.address.clone()));
+    responses.extend(identify_all(local, &referred, limit).await);
     responses
 }
 
@@ -107,7 +107,7 @@ fn several(addresses: BTreeSet<SocketAddr>) -> Vec<String> {
 }
 
 /// Asks each of these addresses once, and notes what the responses say about disks and clusters.
-pub(crate) async fn ask(
+pub(crate) async fn identify_all(
     local: &LocalNode,
     nodes: &[PeerAddress],
     limit: Duration,
@@ -130,7 +130,7 @@ pub(crate) async fn ask(
             ..request.clone()
         };
         async move {
-            let response = ask_one(&peer.address, &local.peers, request, limit).await;
+            let response = identify_one(&peer.address, &local.peers, request, limit).await;
             if let Ok(response) = &response {
                 if response.cluster_id == cluster_id && response.node_id != own {
                     local
@@ -146,7 +146,7 @@ pub(crate) async fn ask(
 }
 
 /// Sends one `Identify` request to an address.
-pub(crate) async fn ask_one(
+pub(crate) async fn identify_one(
     address: &str,
     peers: &Peers,
     request: pb::IdentifyRequest,
@@ -192,12 +192,12 @@ async fn has_server(address: &str) -> bool {
 }
 
 /// The responses of those of these nodes that responded under their own id, in this cluster.
-pub(crate) async fn ask_members(
+pub(crate) async fn identify_members(
     local: &LocalNode,
     nodes: &[PeerAddress],
     limit: Duration,
 ) -> Vec<pb::IdentifyResponse> {
-    let responses = ask(local, nodes, limit).await.into_iter();
+    let responses = identify_all(local, nodes, limit).await.into_iter();
     responses
         .filter_map(|(peer, response)| response.ok().filter(|it| it.node_id == peer.id))
         .filter(|response| response.cluster_id == local.peers.cluster_id())

@@ -36,7 +36,7 @@ const NO_NODE: NodeId = 0;
 /// Directory entries that are not node data.
 const IGNORED: [&str; 3] = ["LOCK", "lost+found", UNFINISHED];
 /// The prefix of the subdirectories that hold replaced data.
-const KEPT: &str = "kept-";
+const SET_ASIDE_PREFIX: &str = "kept-";
 
 /// A data directory that stays locked until this value is dropped.
 #[allow(missing_debug_implementations, reason = "it holds open files")]
@@ -76,7 +76,7 @@ fn data(dir: &Path) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(dir)? {
         let name = entry?.file_name().to_string_lossy().into_owned();
-        if !IGNORED.contains(&name.as_str()) && !name.starts_with(KEPT) {
+        if !IGNORED.contains(&name.as_str()) && !name.starts_with(SET_ASIDE_PREFIX) {
             names.push(name);
         }
     }
@@ -232,20 +232,20 @@ impl NewDirectory {
     pub fn finish(mut self) -> Result<Option<PathBuf>, OfflineError> {
         let finished = self.wal.sync().and_then(|()| {
             self.wal.close();
-            let kept = put_aside(&self.directory.dir)?;
+            let aside = put_aside(&self.directory.dir)?;
             let unfinished = self.unfinished();
             for name in data(&unfinished)? {
                 fs::rename(unfinished.join(&name), self.directory.dir.join(&name))?;
             }
             File::open(&self.directory.dir)?.sync_all()?;
-            Ok(kept)
+            Ok(aside)
         });
-        let kept = finished.map_err(|source| self.failed(source))?;
+        let aside = finished.map_err(|source| self.failed(source))?;
         self.is_finished = true;
         self.identity.store(&self.directory.dir)?;
         let removed = fs::remove_dir_all(self.unfinished());
         removed.map_err(|source| self.failed(source))?;
-        Ok(kept)
+        Ok(aside)
     }
 
     fn failed(&self, source: io::Error) -> OfflineError {
@@ -281,9 +281,9 @@ fn put_aside(dir: &Path) -> io::Result<Option<PathBuf>> {
         return Ok(None);
     }
     names.sort_by_key(|name| name != identity::FILE_NAME);
-    let numbered = (1..).map(|number| dir.join(format!("{KEPT}{number}")));
+    let numbered = (1..).map(|number| dir.join(format!("{SET_ASIDE_PREFIX}{number}")));
     let free = numbered.into_iter().find(|path| !path.exists());
-    let kept = free.expect("there is always a next number");
-    identity::move_aside(dir, &kept, &names)?;
-    Ok(Some(kept))
+    let aside = free.expect("there is always a next number");
+    identity::move_aside(dir, &aside, &names)?;
+    Ok(Some(aside))
 }

@@ -76,7 +76,7 @@ impl StoppedNode {
 
     /// The founding members of the node's cluster.
     pub fn founders(&self) -> Vec<PeerAddress> {
-        self.identity.founding_members()
+        self.identity.initial_members()
     }
 
     /// Whether the disk may be out of date: the log has lost durable data, or the directory is a

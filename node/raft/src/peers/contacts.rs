@@ -38,7 +38,7 @@ const LEADER_SILENT_MAX: Duration = Duration::from_secs(2);
 const CANDIDATES_MAX: usize = 4;
 /// Round trips that are kept per node. The shortest one counts, so that a new connection or a busy
 /// moment is not reported as a slow link.
-const ROUND_TRIPS_KEPT: usize = 3;
+const ROUND_TRIP_SAMPLES: usize = 3;
 /// Maximum length of a candidate address: a DNS name and a port.
 const ADDRESS_BYTES_MAX: usize = 253 + 6;
 /// The file that stores the addresses of nodes that have moved.
@@ -227,7 +227,7 @@ impl Contacts {
     fn record_round_trip(&self, node: NodeId, round_trip: Duration) {
         let mut nodes = self.nodes.lock();
         let round_trips = &mut nodes.entry(node).or_default().round_trips;
-        if round_trips.len() == ROUND_TRIPS_KEPT {
+        if round_trips.len() == ROUND_TRIP_SAMPLES {
             round_trips.remove(0);
         }
         round_trips.push(round_trip);

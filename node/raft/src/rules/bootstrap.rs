@@ -197,7 +197,7 @@ fn founder<'a>(
     let PeerAddress { id, address } = peer;
     let response = responses
         .iter()
-        .find(|(asked, _)| asked.address == *address);
+        .find(|(queried, _)| queried.address == *address);
     let response = match response.map(|(_, response)| response) {
         Some(Ok(response)) => response,
         Some(Err(error)) => return Err(format!("node {id} at {address} to respond ({error})")),

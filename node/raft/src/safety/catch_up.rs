@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::group::Group;
 use crate::local::LocalNode;
-use crate::network::survey::{ask, survey};
+use crate::network::survey::{identify_all, survey};
 use crate::peers::QUERY_TIMEOUT;
 use crate::rules::PeerResponses;
 use crate::rules::rejoin::{self, Needs, SoleVoter};
@@ -119,7 +119,7 @@ async fn track_generation(local: &Arc<LocalNode>) {
             _ = every.tick() => {
                 local.generations.advance();
                 store(local).await;
-                compare(local, &ask(local, &local.other_voters(), QUERY_TIMEOUT).await);
+                compare(local, &identify_all(local, &local.other_voters(), QUERY_TIMEOUT).await);
             }
         }
     }
@@ -172,7 +172,7 @@ async fn catch_up(local: &Arc<LocalNode>, wal: &Wal) {
     heartbeat(groups, false);
     // Make the new generation durable before the peers learn of it.
     store(local).await;
-    let furthest = ask_furthest(local).await;
+    let furthest = query_furthest(local).await;
     heartbeat(groups, true);
     for (group, furthest) in groups.iter().zip(&furthest) {
         if let Err(error) = advance_term(group, furthest).await {
@@ -204,7 +204,7 @@ fn heartbeat(groups: &[Arc<Group>], is_allowed: bool) {
 }
 
 /// Asks until the responses show what this node needs of each group.
-async fn ask_furthest(local: &LocalNode) -> Vec<Furthest> {
+async fn query_furthest(local: &LocalNode) -> Vec<Furthest> {
     let mut waiting = WaitReporter::default();
     loop {
         let listened = local.listened();

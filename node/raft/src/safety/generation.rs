@@ -158,7 +158,11 @@ impl Generations {
             number: state.durable.0,
             since: state.durable.1,
         };
-        let known = state.stored.peers.get(&to).map(|life| life.to_wire());
+        let known = state
+            .stored
+            .peers
+            .get(&to)
+            .map(|generation| generation.to_wire());
         pb::Lives {
             own: Some(own),
             known,
@@ -174,7 +178,9 @@ impl Generations {
         });
         let state = self.state.lock();
         let known = state.stored.peers.iter();
-        request.known_lives = known.map(|(id, life)| (*id, life.to_wire())).collect();
+        request.known_lives = known
+            .map(|(id, generation)| (*id, generation.to_wire()))
+            .collect();
     }
 
     /// Processes the generations in a request. `lives.known` of version 0.1 names no node, and is
@@ -213,15 +219,15 @@ impl Generations {
         let Some(own) = received.own else {
             return true;
         };
-        let life = Generation {
+        let generation = Generation {
             run: own.run,
             number: own.number,
         };
         match state.stored.peers.get(&from) {
-            Some(known) if known.run != life.run && known.number > own.since => return false,
-            Some(known) if known.run == life.run && known.number >= life.number => {}
+            Some(known) if known.run != generation.run && known.number > own.since => return false,
+            Some(known) if known.run == generation.run && known.number >= generation.number => {}
             _ => {
-                state.stored.peers.insert(from, life);
+                state.stored.peers.insert(from, generation);
                 self.changed.notify_one();
             }
         }

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::api::StartError;
 use crate::local::LocalNode;
-use crate::network::survey::{ask, survey};
+use crate::network::survey::{identify_all, survey};
 use crate::peers::QUERY_TIMEOUT;
 use crate::rules::PeerResponses;
 use crate::rules::meeting::{Side, yields};
@@ -197,7 +197,7 @@ pub(crate) async fn watch(local: Arc<LocalNode>, stop: CancellationToken) {
                 let mut silent = local.other_members();
                 silent.retain(|member| local.peers.contact(member.id).failure.is_some());
                 if !silent.is_empty() {
-                    ask(&local, &silent, QUERY_TIMEOUT).await;
+                    identify_all(&local, &silent, QUERY_TIMEOUT).await;
                 }
             }
         }

@@ -30,16 +30,16 @@ use crate::wal::{self, Wal};
 
 /// Validates the configuration before anything is opened.
 pub(crate) fn check(config: &Config, seeds: Option<&Seeds>) -> Result<(), StartError> {
-    let refuse = |reason: String| Err(StartError::Config(reason));
+    let invalid = |reason: String| Err(StartError::Config(reason));
     raft_config(&config.timings)?;
     if config.groups == 0 {
-        return refuse("the number of groups must be at least 1".to_owned());
+        return invalid("the number of groups must be at least 1".to_owned());
     }
     if seeds.is_some() {
         return Ok(());
     }
     if config.node_id == 0 {
-        return refuse("node id 0 is reserved".to_owned());
+        return invalid("node id 0 is reserved".to_owned());
     }
     let mut ids: Vec<NodeId> = config
         .initial_cluster
@@ -48,10 +48,10 @@ pub(crate) fn check(config: &Config, seeds: Option<&Seeds>) -> Result<(), StartE
         .collect();
     ids.sort_unstable();
     if let Some(twice) = ids.windows(2).find(|pair| pair[0] == pair[1]) {
-        return refuse(format!("the initial cluster names node {} twice", twice[0]));
+        return invalid(format!("the initial cluster names node {} twice", twice[0]));
     }
     if !ids.contains(&config.node_id) {
-        return refuse(format!(
+        return invalid(format!(
             "the initial cluster does not name node {}",
             config.node_id
         ));

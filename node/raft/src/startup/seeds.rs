@@ -52,7 +52,7 @@ impl Seeds {
     pub(crate) fn configure(&self, config: &mut Config, stored: Option<&Identity>) {
         if let Some(identity) = stored {
             config.node_id = identity.node_id;
-            config.initial_cluster = identity.founding_members();
+            config.initial_cluster = identity.initial_members();
             return;
         }
         let founders = founders(&self.addresses, self.expect);
@@ -73,7 +73,7 @@ impl Seeds {
     ) -> Result<Identity, String> {
         let mut obstacle = String::new();
         for (address, member) in members {
-            match self.ask(peers, address).await {
+            match self.request_admission(peers, address).await {
                 Ok(admitted) if admitted.cluster_id == member.cluster_id => {
                     let (node, cluster) = (admitted.node_id, admitted.cluster_id);
                     tracing::info!(node, cluster, "admitted");
@@ -88,7 +88,11 @@ impl Seeds {
         Err(obstacle)
     }
 
-    async fn ask(&self, peers: &Peers, address: &str) -> Result<pb::AdmitResponse, String> {
+    async fn request_admission(
+        &self,
+        peers: &Peers,
+        address: &str,
+    ) -> Result<pb::AdmitResponse, String> {
         let channel = connect_lazily(address, peers.tls.as_ref());
         let mut client = peer_client(channel.ok_or("the address is not valid")?);
         let request = pb::AdmitRequest {
@@ -127,7 +131,7 @@ fn numbered(addresses: &[String]) -> impl Iterator<Item = PeerAddress> {
 /// Nothing is deleted. The identity is moved last, so the next start resumes after a crash.
 pub(crate) async fn set_aside(dir: &Path, node: NodeId) -> Result<PathBuf, StartError> {
     let (from, to) = (dir.to_owned(), dir.join(format!("removed-node-{node}")));
-    let kept = to.clone();
+    let aside = to.clone();
     let names = [
         "log",
         "groups",
@@ -141,5 +145,5 @@ pub(crate) async fn set_aside(dir: &Path, node: NodeId) -> Result<PathBuf, Start
         source,
     };
     moved.await.map_err(failed)?;
-    Ok(kept)
+    Ok(aside)
 }

@@ -163,7 +163,7 @@ impl Identity {
     }
 
     /// The founding members, with their addresses at bootstrap.
-    pub(crate) fn founding_members(&self) -> Vec<PeerAddress> {
+    pub(crate) fn initial_members(&self) -> Vec<PeerAddress> {
         let founder = |founder: &Founder| PeerAddress {
             id: founder.id,
             address: founder.address.clone(),

@@ -27,7 +27,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How long a leader's report that it rejects new events stays valid. Each renewal repeats it.
 pub(crate) const OVERDRAFT_FOR: Duration = Duration::from_secs(10);
 /// Events never take the last free bytes of a follower: a snapshot needs them to free space.
-const OVERDRAFT_FLOOR_BYTES: u64 = 4 << 20;
+const OVERDRAFT_RESERVE_BYTES: u64 = 4 << 20;
 
 /// Checks the disk's space and speed until the node stops.
 pub(crate) async fn watch(wal: Wal, stop: CancellationToken) {
@@ -110,7 +110,8 @@ fn fits_below_half(entries: &[pb::Entry], overdraft: Option<u64>) -> bool {
     });
     let with_events = commands.filter(|command| has_events(command));
     let bytes: u64 = with_events.map(|command| command.len() as u64).sum();
-    bytes == 0 || overdraft.is_some_and(|free| bytes <= free.saturating_sub(OVERDRAFT_FLOOR_BYTES))
+    bytes == 0
+        || overdraft.is_some_and(|free| bytes <= free.saturating_sub(OVERDRAFT_RESERVE_BYTES))
 }
 
 /// Whether a command publishes an event.
@@ -166,7 +167,7 @@ mod tests {
         assert!(fits_below_half(&entries, None));
         entries.push(batch(Kind::Publish(Publish::default())));
         assert!(!fits_below_half(&entries, None));
-        assert!(fits_below_half(&entries, Some(2 * OVERDRAFT_FLOOR_BYTES)));
-        assert!(!fits_below_half(&entries, Some(OVERDRAFT_FLOOR_BYTES)));
+        assert!(fits_below_half(&entries, Some(2 * OVERDRAFT_RESERVE_BYTES)));
+        assert!(!fits_below_half(&entries, Some(OVERDRAFT_RESERVE_BYTES)));
     }
 }

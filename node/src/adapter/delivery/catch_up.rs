@@ -76,14 +76,14 @@ impl CatchUp {
         let through = self.progress.position().min(readable).min(through);
         let view = self.replica.view();
         let (id, generation) = (&self.socket.id, self.socket.generation);
-        let owed = view.owed(id, generation, after, limits::REPLAY_PAGE_EVENTS);
+        let pending = view.owed(id, generation, after, limits::REPLAY_PAGE_EVENTS);
         // The session was taken over, disconnected or ended, so this socket gets nothing more.
-        let owed = owed.ok_or(Interrupted::Stopped)?;
-        if owed.lost {
+        let pending = pending.ok_or(Interrupted::Stopped)?;
+        if pending.lost {
             // Retention removed an event before it was replayed.
             return Err(Interrupted::Failed(CloseReason::SlowConsumer));
         }
-        let mut due = owed.positions;
+        let mut due = pending.positions;
         due.retain(|at| *at <= through);
         if due.len() < limits::REPLAY_PAGE_EVENTS {
             self.socket.hold_live();
@@ -94,7 +94,7 @@ impl CatchUp {
             self.play(&view, page, cursor).await?;
             rest = later;
         }
-        *cursor = owed.through.min(through).max(*cursor);
+        *cursor = pending.through.min(through).max(*cursor);
         if due.is_empty() {
             tokio::time::sleep(PROGRESS_PAUSE).await;
         }

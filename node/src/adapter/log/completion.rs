@@ -94,12 +94,12 @@ pub(crate) enum Opening {
     /// The client receives CONNECT, possibly after a failed resume.
     Connect {
         /// Why the resume was rejected.
-        resume_refused: Option<ResumeRefusal>,
+        resume_rejection: Option<ResumeRefusal>,
     },
     /// The connection moved here. The client already received CONNECT from the previous node.
     Moved {
         /// The ack requests that the client has not acknowledged, oldest first.
-        asked: Vec<PendingAck>,
+        pending_acks: Vec<PendingAck>,
     },
 }
 

@@ -198,7 +198,7 @@ impl Leadership {
         let view = self.replica.view();
         if view.epoch().is_none() {
             tracing::info!(group = self.group, "bootstrapping the group's Raft log");
-            return Some(vec![encode(Body::Founding(self.founding()))]);
+            return Some(vec![encode(Body::Founding(self.bootstrap_command()))]);
         }
         let lease = Duration::from_millis(view.settings().lease_ms);
         let producers = view.producer_incarnations();
@@ -245,7 +245,7 @@ impl Leadership {
         Some(RaiseLevel { feature_level })
     }
 
-    fn founding(&self) -> Founding {
+    fn bootstrap_command(&self) -> Founding {
         Founding {
             epoch: self.entropy.bits64(),
             group: self.group,

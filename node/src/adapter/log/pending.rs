@@ -177,7 +177,7 @@ mod tests {
             pid: Pid([1; 16]),
             id: None,
             opening: Opening::Connect {
-                resume_refused: None,
+                resume_rejection: None,
             },
             reply,
         };

@@ -15,7 +15,7 @@ use crate::adapter::adapter::Adapter;
 #[async_trait]
 pub(crate) trait ApiRequestHandler: Send + Sync + 'static {
     /// Handles one request. The forwarding node has already authorized it.
-    async fn answer(&self, path: String, body: Option<Bytes>) -> AskResponse;
+    async fn respond(&self, path: String, body: Option<Bytes>) -> AskResponse;
 }
 
 /// Why a request to another node failed.
@@ -50,7 +50,7 @@ impl Adapter {
         let header = Some(peers.header(node));
         let request = AskRequest { header, path, body };
         match tokio::time::timeout(timeout, client.ask(request)).await {
-            Ok(Ok(answer)) => Ok(answer.into_inner()),
+            Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => Err(request_error(node, &status)),
             Err(_) => Err(NodeRequestError::NoResponse(
                 node,

@@ -95,7 +95,7 @@ impl PeerHandler for PeerDispatcher {
             async move { propose(&adapter, request?).await }
         });
         // The sender sees accepted commands in its own log, so a response would only wake it.
-        let refusals = answers.try_filter(|answer| ready(!answer.accepted));
+        let refusals = answers.try_filter(|response| ready(!response.accepted));
         Ok(refusals.boxed())
     }
 
@@ -146,26 +146,26 @@ impl PeerHandler for PeerDispatcher {
                         group.emit(Arc::new(event(emit)), class);
                     }
                 }
-                Some(Kind::Answer(answer)) => {
+                Some(Kind::Answer(ack)) => {
                     roomcast_base::metrics::relay_received("answer").increment(1);
-                    if let Ok(id) = <[u8; 16]>::try_from(answer.socket_id.as_ref()) {
+                    if let Ok(id) = <[u8; 16]>::try_from(ack.socket_id.as_ref()) {
                         let data = Answer {
-                            data: answer.data,
-                            attachments: answer.attachments,
+                            data: ack.data,
+                            attachments: ack.attachments,
                         };
                         adapter
                             .requests()
-                            .answer(answer.request, SocketId(id), data);
+                            .record_ack(ack.request, SocketId(id), data);
                     }
                 }
                 Some(Kind::ServerEvent(event)) => {
                     roomcast_base::metrics::relay_received("server_event").increment(1);
                     adapter.server_event(from, event);
                 }
-                Some(Kind::ServerAnswer(answer)) => {
+                Some(Kind::ServerAnswer(ack)) => {
                     roomcast_base::metrics::relay_received("server_answer").increment(1);
                     let open = &adapter.server_events().requests;
-                    open.answer(answer.request, from, answer.data);
+                    open.record_ack(ack.request, from, ack.data);
                 }
                 None => {}
             }
@@ -178,7 +178,7 @@ impl PeerHandler for PeerDispatcher {
         _from: NodeId,
         request: ForwardRequest,
     ) -> Result<ForwardResponse, Status> {
-        forward::answer(&*self.engine()?, request).await
+        forward::serve(&*self.engine()?, request).await
     }
 
     async fn on_upgrade(
@@ -209,7 +209,7 @@ impl PeerHandler for PeerDispatcher {
 
     async fn on_ask(&self, _from: NodeId, request: AskRequest) -> Result<AskResponse, Status> {
         let api_handler = started(self.api_handler.get())?;
-        Ok(api_handler.answer(request.path, request.body).await)
+        Ok(api_handler.respond(request.path, request.body).await)
     }
 }
 

@@ -114,7 +114,7 @@ impl Owners for Forwarder {
 }
 
 /// Serves a forwarded request on the session's owner.
-pub(in crate::adapter) async fn answer(
+pub(in crate::adapter) async fn serve(
     engine: &Engine,
     request: ForwardRequest,
 ) -> Result<ForwardResponse, Status> {

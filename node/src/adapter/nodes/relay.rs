@@ -60,18 +60,18 @@ impl Relay {
 
     /// Sends a client's acknowledgement to the requesting node. The target derives from client
     /// input, so a target that is not a node of the cluster gets no link.
-    pub(crate) fn answer(&self, to: NodeId, number: u64, socket: SocketId, answer: Answer) {
+    pub(crate) fn send_ack(&self, to: NodeId, number: u64, socket: SocketId, ack: Answer) {
         if !self.consensus.others().contains(&to) {
             roomcast_base::metrics::relay_dropped("answer").increment(1);
             return;
         }
-        let answer = peer::Answer {
+        let ack = peer::Answer {
             request: number,
             socket_id: socket.0.to_vec().into(),
-            data: answer.data,
-            attachments: answer.attachments,
+            data: ack.data,
+            attachments: ack.attachments,
         };
-        self.send(to, Kind::Answer(answer));
+        self.send(to, Kind::Answer(ack));
     }
 
     /// Sends a server event to the application on these nodes.
@@ -87,7 +87,7 @@ impl Relay {
     }
 
     /// Sends the application's acknowledgement of a server event.
-    pub(crate) fn server_answer(&self, to: NodeId, request: u64, data: Bytes) {
+    pub(crate) fn send_server_ack(&self, to: NodeId, request: u64, data: Bytes) {
         self.send(to, Kind::ServerAnswer(peer::ServerAnswer { request, data }));
     }
 

@@ -97,7 +97,7 @@ impl<Recipient: Copy + Ord, Ack> Requests<Recipient, Ack> {
     }
 
     /// Records an acknowledgement. Only the first one from each recipient counts.
-    pub(crate) fn answer(&self, number: u64, recipient: Recipient, ack: Ack) {
+    pub(crate) fn record_ack(&self, number: u64, recipient: Recipient, ack: Ack) {
         if let Some(open) = self.open.lock().get_mut(&number) {
             let counts = match &mut open.missing {
                 Some(missing) => missing.remove(&recipient),
@@ -185,10 +185,10 @@ mod tests {
         let requests = requests();
         let mut request = requests.open();
         requests.expect(request.number, &[id(1), id(2)]);
-        requests.answer(request.number, id(1), answer("first"));
-        requests.answer(request.number, id(1), answer("again"));
+        requests.record_ack(request.number, id(1), answer("first"));
+        requests.record_ack(request.number, id(1), answer("again"));
         assert!(!is_done(&mut request), "one socket of two");
-        requests.answer(request.number, id(2), answer("second"));
+        requests.record_ack(request.number, id(2), answer("second"));
         assert!(is_done(&mut request));
         let (answers, missing) = request.close().unwrap();
         assert_eq!((answers.len(), missing), (2, vec![]));
@@ -199,10 +199,10 @@ mod tests {
     fn who_has_not_answered_is_named_and_others_do_not_count() {
         let requests = requests();
         let mut request = requests.open();
-        requests.answer(request.number, id(4), answer("not asked, early"));
+        requests.record_ack(request.number, id(4), answer("not asked, early"));
         requests.expect(request.number, &[id(1), id(2), id(3)]);
-        requests.answer(request.number, id(2), answer("second"));
-        requests.answer(request.number, id(5), answer("not asked, late"));
+        requests.record_ack(request.number, id(2), answer("second"));
+        requests.record_ack(request.number, id(5), answer("not asked, late"));
         assert!(!is_done(&mut request), "one of three has answered");
         let (answers, missing) = request.close().unwrap();
         assert_eq!(missing, [id(1), id(3)]);
@@ -213,7 +213,7 @@ mod tests {
     fn answers_may_overtake_the_event_on_the_askers_node() {
         let requests = requests();
         let mut request = requests.open();
-        requests.answer(request.number, id(1), answer("early"));
+        requests.record_ack(request.number, id(1), answer("early"));
         assert!(
             !is_done(&mut request),
             "nobody knows yet how many there are"
@@ -236,11 +236,11 @@ mod tests {
         let requests = Requests::<NodeId, &str>::new(1, 0);
         let mut request = requests.open();
         requests.expect(request.number, &[2, 3]);
-        requests.answer(request.number, 2, "[1]");
-        requests.answer(request.number, 2, "[2]");
-        requests.answer(request.number, 4, "[3]");
+        requests.record_ack(request.number, 2, "[1]");
+        requests.record_ack(request.number, 2, "[2]");
+        requests.record_ack(request.number, 4, "[3]");
         assert!(!is_done(&mut request), "one of two");
-        requests.answer(request.number, 3, "[4]");
+        requests.record_ack(request.number, 3, "[4]");
         assert!(is_done(&mut request));
         let answers = BTreeMap::from([(2, "[1]"), (3, "[4]")]);
         assert_eq!(request.close(), Some((answers, vec![])));
@@ -252,7 +252,7 @@ mod tests {
         let request = requests.open();
         let number = request.number;
         assert_eq!(request.close(), None);
-        requests.answer(number, id(1), answer("late"));
+        requests.record_ack(number, id(1), answer("late"));
         requests.expect(number, &[id(1)]);
         assert!(requests.open.lock().is_empty(), "closed is closed");
     }

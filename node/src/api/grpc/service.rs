@@ -62,8 +62,8 @@ impl Api for Service {
         &self,
         request: Request<EmitWithAckRequest>,
     ) -> GrpcResult<EmitWithAckResponse> {
-        let asked = self.operations.emit_with_ack(request.into_inner());
-        respond("EmitWithAck", asked.await)
+        let acks = self.operations.emit_with_ack(request.into_inner());
+        respond("EmitWithAck", acks.await)
     }
 
     async fn sockets_join(
@@ -144,12 +144,12 @@ impl Api for Service {
 /// Streams until the consumer disconnects or an error occurs. After an error, the consumer resumes
 /// from its last offset.
 fn stream(follow: Follow) -> FollowStream {
-    let told = stream::unfold(Some(follow), |follow| async {
+    let items = stream::unfold(Some(follow), |follow| async {
         let mut follow = follow?;
         match follow.next().await {
             Ok(followed) => Some((Ok(messages::followed(followed)), Some(follow))),
             Err(error) => Some((Err(messages::refusal_status(&error.into())), None)),
         }
     });
-    told.boxed()
+    items.boxed()
 }

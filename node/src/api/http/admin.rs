@@ -293,13 +293,13 @@ impl NodeHandle {
     ) -> Result<(), AdminError> {
         let body = json!({ "group": group, "to": to }).to_string();
         let path = "/v1/transfer-leader".to_owned();
-        let answer = self.forward(leader, path, Some(body.into())).await?;
-        let Some(answer) = answer.filter(|answer| answer.status != 200) else {
+        let response = self.forward(leader, path, Some(body.into())).await?;
+        let Some(response) = response.filter(|response| response.status != 200) else {
             return Ok(());
         };
-        let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
         let message = body["error"]["message"].as_str().unwrap_or_default();
-        Err(match answer.status {
+        Err(match response.status {
             400 => AdminError::Invalid(message.to_owned()),
             _ => AdminError::Unavailable(format!("node {leader}: {message}")),
         })

@@ -230,10 +230,10 @@ fn authenticate(
         return Err(unknown("the API token is not known to this node"));
     };
     if !principal.scopes.has(scope) {
-        let (name, word) = (&principal.name, scope.name());
-        metrics::api_refusals(name.clone(), word).increment(1);
+        let (name, scope_name) = (&principal.name, scope.name());
+        metrics::api_refusals(name.clone(), scope_name).increment(1);
         return Err(Refusal::forbidden(format!(
-            "the token {name} lacks the scope {word}"
+            "the token {name} lacks the scope {scope_name}"
         )));
     }
     Ok((Arc::clone(principal), token.to_owned()))

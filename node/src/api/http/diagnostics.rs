@@ -27,7 +27,7 @@ type JsonResult<T> = Result<Json<T>, HttpError>;
 pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
     vec![
         ("/v1/series", get(series)),
-        ("/v1/refused", get(refused)),
+        ("/v1/refused", get(list_denials)),
         ("/v1/slow", get(slow)),
         ("/v1/namespaces", get(namespaces)),
         ("/v1/explain", get(explain)),
@@ -66,16 +66,16 @@ async fn series(
 }
 
 #[derive(Serialize)]
-struct RefusedList {
+struct DenialList {
     refused: Vec<Denial>,
 }
 
-async fn refused(raw_query: RawQuery) -> JsonResult<RefusedList> {
+async fn list_denials(raw_query: RawQuery) -> JsonResult<DenialList> {
     let mut query = Parameters::of(raw_query)?;
     let limit = messages::limit(query.limit()?, limits::DENIALS_MAX)?;
     query.end()?;
     let refused = denials::recent(limit, |_| true);
-    Ok(Json(RefusedList { refused }))
+    Ok(Json(DenialList { refused }))
 }
 
 #[derive(Serialize)]

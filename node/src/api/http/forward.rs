@@ -66,10 +66,10 @@ pub(super) async fn middleware(
     request: Request,
     next: Next,
 ) -> Response {
-    match answer(&*nodes, request).await {
-        Ok(Destination::Remote(answer)) => answer,
+    match route_request(&*nodes, request).await {
+        Ok(Destination::Remote(remote)) => remote,
         Ok(Destination::Local(request)) => next.run(request).await,
-        Err(refused) => refused.into_response(),
+        Err(rejection) => rejection.into_response(),
     }
 }
 
@@ -78,7 +78,7 @@ enum Destination {
     Remote(Response),
 }
 
-async fn answer(nodes: &dyn Forwarding, request: Request) -> Result<Destination, HttpError> {
+async fn route_request(nodes: &dyn Forwarding, request: Request) -> Result<Destination, HttpError> {
     let Some((node, path)) = target_node(&request)? else {
         return Ok(Destination::Local(request));
     };
@@ -107,7 +107,7 @@ async fn answer(nodes: &dyn Forwarding, request: Request) -> Result<Destination,
         return Err(HttpError::new(status, "invalid", message));
     }
     Ok(match nodes.forward(node, path.clone(), posted).await? {
-        Some(answer) => Destination::Remote(response(answer)),
+        Some(remote) => Destination::Remote(response(remote)),
         None => {
             let invalid = || Refusal::invalid("the request path is not valid");
             parts.uri = path.parse().map_err(|_| invalid())?;
@@ -138,12 +138,12 @@ fn target_node(request: &Request) -> Result<Option<(NodeId, String)>, HttpError>
     Ok(Some((id, format!("{path}?{}", rest.join("&")))))
 }
 
-fn response(answer: AskResponse) -> Response {
-    let status = u16::try_from(answer.status).ok();
+fn response(remote: AskResponse) -> Response {
+    let status = u16::try_from(remote.status).ok();
     let status = status.and_then(|status| StatusCode::from_u16(status).ok());
-    let mut response = answer.body.into_response();
+    let mut response = remote.body.into_response();
     *response.status_mut() = status.unwrap_or(StatusCode::BAD_GATEWAY);
-    if let Ok(kind) = HeaderValue::try_from(answer.content_type) {
+    if let Ok(kind) = HeaderValue::try_from(remote.content_type) {
         response.headers_mut().insert(header::CONTENT_TYPE, kind);
     }
     response
@@ -154,7 +154,7 @@ pub(crate) struct ForwardedRequests(pub(crate) Router);
 
 #[async_trait]
 impl ApiRequestHandler for ForwardedRequests {
-    async fn answer(&self, path: String, body: Option<Bytes>) -> AskResponse {
+    async fn respond(&self, path: String, body: Option<Bytes>) -> AskResponse {
         let method = match body {
             Some(_) => Method::POST,
             None => Method::GET,
@@ -190,7 +190,7 @@ mod tests {
 
     fn asked(uri: &str) -> Result<Option<(NodeId, String)>, String> {
         let request = Request::builder().uri(uri).body(Body::empty()).unwrap();
-        target_node(&request).map_err(|refused| format!("{refused:?}"))
+        target_node(&request).map_err(|rejection| format!("{rejection:?}"))
     }
 
     #[test]

@@ -10,10 +10,10 @@ pub(crate) fn answers(answers: Answers) -> api::EmitWithAckResponse {
     let given = answers.answers.into_iter();
     api::EmitWithAckResponse {
         answers: given
-            .map(|(socket, answer)| api::emit_with_ack_response::Answer {
+            .map(|(socket, ack)| api::emit_with_ack_response::Answer {
                 socket: socket.to_string(),
-                args: text(&answer.data),
-                attachments: answer.attachments,
+                args: text(&ack.data),
+                attachments: ack.attachments,
             })
             .collect(),
         missing: answers.missing.iter().map(ToString::to_string).collect(),

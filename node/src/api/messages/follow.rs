@@ -1,6 +1,6 @@
 //! Converts the items of a follow stream to protobuf.
 
-use roomcast_proto::api::followed::{Gap, Logged, Mark, What as Told};
+use roomcast_proto::api::followed::{Gap, Logged, Mark, What as Item};
 use roomcast_proto::api::lifecycle::Kind;
 use roomcast_proto::api::{self, Lifecycle};
 use roomcast_state::{LifecycleKind, LifecycleRecord};
@@ -14,10 +14,10 @@ pub(crate) fn followed(followed: Followed) -> api::Followed {
         offset: followed.offset.to_string(),
         last: followed.last,
         what: Some(match followed.what {
-            What::Event(event) => Told::Event(logged(event)),
-            What::Lifecycle(record) => Told::Lifecycle(lifecycle(&record)),
-            What::Gap => Told::Gap(Gap {}),
-            What::Mark => Told::Mark(Mark {}),
+            What::Event(event) => Item::Event(logged(event)),
+            What::Lifecycle(record) => Item::Lifecycle(lifecycle(&record)),
+            What::Gap => Item::Gap(Gap {}),
+            What::Mark => Item::Mark(Mark {}),
         }),
     }
 }

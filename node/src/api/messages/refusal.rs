@@ -49,8 +49,8 @@ pub(crate) fn refusal_status(refusal: &Refusal) -> Status {
         Code::Other(_) => Grpc::Unknown,
     };
     let mut status = Status::new(code, refusal.message.to_string());
-    let word = MetadataValue::from_static(refusal.code.word());
-    status.metadata_mut().insert(CODE_METADATA, word);
+    let code_name = MetadataValue::from_static(refusal.code.word());
+    status.metadata_mut().insert(CODE_METADATA, code_name);
     status
 }
 

@@ -5,7 +5,7 @@ use roomcast_proto::api::{
     EmitWithAckRequest, EmitWithAckResponse, ServerSideEmitRequest, ServerSideEmitResponse,
 };
 
-use super::{Operations, check_names, refused};
+use super::{Operations, check_names, to_refusal};
 use crate::api::messages;
 use crate::socketio::{Code, Refusal};
 
@@ -24,10 +24,10 @@ impl Operations {
         let timeout = messages::timeout(request.timeout_ms)?;
         let event = messages::payload(request.event)?;
         let broadcast = io.publish(target).timeout(timeout);
-        let asked = broadcast.emit_with_ack_raw(event.json, event.attachments);
-        match asked.await {
+        let acks = broadcast.emit_with_ack_raw(event.json, event.attachments);
+        match acks.await {
             Ok(answers) => Ok(messages::answers(answers)),
-            Err(error) => Err(refused(&io, error, INVALID)),
+            Err(error) => Err(to_refusal(&io, error, INVALID)),
         }
     }
 

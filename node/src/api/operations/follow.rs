@@ -3,7 +3,7 @@
 use roomcast_core::limits;
 use roomcast_proto::api::FollowRequest;
 
-use super::{Operations, check_lengths, refused};
+use super::{Operations, check_lengths, to_refusal};
 use crate::api::messages;
 use crate::socketio::{Follow, FollowOptions, Refusal};
 
@@ -34,6 +34,6 @@ impl Operations {
             lifecycle: request.lifecycle,
         };
         let follow = io.follow(options);
-        follow.map_err(|error| refused(&io, error, "the follow request is not valid"))
+        follow.map_err(|error| to_refusal(&io, error, "the follow request is not valid"))
     }
 }

@@ -72,7 +72,7 @@ fn check_lengths<'a>(io: &Io, mut names: impl Iterator<Item = &'a String>) -> Re
 }
 
 /// Converts an operation's error, with a more specific message where one is known.
-fn refused(io: &Io, error: OperationError, invalid: &'static str) -> Refusal {
+fn to_refusal(io: &Io, error: OperationError, invalid: &'static str) -> Refusal {
     match error {
         OperationError::TooLarge => {
             let max = io.event_bytes_max();

@@ -8,7 +8,7 @@ use roomcast_proto::api::{
     publish_batch_response::{Outcome, outcome},
 };
 
-use super::{Operations, check_names, refused};
+use super::{Operations, check_names, to_refusal};
 use crate::api::messages;
 use crate::socketio::{Class, Io, OperationResult, Refusal};
 
@@ -68,23 +68,23 @@ impl Operations {
         let event = messages::payload(request.event)?;
         let broadcast = io.publish(target).key(request.key);
         let emitted = broadcast.emit_as(class, event.json, event.attachments);
-        match emitted.map_err(|error| refused(&io, error, INVALID))? {
+        match emitted.map_err(|error| to_refusal(&io, error, INVALID))? {
             Some(logged) => {
                 let result = logged.start();
-                Ok(async move { answer(&io, result.await) }.boxed())
+                Ok(async move { to_response(&io, result.await) }.boxed())
             }
             None => Ok(future::ok(PublishResponse::default()).boxed()),
         }
     }
 }
 
-fn answer(io: &Io, result: OperationResult) -> Result<PublishResponse, Refusal> {
+fn to_response(io: &Io, result: OperationResult) -> Result<PublishResponse, Refusal> {
     match result {
         Ok((offset, duplicate)) => Ok(PublishResponse {
             offset: offset.to_string(),
             duplicate,
         }),
-        Err(error) => Err(refused(io, error, INVALID)),
+        Err(error) => Err(to_refusal(io, error, INVALID)),
     }
 }
 

@@ -7,7 +7,7 @@ use roomcast_proto::api::{
     rooms_response::Room,
 };
 
-use super::{Operations, check_lengths, check_names, refused};
+use super::{Operations, check_lengths, check_names, to_refusal};
 use crate::api::messages;
 use crate::socketio::{HistoryFrom, Refusal};
 
@@ -99,7 +99,8 @@ impl Operations {
             Some(From::Last(count)) => HistoryFrom::Last(count as usize),
         };
         let page = io.history(&room, from, limit).await;
-        let page = page.map_err(|error| refused(&io, error, "the history page cannot be read"))?;
+        let page =
+            page.map_err(|error| to_refusal(&io, error, "the history page cannot be read"))?;
         let events = page.events.into_iter().map(|(offset, event)| Logged {
             offset,
             event: Some(messages::event_of(&event.event, event.attachments)),

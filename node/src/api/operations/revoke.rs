@@ -6,7 +6,7 @@ use roomcast_core::limits;
 use roomcast_proto::api::revoke_request::Whose;
 use roomcast_proto::api::{RevokeRequest, RevokeResponse};
 
-use super::{Operations, refused};
+use super::{Operations, to_refusal};
 use crate::socketio::{Refusal, Revocation};
 
 /// The reason why the state machine rejects a revocation that passed validation here.
@@ -23,17 +23,17 @@ impl Operations {
             Some(Whose::Token(id)) => Revocation::of_token(id),
             None => return Err(Refusal::invalid("identity or token is missing")),
         };
-        let kept = match request.for_s {
+        let retention = match request.for_s {
             0 => limits::REVOCATION_KEPT,
             seconds => Duration::from_secs(seconds),
         };
-        if kept > limits::REVOCATION_KEPT_MAX {
+        if retention > limits::REVOCATION_KEPT_MAX {
             return Err(Refusal::invalid("for must be at most 366 days"));
         }
         let io = self.io(String::new())?;
-        match io.revoke(revocation.kept_for(kept)).await {
+        match io.revoke(revocation.kept_for(retention)).await {
             Ok(()) => Ok(RevokeResponse {}),
-            Err(error) => Err(refused(&io, error, INVALID)),
+            Err(error) => Err(to_refusal(&io, error, INVALID)),
         }
     }
 }

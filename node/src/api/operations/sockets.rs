@@ -6,7 +6,7 @@ use roomcast_proto::api::{
     SocketsLeaveRequest, Target,
 };
 
-use super::{Operations, check_lengths, check_names, refused};
+use super::{Operations, check_lengths, check_names, to_refusal};
 use crate::api::messages;
 use crate::socketio::{Broadcast, Io, Operation, OperationError, Refusal};
 
@@ -66,7 +66,7 @@ impl Operations {
                 offset: offset.to_string(),
             }),
             Err(OperationError::Gone) => Err(messages::not_found("there is no such socket")),
-            Err(error) => Err(refused(&io, error, "data is too long")),
+            Err(error) => Err(to_refusal(&io, error, "data is too long")),
         }
     }
 
@@ -92,6 +92,6 @@ async fn done(
         Ok((offset, _)) => Ok(OperationResponse {
             offset: offset.to_string(),
         }),
-        Err(error) => Err(refused(io, error, invalid)),
+        Err(error) => Err(to_refusal(io, error, invalid)),
     }
 }

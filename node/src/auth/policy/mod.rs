@@ -180,7 +180,7 @@ impl Rule {
         let of_room = |problem: String| format!("`{name}` {problem}");
         let rooms = Pattern::parse(name).map_err(of_room)?;
         let rights = match value {
-            Value::String(words) => Rights::parse(words),
+            Value::String(names) => Rights::parse(names),
             _ => Err(
                 "needs a quoted list of rights, for example \"join publish history\"".to_owned(),
             ),
@@ -237,13 +237,13 @@ impl Grants {
             .all()
             .get(ROOMS_CLAIM)
             .and_then(serde_json::Value::as_object);
-        for (name, words) in own.into_iter().flatten() {
+        for (name, right_names) in own.into_iter().flatten() {
             if grants.len() >= limits::GRANTED_ROOMS_MAX {
                 return Err(TooMany);
             }
             // An unknown right, perhaps of a later version, does not invalidate the others.
-            let words = words.as_str().unwrap_or_default().split([' ', ',']);
-            let known = words.filter_map(|word| Rights::parse(word).ok());
+            let right_names = right_names.as_str().unwrap_or_default().split([' ', ',']);
+            let known = right_names.filter_map(|right| Rights::parse(right).ok());
             let rights = known.fold(Rights::default(), Rights::and);
             add(&mut grants.rooms, name.clone(), rights);
         }
@@ -478,8 +478,8 @@ impl Right {
     /// Returns the right's name in the policy file.
     #[must_use]
     pub fn word(self) -> &'static str {
-        let word = RIGHT_NAMES.iter().find(|(_, right)| *right == self);
-        word.expect("every right has a name").0
+        let name = RIGHT_NAMES.iter().find(|(_, right)| *right == self);
+        name.expect("every right has a name").0
     }
 
     const fn bit(self) -> u8 {
@@ -499,10 +499,10 @@ impl Rights {
     pub fn parse(words: &str) -> Result<Self, String> {
         let mut rights = Self::default();
         let is_separator = |c: char| c == ',' || c.is_whitespace();
-        for word in words.split(is_separator).filter(|word| !word.is_empty()) {
-            let Some((_, right)) = RIGHT_NAMES.iter().find(|(known, _)| *known == word) else {
-                let known = RIGHT_NAMES.map(|(word, _)| word).join(" ");
-                return Err(format!("has the unknown right `{word}`; expected: {known}"));
+        for name in words.split(is_separator).filter(|name| !name.is_empty()) {
+            let Some((_, right)) = RIGHT_NAMES.iter().find(|(known, _)| *known == name) else {
+                let known = RIGHT_NAMES.map(|(name, _)| name).join(" ");
+                return Err(format!("has the unknown right `{name}`; expected: {known}"));
             };
             rights = rights.and(Self::only(*right));
         }
@@ -536,9 +536,9 @@ impl Rights {
 
 impl fmt::Display for Rights {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let words = RIGHT_NAMES.iter().filter(|(_, right)| self.has(*right));
-        let words: Vec<_> = words.map(|(word, _)| *word).collect();
-        f.write_str(&words.join(" "))
+        let names = RIGHT_NAMES.iter().filter(|(_, right)| self.has(*right));
+        let names: Vec<_> = names.map(|(name, _)| *name).collect();
+        f.write_str(&names.join(" "))
     }
 }
 

@@ -116,11 +116,11 @@ impl Client {
             let attempt = tokio::time::timeout_at(until, self.attempt(url, &id, body)).await;
             drop(permit);
             let (why, delay) = match attempt {
-                Ok(Ok(answer)) if answer.status.is_success() => return Ok(answer.body),
+                Ok(Ok(response)) if response.status.is_success() => return Ok(response.body),
                 Ok(Ok(Response { status, body, .. })) if is_final(status) => {
                     return Err(DeliveryError::Refused(status, body));
                 }
-                Ok(Ok(answer)) => (format!("status {}", answer.status), answer.retry_after),
+                Ok(Ok(response)) => (format!("status {}", response.status), response.retry_after),
                 Ok(Err(error)) => (error, None),
                 Err(_) => ("no response in time".to_owned(), None),
             };

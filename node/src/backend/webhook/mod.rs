@@ -92,14 +92,14 @@ struct Webhook {
 
 impl Webhook {
     /// Sends a message to the application and parses the response, within the deadline.
-    async fn ask<T: DeserializeOwned + Default>(
+    async fn call<T: DeserializeOwned + Default>(
         &self,
         message: &Message<'_>,
     ) -> Result<T, DeliveryError> {
         let deadline = Instant::now() + self.deadline;
         let (kind, body) = (message.kind(), message.to_body());
-        let answer = self.client.deliver(&self.url, kind, body, deadline).await?;
-        match response::read(&answer) {
+        let response_body = self.client.deliver(&self.url, kind, body, deadline).await?;
+        match response::read(&response_body) {
             Ok(ResponseBody::Contents(contents)) => Ok(contents),
             Ok(ResponseBody::Receipt) => {
                 metrics::webhook_receipts().increment(1);
@@ -117,7 +117,7 @@ impl Webhook {
                 UNPARSABLE.count(&what, |webhook, count| {
                     tracing::warn!(webhook, count, "webhook responses cannot be parsed");
                 });
-                Err(DeliveryError::Refused(StatusCode::OK, answer))
+                Err(DeliveryError::Refused(StatusCode::OK, response_body))
             }
         }
     }
@@ -136,7 +136,7 @@ impl Handler for Webhook {
             claims: known.claims.map(|claims| claims.all()),
             handshake: HandshakeInfo::of(request.handshake),
         };
-        let admitted: ConnectResponse = self.ask(&message).await.map_err(refused)?;
+        let admitted: ConnectResponse = self.call(&message).await.map_err(unadmitted)?;
         if let Some(reject) = admitted.reject {
             return Err(reject.into());
         }
@@ -157,7 +157,7 @@ impl Handler for Webhook {
             handshake: HandshakeInfo::of(socket.handshake()),
             recovered: socket.recovered(),
         };
-        let event_response: Result<EventResponse, DeliveryError> = self.ask(&message).await;
+        let event_response: Result<EventResponse, DeliveryError> = self.call(&message).await;
         let done = match event_response {
             Ok(event_response) if event_response.error.is_some() => {
                 return socket.disconnect(false);
@@ -186,7 +186,7 @@ impl Handler for Webhook {
             return socket.take_acknowledgement(&event, ack);
         }
         let message = message::event(socket, &event, ack.is_some());
-        let outcome = match self.ask(&message).await {
+        let outcome = match self.call(&message).await {
             Ok(event_response) => operations::run_and_ack(socket, event_response).await,
             Err(error) => Err(event_refusal(&error)),
         };
@@ -241,7 +241,7 @@ fn event_refusal(error: &DeliveryError) -> Refusal {
 }
 
 /// Maps a failed connect request. Only an explicit rejection by the application is permanent.
-fn refused(error: DeliveryError) -> Unadmitted {
+fn unadmitted(error: DeliveryError) -> Unadmitted {
     match error {
         DeliveryError::Refused(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, body) => {
             let reject = match response::read::<ConnectResponse>(&body) {

@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 
 use super::message::{Emit, EventError, EventResponse, SocketOperation};
 use crate::api::messages;
-use crate::socketio::{Class, Operation, Refusal, Socket, Target, UnloggedClass, refused};
+use crate::socketio::{Class, Operation, Refusal, Socket, Target, UnloggedClass, error_ack};
 
 /// Runs the operations and waits until they are applied. Returns the acknowledgement as a JSON
 /// array, if there is one.
@@ -19,7 +19,7 @@ pub(super) async fn run_and_ack(
     run(socket, event_response.operations).await?;
     if let Some(EventError { code, message }) = event_response.error {
         roomcast_base::metrics::refusals("application").increment(1);
-        return Ok(Some(refused(&code, &message)));
+        return Ok(Some(error_ack(&code, &message)));
     }
     Ok(event_response.answer.map(|args| array(&args).into()))
 }

@@ -11,7 +11,7 @@ use serde_json::Value;
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 /// The keys and values of an object that only confirms receipt.
 const RECEIPT_NAMES: [&str; 6] = ["ok", "success", "received", "status", "message", "result"];
-const RECEIPT_WORDS: [&str; 4] = ["ok", "success", "received", "accepted"];
+const RECEIPT_VALUES: [&str; 4] = ["ok", "success", "received", "accepted"];
 
 /// A parsed response body.
 #[derive(Debug, PartialEq, Eq)]
@@ -27,35 +27,33 @@ pub(super) enum ResponseBody<T> {
 /// # Errors
 /// The body seems to have contents but cannot be parsed. It is not ignored, because it might be a
 /// rejection.
-pub(super) fn read<T: DeserializeOwned + Default>(
-    answer: &[u8],
-) -> Result<ResponseBody<T>, String> {
-    let answer = answer.strip_prefix(BYTE_ORDER_MARK).unwrap_or(answer);
-    let answer = answer.trim_ascii();
-    if answer.is_empty() || answer == b"null" {
+pub(super) fn read<T: DeserializeOwned + Default>(body: &[u8]) -> Result<ResponseBody<T>, String> {
+    let body = body.strip_prefix(BYTE_ORDER_MARK).unwrap_or(body);
+    let body = body.trim_ascii();
+    if body.is_empty() || body == b"null" {
         return Ok(ResponseBody::Contents(T::default()));
     }
-    if answer == b"false" {
+    if body == b"false" {
         return Err("the response is false, which may mean a rejection".to_owned());
     }
-    if !answer.contains(&b'{') {
+    if !body.contains(&b'{') {
         return Ok(ResponseBody::Receipt);
     }
-    match serde_json::from_slice(answer).or_else(|_| plain::read(answer)) {
+    match serde_json::from_slice(body).or_else(|_| plain::read(body)) {
         Ok(contents) => Ok(ResponseBody::Contents(contents)),
-        Err(_) if is_receipt(answer) => Ok(ResponseBody::Receipt),
+        Err(_) if is_receipt(body) => Ok(ResponseBody::Receipt),
         Err(error) => Err(error.to_string()),
     }
 }
 
-fn is_receipt(answer: &[u8]) -> bool {
-    let Ok(Value::Object(said)) = serde_json::from_slice(answer) else {
+fn is_receipt(body: &[u8]) -> bool {
+    let Ok(Value::Object(said)) = serde_json::from_slice(body) else {
         return false;
     };
     said.iter().all(|(name, value)| {
         let is_good = match value {
             Value::Bool(good) => *good,
-            Value::String(word) => RECEIPT_WORDS.contains(&word.to_lowercase().as_str()),
+            Value::String(text) => RECEIPT_VALUES.contains(&text.to_lowercase().as_str()),
             _ => value.is_null(),
         };
         is_good && RECEIPT_NAMES.contains(&name.as_str())

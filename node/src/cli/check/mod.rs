@@ -105,8 +105,8 @@ pub(super) async fn run(args: &Args) -> Result<String, CheckCommandError> {
         return Ok(tally.to_string());
     }
     match round_trip(&target).await {
-        Err(refused @ CheckError::Refused { .. }) if args.accept_rejection => {
-            Ok(format!("{} is reachable: {refused}", target.url))
+        Err(rejection @ CheckError::Refused { .. }) if args.accept_rejection => {
+            Ok(format!("{} is reachable: {rejection}", target.url))
         }
         outcome => Ok(outcome?),
     }

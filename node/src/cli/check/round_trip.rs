@@ -52,9 +52,9 @@ pub async fn round_trip(target: &Target) -> Result<String, CheckError> {
     ))
 }
 
-async fn receive(inbox: &mut Inbox, word: &Value) -> Result<(), CheckError> {
+async fn receive(inbox: &mut Inbox, expected: &Value) -> Result<(), CheckError> {
     while let Some(notice) = inbox.recv().await {
-        if matches!(notice, Notice::Event(event) if event.args.first() == Some(word)) {
+        if matches!(notice, Notice::Event(event) if event.args.first() == Some(expected)) {
             return Ok(());
         }
     }

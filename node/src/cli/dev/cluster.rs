@@ -176,9 +176,9 @@ async fn wait_for_nodes(
     if config.restart.is_none() {
         stop.graceful.cancelled().await;
     }
-    let asked = stop.graceful.is_cancelled();
+    let is_requested = stop.graceful.is_cancelled();
     stop.graceful.cancel();
-    if asked {
+    if is_requested {
         Ok(())
     } else {
         Err(DevError::AllDown)

@@ -100,9 +100,9 @@ struct Login {
 
 /// Issues a token for any name. A real login would authenticate the user.
 async fn login(State(secret): State<PathBuf>, Json(login): Json<Login>) -> LoginResponse {
-    let refuse = |status, error: String| (status, Json(json!({ "error": error })));
+    let reject = |status, error: String| (status, Json(json!({ "error": error })));
     if login.name.is_empty() || login.name.len() > limits::IDENTITY_BYTES_MAX {
-        return refuse(
+        return reject(
             StatusCode::BAD_REQUEST,
             "the name is empty or too long".to_owned(),
         );
@@ -121,7 +121,7 @@ async fn login(State(secret): State<PathBuf>, Json(login): Json<Login>) -> Login
             let token = jwt::sign(claims, &secret);
             (StatusCode::OK, Json(json!({ "token": token })))
         }
-        Err((problem, _)) => refuse(StatusCode::INTERNAL_SERVER_ERROR, problem),
+        Err((problem, _)) => reject(StatusCode::INTERNAL_SERVER_ERROR, problem),
     }
 }
 

@@ -68,39 +68,39 @@ pub(super) fn run(args: &Args) -> Result<String, Failure> {
             .map_err(|(problem, expected)| invalid_flag(WAIT, &problem, &expected));
         return wait::for_data(&node.data_dir, &checked?);
     }
-    let word = args.new_cluster.as_ref();
-    if word.is_some_and(|word| word.len() < CLUSTER_TOKEN_LENGTH_MIN) {
+    let token = args.new_cluster.as_ref();
+    if token.is_some_and(|token| token.len() < CLUSTER_TOKEN_LENGTH_MIN) {
         let expected = "at least 16 random characters, for example from `openssl rand -hex 16`";
         return Err(invalid_flag(NEW_CLUSTER, "is too short", expected));
     }
     let (node_id, members) = new_membership(&node)?;
-    let founding = NewCluster {
+    let new_cluster = NewCluster {
         node_id,
         members,
-        token: word.cloned().unwrap_or_else(random_cluster_token),
+        token: token.cloned().unwrap_or_else(random_cluster_token),
     };
     let from = args.from.as_ref().expect("clap requires this flag");
     let file: Box<dyn Read> = match from.as_str() {
         "-" => Box::new(std::io::stdin()),
         path => Box::new(File::open(path).map_err(|error| format!("{path}: {error}"))?),
     };
-    let place = Reserved::empty(&node.data_dir).map_err(BackupError::from)?;
-    let restored = backup::restore(BufReader::new(file), place, &founding);
+    let directory = Reserved::empty(&node.data_dir).map_err(BackupError::from)?;
+    let restored = backup::restore(BufReader::new(file), directory, &new_cluster);
     let restored = restored.map_err(|error| match error {
         BackupError::File(error) => format!("{from}: {error}; nothing was restored").into(),
         other => Failure::from(other),
     })?;
     let dir = node.data_dir.display();
     let mut output = format!("{dir} now holds {}", backup::describe(&restored.header));
-    output.push_str(&describe_cluster(&restored, &founding));
-    let others = founding.members.iter().map(|member| member.id);
-    let others = others.filter(|id| *id != founding.node_id);
+    output.push_str(&describe_cluster(&restored, &new_cluster));
+    let others = new_cluster.members.iter().map(|member| member.id);
+    let others = others.filter(|id| *id != new_cluster.node_id);
     let others: Vec<String> = others.map(|id| format!("node {id}")).collect();
-    if word.is_none() && !others.is_empty() {
+    if token.is_none() && !others.is_empty() {
         output.push_str(&format!(
             "\nnext, restore {} from the same file with --{NEW_CLUSTER} {}, then start all nodes",
             others.join(" and "),
-            founding.token
+            new_cluster.token
         ));
     }
     Ok(output)
@@ -140,13 +140,13 @@ pub(super) fn random_cluster_token() -> String {
 }
 
 /// Describes the new cluster group by group, and warns about data that may be missing.
-pub(super) fn describe_cluster(restored: &Restored, founding: &NewCluster) -> String {
-    let members = founding.members.iter().map(|of| of.id.to_string());
+pub(super) fn describe_cluster(restored: &Restored, new_cluster: &NewCluster) -> String {
+    let members = new_cluster.members.iter().map(|of| of.id.to_string());
     let members: Vec<String> = members.collect();
     let mut output = format!(
         "\nthis is node {} of the new cluster {}, whose members are {}\
          \ngroup  last entry  events  sessions",
-        founding.node_id,
+        new_cluster.node_id,
         restored.cluster_id,
         members.join(", ")
     );

@@ -72,7 +72,7 @@ impl Presence {
 
     /// Handles a `presence` event for any room. The caller must authorize the request.
     pub async fn answer(&self, socket: &Socket, event: &Event, ack: Option<Ack>) {
-        self.answer_to(Audience::Any, socket, event, ack).await;
+        self.respond_to(Audience::Any, socket, event, ack).await;
     }
 
     /// Handles a `presence` event for a room that the socket is a member of. Other rooms are
@@ -88,10 +88,10 @@ impl Presence {
             }
         };
         let _late = timeout(limits::PRESENCE_JOIN_DEADLINE, joined).await;
-        self.answer_to(Audience::Members, socket, event, ack).await;
+        self.respond_to(Audience::Members, socket, event, ack).await;
     }
 
-    async fn answer_to(
+    async fn respond_to(
         &self,
         audience: Audience,
         socket: &Socket,
@@ -135,7 +135,7 @@ impl Presence {
             && subscriptions.rooms.len() >= limits::PRESENCE_ROOMS_MAX;
         let request = Request::Subscribe(subscribe);
         if are_many || too_many {
-            return Room::refuse(request, OperationError::Overloaded);
+            return Room::reject(request, OperationError::Overloaded);
         }
         let sender = subscriptions.rooms.entry(key.clone()).or_insert_with(|| {
             metrics::presence_rooms().increment(1.0);
@@ -150,12 +150,12 @@ impl Presence {
                 rooms.insert(room.to_owned());
             }
             Err(TrySendError::Full(request)) => {
-                Room::refuse(request, OperationError::Overloaded);
+                Room::reject(request, OperationError::Overloaded);
             }
             Err(TrySendError::Closed(request)) => {
                 // The room's task has panicked. The next request starts a new task.
                 subscriptions.close(&key);
-                Room::refuse(request, OperationError::Unavailable);
+                Room::reject(request, OperationError::Unavailable);
             }
         }
     }
@@ -208,7 +208,7 @@ impl Presence {
         };
         match unsent {
             Some(TrySendError::Full(request)) => {
-                return Room::refuse(request, OperationError::Overloaded);
+                return Room::reject(request, OperationError::Overloaded);
             }
             // The room has no subscribers.
             Some(TrySendError::Closed(request)) => request.ended(),

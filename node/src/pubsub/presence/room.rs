@@ -255,12 +255,12 @@ impl Room {
             );
             return reply(Some(ack), Err(refusal));
         }
-        let answer = match start {
+        let response = match start {
             Start::Members(after) => self.page(after),
             Start::Since(from) => self.since(from),
         };
         // Send immediately, so that the response precedes the first diff.
-        ack.send_now(Value::from(vec![answer]).to_string().as_bytes());
+        ack.send_now(Value::from(vec![response]).to_string().as_bytes());
         if socket.is_gone() {
             self.ended.push(connection_id);
         } else {
@@ -323,7 +323,7 @@ impl Room {
     }
 
     /// Rejects a request that cannot be passed to a room's task.
-    pub(super) fn refuse(request: Request, error: OperationError) {
+    pub(super) fn reject(request: Request, error: OperationError) {
         let ack = match request {
             Request::Subscribe(subscribe) => Some(subscribe.ack),
             Request::End { ack, .. } => ack,

@@ -63,7 +63,7 @@ where
     fn call(&self, call: Call) -> BoxFuture<'static, Outcome> {
         match A::from_event(call.event) {
             Ok(args) => outcome(self(call.socket, args)),
-            Err(error) => refused(&error),
+            Err(error) => invalid_arguments(&error),
         }
     }
 }
@@ -81,7 +81,7 @@ where
                 let ack = call.take_ack();
                 self(call.socket, args, ack).map(|()| Ok(None)).boxed()
             }
-            Err(error) => refused(&error),
+            Err(error) => invalid_arguments(&error),
         }
     }
 }
@@ -97,7 +97,7 @@ where
     running.map(IntoOutcome::into_outcome).boxed()
 }
 
-fn refused(error: &ArgumentError) -> BoxFuture<'static, Outcome> {
+fn invalid_arguments(error: &ArgumentError) -> BoxFuture<'static, Outcome> {
     let refusal = Refusal::invalid(error.to_string());
     std::future::ready(Err(refusal)).boxed()
 }
@@ -124,7 +124,7 @@ where
     fn call(&self, io: Io, event: Event) -> BoxFuture<'static, Outcome> {
         match A::from_event(event) {
             Ok(args) => outcome(self(io, args)),
-            Err(error) => refused(&error),
+            Err(error) => invalid_arguments(&error),
         }
     }
 }

@@ -424,8 +424,8 @@ impl GroupState {
         namespace: &Namespace,
         start: Position,
     ) -> bool {
-        let is_kept = session.subscription.is_some() && self.cursor(&session.id) <= Some(start);
-        if is_kept {
+        let is_retained = session.subscription.is_some() && self.cursor(&session.id) <= Some(start);
+        if is_retained {
             return session.lost_through > start;
         }
         lost_after(session, namespace, start)
@@ -610,7 +610,7 @@ fn lost_after(session: &Session, namespace: &Namespace, start: Position) -> bool
             let Some(last_inside) = interval.last_inside else {
                 return false;
             };
-            let last_dropped = if namespace.floor >= last_inside {
+            let last_dropped = if namespace.low_water_mark >= last_inside {
                 last_inside
             } else {
                 // The room's last drop is at most the low-water mark, so it is not after the

@@ -118,7 +118,7 @@ pub struct GroupState {
     /// When the last entry was written.
     wall_clock: WallClock,
     /// Set by the `Founding` command. No other command is applied before it.
-    founding: Option<GroupIdentity>,
+    identity: Option<GroupIdentity>,
     /// The logs that this log was restored from.
     lineage: Lineage,
     /// The replicated settings in effect.
@@ -209,7 +209,7 @@ impl GroupState {
             index: 0,
             log_time_us: 0,
             wall_clock: WallClock::default(),
-            founding: None,
+            identity: None,
             lineage: Lineage::default(),
             settings: Settings::DEFAULT,
             feature_level: 0,
@@ -266,8 +266,8 @@ impl GroupState {
             });
         }
         let level = match &command.body {
-            Some(Body::Founding(founding)) if self.founding.is_none() => founding.feature_level,
-            Some(Body::RaiseLevel(raise)) if self.founding.is_some() => raise.feature_level,
+            Some(Body::Founding(bootstrap)) if self.identity.is_none() => bootstrap.feature_level,
+            Some(Body::RaiseLevel(raise)) if self.identity.is_some() => raise.feature_level,
             _ => 0,
         };
         if level > FEATURE_LEVEL {
@@ -290,10 +290,10 @@ impl GroupState {
             wall_ms: command.wall_ms,
         };
         self.run_timers(ctx, &mut effects);
-        if let Some(Body::Founding(founding)) = &command.body
+        if let Some(Body::Founding(bootstrap)) = &command.body
             && self.epoch().is_none()
         {
-            self.bootstrap(founding, &mut effects);
+            self.bootstrap(bootstrap, &mut effects);
             return Ok(effects);
         }
         if self.epoch().is_none() {
@@ -322,10 +322,10 @@ impl GroupState {
         Ok(effects)
     }
 
-    fn bootstrap(&mut self, founding: &command::Founding, effects: &mut Vec<Effect>) {
-        if let Some(identity) = &mut self.founding {
+    fn bootstrap(&mut self, bootstrap: &command::Founding, effects: &mut Vec<Effect>) {
+        if let Some(identity) = &mut self.identity {
             // A restored log takes only the epoch. Everything else comes from the backup.
-            identity.epoch = founding.epoch;
+            identity.epoch = bootstrap.epoch;
             self.lineage.awaits_epoch = false;
             effects.push(Effect::Founded {
                 epoch: identity.epoch,
@@ -333,27 +333,27 @@ impl GroupState {
             });
             return;
         }
-        let table = if founding.table.len() == BUCKET_COUNT as usize {
-            founding.table.clone()
+        let table = if bootstrap.table.len() == BUCKET_COUNT as usize {
+            bootstrap.table.clone()
         } else {
             default_table(1)
         };
-        self.founding = Some(GroupIdentity {
-            epoch: founding.epoch,
-            group: founding.group,
+        self.identity = Some(GroupIdentity {
+            epoch: bootstrap.epoch,
+            group: bootstrap.group,
             table: table.into(),
         });
-        if let Some(settings) = &founding.settings {
+        if let Some(settings) = &bootstrap.settings {
             self.settings = self
                 .settings
                 .clone()
                 .with(settings)
-                .of_level(founding.feature_level);
+                .of_level(bootstrap.feature_level);
         }
-        self.feature_level = founding.feature_level;
+        self.feature_level = bootstrap.feature_level;
         effects.push(Effect::Founded {
-            epoch: founding.epoch,
-            group: founding.group,
+            epoch: bootstrap.epoch,
+            group: bootstrap.group,
         });
     }
 

@@ -144,20 +144,20 @@ impl GroupState {
     /// chooses one.
     #[must_use]
     pub fn epoch(&self) -> Option<u64> {
-        let founding = self.founding.as_ref()?;
-        (!self.lineage.awaits_epoch).then_some(founding.epoch)
+        let identity = self.identity.as_ref()?;
+        (!self.lineage.awaits_epoch).then_some(identity.epoch)
     }
 
     /// Returns this group's id, once bootstrapped.
     #[must_use]
     pub fn group(&self) -> Option<GroupId> {
-        self.founding.as_ref().map(|founding| founding.group)
+        self.identity.as_ref().map(|identity| identity.group)
     }
 
     /// Returns the group of a bucket, once bootstrapped; see [`crate::bucket_of`].
     #[must_use]
     pub fn group_of_bucket(&self, bucket: u32) -> Option<GroupId> {
-        self.founding.as_ref()?.table.get(bucket as usize).copied()
+        self.identity.as_ref()?.table.get(bucket as usize).copied()
     }
 
     /// Returns the settings in effect.
@@ -322,7 +322,8 @@ impl GroupState {
     /// Returns the position of the latest event, dropped or not, in any existing namespace.
     #[must_use]
     pub fn last_event(&self) -> Position {
-        let last = |namespace: &Arc<Namespace>| namespace.newest().unwrap_or(namespace.floor);
+        let last =
+            |namespace: &Arc<Namespace>| namespace.newest().unwrap_or(namespace.low_water_mark);
         self.namespaces.values().map(last).max().unwrap_or_default()
     }
 
@@ -331,7 +332,7 @@ impl GroupState {
     #[must_use]
     pub fn floor(&self, namespace: &str) -> Position {
         match self.namespaces.get(namespace) {
-            Some(namespace) => namespace.floor,
+            Some(namespace) => namespace.low_water_mark,
             None => self.tombstones.last_dropped(namespace),
         }
     }
@@ -486,11 +487,11 @@ impl GroupState {
             let is_excluded = except.iter().any(|room| session.is_in(room.as_ref()));
             (!is_excluded && matches_search(session, &search)).then_some(session)
         };
-        let everybody = rooms.is_empty().then_some(None);
+        let whole_namespace = rooms.is_empty().then_some(None);
         let named = rooms.iter().map(|room| Some(room.as_ref()));
         // The page is a subset of the first `limit` matches of each room.
         let mut found: BTreeMap<SocketId, &Session> = BTreeMap::new();
-        for room in everybody.into_iter().chain(named) {
+        for room in whole_namespace.into_iter().chain(named) {
             let ids = self.member_ids(namespace, room).into_iter();
             let ids = ids.flat_map(|ids| ids.after(after));
             let sessions = ids.filter_map(matching).take(limit);

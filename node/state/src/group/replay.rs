@@ -194,12 +194,12 @@ impl GroupState {
             return None;
         }
         let namespace = self.namespaces.get(&session.namespace)?;
-        let mut owed = merge_tracks(session, namespace, after, limit);
-        if owed.positions.len() < limit {
-            owed.through = self.position().max(after);
+        let mut pending = merge_tracks(session, namespace, after, limit);
+        if pending.positions.len() < limit {
+            pending.through = self.position().max(after);
         }
-        owed.lost = self.has_lost(session, namespace, after);
-        Some(owed)
+        pending.lost = self.has_lost(session, namespace, after);
+        Some(pending)
     }
 
     /// Whether the session was in one of these rooms at the position of a replayable event.

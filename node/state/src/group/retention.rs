@@ -87,9 +87,9 @@ impl GroupState {
     /// keys are unchanged.
     pub(super) fn namespace_mut(&mut self, name: &str) -> &mut Namespace {
         if !self.namespaces.contains_key(name) {
-            let floor = self.tombstones.take(name);
+            let low_water_mark = self.tombstones.take(name);
             let name: Arc<str> = Arc::from(name);
-            let namespace = Namespace::new(Arc::clone(&name), floor, &self.settings);
+            let namespace = Namespace::new(Arc::clone(&name), low_water_mark, &self.settings);
             self.namespaces.insert(name, Arc::new(namespace));
         }
         let namespace = self
@@ -119,7 +119,7 @@ impl GroupState {
         let keys = namespace.keys.oldest_us();
         let keys = keys.map(|at_us| at_us + self.settings.key_window_us());
         let next_check = namespace.next_check_us();
-        let dormant = namespace.is_empty().then_some(namespace.floor);
+        let dormant = namespace.is_empty().then_some(namespace.low_water_mark);
         let old = (
             namespace.retention_due_us,
             namespace.keys_due_us,
@@ -155,13 +155,13 @@ impl GroupState {
             Some(Position::ZERO) => {
                 self.namespaces.remove(name);
             }
-            Some(floor) => {
-                self.dormant.insert((floor, Arc::clone(name)));
+            Some(low_water_mark) => {
+                self.dormant.insert((low_water_mark, Arc::clone(name)));
                 if self.dormant.len() > DORMANT_MAX
-                    && let Some((floor, oldest)) = self.dormant.remove_min()
+                    && let Some((low_water_mark, oldest)) = self.dormant.remove_min()
                 {
                     self.namespaces.remove(&oldest);
-                    self.tombstones.remember(oldest, floor);
+                    self.tombstones.remember(oldest, low_water_mark);
                 }
             }
         }
@@ -367,22 +367,22 @@ impl GroupState {
         }
         let leaving = std::mem::take(&mut Arc::make_mut(namespace).leaving);
         for event in leaving {
-            let owed = self.pending_subscribers(name, &event);
+            let pending = self.pending_subscribers(name, &event);
             let (position, bytes) = (event.position, u64::from(event.bytes));
             let Some(namespace) = self.namespaces.get_mut(name).map(Arc::make_mut) else {
                 return;
             };
-            if owed.is_empty() {
+            if pending.is_empty() {
                 namespace.forget_event(&event);
                 continue;
             }
             namespace.pinned_bytes += bytes;
             let pin_count =
-                u32::try_from(owed.len()).expect("the count is at most subscribers_max");
+                u32::try_from(pending.len()).expect("the count is at most subscribers_max");
             namespace
                 .pinned
                 .insert(position, PinnedEvent { event, pin_count });
-            for id in owed {
+            for id in pending {
                 if let Some(subscription) = &mut self.session_mut(&id).subscription {
                     subscription.pinned.push_back(position);
                     subscription.pinned_bytes += bytes;
@@ -398,27 +398,27 @@ impl GroupState {
     /// Returns the durable subscribers that an event is addressed to and that have not acknowledged
     /// it.
     pub(super) fn pending_subscribers(&self, name: &str, event: &EventMeta) -> BTreeSet<SocketId> {
-        let mut owed = BTreeSet::new();
+        let mut pending = BTreeSet::new();
         let Some(namespace) = self.namespaces.get(name) else {
-            return owed;
+            return pending;
         };
         let subscribers = &namespace.subscribers;
         let least = subscribers.cursors.least(|owner| self.cursor_of(owner));
         if least.is_none_or(|least| least >= event.position) {
-            return owed;
+            return pending;
         }
         if event.rooms.is_empty() {
-            owed.extend(subscribers.by_name.values());
+            pending.extend(subscribers.by_name.values());
         }
         for room in event.rooms.iter().filter_map(|r| namespace.rooms.get(r)) {
-            owed.extend(&room.subscribers);
+            pending.extend(&room.subscribers);
         }
-        owed.extend(&subscribers.leavers);
-        owed.retain(|id| {
+        pending.extend(&subscribers.leavers);
+        pending.retain(|id| {
             self.cursor(id) < Some(event.position)
                 && self.sessions.get(id).is_some_and(|s| s.is_recipient(event))
         });
-        owed
+        pending
     }
 
     /// Unpins a session's events up to its cursor.
@@ -535,13 +535,13 @@ impl GroupState {
             let pinned = namespace.pinned.get(position);
             pinned.is_some_and(|pinned| session.is_recipient(&pinned.event))
         };
-        let (owed, unaddressed): (Vec<Position>, Vec<Position>) =
+        let (pending, unaddressed): (Vec<Position>, Vec<Position>) =
             subscription.pinned.iter().copied().partition(is_recipient);
         if unaddressed.is_empty() {
             return;
         }
         if let Some(subscription) = &mut self.session_mut(id).subscription {
-            subscription.pinned = owed.into_iter().collect();
+            subscription.pinned = pending.into_iter().collect();
         }
         self.unpin_events(id, unaddressed);
     }

@@ -166,10 +166,10 @@ impl GroupState {
         if ended.len() > AFFECTED_MAX {
             return Err(Refusal::Limit);
         }
-        let kept_us = revoke.kept_ms.min(REVOCATION_MS_MAX) * 1000;
+        let retention_us = revoke.kept_ms.min(REVOCATION_MS_MAX) * 1000;
         let revocation = Revocation {
             issued_s: revoke.issued_s,
-            until_us: self.log_time_us.saturating_add(kept_us),
+            until_us: self.log_time_us.saturating_add(retention_us),
         };
         self.revocations.add(revoked, revocation)?;
         for socket in ended {

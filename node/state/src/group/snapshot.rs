@@ -109,7 +109,7 @@ impl GroupState {
         out.byte(self.format());
         out.int(self.index);
         out.int(self.log_time_us);
-        out.option(self.founding.as_ref(), write_identity);
+        out.option(self.identity.as_ref(), write_identity);
         write_settings(out, self.format(), &self.settings);
         out.int(u64::from(self.feature_level));
         out.count(self.producers.len());
@@ -157,7 +157,7 @@ impl GroupState {
         let mut state = Self::new();
         state.index = from.int()?;
         state.log_time_us = from.int()?;
-        state.founding = from.option(read_identity)?;
+        state.identity = from.option(read_identity)?;
         state.settings = read_settings(&mut from, version)?;
         state.feature_level = from.int32()?;
         if state.feature_level > FEATURE_LEVEL {
@@ -203,7 +203,7 @@ impl GroupState {
 
     fn write_namespace(&self, out: &mut Writer, namespace: &Namespace) {
         out.text(&namespace.name);
-        out.position(namespace.floor);
+        out.position(namespace.low_water_mark);
         out.int(namespace.check_after_us);
         out.position(namespace.broadcasts.last_dropped);
         write_tombstones(out, &namespace.tombstones);
@@ -478,7 +478,7 @@ fn restore_event(
     is_pinned: bool,
 ) -> Result<(), SnapshotError> {
     let is_in_order = namespace.newest() < Some(event.position);
-    let has_left = event.position <= namespace.floor;
+    let has_left = event.position <= namespace.low_water_mark;
     if !is_in_order || is_pinned != has_left {
         return Err(SnapshotError::Invalid("event position"));
     }

@@ -167,8 +167,8 @@ impl SimulatedDisk {
     }
 
     /// Sets whether opening a file fails. Files that are already open keep working.
-    pub(crate) fn set_out_of_files(&self, refused: bool) {
-        self.0.lock().no_files = refused;
+    pub(crate) fn set_out_of_files(&self, is_out: bool) {
+        self.0.lock().no_files = is_out;
     }
 
     /// Blocks mutating operations, but not reads, until the guard is dropped. The guard ensures
@@ -210,8 +210,8 @@ impl SimulatedDisk {
         let state = self.0.lock();
         let mut names = state.durable_names.clone();
         // A file system journal preserves the order of directory changes.
-        let kept = random.random_range(0..=state.renaming.len());
-        for change in &state.renaming[..kept] {
+        let durable = random.random_range(0..=state.renaming.len());
+        for change in &state.renaming[..durable] {
             // The renamed file may have been created and removed earlier.
             change.apply(&mut names).ok();
         }

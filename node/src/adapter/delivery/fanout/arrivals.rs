@@ -83,13 +83,13 @@ impl<S: SocketHooks> Fanout<S> {
         start: Option<Position>,
     ) {
         match &attach.opening {
-            Opening::Connect { resume_refused } => {
-                let resume = (start, *resume_refused);
+            Opening::Connect { resume_rejection } => {
+                let resume = (start, *resume_rejection);
                 socket.send_now(&connect_frames(&socket, resume, self.replica.epoch()));
             }
-            Opening::Moved { asked } => {
+            Opening::Moved { pending_acks } => {
                 socket.forget_receipt();
-                socket.adopt_ack_requests(asked);
+                socket.adopt_ack_requests(pending_acks);
                 for event in self.recent_requests.after(socket.delivered(), socket.id) {
                     let mut encoded = Encoded::new(event, self.replica.epoch(), self.parser);
                     deliver_to(&socket, event, &mut encoded);

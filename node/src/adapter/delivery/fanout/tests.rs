@@ -85,7 +85,7 @@ fn connecting_as(
         pid: Pid([n; 16]),
         id: Some(id(n)),
         opening: Opening::Connect {
-            resume_refused: None,
+            resume_rejection: None,
         },
         reply,
     };

@@ -144,5 +144,5 @@ pub(crate) struct Frozen {
     /// The socket's events up to here were delivered.
     pub(crate) delivered: Position,
     /// The ack requests that the client has not acknowledged, oldest first.
-    pub(crate) asked: Vec<PendingAck>,
+    pub(crate) pending_acks: Vec<PendingAck>,
 }

@@ -257,10 +257,13 @@ impl LocalSocket {
             }
             Mode::Closed => return None,
         };
-        let asked = delivery.ack_requests.take();
+        let pending_acks = delivery.ack_requests.take();
         delivery.close();
         self.stopped.notify_waiters();
-        Some(Frozen { delivered, asked })
+        Some(Frozen {
+            delivered,
+            pending_acks,
+        })
     }
 
     /// Stops delivery.

@@ -234,10 +234,10 @@ fn a_question_is_answered_once_by_who_was_asked() {
 
 #[test]
 fn a_quiet_socket_freezes_with_what_it_has() {
-    let frozen = |delivered, asked: &[PendingAck]| {
+    let frozen = |delivered, pending_acks: &[PendingAck]| {
         Some(Frozen {
             delivered: at(delivered),
-            asked: asked.to_vec(),
+            pending_acks: pending_acks.to_vec(),
         })
     };
     let (live, session) = live_from(at(5), 1000);

@@ -41,9 +41,9 @@ pub(in crate::adapter) fn serve(
             });
         }
         Err(error) => {
-            let refused = Ok(response(begun(outcome_of(error))));
+            let rejection = Ok(response(begun(outcome_of(error))));
             responses
-                .try_send(refused)
+                .try_send(rejection)
                 .expect("a new queue has space for one message");
         }
     }

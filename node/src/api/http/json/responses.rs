@@ -186,10 +186,10 @@ impl From<api::RevokeResponse> for Done {
 
 impl From<api::EmitWithAckResponse> for Answers {
     fn from(answers: api::EmitWithAckResponse) -> Self {
-        let given = answers.answers.into_iter().map(|answer| Answer {
-            socket: answer.socket,
-            args: raw(answer.args),
-            attachments: encoded(&answer.attachments),
+        let given = answers.answers.into_iter().map(|ack| Answer {
+            socket: ack.socket,
+            args: raw(ack.args),
+            attachments: encoded(&ack.attachments),
         });
         Self {
             ok: true,
@@ -201,9 +201,9 @@ impl From<api::EmitWithAckResponse> for Answers {
 
 impl From<api::ServerSideEmitResponse> for ServerAnswers {
     fn from(answers: api::ServerSideEmitResponse) -> Self {
-        let given = answers.answers.into_iter().map(|answer| ServerAnswer {
-            node_id: answer.node_id,
-            args: raw(answer.args),
+        let given = answers.answers.into_iter().map(|ack| ServerAnswer {
+            node_id: ack.node_id,
+            args: raw(ack.args),
         });
         Self {
             ok: true,

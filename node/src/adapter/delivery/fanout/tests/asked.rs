@@ -21,7 +21,7 @@ fn a_socket_that_moved_here_is_asked_what_it_was_asked_on_its_way() {
     let (session, mut attached) = connecting_as(&fanout, 1, |attach| {
         let (id, request) = (7, 90);
         attach.opening = Opening::Moved {
-            asked: vec![PendingAck { id, request }],
+            pending_acks: vec![PendingAck { id, request }],
         };
     });
     let verdict = Verdict::Recovered {
@@ -112,7 +112,7 @@ fn only_our_own_requests_learn_who_is_expected() {
         Effect::Published(Arc::new(event))
     };
     entry(&mut fanout, 5, vec![asked(THEIRS)]);
-    requests.answer(number, id(1), answer());
+    requests.record_ack(number, id(1), answer());
     assert!(request.answered().now_or_never().is_none());
     entry(&mut fanout, 6, vec![asked(OURS)]);
     // Socket 9 is on another node, which dies. It is still reported as missing.

@@ -139,7 +139,7 @@ impl World {
             pid,
             id,
             opening: Opening::Connect {
-                resume_refused: None,
+                resume_rejection: None,
             },
             reply,
         };
