@@ -61,7 +61,7 @@ pub(crate) const OTHER: &str = include_str!("../certificates/other.pem");
 const KEY: &str = include_str!("../certificates/server.key");
 
 /// A TCP or TLS stream.
-pub trait Transport: AsyncRead + AsyncWrite + Unpin + Send {}
+pub(crate) trait Transport: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Transport for T {}
 
 /// A listening server.
