@@ -65,7 +65,7 @@ fn every_kind_of_key_verifies_what_it_signed_and_nothing_else() {
             .map(|(a, b)| (a.to_owned(), b.to_owned()))
             .unwrap();
         let forged = format!("{signed}.{signature}");
-        assert_eq!(check(&forged, &set, &[]).unwrap_err(), "Forged");
+        assert_eq!(check(&forged, &set, &[]).unwrap_err(), "Invalid");
     }
 }
 
@@ -154,9 +154,9 @@ fn a_refusal_says_what_is_wrong_and_nothing_of_the_token() {
         ),
         (
             json!({ "aud": { "rooms": 1 } }),
-            "its `aud` or `azp` is none",
+            "its `aud` or `azp` does not match",
         ),
-        (json!({ "aud": null }), "its `aud` or `azp` is none"),
+        (json!({ "aud": null }), "its `aud` or `azp` does not match"),
     ] {
         let mut all = claims(json!({ "aud": "rooms" }));
         for (name, value) in claims(more.clone()).as_object().unwrap() {
