@@ -1,6 +1,7 @@
 //! The [`Handler`] trait that serves a namespace, and the types that it receives and returns.
 
 use std::any::type_name;
+use std::cell::Cell;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -56,8 +57,13 @@ pub trait Handler: Send + Sync + 'static {
     /// `decide_with` calls it.
     #[doc(hidden)]
     async fn decide(&self, request: &ConnectRequest<'_>) -> Result<Admission, Unadmitted> {
-        let admitted = self.admit(request).await;
-        admitted.map_err(Unadmitted::Rejected)
+        let admitting = async {
+            match self.admit(request).await {
+                Err(_) if IS_TEMPORARY.with(Cell::get) => Err(Unadmitted::Later),
+                admitted => admitted.map_err(Unadmitted::Rejected),
+            }
+        };
+        IS_TEMPORARY.scope(Cell::new(false), admitting).await
     }
 
     /// A released form of [`Handler::decide_with`], which also cannot report a temporary failure.
@@ -68,15 +74,22 @@ pub trait Handler: Send + Sync + 'static {
     #[doc(hidden)]
     async fn admit(&self, request: &ConnectRequest<'_>) -> Result<Admission, Rejection> {
         let handler = type_name::<Self>();
-        if IN_DEFAULT_ADMIT.try_with(|outer| *outer == handler) == Ok(true) {
+        let this = (handler, std::ptr::from_ref(self).addr());
+        if IN_DEFAULT_ADMIT.try_with(|outer| *outer == this) == Ok(true) {
             tracing::error!(handler, "a handler does not implement `decide_with`");
             return Err(Rejection::internal());
         }
         let deciding = self.decide_with(request, Known::default());
-        match IN_DEFAULT_ADMIT.scope(handler, deciding).await {
+        match IN_DEFAULT_ADMIT.scope(this, deciding).await {
             Ok(decision) => Ok(decision.admission),
             Err(Unadmitted::Rejected(rejection)) => Err(rejection),
-            Err(Unadmitted::Later) => Err(Rejection::internal()),
+            Err(Unadmitted::Later) => {
+                // The variable is unset if the caller is not the default `decide`.
+                IS_TEMPORARY
+                    .try_with(|flag| flag.set(true))
+                    .unwrap_or_default();
+                Err(Rejection::internal())
+            }
         }
     }
 
@@ -121,8 +134,11 @@ pub trait Handler: Send + Sync + 'static {
 }
 
 tokio::task_local! {
-    /// The handler type whose default [`Handler::admit`] is running, to detect a cycle of defaults.
-    static IN_DEFAULT_ADMIT: &'static str;
+    /// The type and address of the handler whose default [`Handler::admit`] is running. This
+    /// detects a cycle of defaults.
+    static IN_DEFAULT_ADMIT: (&'static str, usize);
+    /// Carries [`Unadmitted::Later`] through [`Handler::admit`], whose result cannot express it.
+    static IS_TEMPORARY: Cell<bool>;
 }
 
 /// A session that ended while its client was disconnected.
@@ -364,6 +380,36 @@ mod tests {
         }
     });
     handler!(Incomplete {});
+    handler!(Overloaded {
+        async fn decide_with(
+            &self,
+            _: &ConnectRequest<'_>,
+            _: Known<'_>,
+        ) -> Result<Decision, Unadmitted> {
+            Err(Unadmitted::Later)
+        }
+    });
+
+    /// Asks another handler of the same type through the released method.
+    struct Nested(Option<Box<Nested>>);
+
+    #[async_trait]
+    impl Handler for Nested {
+        async fn decide_with(
+            &self,
+            request: &ConnectRequest<'_>,
+            _: Known<'_>,
+        ) -> Result<Decision, Unadmitted> {
+            let Some(inner) = &self.0 else {
+                return Ok(Decision::default());
+            };
+            let admitted = inner.admit(request).await;
+            admitted.map(Decision::from).map_err(Unadmitted::Rejected)
+        }
+        async fn on_connect(&self, _: &Socket) {}
+        async fn on_event(&self, _: &Socket, _: Event, _: Option<Ack>) {}
+        async fn on_disconnect(&self, _: &Socket, _: &str) {}
+    }
 
     /// Returns the identity that each of the three methods yields, or `None` for an error.
     async fn identities(handler: &dyn Handler) -> [Option<String>; 3] {
@@ -386,6 +432,28 @@ mod tests {
         let ann = ["/ann"; 3].map(|name| Some(name.to_owned()));
         assert_eq!(identities(&Current).await, ann);
         assert_eq!(identities(&Released).await, ann);
+    }
+
+    #[tokio::test]
+    async fn a_temporary_failure_stays_temporary_through_the_released_decide() {
+        let request = ConnectRequest {
+            namespace: "/",
+            auth: &Value::Null,
+            handshake: &Arc::new(handshake()),
+        };
+        let outcome = Overloaded.decide(&request).await;
+        assert!(matches!(outcome, Err(Unadmitted::Later)), "{outcome:?}");
+        let outcome = Incomplete.decide(&request).await;
+        assert!(
+            matches!(outcome, Err(Unadmitted::Rejected(_))),
+            "{outcome:?}"
+        );
+    }
+
+    #[tokio::test]
+    async fn a_handler_may_ask_another_handler_of_its_own_type() {
+        let nested = Nested(Some(Box::new(Nested(None))));
+        assert!(identities(&nested).await.iter().all(Option::is_some));
     }
 
     #[tokio::test]
