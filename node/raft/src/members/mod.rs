@@ -63,6 +63,16 @@ impl Consensus {
     /// See [`ChangeError`]. The node may remain a learner; repeating the call continues from there.
     pub async fn add_node(&self, node: &PeerAddress) -> Result<(), ChangeError> {
         let state = self.member_state().ok_or_else(not_leader)?;
+        let members = state.led_group_zero()?.membership().nodes;
+        if let Some(address) = members
+            .get(&node.id)
+            .filter(|known| **known != node.address)
+        {
+            return Err(ChangeError::Refused {
+                group: 0,
+                reason: format!("node {} is already a member, at {address}", node.id),
+            });
+        }
         self.add_learner(node.clone()).await?;
         let first = state.led_group_zero()?;
         let index = first.applied();
@@ -115,7 +125,7 @@ impl Consensus {
     }
 
     /// Removes a node, and returns after every group has committed that. This node must lead
-    /// group 0. The id is never used again.
+    /// group 0. The caller must not use the id again.
     ///
     /// The node first loses its vote in every group, and keeps running until then.
     ///

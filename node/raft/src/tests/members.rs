@@ -137,6 +137,22 @@ async fn a_change_of_leaders_is_not_taken_for_a_lost_majority() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn adding_a_member_again_does_not_change_its_address() {
+    let mut cluster = Cluster::running(3).await;
+    let leader = cluster.lasting_leader(0).await;
+    let other = crate::PeerAddress {
+        id: cluster.specs[(leader + 1) % 3].id,
+        address: "127.0.0.1:1".to_owned(),
+    };
+    let outcome = cluster.node(leader).consensus.add_node(&other).await;
+    let Err(ChangeError::Refused { reason, .. }) = outcome else {
+        panic!("{outcome:?}");
+    };
+    assert!(reason.contains("is already a member"), "{reason}");
+    cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_removal_that_leaves_no_working_majority_is_rejected() {
     let mut cluster = Cluster::running(3).await;
     let leader = cluster.lasting_leader(0).await;
