@@ -108,9 +108,9 @@ async fn list_all_nodes(
     }
     if lines.is_empty() {
         if missing.is_empty() {
-            return Ok("none".to_owned());
+            return Ok("nothing to report".to_owned());
         }
-        lines.push((0, "none on the reachable nodes".to_owned()));
+        lines.push((0, "nothing to report on the reachable nodes".to_owned()));
     }
     lines.sort();
     let lines = lines.into_iter().map(|(_, line)| line).chain(missing);

@@ -59,8 +59,8 @@ pub(super) fn run(args: &Args) -> Result<String, PolicyError> {
         permissions.map_err(|problem| invalid_flag(POLICY, format!("`{path}` {problem}")))?;
     let claims = match args.token.as_deref() {
         Some(token) => {
-            let token =
-                UnverifiedToken::read(token).map_err(|error| invalid_flag(TOKEN, error.message))?;
+            let token = UnverifiedToken::read(token)
+                .map_err(|error| invalid_flag(TOKEN, format!("is invalid: {}", error.message)))?;
             Some(token.unverified_claims().clone())
         }
         None => None,
@@ -72,7 +72,8 @@ pub(super) fn run(args: &Args) -> Result<String, PolicyError> {
     let mut output = describe_client(claims.as_ref());
     for namespace in listed {
         let grants = permissions.grants(namespace, claims.as_ref());
-        let grants = grants.map_err(|too_many| invalid_flag(TOKEN, too_many.to_string()))?;
+        let grants =
+            grants.map_err(|too_many| invalid_flag(TOKEN, format!("is invalid: {too_many}")))?;
         write!(output, "\n\n{namespace}").expect("writing to a String cannot fail");
         let Some(grants) = grants else {
             output.push_str(match permissions.lists(namespace) {
@@ -163,7 +164,7 @@ mod tests {
         assert!(other.ends_with("is not in the policy file"), "{other}");
         let opaque = run(&["--policy", path, "--token", "opaque"]).unwrap_err();
         assert!(
-            opaque.starts_with("flag --token the token is not a JWT"),
+            opaque.starts_with("flag --token is invalid: the token is not a JWT"),
             "{opaque}"
         );
         assert!(

@@ -14,10 +14,10 @@ const CLAIM: &str = "claim";
 const CLAIM_JSON: &str = "claim-json";
 /// Claims that `--claim` cannot set, each with what to use instead.
 const RESERVED_CLAIMS: [(&str, &str); 4] = [
-    ("sub", "--sub instead"),
-    ("aud", "--aud instead"),
-    ("exp", "--ttl instead"),
-    ("iat", "no iat claim; it is set to the current time"),
+    ("sub", "another claim; --sub sets this one"),
+    ("aud", "another claim; --aud sets this one"),
+    ("exp", "another claim; --ttl sets this one"),
+    ("iat", "another claim; iat is set to the current time"),
 ];
 
 /// An invalid flag of `roomcast token`.
@@ -197,7 +197,7 @@ mod tests {
             ("--claim-json=a=b", "--claim-json `a=b` is not valid JSON"),
             (
                 "--claim=exp=1",
-                "sets a reserved claim; expected: --ttl instead",
+                "sets a reserved claim; expected: another claim; --ttl sets this one",
             ),
         ] {
             let refused = run(&[&flags[..], &[more]].concat()).unwrap_err();

@@ -3,7 +3,7 @@
 use super::client::ApiClient;
 use super::error::OperatorError;
 
-/// Transfer leadership of a Raft group to another node. Send this to the current leader
+/// Transfer leadership of a Raft group to another node
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     #[command(flatten)]

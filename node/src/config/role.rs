@@ -34,7 +34,10 @@ pub(super) fn gateway_seeds(reader: &mut Reader) -> Vec<String> {
     for flag in MEMBERS_ONLY {
         if reader.explicit_text(flag).is_some() {
             let problem = "does not apply to a gateway".to_owned();
-            reader.reject(flag, (problem, "no such setting, or --role all".to_owned()));
+            reader.reject(
+                flag,
+                (problem, "this setting unset, or --role all".to_owned()),
+            );
         }
     }
     seeds(reader)

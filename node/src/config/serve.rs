@@ -235,7 +235,7 @@ impl ServeConfig {
         }
         if config.page_dir.is_some() && mode != Mode::Development {
             let problem = "is only allowed in development mode".to_owned();
-            let expected = "no page-dir, or --mode development".to_owned();
+            let expected = "page-dir unset, or --mode development".to_owned();
             reader.reject_conflict("page-dir", &["mode"], (problem, expected));
         }
         config

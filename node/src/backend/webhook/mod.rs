@@ -169,12 +169,12 @@ impl Handler for Webhook {
             )),
         };
         if let Err(refusal) = done {
-            tracing::debug!(socket = socket.id(), %refusal, "the connected webhook failed");
+            tracing::debug!(socket = socket.id(), %refusal, "the connected webhook or one of its operations failed");
             NOT_CONNECTED.count(socket.namespace(), |namespace, count| {
                 tracing::warn!(
                     namespace,
                     count,
-                    "closed connections because the connected webhook failed"
+                    "closed connections because the connected webhook or its operations failed"
                 );
             });
             socket.close_for_retry();
