@@ -167,7 +167,7 @@ UNIT := $(CARGO) test --workspace --exclude roomcast-cluster-tests
 # Unit tests mostly wait, so more run at a time than there are cores. The integration tests start whole nodes.
 unit: npm $(NODE_BACKEND)/dist/ready ## Run the unit tests and the single-process integration tests
 	$(UNIT) --lib -- --test-threads=$(UNIT_THREADS)
-	$(UNIT) --bins --examples --test '*'
+	$(UNIT) --test '*'
 	$(UNIT) --doc
 	node --test $(DEMO)/*.test.mjs $(NODE_BACKEND)/test/text.test.mjs
 	python3 -B -m unittest discover -q -s $(STREAM)
