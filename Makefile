@@ -10,8 +10,8 @@ SECONDS ?= 600
 EXAMPLES ?= 300
 TIMES ?= 10
 # How many cluster tests run at a time. Each starts three nodes; the default suits two cores.
-CLUSTER_THREADS ?= 2
-UNIT_THREADS ?= 4
+CLUSTER_THREADS ?= 4
+UNIT_THREADS ?= 6
 CARGO ?= cargo
 # Whether the static binary is built with profile-guided optimisation, as a release is.
 GUIDED ?= $(filter dist,$(MAKECMDGOALS))
