@@ -169,7 +169,8 @@ impl Handler for Webhook {
             )),
         };
         if let Err(refusal) = done {
-            tracing::debug!(socket = socket.id(), %refusal, "the connected webhook or one of its operations failed");
+            let id = socket.id();
+            tracing::debug!(socket = id, %refusal, "the connected webhook or its operations failed");
             NOT_CONNECTED.count(socket.namespace(), |namespace, count| {
                 tracing::warn!(
                     namespace,
