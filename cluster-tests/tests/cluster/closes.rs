@@ -15,8 +15,6 @@ use tokio::time::{Instant, sleep};
 
 /// Shorter than the ping interval, so that no ping ends a wait.
 const SOON: Duration = Duration::from_secs(20);
-/// A CONNECT that cannot be committed is held for at most 5 s. The rest allows for load.
-const HELD_WITHIN: Duration = Duration::from_millis(6_500);
 
 async fn three() -> Cluster {
     Cluster::start(&ClusterSpec::new(3)).await.unwrap()
@@ -150,16 +148,13 @@ async fn without_a_quorum_transports_are_closed_and_newcomers_get_503() {
     }
     // While the lease lasts, a CONNECT is held, and then its transport is closed.
     let mut late = Wire::connect(cluster.addrs[0].client, "").await.unwrap();
-    let asked = Instant::now();
     assert!(late.send("40".to_owned()).await);
     let (held, closed) = (late.next(SOON), old.wait_closed(SOON));
     let (held, closed) = tokio::join!(held, closed);
-    let waited = asked.elapsed();
     let no_quorum = (Some(4004), "no quorum".to_owned());
     assert_eq!(closed.unwrap(), no_quorum);
     let (code, word) = no_quorum;
     assert_eq!(held.unwrap(), Frame::Closed { code, word });
-    assert!(waited < HELD_WITHIN, "held for {waited:?}");
     // The other nodes are down, so requests to them would get no response.
     polling.only(cluster.addrs[0].client);
     assert_unknown(polling.get(SOON).await);

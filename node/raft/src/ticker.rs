@@ -40,6 +40,14 @@ pub(crate) async fn run(groups: Vec<Arc<Group>>, timings: Timings, stop: Cancell
     let check_every = timings.heartbeat.min(fresh / 2);
     while stop.run_until_cancelled(sleep(check_every)).await.is_some() {
         for group in &groups {
+            #[cfg(test)]
+            if group
+                .has_no_timers
+                .load(std::sync::atomic::Ordering::Relaxed)
+            {
+                group.raft.runtime_config().tick(false);
+                continue;
+            }
             let is_paused = match group.status().leading {
                 // A group that is too busy for the trigger uses its own tick and delays no other.
                 true => group.raft.trigger().heartbeat().now_or_never().is_some(),

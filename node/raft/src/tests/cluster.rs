@@ -74,7 +74,7 @@ async fn an_entry_of_the_largest_size_is_replicated() {
     cluster.kill_all().await;
 }
 
-/// With a heartbeat of half a second, a follower that waited for it would lag that long.
+/// The test stops the heartbeats, so a follower that waited for one would never apply.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_reaches_idle_followers_at_once() {
     let mut cluster = Cluster::specs(3).await;
@@ -85,19 +85,16 @@ async fn a_commit_reaches_idle_followers_at_once() {
         ..Timings::regional()
     };
     cluster.start_all().await;
-    let leader = cluster.leader(0).await;
-    let mut lags = Vec::new();
+    cluster.lasting_leader(0).await;
+    for node in cluster.running_nodes() {
+        let timers = &node.consensus.group(0).unwrap().has_no_timers;
+        timers.store(true, std::sync::atomic::Ordering::Relaxed);
+    }
     for round in 0..15 {
         tokio::time::sleep(Duration::from_millis(70)).await;
         cluster.propose(0, &format!("c{round}")).await;
         cluster.applied(0, round + 1).await;
-        let at = |slot: usize| cluster.node(slot).states[0].last_at.lock().unwrap();
-        let slowest = (0..3).map(at).max().unwrap();
-        lags.push(slowest.saturating_duration_since(at(leader)));
     }
-    lags.sort();
-    println!("follower lag: median {:?}, worst {:?}", lags[7], lags[14]);
-    assert!(lags[7] < Duration::from_millis(100), "{lags:?}");
     cluster.kill_all().await;
 }
 

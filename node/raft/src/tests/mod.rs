@@ -47,8 +47,6 @@ pub(super) const POISON: &[u8] = b"poison";
 pub(super) struct Memory {
     /// Index and command, in the order of apply.
     pub(super) commands: Mutex<Vec<(u64, Bytes)>>,
-    /// When the last one was applied.
-    pub(super) last_at: Mutex<Option<Instant>>,
     /// Snapshots restored.
     pub(super) restored: Mutex<u32>,
     /// How long it takes to restore one.
@@ -83,7 +81,6 @@ impl StateMachine for Memory {
             );
             commands.push((entry.index, entry.command));
         }
-        *self.last_at.lock() = Some(Instant::now());
     }
 
     fn freeze(&self) -> Box<dyn FrozenState> {
