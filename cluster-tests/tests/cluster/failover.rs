@@ -1,5 +1,5 @@
-//! Kills the leader repeatedly: publishes must resume, and no event may be lost. The test prints how
-//! long publishers waited, but does not judge that time.
+//! Kills the leader repeatedly: publishes must resume, and no event may be lost. The test prints
+//! how long publishers waited, but does not judge that time.
 
 use std::time::{Duration, Instant};
 

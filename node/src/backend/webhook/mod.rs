@@ -169,8 +169,11 @@ impl Handler for Webhook {
             )),
         };
         if let Err(refusal) = done {
-            let id = socket.id();
-            tracing::debug!(socket = id, %refusal, "the connected webhook or its operations failed");
+            tracing::debug!(
+                socket = socket.id(),
+                %refusal,
+                "the connected webhook or its operations failed"
+            );
             NOT_CONNECTED.count(socket.namespace(), |namespace, count| {
                 tracing::warn!(
                     namespace,
