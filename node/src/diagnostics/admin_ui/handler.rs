@@ -9,8 +9,8 @@ use super::updates::Updates;
 use crate::config::Scope;
 use crate::diagnostics::Diagnostics;
 use crate::socketio::{
-    Ack, Admission, Broadcast, ConnectRequest, Event, Handler, Io, Operation, Recovery, Rejection,
-    Socket,
+    Ack, Admission, Broadcast, ConnectRequest, Decision, Event, Handler, Io, Known, Operation,
+    Recovery, Rejection, Socket, Unadmitted,
 };
 
 /// The features that the Admin UI may offer.
@@ -57,15 +57,19 @@ fn password(auth: &Value) -> &str {
 
 #[async_trait]
 impl Handler for AdminUi {
-    async fn admit(&self, request: &ConnectRequest<'_>) -> Result<Admission, Rejection> {
+    async fn decide_with(
+        &self,
+        request: &ConnectRequest<'_>,
+        _: Known<'_>,
+    ) -> Result<Decision, Unadmitted> {
         if !self.is_granted(request.auth, Scope::Operate) {
             // The Admin UI matches on this text and shows its login form.
-            return Err(Rejection::new("invalid credentials"));
+            return Err(Unadmitted::Rejected(Rejection::new("invalid credentials")));
         }
-        Ok(Admission {
+        Ok(Decision::from(Admission {
             recovery: Recovery::Off,
             ..Admission::default()
-        })
+        }))
     }
 
     async fn on_connect(&self, socket: &Socket) {
