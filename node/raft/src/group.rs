@@ -69,9 +69,6 @@ pub(crate) struct Group {
     status: watch::Receiver<GroupStatus>,
     /// Set when a deliberate shutdown begins.
     stopping: Arc<AtomicBool>,
-    /// Set by a test to stop heartbeats and elections.
-    #[cfg(test)]
-    pub(crate) has_no_timers: AtomicBool,
     snapshot_timeout: Duration,
     /// A node that has not responded to the leader for this long cannot take over leadership.
     pub(super) lease: Duration,
@@ -171,8 +168,6 @@ impl Group {
             installs: Arc::default(),
             status,
             stopping,
-            #[cfg(test)]
-            has_no_timers: AtomicBool::new(false),
             snapshot_timeout,
             lease: config.timings.election_max,
         })

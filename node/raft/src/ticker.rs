@@ -20,16 +20,21 @@ use crate::group::Group;
 
 /// When this node last heard from the leader that it follows.
 #[derive(Debug, Default)]
-pub(crate) struct LeaderContact(Mutex<Option<Instant>>);
+pub(crate) struct LeaderContact {
+    last: Mutex<Option<Instant>>,
+    /// Set by a test to stop the group's heartbeats and elections.
+    #[cfg(test)]
+    pub(crate) has_no_timers: Mutex<bool>,
+}
 
 impl LeaderContact {
     /// Records that this node has just accepted a message from the leader.
     pub(crate) fn now(&self) {
-        *self.0.lock() = Some(Instant::now());
+        *self.last.lock() = Some(Instant::now());
     }
 
     pub(crate) fn is_within(&self, time: Duration) -> bool {
-        self.0.lock().is_some_and(|heard| heard.elapsed() < time)
+        self.last.lock().is_some_and(|heard| heard.elapsed() < time)
     }
 }
 
@@ -41,10 +46,7 @@ pub(crate) async fn run(groups: Vec<Arc<Group>>, timings: Timings, stop: Cancell
     while stop.run_until_cancelled(sleep(check_every)).await.is_some() {
         for group in &groups {
             #[cfg(test)]
-            if group
-                .has_no_timers
-                .load(std::sync::atomic::Ordering::Relaxed)
-            {
+            if *group.heard.has_no_timers.lock() {
                 group.raft.runtime_config().tick(false);
                 continue;
             }

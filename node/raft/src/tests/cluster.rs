@@ -87,8 +87,7 @@ async fn a_commit_reaches_idle_followers_at_once() {
     cluster.start_all().await;
     cluster.lasting_leader(0).await;
     for node in cluster.running_nodes() {
-        let timers = &node.consensus.group(0).unwrap().has_no_timers;
-        timers.store(true, std::sync::atomic::Ordering::Relaxed);
+        *node.consensus.group(0).unwrap().heard.has_no_timers.lock() = true;
     }
     for round in 0..15 {
         tokio::time::sleep(Duration::from_millis(70)).await;
