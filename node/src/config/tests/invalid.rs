@@ -31,7 +31,7 @@ policy-file | src | `src` cannot be read: Is a directory (os error 21) => a file
 policy-file | /dev/null | `/dev/null` has no namespace, so it would reject every client => a file \
     with
 page-dir | nowhere | `nowhere` is not a directory => an existing
-page-dir | src | is only allowed in development mode => no page-dir
+page-dir | src | is only allowed in development mode => page-dir unset
 retention | 10 | `10` is not a valid duration => a whole number and a unit (ms
 retention | 0s | `0ms` is out of range => 1s to 365d
 retention-min | 366d | `366d` is out of range => 1s to 365d
