@@ -72,8 +72,15 @@ impl Source {
 
     /// The lines before its unit tests.
     fn shipped(&self) -> impl Iterator<Item = (usize, &str)> {
-        self.code()
+        self.code().take(self.shipped_line_count())
+    }
+
+    /// The number of lines before its unit tests.
+    fn shipped_line_count(&self) -> usize {
+        let lines = self.code();
+        lines
             .take_while(|(_, line)| line.trim() != "mod tests {")
+            .count()
     }
 
     fn is_test(&self) -> bool {

@@ -26,10 +26,7 @@ fn product_code_uses_no_retired_word() {
         if source.is_test() || source.path.starts_with("cluster-tests/") {
             continue;
         }
-        let lines = source
-            .text
-            .lines()
-            .take_while(|line| line.trim() != "mod tests {");
+        let lines = source.text.lines().take(source.shipped_line_count());
         for (line, number) in lines.zip(1..) {
             // Identifiers may be released names. Prose starts at a comment or a string.
             let start = [line.find("//"), line.find('"')]
