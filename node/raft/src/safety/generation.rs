@@ -338,7 +338,7 @@ mod tests {
         fs::write(there.join(NEWEST_MARKER), "").unwrap();
         assert!(
             !start(&there, 4).barrier.is_closed(),
-            "somebody vouches for it"
+            "the operator marked this disk as the newest"
         );
         assert!(!start(&there, 4).barrier.is_closed());
         fs::rename(&here, root.path().join("c")).unwrap();
@@ -381,7 +381,7 @@ mod tests {
         fs::write(dirs[1].join(NEWEST_MARKER), "").unwrap();
         assert!(
             start(&dirs[1], 5).barrier.is_closed(),
-            "whoever vouches for it errs"
+            "the operator marked the wrong disk as the newest"
         );
 
         restarted.advance();

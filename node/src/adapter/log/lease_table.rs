@@ -112,7 +112,7 @@ mod tests {
         assert_eq!(
             level(&lease_table, &producers),
             0,
-            "another leader asks anew"
+            "a new leader collects the levels again"
         );
     }
 }

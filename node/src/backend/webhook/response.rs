@@ -67,7 +67,7 @@ mod tests {
 
     /// Frameworks send these bodies when a handler returns nothing or only reports success.
     #[test]
-    fn whoever_has_nothing_to_say_is_understood() {
+    fn an_empty_response_is_valid() {
         for nothing in ["", " \n", "null", "\u{feff}null", "{}", "\u{feff}{}"] {
             let said = read::<ConnectResponse>(nothing.as_bytes()).unwrap();
             assert!(matches!(said, ResponseBody::Contents(_)), "{nothing:?}");

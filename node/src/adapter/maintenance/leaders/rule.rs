@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_is_unfit_gets_nothing_and_gives_only_to_the_fit() {
+    fn an_unfit_node_gets_no_group_and_transfers_only_to_fit_nodes() {
         let mut sick = view([1, 1, 2, 3], 3);
         sick.eligible.remove(&3);
         assert_eq!(sick.spread(), None, "two and one");
