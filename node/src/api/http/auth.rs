@@ -9,6 +9,7 @@ use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use futures_util::FutureExt;
 use roomcast_base::logging::LogThrottle;
 use roomcast_base::metrics;
 use roomcast_core::limits;
@@ -172,13 +173,14 @@ impl ApiAuth {
         else {
             return Ok(next.run(request).await);
         };
-        let revoked = || revoked(tokens.clone(), token.clone(), rule.scope);
+        // Both directions share one future. Otherwise the request could end first, and the handler
+        // would then end the response with a successful status.
+        let revoked = revoked(tokens.clone(), token, rule.scope).shared();
         let trailers = is_grpc(&request).then(revoked_trailers);
         let path = request.uri().path().to_owned();
-        let request = request.map(|body| until(body, revoked(), None));
-        let over = revoked();
+        let request = request.map(|body| until(body, revoked.clone(), None));
         let over = async move {
-            over.await;
+            revoked.await;
             let by = &principal.name;
             tracing::info!(
                 by,

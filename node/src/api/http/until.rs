@@ -38,6 +38,8 @@ impl HttpBody for Until {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        // The body may have ended because `over` completed, so `over` is checked after the body.
+        let frame = Pin::new(&mut self.body).poll_frame(cx);
         if let Some(over) = &mut self.over
             && over.poll_unpin(cx).is_ready()
         {
@@ -46,7 +48,7 @@ impl HttpBody for Until {
             let trailers = self.trailers.take();
             return Poll::Ready(trailers.map(|trailers| Ok(Frame::trailers(trailers))));
         }
-        Pin::new(&mut self.body).poll_frame(cx)
+        frame
     }
 
     fn is_end_stream(&self) -> bool {
@@ -55,5 +57,30 @@ impl HttpBody for Until {
 
     fn size_hint(&self) -> SizeHint {
         SizeHint::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::stream;
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    /// Revocation ends the request, so the handler ends the response normally. That can happen on
+    /// another thread, at any moment during a poll.
+    #[tokio::test]
+    async fn a_body_that_ends_because_it_is_over_still_sends_the_trailers() {
+        let (end, ended) = oneshot::channel();
+        let mut end = Some(end);
+        let body = Body::from_stream(stream::poll_fn(move |_| {
+            end.take().unwrap().send(()).unwrap();
+            Poll::Ready(None::<Result<Bytes, axum::Error>>)
+        }));
+        let trailers = HeaderMap::from_iter([("grpc-status".parse().unwrap(), 16.into())]);
+        let mut body = until(body, ended.map(drop), Some(trailers.clone()));
+        let frame = std::future::poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await;
+        let frame = frame.expect("the body ended without trailers").unwrap();
+        assert_eq!(frame.into_trailers().unwrap(), trailers);
     }
 }
