@@ -179,7 +179,7 @@ clients:
   # Or a Secret of yours whose key `secrets` has what your own server signs with, a line each
   # (openssl rand -hex 32). It may change while nodes run.
   tokenSecret: ""
-  # What they may do: the text of a policy file (docs/permissions.md), best given by
+  # What they may do: the text of a policy file (docs/guides/permissions.md), best given by
   # --set-file clients.policy=policy.toml. A change reaches the nodes within a minute or two.
   policy: ""
   # Or a ConfigMap of yours whose key `policy.toml` has it.

@@ -1,4 +1,5 @@
-//! Runs HAProxy and nginx in front of the nodes, configured as in docs/operations.md, "Balancer".
+//! Runs HAProxy and nginx in front of the nodes, configured as in
+//! docs/guides/load-balancer.md, "Load balancer".
 
 use std::fs;
 use std::io;
@@ -47,7 +48,7 @@ impl Program {
 
     /// The program's configuration from the manual, completed to a whole file.
     fn configuration(self) -> io::Result<String> {
-        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations.md");
+        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides/load-balancer.md");
         let page = fs::read_to_string(page)?;
         let mark = match self {
             Self::Haproxy => "\nbackend roomcast\n",

@@ -9,7 +9,7 @@ groups:
           severity: critical
         annotations:
           summary: "a replica's state differs from that of the other nodes: acknowledged events were lost elsewhere"
-          description: "stop the node that reports this and keep its disk, then replace the node; see docs/operations.md#lost-and-old-disks"
+          description: "stop the node that reports this and keep its disk, then replace the node; see docs/guides/lost-disks.md"
       - alert: RoomcastOtherClusterIsOlder
         expr: "roomcast_other_cluster > 1"
         for: 1m
@@ -17,7 +17,7 @@ groups:
           severity: critical
         annotations:
           summary: "there are two clusters, and the nodes of the younger one have stopped serving"
-          description: "move the data directories of the younger cluster's nodes aside and restart those nodes, so that they join the older cluster; if the address was reassigned to another cluster on purpose, remove that member (`roomcast remove-node`) or seed; see docs/observing.md#two-clusters"
+          description: "move the data directories of the younger cluster's nodes aside and restart those nodes, so that they join the older cluster; if the address was reassigned to another cluster on purpose, remove that member (`roomcast remove-node`) or seed; see docs/guides/monitoring.md#two-clusters"
       - alert: RoomcastOtherCluster
         expr: "roomcast_other_cluster == 1"
         for: 1m
@@ -25,7 +25,7 @@ groups:
           severity: critical
         annotations:
           summary: "a node of another cluster responds at the address of a member or seed"
-          description: "move the data directories of the younger cluster's nodes aside and restart those nodes, so that they join the older cluster; if the address was reassigned to another cluster on purpose, remove that member (`roomcast remove-node`) or seed; see docs/observing.md#two-clusters"
+          description: "move the data directories of the younger cluster's nodes aside and restart those nodes, so that they join the older cluster; if the address was reassigned to another cluster on purpose, remove that member (`roomcast remove-node`) or seed; see docs/guides/monitoring.md#two-clusters"
       - alert: RoomcastNobodyAnswers
         expr: "absent(roomcast_ready)"
         for: 5m
@@ -33,7 +33,7 @@ groups:
           severity: critical
         annotations:
           summary: "Prometheus cannot scrape any node"
-          description: "start the nodes, or fix the network path from Prometheus to their API ports; see docs/operations.md#alerts"
+          description: "start the nodes, or fix the network path from Prometheus to their API ports; see docs/reference/alerts.md"
       - alert: RoomcastDiskStalled
         expr: "roomcast_log_stalled > 0"
         for: 1m
@@ -41,7 +41,7 @@ groups:
           severity: critical
         annotations:
           summary: "the disk is stalled: this node accepts no Raft log entries and leads no group"
-          description: "check the disk's health, and whether other processes are saturating it; see docs/disks.md"
+          description: "check the disk's health, and whether other processes are saturating it; see docs/guides/disks.md"
       - alert: RoomcastDiskFull
         expr: "roomcast_log_space_low > 0"
         for: 1m
@@ -49,7 +49,7 @@ groups:
           severity: critical
         annotations:
           summary: "the disk is nearly full: new writes are rejected"
-          description: "free space on the data directory's disk or enlarge it, or lower retention or retention-bytes; if lowering them frees no space within a minute, you must free space or enlarge the disk; see docs/operations.md#full-disks"
+          description: "free space on the data directory's disk or enlarge it, or lower retention or retention-bytes; if lowering them frees no space within a minute, you must free space or enlarge the disk; see docs/guides/disks.md#full-disks"
       - alert: RoomcastPeerDown
         expr: "roomcast_peer_up < 1"
         for: 5m
@@ -57,7 +57,7 @@ groups:
           severity: critical
         annotations:
           summary: "node {{ $labels.node }} does not respond"
-          description: "check the node's server log and restart it; if its address has changed, give the other nodes the new address; if its disk is lost, replace it with a new node; see docs/operations.md#addresses"
+          description: "check the node's server log and restart it; if its address has changed, give the other nodes the new address; if its disk is lost, replace it with a new node; see docs/guides/members.md#changing-a-nodes-address"
       - alert: RoomcastDiskInDoubt
         expr: "roomcast_disk_in_doubt > 0"
         for: 5m
@@ -65,7 +65,7 @@ groups:
           severity: critical
         annotations:
           summary: "the disk may hold outdated data: this node does not vote until it has caught up"
-          description: "wait for the node to catch up, and start any other node that does not respond; see docs/operations.md#lost-and-old-disks"
+          description: "wait for the node to catch up, and start any other node that does not respond; see docs/guides/lost-disks.md"
       - alert: RoomcastSlowPeer
         expr: "roomcast_peer_round_trip_seconds / ignoring (node) group_left roomcast_peer_round_trip_max_seconds > 1"
         for: 5m
@@ -73,7 +73,7 @@ groups:
           severity: warning
         annotations:
           summary: "round trips between nodes exceed the peer-round-trip setting: elections may fail"
-          description: "raise peer-round-trip on all nodes, or fix the network between them; see docs/observing.md#round-trips"
+          description: "raise peer-round-trip on all nodes, or fix the network between them; see docs/guides/monitoring.md#round-trips"
       - alert: RoomcastNoQuorum
         expr: "roomcast_voters_up / roomcast_voters <= 0.5"
         for: 1m
@@ -81,7 +81,7 @@ groups:
           severity: critical
         annotations:
           summary: "no quorum: at most half of the voters respond, so nothing can be published"
-          description: "start the voters that do not respond; see docs/operations.md#when-a-majority-is-lost"
+          description: "start the voters that do not respond; see docs/guides/lost-disks.md#when-a-majority-is-lost"
       - alert: RoomcastMembershipChangePending
         expr: "roomcast_membership_change_pending > 0"
         for: 5m
@@ -89,7 +89,7 @@ groups:
           severity: warning
         annotations:
           summary: "a membership change has not finished: the cluster may tolerate fewer failures"
-          description: "a change normally finishes within seconds; until it does, keep all members running and do not remove any; see docs/operations.md#members"
+          description: "a change normally finishes within seconds; until it does, keep all members running and do not remove any; see docs/guides/members.md"
       - alert: RoomcastNoLeader
         expr: "roomcast_lease_held < 1"
         for: 1m
@@ -97,7 +97,7 @@ groups:
           severity: critical
         annotations:
           summary: "this node has no lease in a group: it disconnects that group's clients"
-          description: "make sure that a majority of the voters is running and can reach each other, and that the node's disk is neither stalled nor full; see docs/operations.md#members"
+          description: "make sure that a majority of the voters is running and can reach each other, and that the node's disk is neither stalled nor full; see docs/guides/members.md"
       - alert: RoomcastNotReady
         expr: "roomcast_ready < 1"
         for: 5m
@@ -105,7 +105,7 @@ groups:
           severity: critical
         annotations:
           summary: "this node is not ready and accepts no new clients"
-          description: "run `roomcast status`, or request `/readyz` on the node's client port, to see the reason; see docs/operations.md#balancer"
+          description: "run `roomcast status`, or request `/readyz` on the node's client port, to see the reason; see docs/guides/load-balancer.md"
       - alert: RoomcastTwoVoters
         expr: "roomcast_voters == 2"
         for: 15m
@@ -113,7 +113,7 @@ groups:
           severity: warning
         annotations:
           summary: "the cluster has two voters: it stops if either one fails"
-          description: "add a third node; see docs/operations.md#members"
+          description: "add a third node; see docs/guides/members.md"
       - alert: RoomcastGatewayDown
         expr: "roomcast_gateways_lost > 0"
         for: 1m
@@ -121,7 +121,7 @@ groups:
           severity: warning
         annotations:
           summary: "a gateway does not respond: its clients get no events until they reconnect"
-          description: "restart the gateway, or fix the network between it and the members; see docs/observing.md#lost-gateways"
+          description: "restart the gateway, or fix the network between it and the members; see docs/guides/monitoring.md#lost-gateways"
       - alert: RoomcastMemoryHigh
         expr: "roomcast_memory_bytes / roomcast_memory_max_bytes > 0.9"
         for: 5m
@@ -129,7 +129,7 @@ groups:
           severity: critical
         annotations:
           summary: "memory use is above 90% of the limit"
-          description: "give the node more memory, or lower retention-bytes or retention-count; see docs/operations.md#limits"
+          description: "give the node more memory, or lower retention-bytes or retention-count; see docs/guides/sizing.md#limits"
       - alert: RoomcastSessionsNearLimit
         expr: "roomcast_sessions / roomcast_sessions_max > 0.9"
         for: 5m
@@ -137,7 +137,7 @@ groups:
           severity: critical
         annotations:
           summary: "this node is above 90% of its connection limit: at the limit, new clients must use other nodes"
-          description: "add nodes or gateways, or raise sessions-max and the open file limit; see docs/operations.md#gateways"
+          description: "add nodes or gateways, or raise sessions-max and the open file limit; see docs/guides/gateways.md"
       - alert: RoomcastBackendAway
         expr: "increase(roomcast_backend_waits_total[5m]) > 0"
         for: 1m
@@ -145,7 +145,7 @@ groups:
           severity: critical
         annotations:
           summary: "clients are waiting for a backend that is not connected"
-          description: "start the backend that serves their namespace, and check its log; see docs/grpc.md#when-no-backend-is-there"
+          description: "start the backend that serves their namespace, and check its log; see docs/reference/grpc.md#when-no-backend-is-connected"
       - alert: RoomcastNamespaceUnserved
         expr: "increase(roomcast_connects_total{result=\"no_namespace\"}[5m]) > 0 or (roomcast_connects_total{result=\"no_namespace\"} unless roomcast_connects_total{result=\"no_namespace\"} offset 5m) > 0 and on (instance) roomcast_build_info offset 5m"
         for: 1m
@@ -153,7 +153,7 @@ groups:
           severity: critical
         annotations:
           summary: "clients are rejected because no backend or handler serves their namespace: they do not reconnect automatically"
-          description: "start the namespace's backend, or correct the namespace name in the clients; see docs/grpc.md#when-no-backend-is-there"
+          description: "start the namespace's backend, or correct the namespace name in the clients; see docs/reference/grpc.md#when-no-backend-is-connected"
       - alert: RoomcastWebhookFailing
         expr: "increase(roomcast_webhooks_total{outcome=\"failed\"}[5m]) > 0 or (roomcast_webhooks_total{outcome=\"failed\"} unless roomcast_webhooks_total{outcome=\"failed\"} offset 5m) > 0 and on (instance) roomcast_build_info offset 5m"
         for: 1m
@@ -161,7 +161,7 @@ groups:
           severity: critical
         annotations:
           summary: "webhook calls to an application are failing"
-          description: "check the application's log, and whether it responds within webhook-deadline; see docs/webhooks.md"
+          description: "check the application's log, and whether it responds within webhook-deadline; see docs/guides/webhooks.md"
       - alert: RoomcastCertificateExpires
         expr: "roomcast_certificate_remaining_seconds < 604800"
         for: 1m
@@ -169,7 +169,7 @@ groups:
           severity: critical
         annotations:
           summary: "the certificate of the {{ $labels.port }} port expires within a week, or has expired"
-          description: "write a new certificate to the certificate file; the node reloads it automatically; see docs/operations.md#when-a-certificate-changes"
+          description: "write a new certificate to the certificate file; the node reloads it automatically; see docs/guides/tls.md#replacing-a-certificate"
       - alert: RoomcastPeerTlsFailing
         expr: "increase(roomcast_tls_handshakes_failed_total{port=\"peer\"}[5m]) > 10 or (roomcast_tls_handshakes_failed_total{port=\"peer\"} unless roomcast_tls_handshakes_failed_total{port=\"peer\"} offset 5m) > 10 and on (instance) roomcast_build_info offset 5m"
         for: 1m
@@ -177,7 +177,7 @@ groups:
           severity: critical
         annotations:
           summary: "TLS handshakes on the peer port are failing, from another node or an unknown host: {{ $labels.reason }}"
-          description: "compare the peer certificates of the nodes; see docs/operations.md#between-the-nodes"
+          description: "compare the peer certificates of the nodes; see docs/guides/tls.md#peer-port"
       - alert: RoomcastFileRefused
         expr: "roomcast_file_refused > 0"
         for: 1m
@@ -185,7 +185,7 @@ groups:
           severity: warning
         annotations:
           summary: "the changed file for {{ $labels.key }} is invalid: its previous contents stay in effect"
-          description: "look up the error in the node's server log, and correct the file; see docs/operations.md#settings"
+          description: "look up the error in the node's server log, and correct the file; see docs/guides/settings.md"
       - alert: RoomcastTokenProviderAway
         expr: "increase(roomcast_token_checks_total{outcome=\"later\"}[5m]) > 0 or (roomcast_token_checks_total{outcome=\"later\"} unless roomcast_token_checks_total{outcome=\"later\"} offset 5m) > 0 and on (instance) roomcast_build_info offset 5m"
         for: 5m
@@ -193,7 +193,7 @@ groups:
           severity: critical
         annotations:
           summary: "a provider of client tokens is unreachable: new clients with its tokens must wait"
-          description: "check that the nodes can reach the URLs in jwt-issuers; see docs/permissions.md#tokens"
+          description: "check that the nodes can reach the URLs in jwt-issuers; see docs/guides/permissions.md#tokens"
       - alert: RoomcastDiskFilling
         expr: "roomcast_disk_reserve_bytes / roomcast_disk_free_bytes > 0.5"
         for: 15m
@@ -201,7 +201,7 @@ groups:
           severity: warning
         annotations:
           summary: "free disk space is less than twice the reserve"
-          description: "free space on the data directory's disk before the node starts to reject writes; see docs/operations.md#full-disks"
+          description: "free space on the data directory's disk before the node starts to reject writes; see docs/guides/disks.md#full-disks"
       - alert: RoomcastTokensRefused
         expr: "increase(roomcast_token_checks_total{outcome!~\"verified|later\"}[5m]) > 10 or (roomcast_token_checks_total{outcome!~\"verified|later\"} unless roomcast_token_checks_total{outcome!~\"verified|later\"} offset 5m) > 10 and on (instance) roomcast_build_info offset 5m"
         for: 5m
@@ -209,7 +209,7 @@ groups:
           severity: warning
         annotations:
           summary: "client tokens are being rejected: {{ $labels.outcome }}"
-          description: "run `roomcast explain --refused` to list the rejections; for token_expired, have clients pass `auth` as a function that fetches a fresh token; see docs/permissions.md#tokens"
+          description: "run `roomcast explain --refused` to list the rejections; for token_expired, have clients pass `auth` as a function that fetches a fresh token; see docs/guides/permissions.md#tokens"
       - alert: RoomcastApiRefusing
         expr: "increase(roomcast_api_refusals_total[5m]) > 20 or (roomcast_api_refusals_total unless roomcast_api_refusals_total offset 5m) > 20 and on (instance) roomcast_build_info offset 5m"
         for: 1m
@@ -217,7 +217,7 @@ groups:
           severity: warning
         annotations:
           summary: "requests to the API port are being rejected: token {{ $labels.token }}, {{ $labels.reason }}"
-          description: "give the API client a token with the scope that it needs; see docs/http.md#tokens"
+          description: "give the API client a token with the scope that it needs; see docs/reference/http.md#tokens"
       - alert: RoomcastHandlerPanics
         expr: "increase(roomcast_handler_panics_total[5m]) > 0 or (roomcast_handler_panics_total unless roomcast_handler_panics_total offset 5m) > 0 and on (instance) roomcast_build_info offset 5m"
         for: 1m
@@ -225,7 +225,7 @@ groups:
           severity: warning
         annotations:
           summary: "an application handler panicked: {{ $labels.handler }}"
-          description: "look up the panic message in the node's server log; see docs/rust.md"
+          description: "look up the panic message in the node's server log; see docs/guides/rust.md"
       - alert: RoomcastLimitReached
         expr: "increase(roomcast_limits_reached_total[5m]) > 0 or (roomcast_limits_reached_total unless roomcast_limits_reached_total offset 5m) > 0 and on (instance) roomcast_build_info offset 5m"
         for: 60m
@@ -233,7 +233,7 @@ groups:
           severity: warning
         annotations:
           summary: "clients are hitting a limit: {{ $labels.limit }}"
-          description: "check whether a client is misbehaving; if none is, raise the limit; see docs/operations.md#floods"
+          description: "check whether a client is misbehaving; if none is, raise the limit; see docs/guides/rate-limits.md"
       - alert: RoomcastClientsFallBehind
         expr: "increase(roomcast_sockets_fell_behind_total[5m]) > 0"
         for: 15m
@@ -241,7 +241,7 @@ groups:
           severity: warning
         annotations:
           summary: "clients read events too slowly and have to catch up from the Raft log"
-          description: "run `roomcast explain --slow` to list the slow clients; see docs/observing.md#why-did-it-not-arrive"
+          description: "run `roomcast explain --slow` to list the slow clients; see docs/guides/monitoring.md#why-an-event-did-not-arrive"
       - alert: RoomcastSettingsDiffer
         expr: "roomcast_settings_differing > 0"
         for: 1440m
@@ -249,4 +249,4 @@ groups:
           severity: warning
         annotations:
           summary: "this node's configuration differs from the cluster settings in effect"
-          description: "run `roomcast status` to list the settings that differ, then use the same values on every node; the most recent change is in effect; see docs/operations.md#changing-settings"
+          description: "run `roomcast status` to list the settings that differ, then use the same values on every node; the most recent change is in effect; see docs/guides/settings.md#changing-settings"

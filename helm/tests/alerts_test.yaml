@@ -26,7 +26,7 @@ tests:
               description: >-
                 check the node's server log and restart it; if its address has changed, give the
                 other nodes the new address; if its disk is lost, replace it with a new node; see
-                docs/operations.md#addresses
+                docs/guides/members.md#changing-a-nodes-address
 
   - name: a group without a leader
     interval: 30s
@@ -46,7 +46,7 @@ tests:
                 this node has no lease in a group: it disconnects that group's clients
               description: >-
                 make sure that a majority of the voters is running and can reach each other, and
-                that the node's disk is neither stalled nor full; see docs/operations.md#members
+                that the node's disk is neither stalled nor full; see docs/guides/members.md
       - {alertname: RoomcastNoLeader, eval_time: 4m}
 
   - name: a disk without room
@@ -68,7 +68,7 @@ tests:
               description: >-
                 free space on the data directory's disk or enlarge it, or lower retention or
                 retention-bytes; if lowering them frees no space within a minute, you must free
-                space or enlarge the disk; see docs/operations.md#full-disks
+                space or enlarge the disk; see docs/guides/disks.md#full-disks
 
   - name: memory that is nearly used up for five minutes, by each node's own limit
     interval: 1m
@@ -92,7 +92,7 @@ tests:
                 memory use is above 90% of the limit
               description: >-
                 give the node more memory, or lower retention-bytes or retention-count; see
-                docs/operations.md#limits
+                docs/guides/sizing.md#limits
 
   - name: clients that wait for a backend, until five minutes after the last one did
     interval: 30s
@@ -110,7 +110,7 @@ tests:
                 clients are waiting for a backend that is not connected
               description: >-
                 start the backend that serves their namespace, and check its log; see
-                docs/grpc.md#when-no-backend-is-there
+                docs/reference/grpc.md#when-no-backend-is-connected
       - {alertname: RoomcastBackendAway, eval_time: 8m}
 
   - name: many tokens that are refused, not a few, nor any number of good ones
@@ -141,7 +141,7 @@ tests:
               description: >-
                 run `roomcast explain --refused` to list the rejections; for token_expired, have
                 clients pass `auth` as a function that fetches a fresh token; see
-                docs/permissions.md#tokens
+                docs/guides/permissions.md#tokens
 
   - name: a certificate in its last week
     interval: 1m
@@ -164,7 +164,7 @@ tests:
               summary: the certificate of the client port expires within a week, or has expired
               description: >-
                 write a new certificate to the certificate file; the node reloads it automatically;
-                see docs/operations.md#when-a-certificate-changes
+                see docs/guides/tls.md#replacing-a-certificate
 
   - name: two clusters, with one alert for the older and one for the younger
     interval: 1m
@@ -187,7 +187,7 @@ tests:
                 move the data directories of the younger cluster's nodes aside and restart those
                 nodes, so that they join the older cluster; if the address was reassigned to another
                 cluster on purpose, remove that member (`roomcast remove-node`) or seed; see
-                docs/observing.md#two-clusters
+                docs/guides/monitoring.md#two-clusters
       - alertname: RoomcastOtherClusterIsOlder
         eval_time: 2m
         exp_alerts:
@@ -199,7 +199,7 @@ tests:
                 move the data directories of the younger cluster's nodes aside and restart those
                 nodes, so that they join the older cluster; if the address was reassigned to another
                 cluster on purpose, remove that member (`roomcast remove-node`) or seed; see
-                docs/observing.md#two-clusters
+                docs/guides/monitoring.md#two-clusters
 
   - name: a membership change that does not finish, but not a short one
     interval: 1m
@@ -218,7 +218,7 @@ tests:
                 a membership change has not finished: the cluster may tolerate fewer failures
               description: >-
                 a change normally finishes within seconds; until it does, keep all members running
-                and do not remove any; see docs/operations.md#members
+                and do not remove any; see docs/guides/members.md
 
   - name: two voters, but not one or three
     interval: 1m
@@ -239,7 +239,7 @@ tests:
               summary: >-
                 the cluster has two voters: it stops if either one fails
               description: >-
-                add a third node; see docs/operations.md#members
+                add a third node; see docs/guides/members.md
 
   - name: a lost gateway
     interval: 1m
@@ -256,7 +256,7 @@ tests:
                 a gateway does not respond: its clients get no events until they reconnect
               description: >-
                 restart the gateway, or fix the network between it and the members; see
-                docs/observing.md#lost-gateways
+                docs/guides/monitoring.md#lost-gateways
 
   - name: a round trip above the setting, but not from a gateway
     interval: 1m
@@ -281,4 +281,4 @@ tests:
                 round trips between nodes exceed the peer-round-trip setting: elections may fail
               description: >-
                 raise peer-round-trip on all nodes, or fix the network between them; see
-                docs/observing.md#round-trips
+                docs/guides/monitoring.md#round-trips

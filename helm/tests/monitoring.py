@@ -15,7 +15,7 @@ import yaml
 from objects import Doc, of_kind
 
 TESTS = Path(__file__).parent
-METRICS = TESTS.parent.parent / "docs" / "metrics.md"
+METRICS = TESTS.parent.parent / "docs" / "reference" / "metrics.md"
 # What Prometheus adds to every series.
 ADDED = {"job", "instance", "namespace", "pod", "le"}
 
@@ -68,7 +68,7 @@ def dashboard_problems(dashboard: Doc) -> list[str]:
 
 @lru_cache(maxsize=None)
 def known() -> dict[str, set[str]]:
-    """Every series of docs/metrics.md with its labels, and what Prometheus says of alerts."""
+    """Every series of docs/reference/metrics.md with its labels, and what Prometheus says of alerts."""
     series = {"ALERTS": {"alertname", "alertstate"}}
     rows = re.findall(r"^\| `(\w+)` \| (\w+) \| ([^|]*) \|", METRICS.read_text(), re.MULTILINE)
     for name, kind, labels in rows:

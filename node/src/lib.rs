@@ -25,7 +25,7 @@
 //! # }
 //! ```
 //!
-//! `docs/rust.md` maps the API of Socket.IO's server to this one.
+//! `docs/guides/rust.md` maps the API of Socket.IO's server to this one.
 //!
 //! # Stability
 //!

@@ -1,7 +1,7 @@
 //! Offsets: log positions as clients see them, written `<epoch>.<index>.<op>` in base 36.
 //!
 //! Offsets are opaque to clients, which only store them and send them back. Each has exactly one
-//! text form, so texts can be compared for equality (docs/design.md, "Words").
+//! text form, so texts can be compared for equality (docs/internals/design.md, "Terms").
 
 use std::fmt::{self, Write as _};
 use std::str::FromStr;

@@ -1,6 +1,6 @@
 //! Tests the client protocol frame by frame: which clients are offered recovery, the packet order
-//! after a recovery, the CONNECT payload, and packets pipelined with CONNECT. docs/protocol.md
-//! lists all rules and their tests.
+//! after a recovery, the CONNECT payload, and packets pipelined with CONNECT.
+//! docs/internals/protocol.md lists all rules and their tests.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -1,5 +1,5 @@
 //! Tests that a client that leaves before its CONNECT is committed is not shown as connected
-//! (docs/design.md, "P8: exact presence").
+//! (docs/internals/design.md, "P8: exact presence").
 
 use std::time::Duration;
 

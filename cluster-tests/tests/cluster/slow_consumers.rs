@@ -1,6 +1,6 @@
 //! Tests clients that stop reading. Other clients are unaffected, nothing is lost, and a slow
-//! client is closed only when its pending events were dropped (docs/design.md, "Live and catching
-//! up").
+//! client is closed only when its pending events were dropped
+//! (docs/internals/design.md, "Live and catching up").
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 //! The library decides whether events may carry an offset. Only the JavaScript client and
 //! `roomcast-client` use the offset to recover. It is an unexpected argument for Python handlers,
 //! and it turns values into lists in Flutter. Detection runs once, during the handshake.
-//! `docs/clients.md` describes how each library behaves.
+//! `docs/guides/clients.md` describes how each library behaves.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

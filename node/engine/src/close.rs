@@ -67,8 +67,8 @@ impl CloseReason {
     ];
 
     /// Returns the WebSocket close code and reason. Codes from 4000 are specific to Roomcast
-    /// (docs/design.md, "How connections end"). When [`CloseReason::passes`] is true, only clients
-    /// that opted in receive the code.
+    /// (docs/internals/design.md, "How connections end"). When [`CloseReason::passes`] is true,
+    /// only clients that opted in receive the code.
     #[must_use]
     pub const fn websocket(self) -> (u16, &'static str) {
         match self {

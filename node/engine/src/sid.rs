@@ -1,5 +1,5 @@
 //! The Engine.IO session ID. It encodes the owning node, so that any node can forward a request to
-//! the owner without a lookup (docs/design.md, "Polling without stickiness").
+//! the owner without a lookup (docs/internals/design.md, "Polling without stickiness").
 
 use std::fmt;
 

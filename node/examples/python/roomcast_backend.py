@@ -1,6 +1,6 @@
 """What every backend does: it dials a node, takes its calls, and gives each an answer.
 
-Derive from `Backend` and write what your application does; docs/grpc.md has the rules. When a node
+Derive from `Backend` and write what your application does; docs/reference/grpc.md has the rules. When a node
 ends, the next one is dialled: sockets stay connected, and calls that were open are nobody's.
 """
 

@@ -8,7 +8,7 @@ use roomcast_core::limits::PEER_MESSAGE_BYTES_MAX;
 
 use crate::api::{StartError, Timings};
 
-/// The maximum size of the command in one entry (docs/design.md, "P11: bounded").
+/// The maximum size of the command in one entry (docs/internals/design.md, "P11: bounded").
 pub const ENTRY_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// A page of entries ends with the entry that reaches this size, so the largest entry still fits.

@@ -1,4 +1,4 @@
-//! Describes which tokens to revoke (docs/design.md, "Revocation").
+//! Describes which tokens to revoke (docs/internals/design.md, "Revocation").
 
 use std::time::Duration;
 

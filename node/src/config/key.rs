@@ -5,8 +5,8 @@
 pub enum Section {
     /// The top level: settings of this node only.
     Node,
-    /// `[cluster]`: proposed to the replicated settings, never used directly (docs/design.md,
-    /// "Settings").
+    /// `[cluster]`: proposed to the replicated settings, never used directly
+    /// (docs/internals/design.md, "Settings").
     Cluster,
     /// `[engine]`: this node's client connections.
     Engine,

@@ -118,7 +118,7 @@ keys_table! {
         "Number of seeds, counted from the start of --seeds, that bootstrap a new cluster \
          [default: all]";
     Node "policy-file" "FILE"
-        "File with the room permissions that the built-in handler enforces (docs/permissions.md)";
+        "File with the built-in handler's room permissions (docs/guides/permissions.md)";
     Node "page-dir" "DIR"
         "Directory with the npm packages of the demo page; development mode only";
     Node "webhooks" "NAMESPACE=URL,…"

@@ -17,7 +17,7 @@ pub(super) const RETENTION: RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_secs(365 * 86_400);
 
 /// The replicated settings that this node proposes. The state machine never reads them from here
-/// (docs/design.md, "Settings").
+/// (docs/internals/design.md, "Settings").
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterSettings {
     /// How long each namespace retains events, in log time.
@@ -36,8 +36,8 @@ pub struct ClusterSettings {
     pub key_window: Duration,
     /// The maximum number of idempotency keys per namespace. The oldest is evicted first.
     pub keys_max: u32,
-    /// Largest event with its attachments, in bytes; at most 4,000,000 (docs/design.md, "P11:
-    /// bounded").
+    /// Largest event with its attachments, in bytes; at most 4,000,000
+    /// (docs/internals/design.md, "P11: bounded").
     pub event_bytes_max: u32,
     /// The maximum number of rooms per socket, including the room named after its ID.
     pub rooms_per_socket_max: u32,
@@ -59,7 +59,8 @@ pub struct ClusterSettings {
     pub sessions_per_identity_policy: command::CrowdPolicy,
     /// The number of session lifecycle records that a group retains.
     pub lifecycle_records: u32,
-    /// How long an unresponsive incarnation keeps its sessions (docs/design.md, "Leases").
+    /// How long an unresponsive incarnation keeps its sessions
+    /// (docs/internals/design.md, "Leases").
     pub lease: Duration,
 }
 

@@ -123,7 +123,7 @@ mod tests {
         let mut table = String::new();
         for rule in RULES {
             let page = rule.see.split('#').next().unwrap();
-            let link = rule.see.replace("operations.md#", "#");
+            let link = format!("../{}", rule.see);
             let what = rule.what.replace(['{', '}'], "`");
             writeln!(
                 table,
@@ -134,7 +134,7 @@ mod tests {
         }
         table.push('\n');
         let from = "| alert | what is wrong | what helps |\n|---|---|---|\n";
-        check("docs/operations.md", from, "The log goes", &table);
+        check("docs/reference/alerts.md", from, "The log goes", &table);
     }
 
     #[test]
@@ -151,7 +151,7 @@ mod tests {
             writeln!(table, "| `{}` | {kind} | {labels} | {help} |", metric.name).unwrap();
         }
         let from = "| metric | kind | labels | what it tells |\n|---|---|---|---|\n";
-        check("docs/metrics.md", from, "\0", &table);
+        check("docs/reference/metrics.md", from, "\0", &table);
     }
 
     #[test]

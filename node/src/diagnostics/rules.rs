@@ -91,7 +91,7 @@ pub(crate) const RULES: &[Rule] = &[
         what: "a replica's state differs from that of the other nodes: acknowledged events were \
              lost elsewhere",
         help: "stop the node that reports this and keep its disk, then replace the node",
-        see: "operations.md#lost-and-old-disks",
+        see: "guides/lost-disks.md",
         local_effects: STOPS_NODE,
         ..rule(
             "ReplicasDiffer",
@@ -102,7 +102,7 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         what: "there are two clusters, and the nodes of the younger one have stopped serving",
         help: TWO_CLUSTERS_HELP,
-        see: "observing.md#two-clusters",
+        see: "guides/monitoring.md#two-clusters",
         effects: &["OtherCluster", "PeerDown", "NoLeader", "NotReady"],
         ..rule(
             "OtherClusterIsOlder",
@@ -113,7 +113,7 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         what: "a node of another cluster responds at the address of a member or seed",
         help: TWO_CLUSTERS_HELP,
-        see: "observing.md#two-clusters",
+        see: "guides/monitoring.md#two-clusters",
         local_effects: &["PeerDown"],
         ..rule(
             "OtherCluster",
@@ -124,14 +124,14 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         what: "Prometheus cannot scrape any node",
         help: "start the nodes, or fix the network path from Prometheus to their API ports",
-        see: "operations.md#alerts",
+        see: "reference/alerts.md",
         minutes: 5,
         ..rule("NobodyAnswers", "roomcast_ready", Condition::Absent)
     },
     Rule {
         what: "the disk is stalled: this node accepts no Raft log entries and leads no group",
         help: "check the disk's health, and whether other processes are saturating it",
-        see: "disks.md",
+        see: "guides/disks.md",
         effects: STALLS_GROUPS,
         local_effects: STOPS_NODE,
         ..rule("DiskStalled", "roomcast_log_stalled", Condition::Above(0.0))
@@ -141,7 +141,7 @@ pub(crate) const RULES: &[Rule] = &[
         help: "free space on the data directory's disk or enlarge it, or lower retention or \
              retention-bytes; if lowering them frees no space within a minute, you must free \
              space or enlarge the disk",
-        see: "operations.md#full-disks",
+        see: "guides/disks.md#full-disks",
         effects: STALLS_GROUPS,
         local_effects: &["NoLeader", "NotReady", "DiskFilling"],
         ..rule("DiskFull", "roomcast_log_space_low", Condition::Above(0.0))
@@ -150,7 +150,7 @@ pub(crate) const RULES: &[Rule] = &[
         what: "node {node} does not respond",
         help: "check the node's server log and restart it; if its address has changed, give the \
              other nodes the new address; if its disk is lost, replace it with a new node",
-        see: "operations.md#addresses",
+        see: "guides/members.md#changing-a-nodes-address",
         minutes: 5,
         effects: &["NoQuorum", "MembershipChangePending", "NoLeader"],
         ..rule("PeerDown", "roomcast_peer_up", Condition::Below(1.0))
@@ -158,7 +158,7 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         what: "the disk may hold outdated data: this node does not vote until it has caught up",
         help: "wait for the node to catch up, and start any other node that does not respond",
-        see: "operations.md#lost-and-old-disks",
+        see: "guides/lost-disks.md",
         minutes: 5,
         effects: STALLS_GROUPS,
         local_effects: STOPS_NODE,
@@ -172,7 +172,7 @@ pub(crate) const RULES: &[Rule] = &[
         level: Level::Warning,
         what: "round trips between nodes exceed the peer-round-trip setting: elections may fail",
         help: "raise peer-round-trip on all nodes, or fix the network between them",
-        see: "observing.md#round-trips",
+        see: "guides/monitoring.md#round-trips",
         minutes: 5,
         effects: STALLS_GROUPS,
         ..rule(
@@ -184,7 +184,7 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         what: "no quorum: at most half of the voters respond, so nothing can be published",
         help: "start the voters that do not respond",
-        see: "operations.md#when-a-majority-is-lost",
+        see: "guides/lost-disks.md#when-a-majority-is-lost",
         effects: STALLS_GROUPS,
         local_effects: STOPS_NODE,
         ..rule(
@@ -198,7 +198,7 @@ pub(crate) const RULES: &[Rule] = &[
         what: "a membership change has not finished: the cluster may tolerate fewer failures",
         help: "a change normally finishes within seconds; until it does, keep all members running \
              and do not remove any",
-        see: "operations.md#members",
+        see: "guides/members.md",
         minutes: 5,
         effects: &["NoLeader", "TwoVoters"],
         local_effects: &["NotReady"],
@@ -212,7 +212,7 @@ pub(crate) const RULES: &[Rule] = &[
         what: "this node has no lease in a group: it disconnects that group's clients",
         help: "make sure that a majority of the voters is running and can reach each other, and \
              that the node's disk is neither stalled nor full",
-        see: "operations.md#members",
+        see: "guides/members.md",
         local_effects: &["NotReady"],
         ..rule("NoLeader", "roomcast_lease_held", Condition::Below(1.0))
     },
@@ -220,7 +220,7 @@ pub(crate) const RULES: &[Rule] = &[
         what: "this node is not ready and accepts no new clients",
         help: "run `roomcast status`, or request `/readyz` on the node's client port, to see the \
              reason",
-        see: "operations.md#balancer",
+        see: "guides/load-balancer.md",
         minutes: 5,
         ..rule("NotReady", "roomcast_ready", Condition::Below(1.0))
     },
@@ -228,7 +228,7 @@ pub(crate) const RULES: &[Rule] = &[
         level: Level::Warning,
         what: "the cluster has two voters: it stops if either one fails",
         help: "add a third node",
-        see: "operations.md#members",
+        see: "guides/members.md",
         minutes: 15,
         ..rule("TwoVoters", "roomcast_voters", Condition::Equal(2.0))
     },
@@ -236,7 +236,7 @@ pub(crate) const RULES: &[Rule] = &[
         level: Level::Warning,
         what: "a gateway does not respond: its clients get no events until they reconnect",
         help: "restart the gateway, or fix the network between it and the members",
-        see: "observing.md#lost-gateways",
+        see: "guides/monitoring.md#lost-gateways",
         ..rule(
             "GatewayDown",
             "roomcast_gateways_lost",
@@ -246,7 +246,7 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         what: "memory use is above 90% of the limit",
         help: "give the node more memory, or lower retention-bytes or retention-count",
-        see: "operations.md#limits",
+        see: "guides/sizing.md#limits",
         minutes: 5,
         ..rule(
             "MemoryHigh",
@@ -258,7 +258,7 @@ pub(crate) const RULES: &[Rule] = &[
         what: "this node is above 90% of its connection limit: at the limit, new clients must use \
              other nodes",
         help: "add nodes or gateways, or raise sessions-max and the open file limit",
-        see: "operations.md#gateways",
+        see: "guides/gateways.md",
         minutes: 5,
         ..rule(
             "SessionsNearLimit",
@@ -269,7 +269,7 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         what: "clients are waiting for a backend that is not connected",
         help: "start the backend that serves their namespace, and check its log",
-        see: "grpc.md#when-no-backend-is-there",
+        see: "reference/grpc.md#when-no-backend-is-connected",
         ..rule(
             "BackendAway",
             "roomcast_backend_waits_total",
@@ -281,7 +281,7 @@ pub(crate) const RULES: &[Rule] = &[
         what: "clients are rejected because no backend or handler serves their namespace: they do \
              not reconnect automatically",
         help: "start the namespace's backend, or correct the namespace name in the clients",
-        see: "grpc.md#when-no-backend-is-there",
+        see: "reference/grpc.md#when-no-backend-is-connected",
         ..rule(
             "NamespaceUnserved",
             "roomcast_connects_total",
@@ -292,7 +292,7 @@ pub(crate) const RULES: &[Rule] = &[
         label: Some(("outcome", "failed")),
         what: "webhook calls to an application are failing",
         help: "check the application's log, and whether it responds within webhook-deadline",
-        see: "webhooks.md",
+        see: "guides/webhooks.md",
         ..rule(
             "WebhookFailing",
             "roomcast_webhooks_total",
@@ -302,7 +302,7 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         what: "the certificate of the {port} port expires within a week, or has expired",
         help: "write a new certificate to the certificate file; the node reloads it automatically",
-        see: "operations.md#when-a-certificate-changes",
+        see: "guides/tls.md#replacing-a-certificate",
         ..rule(
             "CertificateExpires",
             "roomcast_certificate_remaining_seconds",
@@ -314,7 +314,7 @@ pub(crate) const RULES: &[Rule] = &[
         what: "TLS handshakes on the peer port are failing, from another node or an unknown host: \
              {reason}",
         help: "compare the peer certificates of the nodes",
-        see: "operations.md#between-the-nodes",
+        see: "guides/tls.md#peer-port",
         ..rule(
             "PeerTlsFailing",
             "roomcast_tls_handshakes_failed_total",
@@ -326,7 +326,7 @@ pub(crate) const RULES: &[Rule] = &[
         level: Level::Warning,
         what: "the changed file for {key} is invalid: its previous contents stay in effect",
         help: "look up the error in the node's server log, and correct the file",
-        see: "operations.md#settings",
+        see: "guides/settings.md",
         ..rule(
             "FileRefused",
             "roomcast_file_refused",
@@ -337,7 +337,7 @@ pub(crate) const RULES: &[Rule] = &[
         label: Some(("outcome", "later")),
         what: "a provider of client tokens is unreachable: new clients with its tokens must wait",
         help: "check that the nodes can reach the URLs in jwt-issuers",
-        see: "permissions.md#tokens",
+        see: "guides/permissions.md#tokens",
         minutes: 5,
         ..rule(
             "TokenProviderAway",
@@ -349,7 +349,7 @@ pub(crate) const RULES: &[Rule] = &[
         level: Level::Warning,
         what: "free disk space is less than twice the reserve",
         help: "free space on the data directory's disk before the node starts to reject writes",
-        see: "operations.md#full-disks",
+        see: "guides/disks.md#full-disks",
         minutes: 15,
         ..rule(
             "DiskFilling",
@@ -363,7 +363,7 @@ pub(crate) const RULES: &[Rule] = &[
         what: "client tokens are being rejected: {outcome}",
         help: "run `roomcast explain --refused` to list the rejections; for token_expired, have \
              clients pass `auth` as a function that fetches a fresh token",
-        see: "permissions.md#tokens",
+        see: "guides/permissions.md#tokens",
         minutes: 5,
         ..rule(
             "TokensRefused",
@@ -375,7 +375,7 @@ pub(crate) const RULES: &[Rule] = &[
         level: Level::Warning,
         what: "requests to the API port are being rejected: token {token}, {reason}",
         help: "give the API client a token with the scope that it needs",
-        see: "http.md#tokens",
+        see: "reference/http.md#tokens",
         ..rule(
             "ApiRefusing",
             "roomcast_api_refusals_total",
@@ -386,7 +386,7 @@ pub(crate) const RULES: &[Rule] = &[
         level: Level::Warning,
         what: "an application handler panicked: {handler}",
         help: "look up the panic message in the node's server log",
-        see: "rust.md",
+        see: "guides/rust.md",
         ..rule(
             "HandlerPanics",
             "roomcast_handler_panics_total",
@@ -397,7 +397,7 @@ pub(crate) const RULES: &[Rule] = &[
         level: Level::Warning,
         what: "clients are hitting a limit: {limit}",
         help: "check whether a client is misbehaving; if none is, raise the limit",
-        see: "operations.md#floods",
+        see: "guides/rate-limits.md",
         minutes: 60,
         ..rule(
             "LimitReached",
@@ -409,7 +409,7 @@ pub(crate) const RULES: &[Rule] = &[
         level: Level::Warning,
         what: "clients read events too slowly and have to catch up from the Raft log",
         help: "run `roomcast explain --slow` to list the slow clients",
-        see: "observing.md#why-did-it-not-arrive",
+        see: "guides/monitoring.md#why-an-event-did-not-arrive",
         minutes: 15,
         ..rule(
             "ClientsFallBehind",
@@ -422,7 +422,7 @@ pub(crate) const RULES: &[Rule] = &[
         what: "this node's configuration differs from the cluster settings in effect",
         help: "run `roomcast status` to list the settings that differ, then use the same values on \
              every node; the most recent change is in effect",
-        see: "operations.md#changing-settings",
+        see: "guides/settings.md#changing-settings",
         minutes: 1440,
         ..rule(
             "SettingsDiffer",

@@ -1,5 +1,5 @@
 //! The built-in handler, which provides publish and subscribe without application code
-//! (docs/design.md, "The built-in handler").
+//! (docs/internals/design.md, "The built-in handler").
 //!
 //! - `request`: parses the arguments of clients' events.
 //! - `name`: room and event names, which may be strings or numbers.

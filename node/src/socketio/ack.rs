@@ -38,7 +38,7 @@ impl Ack {
     /// any other value becomes one.
     ///
     /// The acknowledgement is sent after all operations issued earlier on this socket have been
-    /// applied (docs/design.md, "Answers").
+    /// applied (docs/internals/design.md, "Acknowledgements").
     pub fn send<A: Serialize>(self, args: A) {
         match arguments::answer(&args) {
             Ok(Answer { data, attachments }) => self.send_raw(&data, attachments),

@@ -1,5 +1,5 @@
-//! Builders that select the recipients and the delivery class of an event (docs/design.md, "Classes
-//! of events").
+//! Builders that select the recipients and the delivery class of an event
+//! (docs/internals/design.md, "Classes of events").
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -4,8 +4,8 @@
 //! otherwise create a new one.
 //!
 //! A temporary failure is retried until a deadline, and then closes the transport. It never causes
-//! a CONNECT_ERROR, because a Socket.IO client does not retry after one (docs/design.md, "How
-//! connections end").
+//! a CONNECT_ERROR, because a Socket.IO client does not retry after one
+//! (docs/internals/design.md, "How connections end").
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -241,8 +241,8 @@ pub struct Admission {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Recovery {
     /// Clients that ask for recovery, and clients whose handshake shows that they support it,
-    /// unless they decline. The JavaScript and Roomcast clients support it. `docs/clients.md`
-    /// covers the others.
+    /// unless they decline. The JavaScript and Roomcast clients support it.
+    /// `docs/guides/clients.md` covers the others.
     #[default]
     Offered,
     /// Only clients that ask, with `auth: {recovery: true}` or with `recovery=1` in the query.

@@ -14,7 +14,7 @@ use crate::adapter::Answer;
 /// The code for a request without a known token.
 const UNAUTHENTICATED: &str = "unauthenticated";
 
-/// The machine-readable reason why an event was rejected (docs/design.md, "Refusals").
+/// The machine-readable reason why an event was rejected (docs/internals/design.md, "Errors").
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Code {
     /// The event's arguments are invalid.

@@ -1,4 +1,4 @@
-//! Revokes clients' tokens across the cluster (docs/design.md, "Revocation").
+//! Revokes clients' tokens across the cluster (docs/internals/design.md, "Revocation").
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
 //! Removes, on resume, the rooms that a client joined earlier and is no longer allowed to be in
-//! (docs/design.md, "Resume").
+//! (docs/internals/design.md, "Resume").
 //!
 //! Such a membership is erased as if it had never existed. The replay contains none of its events,
 //! not even those from before the client went away. Rooms that the server put the session in are

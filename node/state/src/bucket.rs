@@ -1,5 +1,5 @@
 //! Maps namespaces to buckets by hash, and buckets to groups by a table in the state
-//! (docs/design.md, "Groups").
+//! (docs/internals/design.md, "Groups").
 
 use roomcast_core::ids::GroupId;
 use xxhash_rust::xxh3::xxh3_64;

@@ -206,7 +206,8 @@ pub enum Verdict {
     NotRecovered(ResumeRefusal),
 }
 
-/// Why a session was not recovered. Clients receive these reasons (docs/design.md, "Resume").
+/// Why a session was not recovered. Clients receive these reasons
+/// (docs/internals/design.md, "Resume").
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ResumeRefusal {
     /// There is no such session.

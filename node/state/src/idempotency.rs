@@ -8,7 +8,7 @@ use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command::Publish;
 use xxhash_rust::xxh3::Xxh3;
 
-/// The publisher that a key belongs to (docs/design.md, "P12: once in the log").
+/// The publisher that a key belongs to (docs/internals/design.md, "P12: once in the log").
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum KeyScope {
     /// The server itself.

@@ -18,9 +18,9 @@
 //! - `codec`, `encoding`: the snapshot format.
 //!
 //! The state is a pure function of the log. It uses no clock, randomness, I/O, flags, tokio,
-//! metrics or hash order (docs/design.md, "Apply is pure"). [`GroupState::apply`] applies one entry
-//! and returns its [`Effect`]s in order, the same on every replica. Cloning the state is O(1), so
-//! readers and snapshots work on clones while apply continues.
+//! metrics or hash order (docs/internals/design.md, "Apply is pure"). [`GroupState::apply`] applies
+//! one entry and returns its [`Effect`]s in order, the same on every replica. Cloning the state is
+//! O(1), so readers and snapshots work on clones while apply continues.
 //!
 //! A session is *away* while it is disconnected but can still resume. An event is *addressed to*
 //! the sessions that were in one of its rooms at its position. It is *dropped* once it can no

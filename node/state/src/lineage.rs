@@ -1,5 +1,5 @@
 //! The logs that a restored log continues, and which of their offsets are still valid in it
-//! (docs/design.md, "Backups and clusters founded from them").
+//! (docs/internals/design.md, "Backup and restore").
 
 use crate::codec::{Reader, Writer};
 use crate::group::SnapshotError;

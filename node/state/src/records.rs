@@ -1,5 +1,5 @@
-//! Lifecycle records: the recent changes to sessions, in log order (docs/design.md, "Lifecycle
-//! records").
+//! Lifecycle records: the recent changes to sessions, in log order
+//! (docs/internals/design.md, "Lifecycle records").
 //!
 //! The records cannot be derived from the log later, because one entry can detach or expire
 //! thousands of sessions. Apply therefore writes a record along with each effect.

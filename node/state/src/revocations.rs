@@ -1,4 +1,4 @@
-//! Tokens that were revoked before their expiry (docs/design.md, "Revocation").
+//! Tokens that were revoked before their expiry (docs/internals/design.md, "Revocation").
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 //! The replicated settings: everything that apply depends on besides the log entries. A node's own
-//! flags are never read here; the node proposes them in a `Configure` command (docs/design.md,
-//! "Settings").
+//! flags are never read here; the node proposes them in a `Configure` command
+//! (docs/internals/design.md, "Settings").
 
 use std::ops::RangeInclusive;
 

@@ -1,5 +1,6 @@
-//! Durable subscribers (docs/design.md, "Durable subscribers"): named sessions that outlive the
-//! resume window. Their events are kept until they acknowledge them, within per-subscriber limits.
+//! Durable subscribers (docs/internals/design.md, "Durable subscribers"): named sessions that
+//! outlive the resume window. Their events are kept until they acknowledge them, within
+//! per-subscriber limits.
 //!
 //! An event that leaves retention, by a limit or an early drop, is *pinned* while it is addressed
 //! to a subscriber that has not acknowledged it. A pinned event stays replayable, in its rooms and

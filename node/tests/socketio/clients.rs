@@ -1,5 +1,5 @@
 //! Clients of every library, each with the handshake that it sends: who gets offsets, and what else
-//! some of them need. `docs/clients.md` has the table.
+//! some of them need. `docs/guides/clients.md` has the table.
 
 use serde_json::{Value, json};
 

@@ -1,5 +1,5 @@
-//! Who gets a `pid` and offsets: a matter of the namespace and of the client. (docs/clients.md,
-//! "Offsets".)
+//! Who gets a `pid` and offsets: a matter of the namespace and of the client.
+//! (docs/guides/clients.md, "Offsets".)
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! Durable subscribers: known by name, kept until acknowledged, ended by their limits or on
-//! purpose. (docs/design.md, "Durable subscribers".)
+//! purpose. (docs/internals/design.md, "Durable subscribers".)
 
 use roomcast::state::Settings;
 use serde_json::{Value, json};

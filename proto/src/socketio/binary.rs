@@ -31,7 +31,7 @@ pub enum Assembled {
         attachments: Vec<Bytes>,
     },
     /// An event or ack that was received completely but discarded. The sender gets `too_large`, and
-    /// the connection stays open (docs/design.md, "P11: bounded").
+    /// the connection stays open (docs/internals/design.md, "P11: bounded").
     TooLarge {
         /// The packet, without its attachments.
         packet: Packet,

@@ -13,8 +13,8 @@ use crate::socketio::packet::Packet;
 const HEAD_BYTES: usize = 80;
 
 /// Encodes an event: `42["name",…,"offset"]`, or `45<n>-[…]` with attachments. `offset` becomes the
-/// last element. Unmodified clients store it, so events without `id` have one (docs/design.md,
-/// "Offsets on every event").
+/// last element. Unmodified clients store it, so events without `id` have one
+/// (docs/internals/design.md, "Offsets on every event").
 #[must_use]
 pub fn event(
     namespace: &str,
@@ -57,7 +57,7 @@ pub fn ack(namespace: &str, id: u64, data_json: &[u8], attachments: usize) -> By
 }
 
 /// The server's CONNECT: `40{"sid":…,"pid":…,"resume":…}`. `pid` is absent when recovery is off;
-/// `resume_json` is given after every attempted resume. (docs/design.md, "Resume".)
+/// `resume_json` is given after every attempted resume. (docs/internals/design.md, "Resume".)
 #[must_use]
 pub fn connect(namespace: &str, sid: &str, pid: Option<&str>, resume_json: Option<&[u8]>) -> Bytes {
     let extra = pid.map_or(0, str::len) + resume_json.map_or(0, <[u8]>::len);

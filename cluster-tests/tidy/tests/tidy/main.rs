@@ -92,11 +92,9 @@ impl Source {
     }
 }
 
+/// Cargo runs a test in its package's directory.
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../..")
-        .canonicalize()
-        .unwrap()
+    Path::new("../..").canonicalize().unwrap()
 }
 
 fn walk(directory: &Path, found: &mut Vec<PathBuf>) {

@@ -83,7 +83,7 @@ fn is_ours(source: &Source) -> bool {
     !exempt.iter().any(|path| source.path.starts_with(path))
 }
 
-/// A pointer reads `docs/design.md, "Resume"`.
+/// A pointer reads `docs/internals/design.md, "Resume"`.
 #[test]
 fn every_pointer_of_a_comment_leads_to_a_heading() {
     let pages = pages();
@@ -104,7 +104,7 @@ fn every_pointer_of_a_comment_leads_to_a_heading() {
             let leads = match (pages.get(page), heading) {
                 (Some(headings), Some(heading)) => headings.contains(heading),
                 // Whoever is sent to the design wants to know where in it.
-                (Some(_), None) => page != "docs/design.md",
+                (Some(_), None) => page != "docs/internals/design.md",
                 (None, heading) => !page.starts_with("docs/") && heading.is_none(),
             };
             if !leads {

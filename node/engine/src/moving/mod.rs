@@ -1,5 +1,5 @@
-//! Moves a polling session to the node that received its WebSocket upgrade (docs/design.md,
-//! "Polling without stickiness").
+//! Moves a polling session to the node that received its WebSocket upgrade
+//! (docs/internals/design.md, "Polling without stickiness").
 //!
 //! - `departure`: the old owner's side.
 //! - `arrival`: the new owner's side.

@@ -1,5 +1,6 @@
-//! Forwards polling requests to the node that owns their session (docs/design.md, "Polling without
-//! stickiness"). The sid names the owner, which responds as it would to a direct request.
+//! Forwards polling requests to the node that owns their session
+//! (docs/internals/design.md, "Polling without stickiness"). The sid names the owner, which
+//! responds as it would to a direct request.
 
 use async_trait::async_trait;
 use bytes::Bytes;

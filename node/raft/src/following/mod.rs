@@ -1,4 +1,4 @@
-//! Replication to gateways (docs/design.md, "Gateways").
+//! Replication to gateways (docs/internals/design.md, "Gateways").
 //!
 //! - `feed`: the stream that a replica sends.
 //! - `followed`: a gateway's copy of one group.

@@ -1,4 +1,4 @@
-//! Membership changes (docs/design.md, "Members").
+//! Membership changes (docs/internals/design.md, "Members").
 //!
 //! - `reconcile`: the steps that leaders take automatically.
 //! - `readiness`: when a node that has started may report ready.

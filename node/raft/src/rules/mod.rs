@@ -1,6 +1,6 @@
-//! The decisions that keep a cluster one cluster (docs/design.md, "One cluster"). This module is
-//! pure: the inputs are what the disk says and what peers responded, and the output is what to do.
-//! Its tests explore every order of responses, crashes and disk losses.
+//! The decisions that keep a cluster one cluster (docs/internals/design.md, "One cluster"). This
+//! module is pure: the inputs are what the disk says and what peers responded, and the output is
+//! what to do. Its tests explore every order of responses, crashes and disk losses.
 //!
 //! - `bootstrap`: what a node with an empty data directory does.
 //! - `rejoin`: when a node may trust its disk again, and when it has been removed.

@@ -18,8 +18,8 @@
 //! - `disk`: the file system interface.
 //!
 //! All groups of a node share one WAL. It serves as both the Raft log and the event history, so
-//! each payload is written once (docs/design.md, "The log"). This module owns files, durability,
-//! recovery and disk space. It does not depend on Raft or interpret entries.
+//! each payload is written once (docs/internals/design.md, "The log"). This module owns files,
+//! durability, recovery and disk space. It does not depend on Raft or interpret entries.
 
 mod frame;
 mod segment;

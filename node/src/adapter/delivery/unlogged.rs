@@ -1,4 +1,4 @@
-//! Events that bypass the Raft log. (docs/design.md, "Classes of events".)
+//! Events that bypass the Raft log. (docs/internals/design.md, "Classes of events".)
 
 use std::collections::VecDeque;
 use std::sync::Arc;

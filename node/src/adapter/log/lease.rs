@@ -1,4 +1,4 @@
-//! This node's local view of its lease in one group. (docs/design.md, "Leases".)
+//! This node's local view of its lease in one group. (docs/internals/design.md, "Leases".)
 //!
 //! The group's leader has the authoritative lease. The local view only decides when to stop
 //! accepting work, and safety never depends on it.

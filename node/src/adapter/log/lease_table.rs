@@ -1,5 +1,5 @@
 //! The leader's in-memory record of each producer's last lease renewal and supported feature level
-//! (docs/design.md, "Leases", "Rolling updates").
+//! (docs/internals/design.md, "Leases", "Rolling updates").
 
 use std::collections::HashMap;
 use std::time::Duration;

@@ -1,5 +1,5 @@
 //! Proposes this node's operations to a group's Raft log: batched, in order, exactly once.
-//! (docs/design.md, "Producers".)
+//! (docs/internals/design.md, "Producers".)
 //!
 //! The next batch fills while earlier batches are in flight. A batch is resent until this node's
 //! own log shows its outcome, so neither a lost response nor a leader change loses or duplicates

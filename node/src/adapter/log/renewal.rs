@@ -1,5 +1,5 @@
 //! Renews this node's leases with the group leaders, and closes a group's sockets if renewal fails
-//! for too long. (docs/design.md, "Leases".)
+//! for too long. (docs/internals/design.md, "Leases".)
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

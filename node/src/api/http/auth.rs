@@ -1,5 +1,5 @@
 //! Authenticates and authorizes requests to the API port, and limits how many run at once.
-//! (docs/design.md, "Who may do what".)
+//! (docs/internals/design.md, "Authorization".)
 
 use std::net::SocketAddr;
 use std::sync::Arc;

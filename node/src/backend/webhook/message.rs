@@ -1,4 +1,4 @@
-//! The JSON of webhook requests and responses, as described in docs/webhooks.md.
+//! The JSON of webhook requests and responses, as described in docs/guides/webhooks.md.
 
 use std::borrow::Cow;
 

@@ -4,9 +4,9 @@
 //! - `room`: the members and subscribers of one room.
 //! - `diff`: the net change between two log positions.
 //!
-//! `docs/presence.md` describes the protocol. Diffs are not logged, so a client that does not read
-//! may lose some. It detects the gap from the offsets and subscribes again. A subscription ends
-//! with the socket's connection.
+//! `docs/guides/presence.md` describes the protocol. Diffs are not logged, so a client that does
+//! not read may lose some. It detects the gap from the offsets and subscribes again. A subscription
+//! ends with the socket's connection.
 //!
 //! Each node runs one task per subscribed room. The task reads the room's replicated lifecycle
 //! records, so a burst of changes costs one diff per interval, whatever its size.

@@ -1,7 +1,7 @@
 //! The connect and resume operations, which create a session or give it a new owner.
 //!
 //! A resume is decided during apply, at the position of its entry, so that every replica reaches
-//! the same verdict (docs/design.md, "Resume").
+//! the same verdict (docs/internals/design.md, "Resume").
 
 use std::sync::Arc;
 
@@ -223,7 +223,8 @@ impl GroupState {
     }
 
     /// Chooses the sessions to evict so that an identity can have one more in a namespace
-    /// (docs/design.md, "Many tabs"). `replaced` ends anyway and is not counted.
+    /// (docs/internals/design.md, "Sessions per identity"). `replaced` ends anyway and is not
+    /// counted.
     fn choose_evictions(
         &self,
         identity: Option<&str>,

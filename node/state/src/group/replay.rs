@@ -218,8 +218,8 @@ impl GroupState {
             .any(|room| session.was_in(room.as_ref(), position))
     }
 
-    /// Returns at most `limit` events of a room (docs/design.md, "Reads"). A room that never
-    /// existed gives an empty, complete page.
+    /// Returns at most `limit` events of a room (docs/internals/design.md, "Reads"). A room that
+    /// never existed gives an empty, complete page.
     #[must_use]
     pub fn room_events(
         &self,

@@ -2,9 +2,10 @@
 //! durable subscribers.
 //!
 //! An *early drop* removes an event before the retention limits would, once it is older than the
-//! minimum retention and every session of its namespace has acknowledged it (docs/design.md,
-//! "Retention"). The lowest cursor of all sessions stands in for the event's recipients, which can
-//! only keep it longer. Durable subscribers do not count, because their events are pinned.
+//! minimum retention and every session of its namespace has acknowledged it
+//! (docs/internals/design.md, "Retention"). The lowest cursor of all sessions stands in for the
+//! event's recipients, which can only keep it longer. Durable subscribers do not count, because
+//! their events are pinned.
 //!
 //! Moving a cursor triggers no check. A namespace is checked when its oldest event reaches the
 //! minimum retention. If that event is unacknowledged, the check repeats until it is acknowledged

@@ -20,7 +20,7 @@ const HELD: Quota = Quota::new(
     limits::SOCKET_ANSWERS_HELD_BYTES_MAX,
 );
 
-/// The delivery state of a socket. (docs/design.md, "Live and catching up".)
+/// The delivery state of a socket. (docs/internals/design.md, "Live and catching up".)
 ///
 /// Its positions in the group's log, near the end of a replay:
 ///

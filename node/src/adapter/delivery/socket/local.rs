@@ -190,8 +190,8 @@ impl LocalSocket {
     }
 
     /// Delivers a volatile event, stamped with the socket's delivered position. Drops it if the
-    /// transport is not writable or the socket is catching up. (docs/design.md, "Offsets on every
-    /// event".)
+    /// transport is not writable or the socket is catching up.
+    /// (docs/internals/design.md, "Offsets on every event".)
     pub(crate) fn deliver_volatile(&self, event: &mut Stamped) -> bool {
         let delivery = self.delivery.lock();
         if !delivery.is_live() || !self.session.is_writable() {

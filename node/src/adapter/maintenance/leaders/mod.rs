@@ -1,4 +1,4 @@
-//! Balances group leadership across the nodes. (docs/design.md, "Leaders".)
+//! Balances group leadership across the nodes. (docs/internals/design.md, "Leaders".)
 //!
 //! - `rule`: the pure balancing rule.
 //! - `backoff`: how long a node declines leadership after it lost an election.
