@@ -8,7 +8,7 @@ MODE ?= development
 MINUTES ?= 5
 SECONDS ?= 600
 EXAMPLES ?= 300
-TIMES ?= 10
+TIMES ?= 1
 # How many cluster tests run at a time. Each starts three nodes; the default suits two cores.
 CLUSTER_THREADS ?= 4
 UNIT_THREADS ?= 6
@@ -42,6 +42,8 @@ PYTHON2 ?= python2.7
 INTEROP_VENV := .tools/interop-venv
 NATS_VENV := .tools/nats-venv
 OTLP_VENV := .tools/otlp-venv
+MANUAL := cluster-tests/manual
+MANUAL_VENV := .tools/manual-venv
 API_VENV := .tools/api-venv
 DENY_VENV := .tools/deny-venv
 PYTHON_CHECKS := .tools/python-checks
@@ -73,12 +75,12 @@ endef
 
 .PHONY: help run example quick build test check generate lint verify fix deny unit cluster interop rust-client balancers chart e2e-k8s static \
 	guard image-files image dist page page-backend page-console page-polling page-stream picture bench peers flood restarts soak fuzz api-fuzz autobahn npm \
-	example-stream operations bench-programs release test-programs first-version
+	example-stream examples bench-programs release test-programs first-version
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 	@echo "  PORT=$(PORT) and MODE=$(MODE) for run; MINUTES=$(MINUTES) for soak and page-polling; SECONDS=$(SECONDS) for fuzz; EXAMPLES=$(EXAMPLES) for api-fuzz;"
-	@echo "  CLUSTER_THREADS=$(CLUSTER_THREADS) for test and cluster; KINDS=kill,pause for a soak with only these failures; TIMES=$(TIMES) for operations"
+	@echo "  CLUSTER_THREADS=$(CLUSTER_THREADS) for test and cluster; KINDS=kill,pause for a soak with only these failures; PAGES and TIMES=$(TIMES) for examples"
 
 run: quick $(OFFICIAL) ## Start three nodes, a load balancer and the demo page on PORT; MODE=production adds tokens
 	@echo "The address of the demo page follows; open it in two windows. Ctrl-C stops everything; data stays in roomcast-data."
@@ -90,7 +92,7 @@ example: quick $(OFFICIAL) $(EXAMPLE_VENV)/ready ## Start the same cluster with 
 	@PYTHONPATH=$(EXAMPLE_VENV)/stubs exec $(EXAMPLE)/run $(EXAMPLE_VENV)/bin/python $(PORT) \
 		$(QUICK_BIN) dev --port $(PORT) --page-dir $(DEMO)
 
-example-stream: quick $(OFFICIAL) ## Stream an AI response that continues when its node is killed (docs/streaming.md)
+example-stream: quick $(OFFICIAL) ## Stream an AI response that continues when its node is killed (docs/guides/streaming.md)
 	@.ci/need "python3 --version" python3
 	@echo "The address of the page follows; open it in two tabs. Ctrl-C stops everything."
 	@exec python3 -B $(STREAM)/start.py $(PORT) \
@@ -116,7 +118,7 @@ build: ## Build the binary
 # Without MAKEFLAGS Cargo counts the cores itself.
 test: ## Run everything that must pass before a change lands (.ci/run adds a soak)
 	@$(MAKE) -j4 MAKEFLAGS= test-programs first-version deny interop
-	@$(MAKE) -j1 unit guard cluster chart
+	@$(MAKE) -j1 unit guard cluster examples chart
 	@echo "make test: all passed"
 
 check: lint ## The fast check before a commit: Rust formatting, clippy, unit tests and the repository checks
@@ -142,9 +144,10 @@ verify: lint $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/node_modules $(NODE_BACK
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p $(SCRIPT_CHECKS)
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p $(PEER_NODE)
 	cd $(NODE_BACKEND) && npm run --silent lint
-	$(PYTHON_CHECKS)/bin/ruff check --quiet --line-length 110 $(EXAMPLE) $(STREAM)
+	$(PYTHON_CHECKS)/bin/ruff check --quiet --line-length 110 $(EXAMPLE) $(STREAM) $(MANUAL)
 	$(PYTHON_CHECKS)/bin/mypy --strict --ignore-missing-imports --no-error-summary $(EXAMPLE)
 	$(PYTHON_CHECKS)/bin/mypy --strict --no-error-summary $(STREAM)
+	$(PYTHON_CHECKS)/bin/mypy --strict --no-error-summary $(MANUAL)/run.py
 
 $(PYTHON_CHECKS)/ready: .ci/python-requirements.txt
 	$(install-venv)
@@ -179,7 +182,16 @@ guard: ## Count the instructions of hot paths; none may grow by 10%. WRITE=1 rec
 cluster: build first-version interop ## Tests with real nodes, real clients and kill -9; ONLY=resume:: selects tests
 	ROOMCAST_BIN=$(BIN) CARGO="$(CARGO)" .ci/cluster $(CLUSTER_THREADS) $(ONLY)
 
-interop: $(INTEROP)/node_modules $(INTEROP_VENV)/ready $(API_VENV)/ready $(EXAMPLE_VENV)/ready $(OTLP_VENV)/ready $(NODE_BACKEND)/dist/ready rust-client balancers ## Install the third-party clients and load balancers that the tests use
+examples: build first-version interop ## Execute the manual's code blocks; PAGES=docs/guides/tls.md selects pages
+	@.ci/need "PATH=\$$PATH:/usr/sbin && ip -V && curl -V && openssl version && jq -V" iproute2 curl openssl jq
+	$(MANUAL_VENV)/bin/python -B -m unittest discover -q -s $(MANUAL)
+	$(MANUAL_VENV)/bin/python -B $(MANUAL)/run.py --bin $(BIN) --jobs $(CLUSTER_THREADS) --times $(TIMES) $(PAGES)
+
+$(MANUAL_VENV)/ready: $(MANUAL)/requirements.txt
+	$(install-venv)
+	@touch $@
+
+interop: $(INTEROP)/node_modules $(INTEROP_VENV)/ready $(API_VENV)/ready $(EXAMPLE_VENV)/ready $(OTLP_VENV)/ready $(MANUAL)/node_modules $(MANUAL_VENV)/ready $(NODE_BACKEND)/dist/ready rust-client balancers ## Install the third-party clients and load balancers that the tests use
 
 # The package @roomcast/backend, which its examples use as their dependency.
 $(NODE_BACKEND)/dist/ready: $(wildcard $(NODE_BACKEND)/src/*.ts proto/proto/*.proto) $(NODE_BACKEND)/build.mjs \
@@ -279,9 +291,9 @@ page-polling: build $(DEMO)/node_modules ## A long-polling chat in Chromium for 
 	@.ci/need "chromium --version" chromium
 	cd $(DEMO) && node polling.mjs --bin $(BIN) --minutes $(MINUTES)
 
-picture: build $(DEMO)/node_modules ## Play the demo, and take README's picture (docs/page.png)
+picture: build $(DEMO)/node_modules ## Play the demo, and take README's picture (docs/images/page.png)
 	@.ci/need "chromium --version" chromium
-	cd $(DEMO) && node screenshot.mjs --bin $(BIN) --kill --out $(CURDIR)/docs/page.png
+	cd $(DEMO) && node screenshot.mjs --bin $(BIN) --kill --out $(CURDIR)/docs/images/page.png
 
 bench: $(if $(GUIDED),static bench-programs,release) $(NATS_VENV)/ready $(if $(PEERS),peers) ## Run the benchmarks; PEERS=1 adds other servers, ONLY=rooms selects one, GUIDED=1 uses the release build
 	ulimit -n hard && ROOMCAST_BIN=$(if $(GUIDED),$(STATIC_BIN),$(RELEASE_BIN)) NATS_SERVER=$(NATS_VENV)/bin/nats-server \
@@ -310,9 +322,6 @@ $(NATS_VENV)/ready: $(INTEROP)/nats-requirements.txt
 soak: $(INTEROP)/node_modules ## Inject random faults and membership changes for MINUTES; no event may be lost, duplicated or reordered
 	$(CARGO) build -p roomcast -p roomcast-cluster-tests --bins
 	ROOMCAST_BIN=$(BIN) MINUTES=$(MINUTES) $(TARGET)/debug/soak
-
-operations: build ## Run the commands of docs/operations.md as printed, TIMES in a row
-	ROOMCAST_BIN=$(BIN) ROUNDS=$(TIMES) $(CARGO) test -p roomcast-cluster-tests --test cluster operations::the -- --nocapture
 
 fuzz: ## Fuzz every decoder, one after the other, SECONDS each (proto/fuzz/README.md)
 	@$(CARGO) fuzz --version >/dev/null 2>&1 \

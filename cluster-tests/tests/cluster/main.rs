@@ -37,7 +37,6 @@ mod no_leader;
 mod node_backend;
 mod observing;
 mod old_disk;
-mod operations;
 mod partitions;
 mod polling;
 mod presence;

@@ -1,0 +1,165 @@
+"""Executes the examples of the manual. Each page runs in one Bash, in an empty directory."""
+
+import argparse
+import contextlib
+import os
+import re
+import shlex
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from page import ROOT, PageError, Step, steps
+
+HERE = Path(__file__).resolve().parent
+PAGES = ("README.md", "docs/**/*.md", "helm/README.md", "client-sdk/README.md", "client-sdk/*/README.md")
+# A page that takes longer than this is considered to hang.
+PAGE_SECONDS_MAX = 600
+TAIL_LINES = 20
+# The ports that the examples use. They matter only where network namespaces are unavailable.
+PORTS = [first + offset for first in (3000, 4000, 5000) for offset in range(20)]
+
+
+def find_isolation() -> list[str]:
+    """Returns a command prefix that gives a program its own loopback network, or an empty list."""
+    loopback = ["sh", "-c", 'PATH=$PATH:/usr/sbin:/sbin ip link set lo up && exec "$@"', "sh"]
+    for user in ([], ["--map-root-user"]):
+        prefix = ["unshare", "--net", *user, *loopback]
+        with contextlib.suppress(FileNotFoundError):
+            if subprocess.run([*prefix, "true"], capture_output=True, check=False).returncode == 0:
+                return prefix
+    return []
+
+
+def require_free_ports() -> None:
+    """Exits if an example could reach a server that it did not start."""
+    for port in PORTS:
+        with socket.socket() as listener:
+            listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            try:
+                listener.bind(("127.0.0.1", port))
+            except OSError:
+                sys.exit(f"examples: port {port} is in use, and network namespaces are unavailable")
+
+
+def command(step: Step, file: Path) -> str:
+    """Returns the Bash command for a step whose text is in `file`."""
+    text, log, name = shlex.quote(str(file)), shlex.quote(f"{file}.log"), shlex.quote(step.argument)
+    match step.kind:
+        case "run":
+            return f"OUTPUT={log}; source {text} > {log} 2>&1"
+        case "test":
+            return f"source {text} > {log} 2>&1"
+        case "background":
+            return f"source {text} > {name}.log 2>&1 & echo $! > {name}.pid"
+        case "output":
+            output = f"{name}.log" if step.argument else '"$OUTPUT"'
+            lines = [line.strip() for line in step.text.splitlines() if line.strip()]
+            patterns = [".*".join(re.escape(part) for part in line.split("…")) for line in lines]
+            return "\n".join(f"eventually grep -qP -- {shlex.quote(each)} {output}" for each in patterns)
+        case _:
+            redirect = ">>" if step.kind == "append" else ">"
+            return f'mkdir -p "$(dirname {name})"; cat {text} {redirect} {name}'
+
+
+def write_script(found: list[Step], folder: Path) -> Path:
+    """Writes the steps and a script that runs them. The script records each step that it starts."""
+    lines = ["set -e -o pipefail", f"source {shlex.quote(str(HERE / 'functions.sh'))}"]
+    for index, step in enumerate(found):
+        file = folder / f"step{index}"
+        file.write_text(step.text)
+        lines += [f"echo {index} > {shlex.quote(str(folder / 'current'))}", command(step, file)]
+    lines.append(f"touch {shlex.quote(str(folder / 'finished'))}")
+    script = folder / "script"
+    script.write_text("\n".join(lines) + "\n")
+    return script
+
+
+def report(found: list[Step], folder: Path, what: str) -> str:
+    """Describes the step that failed, after the ends of the logs."""
+    index = int((folder / "current").read_text())
+    logs = sorted((folder / "work").rglob("*.log"))
+    logs += [folder / f"step{each}.log" for each in range(max(0, index - 2), index + 1)]
+    text = ""
+    for log in (*logs, folder / "shell.log"):
+        if log.is_file() and (lines := log.read_text(errors="replace").splitlines()):
+            text += f"--- {log.name}\n" + "\n".join(lines[-TAIL_LINES:]) + "\n"
+    return f"{text}--- {found[index].location} {what}:\n{found[index].text}"
+
+
+def run_page(page: Path, binary: Path, isolation: list[str]) -> str | None:
+    """Runs the page's steps and ends all processes that they started. Returns a failure report."""
+    try:
+        found = steps(page)
+    except (PageError, OSError) as error:
+        return f"{error}\n"
+    if not found:
+        return None
+    if not isolation:
+        require_free_ports()
+    started = time.monotonic()
+    with tempfile.TemporaryDirectory(prefix="manual-", ignore_cleanup_errors=True) as name:
+        folder = Path(name)
+        for directory in ("work", "bin", "home"):
+            (folder / directory).mkdir()
+        (folder / "bin/roomcast").symlink_to(binary)
+        (folder / "node_modules").symlink_to(HERE / "node_modules")
+        path = [folder / "bin", HERE / "bin", Path(sys.executable).parent, os.environ["PATH"], "/usr/sbin"]
+        environment = {
+            "PATH": ":".join(map(str, path)),
+            "HOME": str(folder / "home"),
+            "REPOSITORY": str(ROOT),
+            "LANG": "C.UTF-8",
+            "PYTHONUNBUFFERED": "1",
+            "PYTHONDONTWRITEBYTECODE": "1",
+        }
+        with (folder / "shell.log").open("w") as log:
+            shell = subprocess.Popen(
+                [*isolation, "bash", write_script(found, folder)],
+                cwd=folder / "work",
+                env=environment,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
+        what = "failed"
+        try:
+            shell.wait(PAGE_SECONDS_MAX)
+        except subprocess.TimeoutExpired:
+            what = "hangs"
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(shell.pid, signal.SIGKILL)
+            shell.wait()
+        if not (folder / "finished").exists():
+            return report(found, folder, what)
+    print(f"ok {time.monotonic() - started:4.0f} s  {os.path.relpath(page, ROOT)}", flush=True)
+    return None
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--bin", type=Path, required=True, help="the roomcast binary")
+    parser.add_argument("--jobs", type=int, default=1, help="how many pages run at a time")
+    parser.add_argument("--times", type=int, default=1, help="how often each page runs")
+    parser.add_argument("pages", type=Path, nargs="*", help="default: the whole manual")
+    options = parser.parse_args()
+    manual = [page for pattern in PAGES for page in sorted(ROOT.glob(pattern))]
+    pages = [page.resolve() for page in options.pages or manual if "node_modules" not in page.parts]
+    binary, isolation = options.bin.resolve(strict=True), find_isolation()
+    with ThreadPoolExecutor(options.jobs if isolation else 1) as pool:
+        reports = pool.map(lambda page: run_page(page, binary, isolation), pages * options.times)
+        failures = [each for each in reports if each]
+    if failures:
+        sys.exit("\n".join(failures) + f"\nexamples: {len(failures)} pages failed")
+    print(f"examples: {len(pages)} pages passed")
+
+
+if __name__ == "__main__":
+    main()

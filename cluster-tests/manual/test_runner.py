@@ -1,0 +1,49 @@
+"""Checks that the runner fails for every kind of wrong example."""
+
+import tempfile
+import unittest
+from pathlib import Path
+
+from run import find_isolation, run_page
+
+ISOLATION = find_isolation()
+
+
+def failure(text):
+    with tempfile.TemporaryDirectory() as folder:
+        page = Path(folder) / "page.md"
+        page.write_text(text)
+        return run_page(page, Path("/bin/true"), ISOLATION)
+
+
+class Runner(unittest.TestCase):
+    def test_blocks_share_files_and_variables(self):
+        self.assertIsNone(failure(
+            "<!-- file: a/b.py -->\n```python\nprint(1)\n```\n"
+            "<!-- append: a/b.py -->\n```python\nprint('two (2)')\n```\n"
+            "1. A list:\n   ```sh\n   x=5\n   python3 a/b.py\n   ```\n"
+            "<!-- output -->\n```text\n1\nt… (2)\n```\n"
+            "<!-- background: job -->\n```sh\necho $x; sleep 1000\n```\n"
+            "<!-- test\nawait_text 5 job.log\n-->\n"
+        ))
+
+    def test_wrong_pages_fail(self):
+        impatient = '<!-- test\neventually() { "$@"; }\n-->\n'
+        for text, expected in [
+            ("```sh\ntrue\n```\n```sh\nfalse\ntrue\n```\n", "page.md:4 failed"),
+            ("```sh\nfalse | cat\n```\n", "page.md:1 failed"),
+            ("```sh\nexit 0\n```\n", "page.md:1 failed"),
+            ("<!-- test\nfails true\n-->\n", "expected to fail"),
+            (impatient + "```sh\necho a\n```\n<!-- output -->\n```\nb\na\n```\n", "page.md:8 failed"),
+            ("```sh\nnpm install no-such-package\n```\n", "add no-such-package"),
+            ("```js\nrun()\n```\n", "is not executed"),
+            ("<!-- file: a.mjs -->\n```js\nrun()\n```\n", "no command runs a.mjs"),
+            ("<!-- source: LICENSE -->\n```rust\nfn main() {}\n```\n", "not an excerpt"),
+            ("<!-- skip -->\n```sh\nfalse\n```\n", "needs an argument"),
+            ("<!-- skip: reason -->\nText.\n```sh\nfalse\n```\n", "expected a code block"),
+            ("<!-- flie: a -->\n", "not a known directive"),
+            ("<!-- include: page.md -->\n", "includes itself"),
+            ("```sh\ntrue\n", "no closing"),
+        ]:
+            with self.subTest(text):
+                self.assertIn(expected, failure(text) or "")
