@@ -185,7 +185,8 @@ cluster: build first-version interop ## Tests with real nodes, real clients and 
 examples: build first-version interop ## Execute the manual's code blocks; PAGES=docs/guides/tls.md selects pages
 	@.ci/need "PATH=\$$PATH:/usr/sbin && ip -V && curl -V && openssl version && jq -V" iproute2 curl openssl jq
 	$(MANUAL_VENV)/bin/python -B -m unittest discover -q -s $(MANUAL)
-	$(MANUAL_VENV)/bin/python -B $(MANUAL)/run.py --bin $(BIN) --jobs $(CLUSTER_THREADS) --times $(TIMES) $(PAGES)
+	ROOMCAST_RELEASED_BIN=$$(.ci/released) \
+		$(MANUAL_VENV)/bin/python -B $(MANUAL)/run.py --bin $(BIN) --jobs $(CLUSTER_THREADS) --times $(TIMES) $(PAGES)
 
 $(MANUAL_VENV)/ready: $(MANUAL)/requirements.txt
 	$(install-venv)

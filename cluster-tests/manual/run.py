@@ -114,6 +114,8 @@ def run_page(page: Path, binary: Path, isolation: list[str]) -> str | None:
             "PATH": ":".join(map(str, path)),
             "HOME": str(folder / "home"),
             "REPOSITORY": str(ROOT),
+            "ROOMCAST_BIN": str(binary),
+            "ROOMCAST_RELEASED_BIN": os.environ.get("ROOMCAST_RELEASED_BIN", ""),
             "LANG": "C.UTF-8",
             "PYTHONUNBUFFERED": "1",
             "PYTHONDONTWRITEBYTECODE": "1",
