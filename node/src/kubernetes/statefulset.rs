@@ -153,7 +153,7 @@ fn members(adapter: &Adapter) -> Vec<Member> {
 struct Surplus {
     /// This node is one of them.
     has_own: bool,
-    /// Other members that respond. They leave by themselves.
+    /// Other members that respond. They leave automatically.
     up: Vec<NodeId>,
     /// Other members that do not respond.
     down: Vec<NodeId>,

@@ -34,7 +34,33 @@ const FOREIGN: [&str; 3] = [
     "sessions_per_identity_policy",
 ];
 
-fn pages() -> Vec<Source> {
+/// The links into `docs/` that release b9a3b6e prints in alerts, `status` and `--help`.
+const RELEASED_LINKS: [&str; 22] = [
+    "disks.md",
+    "grpc.md#when-no-backend-is-there",
+    "http.md#tokens",
+    "observing.md#why-did-it-not-arrive",
+    "operations.md#addresses",
+    "operations.md#alerts",
+    "operations.md#balancer",
+    "operations.md#between-the-nodes",
+    "operations.md#changing-settings",
+    "operations.md#floods",
+    "operations.md#full-disks",
+    "operations.md#gateways",
+    "operations.md#limits",
+    "operations.md#lost-and-old-disks",
+    "operations.md#members",
+    "operations.md#settings",
+    "operations.md#when-a-certificate-changes",
+    "operations.md#when-a-majority-is-lost",
+    "permissions.md",
+    "permissions.md#tokens",
+    "rust.md",
+    "webhooks.md",
+];
+
+pub(super) fn pages() -> Vec<Source> {
     let mut pages = files(&["md"]);
     pages.retain(|page| !page.path.starts_with(FROZEN));
     assert!(pages.len() > 10, "the pages are elsewhere");
@@ -129,33 +155,64 @@ fn nothing_points_to_a_section_by_its_number() {
     expect_none(&old.collect::<Vec<_>>());
 }
 
+/// Whether `link` names an existing file and heading, seen from the page at `from`.
+fn leads_somewhere(pages: &[Source], from: &str, link: &str) -> bool {
+    let (file, place) = link.split_once('#').unwrap_or((link, ""));
+    let path = match file {
+        "" => root().join(from),
+        file => root().join(from).with_file_name(file),
+    };
+    path.canonicalize().is_ok_and(|path| {
+        let root = root();
+        let target = pages.iter().find(|page| root.join(&page.path) == path);
+        let mut anchors = target.iter().flat_map(|page| headings(page)).map(anchor);
+        place.is_empty() || anchors.any(|anchor| anchor == place)
+    })
+}
+
 #[test]
 fn every_link_of_a_page_leads_somewhere() {
     let pages = pages();
     let mut complaints = Vec::new();
     for page in &pages {
-        let folder = Path::new(&page.path).parent().unwrap();
         for link in page.text.split("](").skip(1) {
             let link = link.split(')').next().unwrap_or_default();
-            if link.contains(':') {
-                continue;
-            }
-            let (file, place) = link.split_once('#').unwrap_or((link, ""));
-            let path = match file {
-                "" => root().join(&page.path),
-                file => root().join(folder).join(file),
-            };
-            let known = path.canonicalize().is_ok_and(|path| {
-                let target = pages.iter().find(|page| root().join(&page.path) == path);
-                let mut anchors = target.iter().flat_map(|page| headings(page)).map(anchor);
-                place.is_empty() || anchors.any(|anchor| anchor == place)
-            });
-            if !known {
+            if !link.contains(':') && !leads_somewhere(&pages, &page.path, link) {
                 complaints.push(format!("{}: {link} leads nowhere", page.path));
             }
         }
     }
     expect_none(&complaints);
+}
+
+#[test]
+fn every_link_that_a_release_prints_leads_somewhere() {
+    let pages = pages();
+    let broken = RELEASED_LINKS
+        .iter()
+        .filter(|link| !leads_somewhere(&pages, "docs/README.md", link))
+        .map(|link| format!("docs/{link} leads nowhere"));
+    expect_none(&broken.collect::<Vec<_>>());
+}
+
+#[test]
+fn only_the_internals_pages_name_tests() {
+    let sources = sources();
+    let tests = tests(&sources);
+    let mut complaints = Vec::new();
+    for page in pages() {
+        if page.path.starts_with("docs/") && !page.path.starts_with("docs/internals/") {
+            let named =
+                words(&page.text, "_").filter(|word| is_claim(word) && tests.contains(word));
+            complaints.extend(named.map(|test| format!("{} names the test {test}", page.path)));
+        }
+    }
+    expect_none(&complaints);
+}
+
+/// A test's name is a sentence. Few other words have as many underscores.
+fn is_claim(word: &str) -> bool {
+    word.matches('_').count() >= 3 && !word.contains(char::is_uppercase)
 }
 
 /// Names of all functions that are tests.
@@ -195,8 +252,7 @@ fn every_test_and_metric_that_a_page_names_exists() {
                 && !CRATES.iter().any(|(name, _)| *name == word)
             {
                 true => metrics.contains(&format!("\"{word}\"")),
-                // A test's name is a claim: no other word has as many underscores.
-                false if word.matches('_').count() < 3 || word.contains(char::is_uppercase) => true,
+                false if !is_claim(word) => true,
                 false => tests.contains(word) || is_key(word) || FOREIGN.contains(&word),
             };
             found += usize::from(tests.contains(word));
