@@ -11,6 +11,8 @@ COPY --from=build --chown=65532:65532 /src/dist/image/data /var/lib/roomcast
 LABEL org.opencontainers.image.title=roomcast
 LABEL org.opencontainers.image.licenses=Apache-2.0
 ENV PATH=/usr/local/bin
+# The load balancer of `roomcast dev` must be reachable through a published port. `roomcast serve` ignores this variable.
+ENV ROOMCAST_BIND=0.0.0.0
 USER 65532:65532
 WORKDIR /var/lib/roomcast
 EXPOSE 3000 4000 5000

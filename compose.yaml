@@ -1,0 +1,67 @@
+# Three nodes in development mode behind a load balancer (docs/start/installation.md, "Docker Compose").
+# Development mode accepts every client and every API caller, so all ports are published on 127.0.0.1 only.
+name: roomcast
+
+x-settings: &settings
+  ROOMCAST_MODE: development
+  ROOMCAST_DATA_DIR: /var/lib/roomcast/node
+  ROOMCAST_CLIENT_ADDR: 0.0.0.0:3000
+  ROOMCAST_API_ADDR: 0.0.0.0:4000
+  ROOMCAST_PEER_ADDR: 0.0.0.0:5000
+  ROOMCAST_INITIAL_CLUSTER: 1=node1:5000,2=node2:5000,3=node3:5000
+
+x-node: &node
+  image: ${ROOMCAST_IMAGE:-roomcast:0.2.0}
+  command: [serve]
+  read_only: true
+  restart: unless-stopped
+  # A node drains its clients for up to 25 s before it exits.
+  stop_grace_period: 40s
+  healthcheck:
+    # The image has no shell and no curl, so the binary connects to its own node as a client.
+    test: [CMD, roomcast, check, --namespace, /healthcheck, --refusal-is-an-answer]
+    interval: 10s
+    timeout: 10s
+    retries: 3
+    start_period: 60s
+
+services:
+  node1:
+    <<: *node
+    environment:
+      <<: *settings
+      ROOMCAST_NODE_ID: 1
+    ports: ["127.0.0.1:4001:4000"]
+    volumes: ["node1:/var/lib/roomcast"]
+
+  node2:
+    <<: *node
+    environment:
+      <<: *settings
+      ROOMCAST_NODE_ID: 2
+    ports: ["127.0.0.1:4002:4000"]
+    volumes: ["node2:/var/lib/roomcast"]
+
+  node3:
+    <<: *node
+    environment:
+      <<: *settings
+      ROOMCAST_NODE_ID: 3
+    ports: ["127.0.0.1:4003:4000"]
+    volumes: ["node3:/var/lib/roomcast"]
+
+  # It checks the nodes itself, so it does not wait for them to start.
+  load-balancer:
+    image: docker.io/library/haproxy:3.2
+    command: [haproxy, -f, /usr/local/etc/haproxy/haproxy.cfg]
+    read_only: true
+    restart: unless-stopped
+    # The image's own stop signal would wait for every WebSocket to close.
+    stop_signal: SIGTERM
+    ports: ["127.0.0.1:3000:3000"]
+    volumes: ["./compose/haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro"]
+
+volumes:
+  node1:
+  node2:
+  node3:
