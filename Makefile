@@ -14,7 +14,7 @@ CLUSTER_THREADS ?= 4
 UNIT_THREADS ?= 6
 CARGO ?= cargo
 # Whether the static binary is built with profile-guided optimisation, as a release is.
-GUIDED ?= $(filter dist,$(MAKECMDGOALS))
+GUIDED ?= $(filter dist dist-platform,$(MAKECMDGOALS))
 override GUIDED := $(filter-out 0,$(GUIDED))
 
 TARGET := $(abspath $(or $(CARGO_TARGET_DIR),target))
@@ -44,6 +44,8 @@ NATS_VENV := .tools/nats-venv
 OTLP_VENV := .tools/otlp-venv
 MANUAL := cluster-tests/manual
 MANUAL_VENV := .tools/manual-venv
+SITE := .ci/site
+SITE_VENV := .tools/site-venv
 API_VENV := .tools/api-venv
 DENY_VENV := .tools/deny-venv
 PYTHON_CHECKS := .tools/python-checks
@@ -55,16 +57,6 @@ PEER_RUST := cluster-tests/peers/socketioxide
 # Socket.IO applications in Node.js.
 NODE_BACKEND := client-sdk/node-backend
 
-VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
-HOST = $(shell rustc -vV | sed -n 's/^host: //p')
-ARCH = $(firstword $(subst -, ,$(HOST)))
-STATIC_BIN = $(TARGET)/$(HOST)/dist/roomcast
-GUIDE := $(TARGET)/guide/roomcast.profdata
-DIST := dist
-IMAGE_FILES := $(DIST)/image
-# Reproducible archives.
-TAR := tar --sort=name --mtime=@0 --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX
-
 # Creates a virtual environment in the target's directory from the requirements in its first prerequisite.
 define install-venv
 @.ci/need "python3 -c 'import venv, ensurepip'" python3 python3-venv
@@ -73,9 +65,11 @@ define install-venv
 @$(@D)/bin/pip install -q --disable-pip-version-check -r $<
 endef
 
-.PHONY: help run example quick build test check generate lint verify fix deny unit cluster interop rust-client balancers chart e2e-k8s static \
-	guard image-files image dist page page-backend page-console page-polling page-stream picture bench peers flood restarts soak fuzz api-fuzz autobahn npm \
-	example-stream examples bench-programs release test-programs first-version
+.PHONY: help run example quick build test check generate lint verify fix deny unit cluster interop rust-client balancers chart e2e-k8s \
+	guard page page-backend page-console page-polling page-stream picture bench peers flood restarts soak fuzz api-fuzz autobahn npm \
+	example-stream examples docs bench-programs release test-programs first-version
+
+include .ci/release.mk
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -115,17 +109,17 @@ build: ## Build the binary
 	$(CARGO) build -p roomcast -p roomcast-cluster-tests --bin roomcast
 
 # Downloads and builds run in parallel first. The tests then have the machine to themselves.
-# Without MAKEFLAGS Cargo counts the cores itself.
+# Without MAKEFLAGS Cargo counts the cores itself. A filter in the environment must not shorten the run.
 test: ## Run everything that must pass before a change lands (.ci/run adds a soak)
-	@$(MAKE) -j4 MAKEFLAGS= test-programs first-version deny interop
-	@$(MAKE) -j1 unit guard cluster examples chart
+	@$(MAKE) -j4 MAKEFLAGS= test-programs first-version deny interop docs
+	@$(MAKE) -j1 ONLY= PAGES= PREBUILT= unit guard cluster examples chart packaging
 	@echo "make test: all passed"
 
 check: lint ## The fast check before a commit: Rust formatting, clippy, unit tests and the repository checks
 	$(UNIT) --lib --test tidy --test state -- --test-threads=$(UNIT_THREADS)
 
-generate: ## Rewrite the generated files: API listings, alert rules, and the tables of alerts and metrics
-	ROOMCAST_REWRITE_PAGES=1 $(UNIT) --lib --test tidy -- diagnostics::prometheus api::the_documented
+generate: ## Rewrite the generated files: API listings, alert rules and the generated reference pages
+	ROOMCAST_REWRITE_PAGES=1 $(UNIT) --lib --test tidy -- generated_pages api::the_documented
 
 lint:
 	$(CARGO) fmt --all --check
@@ -144,10 +138,12 @@ verify: lint $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/node_modules $(NODE_BACK
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p $(SCRIPT_CHECKS)
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p $(PEER_NODE)
 	cd $(NODE_BACKEND) && npm run --silent lint
-	$(PYTHON_CHECKS)/bin/ruff check --quiet --line-length 110 $(EXAMPLE) $(STREAM) $(MANUAL)
+	$(PYTHON_CHECKS)/bin/ruff check --quiet --line-length 110 $(EXAMPLE) $(STREAM) $(MANUAL) $(SITE) $(PACKAGING)
 	$(PYTHON_CHECKS)/bin/mypy --strict --ignore-missing-imports --no-error-summary $(EXAMPLE)
 	$(PYTHON_CHECKS)/bin/mypy --strict --no-error-summary $(STREAM)
 	$(PYTHON_CHECKS)/bin/mypy --strict --no-error-summary $(MANUAL)/run.py
+	$(PYTHON_CHECKS)/bin/mypy --strict --no-error-summary $(SITE)
+	$(PYTHON_CHECKS)/bin/mypy --strict --no-error-summary $(PACKAGING)
 
 $(PYTHON_CHECKS)/ready: .ci/python-requirements.txt
 	$(install-venv)
@@ -192,6 +188,13 @@ $(MANUAL_VENV)/ready: $(MANUAL)/requirements.txt
 	$(install-venv)
 	@touch $@
 
+docs: $(SITE_VENV)/ready ## Build the documentation site, with search, in dist/site
+	@$(SITE_VENV)/bin/python -B $(SITE)/build.py $(DIST)/site
+
+$(SITE_VENV)/ready: $(SITE)/requirements.txt
+	$(install-venv)
+	@touch $@
+
 interop: $(INTEROP)/node_modules $(INTEROP_VENV)/ready $(API_VENV)/ready $(EXAMPLE_VENV)/ready $(OTLP_VENV)/ready $(MANUAL)/node_modules $(MANUAL_VENV)/ready $(NODE_BACKEND)/dist/ready rust-client balancers ## Install the third-party clients and load balancers that the tests use
 
 # The package @roomcast/backend, which its examples use as their dependency.
@@ -230,45 +233,6 @@ chart: build ## Check the Helm chart with a real Helm, against the binary's own 
 
 e2e-k8s: ## Try the chart on the cluster of KUBECONFIG, with IMAGE: upgrades, drains, lost pods (helm/e2e)
 	helm/e2e
-
-# One binary for every Linux: it needs no system C library and contains no path of the build machine.
-build-static = RUSTFLAGS="$(1) -C target-feature=+crt-static --remap-path-prefix=$(or $(CARGO_HOME),$(HOME)/.cargo)=cargo \
-	--remap-path-prefix=$(CURDIR)=. --remap-path-prefix=$(TARGET)=target" \
-	$(CARGO) build --locked --profile dist --target $(HOST) -p roomcast
-
-static: $(if $(GUIDED),$(GUIDE))
-	$(call build-static,$(if $(GUIDED),-C profile-use=$(GUIDE)))
-
-# An instrumented build runs the benchmarks. Code that none of them reaches is optimised for size, so many are run.
-$(GUIDE): Cargo.toml Cargo.lock $(shell find node/src node/*/src proto/src proto/proto -type f) | bench-programs
-	@.ci/profdata --version >/dev/null
-	$(call build-static,-C profile-generate)
-	@rm -rf $(@D)
-	ulimit -n hard && LLVM_PROFILE_FILE=$(@D)/counts/%m.profraw ROOMCAST_BIN=$(STATIC_BIN) PEERS= RUNS=1 PERIOD_S=1 \
-		ONLY=fan_out,rooms,latency,echo,idle,resume,catch_up,publishers,doors,upgrade $(TARGET)/release/bench >/dev/null
-	.ci/profdata merge -o $@ $(@D)/counts
-
-# What the Dockerfile's last stage copies.
-image-files: static
-	@.ci/need "ls /usr/share/ca-certificates/mozilla/*.crt" ca-certificates
-	@rm -rf $(IMAGE_FILES)
-	@mkdir -p $(IMAGE_FILES)/data $(IMAGE_FILES)/root/usr/local/bin $(IMAGE_FILES)/root/etc/ssl/certs
-	@cp $(STATIC_BIN) $(IMAGE_FILES)/root/usr/local/bin/
-	@cat /usr/share/ca-certificates/mozilla/*.crt > $(IMAGE_FILES)/root/etc/ssl/certs/ca-certificates.crt
-	@echo "hosts: files dns" > $(IMAGE_FILES)/root/etc/nsswitch.conf
-
-image: image-files ## Build the container image into dist/, without Docker
-	@.ci/image Dockerfile . $(DIST)/roomcast-$(VERSION)-image-$(ARCH).tar roomcast:$(VERSION)
-
-dist: image $(NODE_BACKEND)/node_modules ## Build all release artifacts, with checksums, in dist/
-	@$(TAR) -C $(IMAGE_FILES)/root/usr/local/bin -c roomcast -C $(CURDIR) LICENSE README.md CHANGELOG.md ARCHITECTURE.md docs \
-		| gzip -n > $(DIST)/roomcast-$(VERSION)-linux-$(ARCH).tar.gz
-	@$(TAR) --anchored --exclude=helm/ci --exclude=helm/tests --exclude=helm/check --exclude=helm/e2e \
-		--transform 's,^helm,roomcast,' -c helm | gzip -n > $(DIST)/roomcast-$(VERSION).tgz
-	$(CARGO) package --locked --allow-dirty --no-verify --exclude-lockfile -p roomcast-proto -p roomcast-client
-	@cp $(TARGET)/package/roomcast-{proto,client}-$(VERSION).crate $(DIST)/
-	@cd $(NODE_BACKEND) && npm pack --silent --pack-destination $(CURDIR)/$(DIST)
-	@cd $(DIST) && sha256sum roomcast-* > SHA256SUMS && cat SHA256SUMS
 
 page: build $(DEMO)/node_modules ## Play the demo in headless Chromium: two windows, a killed node
 	@.ci/need "chromium --version" chromium
