@@ -109,9 +109,10 @@ build: ## Build the binary
 	$(CARGO) build -p roomcast -p roomcast-cluster-tests --bin roomcast
 
 # Downloads and builds run in parallel first. The tests then have the machine to themselves.
-# Without MAKEFLAGS Cargo counts the cores itself. A filter in the environment must not shorten the run.
+# Without MAKEFLAGS Cargo counts the cores itself.
+# A filter in the environment must not shorten the run, and dist/ stays as it is.
 test: ## Run everything that must pass before a change lands (.ci/run adds a soak)
-	@$(MAKE) -j4 MAKEFLAGS= test-programs first-version deny interop docs
+	@$(MAKE) -j4 MAKEFLAGS= DIST=$(TARGET)/checked test-programs first-version deny interop docs
 	@$(MAKE) -j1 ONLY= PAGES= PREBUILT= unit guard cluster examples chart packaging
 	@echo "make test: all passed"
 
