@@ -24,8 +24,10 @@ pub use watch::watch;
 
 use crate::config::parse;
 
-/// The name of the events that a check publishes.
-const EVENT: &str = "check";
+/// The name of the events that a check publishes. Applications in the same room do not handle it.
+const EVENT: &str = "roomcast:check";
+/// The room that is tried if the policy forbids a random room. README's policy allows it.
+const FALLBACK_ROOM: &str = "lobby";
 const TOKEN_FILE: &str = "client-token-file";
 const ACCEPT_REJECTION: &str = "refusal-is-an-answer";
 const FOR: &str = "for";
@@ -39,7 +41,7 @@ pub(super) struct Args {
     /// Namespace to connect to. The built-in handler must serve it
     #[arg(long, value_name = "NAME", default_value = "/")]
     namespace: String,
-    /// Room to join and publish to [default: a new random room]
+    /// Room to join and publish to [default: a new random room, or lobby if the policy forbids it]
     #[arg(long, value_name = "NAME")]
     room: Option<String>,
     /// File with the client token to connect with, for production
@@ -85,12 +87,46 @@ pub enum CheckCommandError {
 
 pub(super) async fn run(args: &Args) -> Result<String, CheckCommandError> {
     let room = args.room.clone().filter(|room| !room.is_empty());
-    let target = Target {
+    let is_room_given = room.is_some();
+    let mut target = Target {
         url: args.url.clone(),
         namespace: args.namespace.clone(),
-        room: room.unwrap_or_else(|| format!("check-{:016x}", rand::random::<u64>())),
+        room: room.unwrap_or_else(|| format!("check-{}", target::random_name())),
         token: args.token_file.as_deref().map(read_token).transpose()?,
     };
+    let mut outcome = check(args, &target).await;
+    if !is_room_given && denial(&outcome).is_some() {
+        super::print(&format!(
+            "the policy forbids a random room, so the check uses the room `{FALLBACK_ROOM}`; \
+             --room selects another"
+        ))?;
+        FALLBACK_ROOM.clone_into(&mut target.room);
+        outcome = check(args, &target).await;
+    }
+    let Some(denial) = denial(&outcome) else {
+        return outcome;
+    };
+    let wrong = match is_room_given {
+        true => format!("`{}` is forbidden by the policy ({denial})", target.room),
+        false => format!("is missing, and the policy also forbids `{FALLBACK_ROOM}` ({denial})"),
+    };
+    Err(CheckCommandError::Flag {
+        flag: "room",
+        wrong,
+        right: "a room in which the client has the permissions join and publish".to_owned(),
+    })
+}
+
+/// The server's message, if the check failed because the policy forbids its room.
+fn denial(outcome: &Result<String, CheckCommandError>) -> Option<&str> {
+    match outcome {
+        Err(CheckCommandError::Found(error)) => error.denial(),
+        _ => None,
+    }
+}
+
+/// Runs the check that the flags select, in the target's room.
+async fn check(args: &Args, target: &Target) -> Result<String, CheckCommandError> {
     if let Some(time) = &args.duration {
         let time = parse_duration(time)?;
         let mut signals = EndSignals::take()?;
@@ -101,10 +137,10 @@ pub(super) async fn run(args: &Args) -> Result<String, CheckCommandError> {
                 _ = signals.next() => {}
             }
         };
-        let tally = watch(&target, args.clients, end).await?;
+        let tally = watch(target, args.clients, end).await?;
         return Ok(tally.to_string());
     }
-    match round_trip(&target).await {
+    match round_trip(target).await {
         Err(rejection @ CheckError::Refused { .. }) if args.accept_rejection => {
             Ok(format!("{} is reachable: {rejection}", target.url))
         }

@@ -102,8 +102,11 @@ impl Polling {
                 }
             };
             let response: Value = serde_json::from_slice(&response).map_err(broken)?;
-            return match response[0]["ok"].as_bool() {
-                Some(true) => Ok(()),
+            let error = |field: &str| response[0]["error"][field].as_str();
+            return match (response[0]["ok"].as_bool(), error("code"), error("message")) {
+                (Some(true), ..) => Ok(()),
+                // The same form as the errors of the WebSocket client.
+                (_, Some(code), Some(message)) => Err(broken(format!("{code}: {message}"))),
                 _ => Err(broken(format!("the event {name} failed: {}", response[0]))),
             };
         }
@@ -119,7 +122,8 @@ impl Polling {
             let Packet::Event { data, .. } = packet else {
                 continue;
             };
-            let mut args: Vec<Value> = serde_json::from_slice(&data).map_err(broken)?;
+            // Other clients in the room may publish JSON that `Value` cannot represent.
+            let mut args: Vec<Value> = serde_json::from_slice(&data).unwrap_or_default();
             if args.first().is_some_and(|first| first == name) {
                 args.remove(0);
                 return Ok(args);

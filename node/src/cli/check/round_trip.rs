@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::EVENT;
 use super::polling::Polling;
-use super::target::{CheckError, Target, random_name};
+use super::target::{CheckError, Target, WebSocketClient, random_name};
 
 /// The time allowed from the acknowledgement of a publish to the delivery of its event.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -21,6 +21,30 @@ pub async fn round_trip(target: &Target) -> Result<String, CheckError> {
     let started = Instant::now();
     let mut polling = Polling::connect(target).await?;
     let mut websocket = target.connect_websocket().await?;
+    let outcome = exchange(target, &mut polling, &mut websocket).await;
+    // After any other error, the server may not respond to a request to close.
+    if outcome
+        .as_ref()
+        .err()
+        .is_none_or(|error| error.denial().is_some())
+    {
+        websocket.client.close().await;
+        polling.close().await?;
+    }
+    outcome?;
+    Ok(format!(
+        "{} is healthy: joined, published and received over long-polling and WebSocket in {} ms",
+        target.url,
+        started.elapsed().as_millis()
+    ))
+}
+
+/// Each event carries a random text, which distinguishes it from other events in the room.
+async fn exchange(
+    target: &Target,
+    polling: &mut Polling,
+    websocket: &mut WebSocketClient,
+) -> Result<(), CheckError> {
     let pubsub = websocket.socket.pubsub();
     let room = target.room.as_str();
 
@@ -41,15 +65,7 @@ pub async fn round_trip(target: &Target) -> Result<String, CheckError> {
         .emit_with_ack("publish", &json!([room, EVENT, from_polling]))
         .await?;
     let received = receive(&mut websocket.inbox, &from_polling);
-    with_timeout("the event from the long-polling client", received).await?;
-
-    websocket.client.close().await;
-    polling.close().await?;
-    Ok(format!(
-        "{} is healthy: joined, published and received over long-polling and WebSocket in {} ms",
-        target.url,
-        started.elapsed().as_millis()
-    ))
+    with_timeout("the event from the long-polling client", received).await
 }
 
 async fn receive(inbox: &mut Inbox, expected: &Value) -> Result<(), CheckError> {

@@ -11,6 +11,9 @@ use super::tally::Tally;
 /// The time allowed for one connect. A namespace without its backend delays a connect by 10 s.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// How the text of a forbidden join or publish starts, on both transports.
+const FORBIDDEN: &str = "forbidden: ";
+
 /// The cluster, namespace and room to check, and the client's credentials.
 #[derive(Debug, Clone)]
 pub struct Target {
@@ -60,6 +63,17 @@ pub enum CheckError {
 }
 
 impl CheckError {
+    /// The server's message, if the policy forbade the join or the first publish. This released
+    /// enum cannot gain a variant for that case, so the error code is read from the text.
+    pub(super) fn denial(&self) -> Option<&str> {
+        let text = match self {
+            Self::Broken { why, .. } => why,
+            Self::Wrong(tally) if tally.published == 0 => tally.failure.as_ref()?,
+            _ => return None,
+        };
+        text.strip_prefix(FORBIDDEN)
+    }
+
     pub(super) fn websocket(why: impl ToString) -> Self {
         Self::Broken {
             transport: "WebSocket",

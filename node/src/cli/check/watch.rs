@@ -1,11 +1,13 @@
 //! The long-running check (`--for`): one client publishes numbered events and the others count
 //! them, while the cluster may fail or change.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::FusedFuture;
-use roomcast_client::{Notice, Publish};
+use roomcast_client::{Event, Notice, Publish, Socket};
 use serde_json::Value;
 use tokio::sync::watch::{self, Receiver};
 use tokio::task::JoinSet;
@@ -13,7 +15,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use super::EVENT;
 use super::tally::{Sequence, Tally};
-use super::target::{CheckError, Target, WebSocketClient};
+use super::target::{CheckError, Target, WebSocketClient, random_name};
 
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(50);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -23,6 +25,27 @@ const PUBLISH_TIMEOUT: Duration = Duration::from_secs(120);
 const LAST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time allowed for the last events to arrive, including at clients that are reconnecting.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Distinguishes the events of one check from all other events in its room.
+#[derive(Debug)]
+struct Run {
+    /// A random text. It is the second argument of each event, and part of its idempotency key.
+    id: String,
+    /// The highest number whose publish has started.
+    started: AtomicU64,
+}
+
+impl Run {
+    /// The event's number, if this check published the event.
+    fn number_of(&self, event: &Event) -> Option<u64> {
+        let [number, id, ..] = event.args.as_slice() else {
+            return None;
+        };
+        let number = number.as_u64()?;
+        let is_own = event.name == EVENT && *id == self.id;
+        (is_own && number <= self.started.load(Ordering::SeqCst)).then_some(number)
+    }
+}
 
 /// Publishes events to `clients` receivers until `end` completes, and returns their counts.
 ///
@@ -34,17 +57,30 @@ pub async fn watch(
     clients: u64,
     end: impl Future<Output = ()>,
 ) -> Result<Tally, CheckError> {
+    let run = Arc::new(Run {
+        id: random_name(),
+        started: AtomicU64::new(0),
+    });
     let publisher = target.connect_websocket().await?;
+    // The policy may put the publisher into busy rooms, and a full inbox would stall it.
+    drop(publisher.inbox);
     let (set_last, last) = watch::channel(None);
     let mut listeners = JoinSet::new();
     for _ in 0..clients {
         let websocket = target.connect_websocket().await?;
         let room = target.room.as_str();
         let joined = websocket.socket.pubsub().join(room).await;
-        joined.map_err(CheckError::websocket)?;
-        listeners.spawn(listen(target.clone(), websocket, last.clone()));
+        if let Err(error) = joined {
+            if !error.is_temporary() {
+                websocket.client.close().await;
+                publisher.client.close().await;
+            }
+            return Err(CheckError::websocket(error));
+        }
+        let run = Arc::clone(&run);
+        listeners.spawn(listen(target.clone(), run, websocket, last.clone()));
     }
-    let mut tally = publish(target, &publisher, end).await;
+    let mut tally = publish(target, &run, &publisher.socket, end).await;
     set_last.send_replace(Some(tally.published));
     while let Some(ended) = listeners.join_next().await {
         tally.add(&ended.map_err(CheckError::websocket)??);
@@ -58,7 +94,8 @@ pub async fn watch(
 
 async fn publish(
     target: &Target,
-    websocket: &WebSocketClient,
+    run: &Run,
+    socket: &Socket,
     end: impl Future<Output = ()>,
 ) -> Tally {
     let end = end.fuse();
@@ -81,7 +118,7 @@ async fn publish(
             tokio::time::sleep(LAST_TIMEOUT).await;
         };
         let published = tokio::select! {
-            published = publish_one(target, websocket, number) => published,
+            published = publish_one(target, run, socket, number) => published,
             () = too_late => Err("the last event was not acknowledged in time".to_owned()),
         };
         match published {
@@ -101,17 +138,17 @@ async fn publish(
 /// Retries a publish until it is acknowledged. Returns whether it needed a retry.
 async fn publish_one(
     target: &Target,
-    websocket: &WebSocketClient,
+    run: &Run,
+    socket: &Socket,
     number: u64,
 ) -> Result<bool, String> {
-    let pubsub = websocket.socket.pubsub();
-    let options = Publish::to(&target.room).key(format!("{} {number}", target.room));
+    run.started.store(number, Ordering::SeqCst);
+    let pubsub = socket.pubsub();
+    let options = Publish::to(&target.room).key(format!("{} {number}", run.id));
+    let args = [Value::from(number), Value::from(run.id.as_str())];
     let give_up = Instant::now() + PUBLISH_TIMEOUT;
     let mut is_retried = false;
-    while let Err(error) = pubsub
-        .publish(options.clone(), EVENT, Value::from(number))
-        .await
-    {
+    while let Err(error) = pubsub.publish(options.clone(), EVENT, args.clone()).await {
         if !error.is_temporary() || Instant::now() > give_up {
             return Err(error.to_string());
         }
@@ -123,6 +160,7 @@ async fn publish_one(
 
 async fn listen(
     target: Target,
+    run: Arc<Run>,
     mut websocket: WebSocketClient,
     mut last: Receiver<Option<u64>>,
 ) -> Result<Tally, CheckError> {
@@ -152,9 +190,10 @@ async fn listen(
             () = tokio::time::sleep_until(until), if end.is_some() => break,
         };
         match notice {
-            Some(Notice::Event(event)) if event.name == EVENT => {
-                let number = event.args.first().and_then(Value::as_u64);
-                numbers.record(number.unwrap_or_default(), &mut tally);
+            Some(Notice::Event(event)) => {
+                if let Some(number) = run.number_of(&event) {
+                    numbers.record(number, &mut tally);
+                }
             }
             Some(Notice::Disconnected { .. }) => {
                 tally.broken += 1;
