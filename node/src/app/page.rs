@@ -15,22 +15,18 @@ use bytes::Bytes;
 
 /// The official client in its npm package, below `--page-dir`.
 const CLIENT_FILE: &str = "node_modules/socket.io-client/dist/socket.io.min.js";
+const INDEX: &str = include_str!("../../demo/index.html");
 const OWN_CLIENT: &str = include_str!("../../demo/client.js");
 
 /// Serves the page at `/`. `page_dir` contains the page's npm packages. With `cluster`, the page
-/// connects to that address instead of its own origin, and fetches a token from `/login`.
+/// connects to that listen address instead of its own origin, and fetches a token from `/login`.
 pub(crate) fn router(page_dir: Option<PathBuf>, cluster: Option<SocketAddr>) -> Router {
-    let mut index = include_str!("../../demo/index.html").to_owned();
-    if let Some(cluster) = cluster {
-        let body = format!("<body data-cluster=\"http://{cluster}\">");
-        index = index.replace("<body>", &body);
-    }
-    let index = Bytes::from(index);
+    let index = move |headers: HeaderMap| async move { Html(index(cluster, &headers)) };
     let asset = |kind: &'static str, text: &'static str| {
         get(move || async move { ([(header::CONTENT_TYPE, kind)], text) })
     };
     Router::new()
-        .route("/", get(move || async move { Html(index) }))
+        .route("/", get(index))
         .route(
             "/demo/app.js",
             asset("text/javascript", include_str!("../../demo/app.js")),
@@ -55,14 +51,29 @@ pub(crate) fn router(page_dir: Option<PathBuf>, cluster: Option<SocketAddr>) -> 
         .with_state(Arc::new(page_dir))
 }
 
+/// The page. A cluster that listens on all addresses is reached at the host of the request.
+fn index(cluster: Option<SocketAddr>, headers: &HeaderMap) -> Bytes {
+    let address = match cluster {
+        None => return Bytes::from_static(INDEX.as_bytes()),
+        Some(all) if all.ip().is_unspecified() => format!("{}:{}", host(headers), all.port()),
+        Some(address) => address.to_string(),
+    };
+    let body = format!("<body data-cluster=\"http://{address}\">");
+    INDEX.replace("<body>", &body).into()
+}
+
+/// The host of a request, without its port. It contains no double quote and no angle bracket.
+fn host(headers: &HeaderMap) -> String {
+    let host = headers.get(header::HOST);
+    let authority = host.and_then(|host| Authority::try_from(host.as_bytes()).ok());
+    let host = authority.as_ref().map_or("127.0.0.1", Authority::host);
+    host.to_owned()
+}
+
 /// Redirects `/console` to the console on this node's API port.
 pub(super) fn console(api_port: u16) -> Router {
     let lead = move |headers: HeaderMap| async move {
-        let host = headers
-            .get(header::HOST)
-            .and_then(|host| host.to_str().ok());
-        let authority = host.and_then(|host| host.parse::<Authority>().ok());
-        let host = authority.as_ref().map_or("127.0.0.1", Authority::host);
+        let host = host(&headers);
         Redirect::temporary(&format!("http://{host}:{api_port}/console/"))
     };
     Router::new().route("/console", get(lead))
@@ -87,6 +98,21 @@ mod tests {
         let response = client(State(Arc::new(page_dir))).await;
         let bytes = to_bytes(response.into_body(), usize::MAX).await.unwrap();
         String::from_utf8(bytes.to_vec()).unwrap()
+    }
+
+    #[test]
+    fn the_page_reaches_a_wildcard_address_at_the_host_of_the_request() {
+        for (cluster, host, expected) in [
+            ("0.0.0.0:3000", "demo.example:3010", "demo.example:3000"),
+            ("[::]:3000", "[fd00::7]:3010", "[fd00::7]:3000"),
+            ("0.0.0.0:3000", "a\"><b", "127.0.0.1:3000"),
+            ("127.0.0.1:3000", "demo.example:3010", "127.0.0.1:3000"),
+        ] {
+            let headers = HeaderMap::from_iter([(header::HOST, host.parse().unwrap())]);
+            let page = index(cluster.parse().ok(), &headers);
+            let body = format!("<body data-cluster=\"http://{expected}\">");
+            assert!(String::from_utf8_lossy(&page).contains(&body), "{host}");
+        }
     }
 
     #[tokio::test]

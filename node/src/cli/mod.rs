@@ -9,6 +9,7 @@
 //! - `drain`, `pre_stop`, `transfer_leader`, `snapshot`: maintain a node.
 //! - `backup`, `restore`, `recover`: save data, and bootstrap a cluster from it.
 //! - `token`, `policy`: sign client tokens and inspect permissions.
+//! - `completions`: print a completion script for a shell.
 //!
 //! The commands share these modules:
 //!
@@ -17,6 +18,8 @@
 //! - `settings`: the flags that are generated from the configuration keys.
 //! - `text`: formatting helpers.
 //! - `compat`: entry points that released versions made public.
+//!
+//! The tests also generate the manual's reference of commands and settings.
 //!
 //! The exit code is 0 for success and 1 for a failure. It is 2 for invalid usage or configuration,
 //! and 3 if `status --check` found only warnings.
@@ -27,6 +30,7 @@ mod backup;
 pub(crate) mod check;
 pub(crate) mod client;
 pub(crate) mod compat;
+mod completions;
 pub(crate) mod dev;
 mod drain;
 mod error;
@@ -88,6 +92,7 @@ enum Command {
     Alerts(alerts::Args),
     AddNode(add_node::Args),
     RemoveNode(remove_node::Args),
+    Completions(completions::Args),
 }
 
 impl Command {
@@ -118,6 +123,7 @@ impl Command {
             Self::Alerts(_) => print(&alerts::run())?,
             Self::AddNode(args) => print(&block_on(add_node::run(&args))?)?,
             Self::RemoveNode(args) => print(&block_on(remove_node::run(&args))?)?,
+            Self::Completions(args) => print(&completions::run(&args))?,
         }
         Ok(ExitCode::SUCCESS)
     }
@@ -141,7 +147,8 @@ pub fn main() -> ExitCode {
     let command = parsed.unwrap_or_else(|error| error.exit());
     command.run().unwrap_or_else(|error| {
         eprintln!("roomcast: {}", with_causes(error.as_ref()));
-        match error.is::<ConfigErrors>() || error.is::<LogError>() {
+        let is_config = error.is::<ConfigErrors>() || error.is::<serve::Unconfigured>();
+        match is_config || error.is::<LogError>() {
             true => ExitCode::from(EXIT_INVALID),
             false => ExitCode::FAILURE,
         }
@@ -170,92 +177,4 @@ fn print(text: &str) -> io::Result<()> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::config::keys::{KEYS, Section};
-
-    #[test]
-    fn the_command_line_is_consistent_and_names_every_key() {
-        let mut command = command();
-        command.build();
-        command.clone().debug_assert();
-        let serve = command
-            .find_subcommand_mut("serve")
-            .unwrap()
-            .render_help()
-            .to_string();
-        for key in KEYS.iter().filter(|key| key.section != Section::Dev) {
-            let flag = format!("--{} <{}>", key.flag, key.value);
-            assert!(serve.contains(&flag), "{flag} in\n{serve}");
-            assert!(serve.contains(&key.variable()) && serve.contains(&key.path()));
-        }
-        let dev = command
-            .find_subcommand_mut("dev")
-            .unwrap()
-            .render_help()
-            .to_string();
-        for flag in [
-            "--nodes",
-            "--port",
-            "--data-dir",
-            "--page-dir",
-            "--no-restart",
-            "--retention",
-        ] {
-            assert!(dev.contains(flag), "{flag}");
-        }
-        assert!(!dev.contains("--node-id"));
-    }
-
-    #[test]
-    fn flags_reach_the_configuration() {
-        let line = [
-            "roomcast",
-            "dev",
-            "--nodes",
-            "2",
-            "--lease=4s",
-            "--no-restart",
-        ];
-        let matches = command().try_get_matches_from(line).unwrap();
-        let (_, matches) = matches.subcommand().unwrap();
-        let config = crate::config::DevConfig::check(sources(matches)).unwrap();
-        assert_eq!(
-            (config.node_count, config.port, config.restart),
-            (2, 3000, None)
-        );
-        assert_eq!(config.passed, [("lease", "4s".to_owned())]);
-    }
-
-    #[test]
-    fn every_command_parses_into_its_typed_arguments() {
-        let lines = [
-            "serve --node-id 1",
-            "dev --no-restart",
-            "status --json --check",
-            "explain --socket a",
-            "drain",
-            "transfer-leader --group 0 --to 2",
-            "snapshot",
-            "pre-stop --leave-if-scaled-down",
-            "check --for 1s",
-            "backup --to -",
-            "restore --from -",
-            "recover --accept-missing-events --to a",
-            "token --secret-file a --sub b --claim c=d",
-            "policy check --policy a",
-            "alerts",
-            "add-node 4=a:1",
-            "remove-node 4",
-        ];
-        assert_eq!(lines.len(), command().get_subcommands().count());
-        for line in lines {
-            let words = ["roomcast"].into_iter().chain(line.split(' '));
-            let matches = command().try_get_matches_from(words).unwrap();
-            Command::from_arg_matches(&matches).unwrap();
-        }
-        for subcommand in command().get_subcommands() {
-            assert!(subcommand.get_about().is_some(), "{subcommand}");
-        }
-    }
-}
+mod tests;

@@ -14,6 +14,20 @@ const STATEFULSET_HELP: &str = "In a Kubernetes StatefulSet, ROOMCAST_LEAVE_TIME
     nodes remove members whose pods were scaled away. Its value, for example 30s, is the time that \
     a stopping node may spend on that.";
 
+const FIRST_STEPS: &str = "\
+To start a single node for development, with the demo page at http://127.0.0.1:3000/, run:
+
+  roomcast serve --mode development --node-id 1 --data-dir roomcast-data/single \
+--initial-cluster 1=127.0.0.1:5000
+
+To start three nodes behind a load balancer instead, run `roomcast dev`.
+For production, see docs/guides/cluster.md and `roomcast serve --help`.";
+
+/// None of the required settings was given.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}\n\n{FIRST_STEPS}")]
+pub(super) struct Unconfigured(ConfigErrors);
+
 /// Run a node
 #[derive(Debug, clap::Args)]
 #[command(args = flags(), after_help = format!("{SOURCES_HELP}\n\n{STATEFULSET_HELP}"))]
@@ -28,11 +42,31 @@ fn flags() -> impl Iterator<Item = Arg> {
 }
 
 pub(super) fn run(args: Args) -> Result<(), Failure> {
-    let load = move || ServeConfig::check(args.settings.sources());
-    let config = load()?;
+    let sources = args.settings.sources();
+    let new_data_dir = sources.new_data_dir_in_working_directory();
+    let config = ServeConfig::check(sources).map_err(with_first_steps)?;
     start_log()?;
+    if let Some(data_dir) = new_data_dir {
+        tracing::warn!(data_dir = %data_dir.display(),
+            "creating an empty data directory in the working directory, not beside the \
+             configuration file; set data_dir to an absolute path");
+    }
     process::end_with_parent()?;
+    let load = move || ServeConfig::check(args.settings.sources());
     run_service(Server::builder(config).reload(load).run())
+}
+
+/// Adds advice for a new user if the only errors are that all required settings are missing.
+fn with_first_steps(errors: ConfigErrors) -> Failure {
+    let missing = ["node_id", "data_dir", "initial_cluster"].map(|key| (key, true));
+    let found = errors
+        .0
+        .iter()
+        .map(|error| (error.key.as_str(), error.origin.is_none()));
+    match found.eq(missing) {
+        true => Unconfigured(errors).into(),
+        false => errors.into(),
+    }
 }
 
 /// Reads the configuration of an application that embeds a node.

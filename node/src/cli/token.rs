@@ -33,7 +33,7 @@ pub struct TokenError {
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     /// The node's --jwt-secret-file. The first secret signs the token. To create the file:
-    /// openssl rand -hex 32 > jwt-secret
+    /// `openssl rand -hex 32 > jwt-secret`
     #[arg(
         id = SECRET_FILE,
         long = SECRET_FILE,
@@ -51,7 +51,7 @@ pub(super) struct Args {
     /// Audience of the token (the aud claim), to match the node's --jwt-audience
     #[arg(long, value_name = "AUDIENCE", allow_hyphen_values = true)]
     aud: Vec<String>,
-    /// Additional claim. A value with a comma becomes a list: teams=red,blue or teams=red,
+    /// Additional claim. A value with a comma becomes a list: `teams=red,blue` or `teams=red,`
     #[arg(long, value_name = "NAME=TEXT", allow_hyphen_values = true)]
     claim: Vec<String>,
     /// Additional claim with a JSON value

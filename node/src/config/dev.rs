@@ -1,6 +1,7 @@
 //! The configuration of `roomcast dev`. The `[cluster]` and `[engine]` keys are validated here and
 //! passed to the nodes unchanged.
 
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -59,6 +60,13 @@ impl DevConfig {
         Reader::check(sources, Self::read)
     }
 
+    /// Also returns `bind`, which cannot be a field because released programs construct this type.
+    pub(crate) fn check_with_bind(sources: Sources) -> Result<(Self, IpAddr), ConfigErrors> {
+        Reader::check(sources, |reader| {
+            (Self::read(reader), reader.value("bind", bind))
+        })
+    }
+
     fn read(reader: &mut Reader) -> Self {
         let node_count = reader.small("nodes", 1..=9);
         let last_port = u32::from(u16::MAX) - PORT_SPAN - node_count;
@@ -104,6 +112,18 @@ fn passed(reader: &Reader) -> Vec<(&'static str, String)> {
     given
         .filter_map(|key| Some((key.flag, reader.explicit_text(key.flag)?.to_owned())))
         .collect()
+}
+
+fn bind(text: &str) -> Result<IpAddr, Invalid> {
+    if text == "localhost" {
+        return Ok(Ipv4Addr::LOCALHOST.into());
+    }
+    text.parse().map_err(|_| {
+        (
+            format!("`{text}` is not a valid IP address"),
+            "an IP address without a port, for example 127.0.0.1, 0.0.0.0 or ::".to_owned(),
+        )
+    })
 }
 
 fn restart(text: &str) -> Result<Option<Duration>, Invalid> {

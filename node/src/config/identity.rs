@@ -130,7 +130,7 @@ impl NodeIdentity {
         let node_id = reader.required("node-id", "1", node_id);
         let node_id = node_id.unwrap_or_default();
         let data_dir = reader.required("data-dir", "DIR", creatable_directory);
-        let example = "1=127.0.0.1:5001";
+        let example = "1=127.0.0.1:5000";
         let initial_cluster = reader.required("initial-cluster", example, InitialCluster::parse);
         let initial_cluster = initial_cluster.unwrap_or_default();
         Self {

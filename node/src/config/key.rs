@@ -78,6 +78,11 @@ impl Key {
         }
     }
 
+    /// Whether the value names a file or a directory.
+    pub(crate) fn is_path(&self) -> bool {
+        ["DIR", "FILE"].contains(&self.value)
+    }
+
     /// Finds a key by its flag.
     #[must_use]
     pub fn find(flag: &str) -> Option<&'static Self> {

@@ -278,6 +278,9 @@ keys_table! {
     Dev "port" "PORT" = "3000"
         "Port of the load balancer. Node i uses PORT+i for clients, PORT+1000+i for the API and \
          PORT+2000+i for peers";
+    Dev "bind" "IP" = "127.0.0.1"
+        "Listen address of the load balancer and the mock login server. With 0.0.0.0, they are \
+         reachable from the network and from outside a container. The nodes stay on 127.0.0.1";
     Dev "restart" "TIME|off" = "5s"
         "Delay before a node that exited is restarted; off disables restarts";
 }

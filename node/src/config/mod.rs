@@ -3,6 +3,7 @@
 //!
 //! - [`keys`], `key`: the table of all keys, and the type of its rows.
 //! - `sources`: collects the text of each key from flags, variables and the file.
+//! - `paths`: resolves the relative paths of the file.
 //! - `text`: decodes files in the encodings that editors save.
 //! - `variables`: detects misspelled `ROOMCAST_*` variables.
 //! - `reader`: parses texts into typed values and collects the errors.
@@ -26,6 +27,7 @@ mod key;
 #[doc(hidden)]
 pub mod keys;
 
+mod paths;
 mod sources;
 pub(crate) mod text;
 mod variables;

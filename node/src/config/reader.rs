@@ -93,14 +93,20 @@ impl Reader {
         flag: &'static str,
         read: impl FnOnce(&str) -> Result<T, Invalid>,
     ) -> Option<T> {
-        let RawValue { text, .. } = self.sources.get(flag)?;
+        let RawValue {
+            text, also_missing, ..
+        } = self.sources.get(flag)?;
         // Quotes and templates add whitespace around values. In a path it may be intended.
-        let is_path = ["DIR", "FILE"].contains(&known(flag).value);
+        let is_path = known(flag).is_path();
         let outcome = read(if is_path { text } else { text.trim() });
         match outcome {
             Ok(value) => Some(value),
-            Err(problem) => {
-                self.reject(flag, problem);
+            Err((mut problem, expected)) => {
+                if let Some(beside) = also_missing {
+                    let beside = beside.display();
+                    problem += &format!("; tried the working directory and `{beside}`");
+                }
+                self.reject(flag, (problem, expected));
                 None
             }
         }

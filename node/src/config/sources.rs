@@ -9,6 +9,7 @@ use toml::{Table, Value};
 
 use super::error::{ConfigError, Origin};
 use super::keys::{FILE_KEY, KEYS, Key, Section};
+use super::paths::{self, Found};
 use super::text;
 
 /// Looks up an environment variable. Outside tests this is `std::env::var_os`.
@@ -19,6 +20,8 @@ pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<OsString>;
 pub(crate) struct RawValue {
     pub(crate) text: String,
     pub(crate) origin: Origin,
+    /// For a relative path in the file that exists nowhere: the second place that was tried.
+    pub(crate) also_missing: Option<PathBuf>,
 }
 
 /// The text of every key that is set or has a default, and the errors found so far.
@@ -58,7 +61,54 @@ impl Sources {
                 sources.insert(key, text.to_owned(), Origin::Flag(key.flag));
             }
         }
+        sources.reject_hidden_data();
+        KEYS.iter()
+            .filter(|key| key.is_path())
+            .for_each(|key| sources.resolve_path(key));
         sources
+    }
+
+    /// Replaces a relative path from the file if it exists only in the file's directory.
+    fn resolve_path(&mut self, key: &Key) {
+        let Some(value) = self.given.get_mut(key.flag) else {
+            return;
+        };
+        let Origin::File(file) = &value.origin else {
+            return;
+        };
+        match paths::find(Path::new(&value.text), file) {
+            Found::AsWritten => {}
+            Found::BesideFile(path) => value.text = path.to_string_lossy().into_owned(),
+            Found::Nowhere(path) => value.also_missing = Some(path),
+        }
+    }
+
+    /// A node whose data is beside the file must not start with an empty directory of the same name
+    /// that has appeared in the working directory.
+    fn reject_hidden_data(&mut self) {
+        if let Some(RawValue { text, origin, .. }) = self.given.get("data-dir")
+            && let Origin::File(file) = origin
+            && let Some(hidden) = paths::hidden_data(Path::new(text), file)
+        {
+            self.errors.push(ConfigError {
+                key: "data_dir".to_owned(),
+                origin: Some(origin.clone()),
+                wrong: format!(
+                    "`{text}` is ambiguous: it exists in the working directory without a node's \
+                     data, and `{}` holds a node's data",
+                    hidden.display()
+                ),
+                right: "an absolute path".to_owned(),
+            });
+        }
+    }
+
+    /// The absolute path of the data directory, if it will be created in the working directory
+    /// although a configuration file in another directory names it.
+    pub(crate) fn new_data_dir_in_working_directory(&self) -> Option<PathBuf> {
+        let value = self.get("data-dir")?;
+        value.also_missing.as_ref()?;
+        std::path::absolute(&value.text).ok()
     }
 
     /// The text and source of a key.
@@ -80,7 +130,12 @@ impl Sources {
     }
 
     fn insert(&mut self, key: &Key, text: String, origin: Origin) {
-        self.given.insert(key.flag, RawValue { text, origin });
+        let value = RawValue {
+            text,
+            origin,
+            also_missing: None,
+        };
+        self.given.insert(key.flag, value);
     }
 
     /// An empty variable counts as unset, because Helm charts and shells create them by accident.

@@ -10,6 +10,7 @@ use roomcast_proto::socketio::Parser;
 use super::*;
 
 mod invalid;
+mod paths;
 mod tls;
 mod typed;
 
@@ -257,7 +258,7 @@ fn missing_keys_say_how_to_give_them() {
              in the configuration file",
             "data_dir is missing; expected: --data-dir DIR, the variable ROOMCAST_DATA_DIR or \
              data_dir in the configuration file",
-            "initial_cluster is missing; expected: --initial-cluster 1=127.0.0.1:5001, the \
+            "initial_cluster is missing; expected: --initial-cluster 1=127.0.0.1:5000, the \
              variable ROOMCAST_INITIAL_CLUSTER or initial_cluster in the configuration file",
         ]
     );
@@ -412,4 +413,21 @@ fn a_wrong_retention_of_a_namespace_is_refused_in_words() {
     let message = only_error(&[], &[], "[cluster.retention_by_namespace]\n\"/a\" = 5\n");
     let words = "cluster.retention_by_namespace (file r.toml) has a value of an unsupported type";
     assert!(message.starts_with(words), "{message}");
+}
+
+#[test]
+fn bind_is_an_ip_address_that_only_dev_reads() {
+    let bind = |text: &str| {
+        let sources = Sources::collect(&[("bind", text.to_owned())], &|_| None);
+        DevConfig::check_with_bind(sources).map(|(_, bind)| bind.to_string())
+    };
+    assert_eq!(bind("::").unwrap(), "::");
+    assert_eq!(bind("localhost").unwrap(), "127.0.0.1");
+    let error = bind("0.0.0.0:3000").unwrap_err().to_string();
+    assert!(error.contains("dev.bind (flag --bind) `0.0.0.0:3000` is not a valid IP address"));
+
+    // The container image sets the variable for every command.
+    let with_variable = check(&NODE, &[("ROOMCAST_BIND", "0.0.0.0")], "");
+    assert_eq!(with_variable.unwrap(), check(&NODE, &[], "").unwrap());
+    assert!(unknown_variables(["ROOMCAST_BIND".to_owned()].into_iter()).is_empty());
 }

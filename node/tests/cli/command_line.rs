@@ -4,7 +4,7 @@
 
 use std::process::{Command, Output};
 
-fn roomcast(arguments: &[&str], variables: &[(&str, &str)]) -> Output {
+pub(super) fn roomcast(arguments: &[&str], variables: &[(&str, &str)]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_roomcast"));
     let own = std::env::vars().filter(|(name, _)| name.starts_with("ROOMCAST_"));
     for (name, _) in own {
@@ -17,7 +17,7 @@ fn roomcast(arguments: &[&str], variables: &[(&str, &str)]) -> Output {
         .unwrap()
 }
 
-fn stderr(output: &Output) -> String {
+pub(super) fn stderr(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 

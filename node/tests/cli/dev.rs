@@ -3,7 +3,7 @@
 // `allow-unwrap-in-tests` covers test functions, but not their helpers.
 
 use std::io::{BufRead, BufReader};
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, sync_channel};
@@ -15,15 +15,15 @@ use nix::unistd::Pid;
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A running `roomcast dev`, killed when dropped.
-struct Dev {
+pub(super) struct Dev {
     process: Child,
     /// The lines of its standard output.
     lines: Receiver<String>,
-    port: u16,
+    pub(super) port: u16,
 }
 
 impl Dev {
-    fn start(data_dir: &Path, more: &[&str]) -> Self {
+    pub(super) fn start(data_dir: &Path, more: &[&str]) -> Self {
         let port = free_base();
         let mut process = command(data_dir, port, more)
             .stdout(Stdio::piped())
@@ -46,7 +46,7 @@ impl Dev {
     }
 
     /// Waits for a line that contains `words`.
-    fn line(&self, words: &str) -> String {
+    pub(super) fn line(&self, words: &str) -> String {
         let until = Instant::now() + PATIENCE;
         let mut seen = Vec::new();
         loop {
@@ -89,7 +89,7 @@ fn command(data_dir: &Path, port: u16, more: &[&str]) -> Command {
 }
 
 /// A port P such that all ports of a three-node cluster are free.
-fn free_base() -> u16 {
+pub(super) fn free_base() -> u16 {
     for _ in 0..1_000 {
         let free = TcpListener::bind("127.0.0.1:0")
             .unwrap()
@@ -97,7 +97,7 @@ fn free_base() -> u16 {
             .unwrap()
             .port();
         let base = 10_000 + free % 20_000;
-        let mut offsets = (0..4).flat_map(|i| [i, 1_000 + i, 2_000 + i]);
+        let mut offsets = (0..4).flat_map(|i| [i, 1_000 + i, 2_000 + i]).chain([10]);
         if offsets.all(|offset| TcpListener::bind(("127.0.0.1", base + offset)).is_ok()) {
             return base;
         }
@@ -112,7 +112,7 @@ fn runs(pid: Pid) -> bool {
         .is_some_and(|(_, rest)| !rest.starts_with('Z'))
 }
 
-fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
+pub(super) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     let until = Instant::now() + PATIENCE;
     while !holds() {
         assert!(Instant::now() < until, "not so: {what}");
@@ -219,6 +219,41 @@ fn taken_ports_and_other_sizes_are_refused_before_anything_starts() {
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(
         text.contains("holds a cluster of 5 nodes; use --nodes 5 or another"),
+        "{text}"
+    );
+}
+
+#[test]
+fn bind_opens_only_the_load_balancer_and_prints_a_usable_url() {
+    let dir = tempfile::tempdir().unwrap();
+    let dev = Dev::start(dir.path(), &["--nodes", "1", "--bind", "0.0.0.0"]);
+    let port = dev.port;
+    dev.line(&format!("balancer  http://127.0.0.1:{port}/"));
+    dev.line(&format!(
+        "on 0.0.0.0:{port} and is reachable from the network"
+    ));
+    dev.line(&format!("roomcast drain --api 127.0.0.1:{}", port + 1_001));
+    dev.line(&format!("ready: open http://127.0.0.1:{port}/"));
+    // This address reaches a listener on 0.0.0.0, but not a listener on 127.0.0.1.
+    let is_open = |offset: u16| TcpStream::connect(("127.0.0.2", port + offset)).is_ok();
+    assert_eq!(
+        [0, 1, 1_001, 2_001].map(is_open),
+        [true, false, false, false]
+    );
+}
+
+#[test]
+fn a_bind_address_of_another_machine_is_rejected() {
+    // With `ip_nonlocal_bind`, the kernel accepts every address.
+    if TcpListener::bind("192.0.2.1:0").is_ok() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let flags = ["--bind", "192.0.2.1"];
+    let output = command(dir.path(), free_base(), &flags).output().unwrap();
+    let text = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(
+        text.contains("--bind is not an IP address of this machine"),
         "{text}"
     );
 }

@@ -2,5 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
+mod check;
 mod command_line;
 mod dev;
+mod serve;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::io::{self, Write};
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +19,7 @@ use tokio::time::MissedTickBehavior;
 
 use super::balancer::{Backend, Balancer};
 use super::login::{self, Files};
-use super::plan::{NodePlan, Plan};
+use super::plan::{NodePlan, Plan, url};
 use super::supervisor::{ChildEvent, Stop, Supervisor};
 use crate::config::{DevConfig, parse};
 
@@ -69,16 +70,24 @@ pub enum DevError {
     AllDown,
 }
 
-/// Runs a development cluster until SIGINT or SIGTERM.
+/// Runs a development cluster on loopback until SIGINT or SIGTERM.
 ///
 /// # Errors
 /// When it cannot start, or none of its nodes stays up.
 pub async fn run_cluster(config: DevConfig) -> Result<(), DevError> {
+    run_on(config, Ipv4Addr::LOCALHOST.into()).await
+}
+
+/// Runs a development cluster whose load balancer and login server listen on `bind`.
+pub(super) async fn run_on(config: DevConfig, bind: IpAddr) -> Result<(), DevError> {
     let system = |what| move |source| DevError::System { what, source };
     let program =
         std::env::current_exe().map_err(system("cannot determine the path of this executable"))?;
     let mut signals = EndSignals::take().map_err(system("cannot install the signal handlers"))?;
-    let plan = Plan::new(&config);
+    // Without this check, a foreign address would be reported as a port that is in use.
+    std::net::TcpListener::bind((bind, 0))
+        .map_err(system("--bind is not an IP address of this machine"))?;
+    let plan = Plan::new(&config, bind);
     let taken = plan.taken_ports();
     if !taken.is_empty() {
         return Err(DevError::PortsTaken(taken));
@@ -245,10 +254,8 @@ async fn probe(backends: &[Backend], plan: &Plan, stop: &Stop) {
         }
         if !all_ready && backends.iter().all(Backend::is_ready) {
             all_ready = true;
-            print_line(&format!(
-                "ready: open http://{}/",
-                plan.login.unwrap_or(plan.balancer)
-            ));
+            let page = url(plan.login.unwrap_or(plan.balancer));
+            print_line(&format!("ready: open {page}"));
         }
     }
 }
@@ -338,12 +345,14 @@ impl<'a> Console<'a> {
         print_line(&format!("  data      {}", self.config.data_dir.display()));
         let what = login.map_or("", |_| "clients connect here; ");
         print_line(&format!(
-            "  balancer  http://{balancer}/  ({what}round robin, no sticky sessions)"
+            "  balancer  {}  ({what}round robin, no sticky sessions)",
+            url(*balancer)
         ));
         if let Some(login) = login {
             let Files { secret, policy } = Files::in_dir(&self.config.data_dir);
             print_line(&format!(
-                "  page      http://{login}/  (issues a token for any user name)"
+                "  page      {}  (issues a token for any user name)",
+                url(*login)
             ));
             print_line(&format!("  secret    {}", secret.display()));
             print_line(&format!(
@@ -370,6 +379,9 @@ impl<'a> Console<'a> {
         if let Some(node) = nodes.first() {
             print_line(&format!("  console   http://{}/console/", node.api));
         }
+        if self.plan.is_exposed() {
+            self.print_exposure();
+        }
         let restart = match self.config.restart {
             Some(pause) => format!("it restarts after {}", parse::show_duration(pause)),
             None => "it stays down".to_owned(),
@@ -377,6 +389,28 @@ impl<'a> Console<'a> {
         print_line(&format!(
             "Kill a node with `kill -9 PID`: {restart}. Press Ctrl-C to stop the cluster."
         ));
+    }
+
+    /// Warns that other machines can use the cluster, and says which addresses they cannot reach.
+    fn print_exposure(&self) {
+        let who = match self.plan.login {
+            Some(_) => "Any client can get a token for any user name",
+            None => "Any client can connect, read and publish",
+        };
+        print_line(&format!(
+            "Warning: the load balancer listens on {} and is reachable from the network. {who}.",
+            self.plan.balancer
+        ));
+        print_line(
+            "The nodes' own ports and the console are reachable only from this machine, or from \
+             inside this container.",
+        );
+        if let Some(NodePlan { api, .. }) = self.plan.nodes.first() {
+            print_line(&format!(
+                "A container has its own process IDs. There, stop a node with `docker exec \
+                 CONTAINER roomcast drain --api {api}`."
+            ));
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! `roomcast dev`: runs a whole cluster on loopback, behind a round-robin load balancer.
+//! `roomcast dev`: runs a whole cluster on this machine, behind a round-robin load balancer.
 //!
 //! - `cluster`: starts the cluster and reports its events.
 //! - `plan`: the ports, directories and command lines of the nodes.
@@ -8,6 +8,9 @@
 //!
 //! Each node is a child process, so that the user can kill it. A child exits when its pipe from
 //! this process closes, however this process ended.
+//!
+//! The nodes always listen on loopback, because their API and peer ports are unauthenticated.
+//! `--bind` applies only to the load balancer and the login server.
 
 mod balancer;
 mod cluster;
@@ -65,11 +68,11 @@ fn flags() -> Vec<Arg> {
 }
 
 pub(super) fn run(args: &Args) -> Result<(), Failure> {
-    let config = DevConfig::check(args.settings.sources())?;
+    let (config, bind) = DevConfig::check_with_bind(args.settings.sources())?;
     start_log()?;
     process::end_with_parent()?;
     // This is for the load balancer. Each node raises its own limit.
     let open_files_max = process::raise_open_files();
     tracing::debug!(open_files_max, "raised the open-file limit");
-    run_service(run_cluster(config))
+    run_service(cluster::run_on(config, bind))
 }

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use roomcast_core::ids::NodeId;
@@ -57,8 +57,9 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    pub(crate) fn new(config: &DevConfig) -> Self {
+    pub(crate) fn new(config: &DevConfig, bind: IpAddr) -> Self {
         let at = |port: u16| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+        let bound = |port: u16| SocketAddr::new(bind, port);
         let ids = 1..=config.node_count;
         let cluster: Vec<_> = ids
             .clone()
@@ -74,14 +75,19 @@ impl Plan {
                 log: config.data_dir.join(format!("node-{id}.log")),
                 arguments: Vec::new(),
             };
-            node.arguments = arguments(config, &node, &cluster);
+            node.arguments = arguments(config, &node, &cluster, bind);
             node
         });
         Self {
-            balancer: at(config.port),
-            login: (config.mode == Mode::Production).then(|| at(config.port + LOGIN_PORT)),
+            balancer: bound(config.port),
+            login: (config.mode == Mode::Production).then(|| bound(config.port + LOGIN_PORT)),
             nodes: nodes.collect(),
         }
+    }
+
+    /// Whether other machines can connect to the load balancer.
+    pub(crate) fn is_exposed(&self) -> bool {
+        !self.balancer.ip().to_canonical().is_loopback()
     }
 
     /// Describes each port that is already in use.
@@ -124,7 +130,26 @@ impl Plan {
     }
 }
 
-fn arguments(config: &DevConfig, node: &NodePlan, cluster: &str) -> Vec<String> {
+/// The URL at which this machine reaches a listen address.
+pub(super) fn url(address: SocketAddr) -> String {
+    let ip = match address.ip() {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
+        ip => ip,
+    };
+    format!("http://{}/", SocketAddr::new(ip, address.port()))
+}
+
+/// The origins of the login server's page. On any address other than 127.0.0.1, browsers may use
+/// any host name. Allowing all origins grants nothing, because any caller can get a token.
+fn page_origins(bind: IpAddr, port: u16) -> String {
+    match bind == Ipv4Addr::LOCALHOST {
+        true => format!("http://127.0.0.1:{port},http://localhost:{port}"),
+        false => "*".to_owned(),
+    }
+}
+
+fn arguments(config: &DevConfig, node: &NodePlan, cluster: &str, bind: IpAddr) -> Vec<String> {
     let data_dir = config.data_dir.join(format!("node-{}", node.id));
     let is_passed = |flag| config.passed.iter().any(|(passed, _)| *passed == flag);
     let mode = match config.mode {
@@ -143,8 +168,7 @@ fn arguments(config: &DevConfig, node: &NodePlan, cluster: &str) -> Vec<String> 
     match (config.mode, &config.page_dir) {
         (Mode::Production, _) => {
             let files = Files::in_dir(&config.data_dir);
-            let page = config.port + LOGIN_PORT;
-            let origins = format!("http://127.0.0.1:{page},http://localhost:{page}");
+            let origins = page_origins(bind, config.port + LOGIN_PORT);
             flags.push(("jwt-secret-file", files.secret.display().to_string()));
             flags.push(("policy-file", files.policy.display().to_string()));
             if !is_passed("cors-origins") {
@@ -180,6 +204,8 @@ fn quoted(word: &str) -> String {
 mod tests {
     use super::*;
 
+    const LOCAL: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
     fn config(node_count: u16, port: u16) -> DevConfig {
         DevConfig {
             node_count,
@@ -194,7 +220,7 @@ mod tests {
 
     #[test]
     fn ports_follow_the_contract_and_settings_are_passed_on() {
-        let plan = Plan::new(&config(2, 3000));
+        let plan = Plan::new(&config(2, 3000), LOCAL);
         let node = &plan.nodes[1];
         assert_eq!(plan.balancer.port(), 3000);
         assert_eq!(
@@ -210,10 +236,41 @@ mod tests {
     }
 
     #[test]
+    fn bind_moves_only_the_load_balancer_and_the_login_server() {
+        let production = DevConfig {
+            mode: Mode::Production,
+            ..config(1, 3000)
+        };
+        let plan = Plan::new(&production, Ipv4Addr::UNSPECIFIED.into());
+        assert_eq!(plan.balancer.to_string(), "0.0.0.0:3000");
+        assert_eq!(plan.login.unwrap().to_string(), "0.0.0.0:3010");
+        let line = plan.nodes[0].command_line(Path::new("roomcast"));
+        assert!(!line.contains("0.0.0.0"), "{line}");
+        assert!(line.contains("--cors-origins '*'"), "{line}");
+        assert!(plan.is_exposed());
+
+        let plan = Plan::new(&production, LOCAL);
+        let line = plan.nodes[0].command_line(Path::new("roomcast"));
+        assert!(line.contains("--cors-origins http://127.0.0.1:3010,http://localhost:3010 "));
+        assert!(!plan.is_exposed());
+    }
+
+    #[test]
+    fn a_printed_url_never_has_a_wildcard_address() {
+        for (address, expected) in [
+            ("0.0.0.0:3000", "http://127.0.0.1:3000/"),
+            ("[::]:3000", "http://[::1]:3000/"),
+            ("192.0.2.7:3000", "http://192.0.2.7:3000/"),
+        ] {
+            assert_eq!(url(address.parse().unwrap()), expected);
+        }
+    }
+
+    #[test]
     fn a_taken_port_is_named_with_its_use() {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = taken.local_addr().unwrap().port();
-        let mut plan = Plan::new(&config(1, 1));
+        let mut plan = Plan::new(&config(1, 1), LOCAL);
         let free = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         (plan.balancer, plan.nodes[0].client, plan.nodes[0].peer) = (free, free, free);
         plan.nodes[0].api.set_port(port);
@@ -228,10 +285,16 @@ mod tests {
     #[test]
     fn a_cluster_of_another_size_is_not_touched() {
         let dir = tempfile::tempdir().unwrap();
-        assert_eq!(Plan::new(&config(3, 1)).claim(dir.path()).unwrap(), Ok(()));
-        assert_eq!(Plan::new(&config(3, 9)).claim(dir.path()).unwrap(), Ok(()));
         assert_eq!(
-            Plan::new(&config(5, 1)).claim(dir.path()).unwrap(),
+            Plan::new(&config(3, 1), LOCAL).claim(dir.path()).unwrap(),
+            Ok(())
+        );
+        assert_eq!(
+            Plan::new(&config(3, 9), LOCAL).claim(dir.path()).unwrap(),
+            Ok(())
+        );
+        assert_eq!(
+            Plan::new(&config(5, 1), LOCAL).claim(dir.path()).unwrap(),
             Err("3".to_owned())
         );
     }

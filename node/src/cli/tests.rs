@@ -1,0 +1,93 @@
+//! Tests the definition of the command line.
+
+mod generated_pages;
+
+use super::*;
+use crate::config::keys::{KEYS, Section};
+
+#[test]
+fn the_command_line_is_consistent_and_names_every_key() {
+    let mut command = command();
+    command.build();
+    command.clone().debug_assert();
+    let serve = command
+        .find_subcommand_mut("serve")
+        .unwrap()
+        .render_help()
+        .to_string();
+    for key in KEYS.iter().filter(|key| key.section != Section::Dev) {
+        let flag = format!("--{} <{}>", key.flag, key.value);
+        assert!(serve.contains(&flag), "{flag} in\n{serve}");
+        assert!(serve.contains(&key.variable()) && serve.contains(&key.path()));
+    }
+    let dev = command
+        .find_subcommand_mut("dev")
+        .unwrap()
+        .render_help()
+        .to_string();
+    for flag in [
+        "--nodes",
+        "--port",
+        "--bind",
+        "--data-dir",
+        "--page-dir",
+        "--no-restart",
+        "--retention",
+    ] {
+        assert!(dev.contains(flag), "{flag}");
+    }
+    assert!(!dev.contains("--node-id"));
+}
+
+#[test]
+fn flags_reach_the_configuration() {
+    let line = [
+        "roomcast",
+        "dev",
+        "--nodes",
+        "2",
+        "--lease=4s",
+        "--no-restart",
+    ];
+    let matches = command().try_get_matches_from(line).unwrap();
+    let (_, matches) = matches.subcommand().unwrap();
+    let config = crate::config::DevConfig::check(sources(matches)).unwrap();
+    assert_eq!(
+        (config.node_count, config.port, config.restart),
+        (2, 3000, None)
+    );
+    assert_eq!(config.passed, [("lease", "4s".to_owned())]);
+}
+
+#[test]
+fn every_command_parses_into_its_typed_arguments() {
+    let lines = [
+        "serve --node-id 1",
+        "dev --no-restart",
+        "status --json --check",
+        "explain --socket a",
+        "drain",
+        "transfer-leader --group 0 --to 2",
+        "snapshot",
+        "pre-stop --leave-if-scaled-down",
+        "check --for 1s",
+        "backup --to -",
+        "restore --from -",
+        "recover --accept-missing-events --to a",
+        "token --secret-file a --sub b --claim c=d",
+        "policy check --policy a",
+        "alerts",
+        "add-node 4=a:1",
+        "remove-node 4",
+        "completions zsh",
+    ];
+    assert_eq!(lines.len(), command().get_subcommands().count());
+    for line in lines {
+        let words = ["roomcast"].into_iter().chain(line.split(' '));
+        let matches = command().try_get_matches_from(words).unwrap();
+        Command::from_arg_matches(&matches).unwrap();
+    }
+    for subcommand in command().get_subcommands() {
+        assert!(subcommand.get_about().is_some(), "{subcommand}");
+    }
+}

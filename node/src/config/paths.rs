@@ -1,0 +1,48 @@
+//! Resolves the relative paths of a configuration file (docs/reference/configuration.md, "Paths").
+//!
+//! The working directory is tried first, because released versions used only that directory. A path
+//! that exists nowhere also stays there, so a data directory is created where they created it.
+
+use std::path::{Path, PathBuf};
+
+/// Every node's data directory has this file.
+const IDENTITY_FILE: &str = "node.json";
+
+/// Where a relative path of a configuration file was found.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Found {
+    /// The path exists in the working directory, or it has only one meaning.
+    AsWritten,
+    /// The path exists only in the file's directory, under this name.
+    BesideFile(PathBuf),
+    /// The path exists neither in the working directory nor under this name.
+    Nowhere(PathBuf),
+}
+
+/// Looks for `path`, which the configuration file `file` names.
+pub(super) fn find(path: &Path, file: &Path) -> Found {
+    // A dangling link exists: it may lead to a volume that is not mounted.
+    let exists = |path: &Path| path.symlink_metadata().is_ok();
+    match beside(path, file) {
+        Some(beside) if !exists(path) && exists(&beside) => Found::BesideFile(beside),
+        Some(beside) if !exists(path) => Found::Nowhere(beside),
+        _ => Found::AsWritten,
+    }
+}
+
+/// Returns the node's data directory beside `file`, if `path` in the working directory takes
+/// precedence over it and holds no node's data.
+pub(super) fn hidden_data(path: &Path, file: &Path) -> Option<PathBuf> {
+    let has_data = |dir: &Path| dir.join(IDENTITY_FILE).exists();
+    let is_hiding = find(path, file) == Found::AsWritten && !has_data(path);
+    beside(path, file).filter(|beside| is_hiding && has_data(beside))
+}
+
+/// `path` in the directory of `file`, unless that is the same place. Links are not resolved,
+/// because Kubernetes updates a mounted file by replacing a link.
+fn beside(path: &Path, file: &Path) -> Option<PathBuf> {
+    let is_empty = |path: &Path| path.as_os_str().is_empty();
+    let directory = file.parent().filter(|directory| !is_empty(directory))?;
+    let is_working = directory.canonicalize().ok() == Path::new(".").canonicalize().ok();
+    (path.is_relative() && !is_empty(path) && !is_working).then(|| directory.join(path))
+}

@@ -1,0 +1,111 @@
+//! Tests the first start of `roomcast serve`.
+
+use std::fs::File;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use super::command_line::{roomcast, stderr};
+use super::dev::{eventually, free_base};
+
+/// A running node, killed when dropped.
+pub(super) struct Node {
+    process: Child,
+    /// The client port. The API port and the peer port follow it.
+    pub(super) port: u16,
+    log: PathBuf,
+}
+
+impl Node {
+    /// Runs a command line in `dir`, and waits until the node is ready. The default ports may be in
+    /// use, so free ports replace them.
+    pub(super) fn start(dir: &Path, line: &str) -> Self {
+        let port = free_base();
+        let address = |offset: u16| format!("127.0.0.1:{}", port + offset);
+        let line = line.replace("127.0.0.1:5000", &address(2));
+        let log = dir.join("node.log");
+        let process = Command::new(env!("CARGO_BIN_EXE_roomcast"))
+            .args(line.split_whitespace().skip(1))
+            .current_dir(dir)
+            .env("ROOMCAST_CLIENT_ADDR", address(0))
+            .env("ROOMCAST_API_ADDR", address(1))
+            .env("ROOMCAST_PEER_ADDR", address(2))
+            .stderr(File::create(&log).unwrap())
+            .spawn()
+            .unwrap();
+        let mut node = Self { process, port, log };
+        eventually("the node is ready", || {
+            assert!(node.process.try_wait().unwrap().is_none(), "{}", node.log());
+            node.serves("/readyz")
+        });
+        node
+    }
+
+    fn serves(&self, path: &str) -> bool {
+        let get = || {
+            let mut stream = TcpStream::connect(("127.0.0.1", self.port))?;
+            write!(stream, "GET {path} HTTP/1.0\r\n\r\n")?;
+            let mut status = [0; 12];
+            stream.read_exact(&mut status).map(|()| status)
+        };
+        get().is_ok_and(|status| status.ends_with(b" 200"))
+    }
+
+    fn log(&self) -> String {
+        std::fs::read_to_string(&self.log).unwrap()
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        self.process.kill().unwrap();
+        self.process.wait().unwrap();
+    }
+}
+
+#[test]
+fn serve_without_settings_prints_a_command_that_starts_a_node() {
+    // The container image sets this variable for every command.
+    let output = roomcast(&["serve"], &[("ROOMCAST_BIND", "0.0.0.0")]);
+    let text = stderr(&output);
+    assert_eq!(output.status.code(), Some(2), "{text}");
+    assert!(text.contains("`roomcast dev`"), "{text}");
+    let mut lines = text.lines();
+    let line = lines.find(|line| line.starts_with("  roomcast serve "));
+
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path(), line.expect(&text));
+    assert!(node.serves("/"), "the demo page is served");
+
+    let text = stderr(&roomcast(&["serve", "--node-id", "2"], &[]));
+    assert!(!text.contains("roomcast dev"), "{text}");
+}
+
+#[test]
+fn a_file_in_another_directory_finds_its_files_at_start_and_on_sighup() {
+    let dir = tempfile::tempdir().unwrap();
+    let conf = dir.path().join("conf");
+    std::fs::create_dir(&conf).unwrap();
+    let text = "node_id = 1\ndata_dir = \"data\"\napi_token_file = \"tokens\"\n";
+    std::fs::write(conf.join("node.toml"), text).unwrap();
+    std::fs::write(conf.join("tokens"), "0123456789abcdef0123456789abcdef\n").unwrap();
+    let line = "roomcast serve --config conf/node.toml --initial-cluster 1=127.0.0.1:5000";
+    let node = Node::start(dir.path(), line);
+
+    // Released versions created the directory here too.
+    assert!(dir.path().join("data/node.json").exists());
+    assert!(
+        node.log()
+            .contains("creating an empty data directory in the working directory")
+    );
+    let pid = Pid::from_raw(node.process.id().try_into().unwrap());
+    kill(pid, Signal::SIGHUP).unwrap();
+    eventually("the configuration is reloaded", || {
+        node.log()
+            .contains("SIGHUP: configuration reloaded needs_restart=false")
+    });
+}
