@@ -180,7 +180,8 @@ cluster: build first-version interop ## Tests with real nodes, real clients and 
 	ROOMCAST_BIN=$(BIN) CARGO="$(CARGO)" .ci/cluster $(CLUSTER_THREADS) $(ONLY)
 
 examples: build first-version interop ## Execute the manual's code blocks; PAGES=docs/guides/tls.md selects pages
-	@.ci/need "PATH=\$$PATH:/usr/sbin && ip -V && curl -V && openssl version && jq -V" iproute2 curl openssl jq
+	@.ci/need "PATH=\$$PATH:/usr/sbin && ip -V && curl -V && openssl version && jq -V && pkill -V" iproute2 curl openssl jq procps
+	$(CARGO) build --workspace --examples
 	$(MANUAL_VENV)/bin/python -B -m unittest discover -q -s $(MANUAL)
 	ROOMCAST_RELEASED_BIN=$$(.ci/released) \
 		$(MANUAL_VENV)/bin/python -B $(MANUAL)/run.py --bin $(BIN) --jobs $(CLUSTER_THREADS) --times $(TIMES) $(PAGES)

@@ -66,8 +66,3 @@ pub use pubsub::{
 };
 pub use socket::{AckPending, Inbox, Responder, Socket};
 pub use tls::{CertificateError, Tls};
-
-/// Compiles the examples in README.md as doctests.
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;
