@@ -12,8 +12,12 @@ export function read(socket, room, events, take) {
   let how;
   // Live events that wait until those before them are read; null when none have to.
   let waiting = null;
+  // The live copy of an event can arrive before or after the history that contains it.
+  const seen = new Set();
 
   const pass = (event, body, offset) => {
+    if (seen.has(offset)) return;
+    seen.add(offset);
     last = offset;
     take(how, event, body);
   };
@@ -34,17 +38,15 @@ export function read(socket, room, events, take) {
   });
 
   async function readHistory() {
-    const seen = new Set();
     for (let more = true; more;) {
       const page = await ask(socket, "history", room, { after: last });
       if (!page) return false;
       for (const { event, args, offset } of page.events) {
-        seen.add(offset);
         pass(event, args[0], offset);
       }
       more = page.more;
     }
-    for (const [event, body, offset] of waiting) if (!seen.has(offset)) pass(event, body, offset);
+    for (const [event, body, offset] of waiting) pass(event, body, offset);
     waiting = null;
     return true;
   }
