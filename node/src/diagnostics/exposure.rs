@@ -105,7 +105,14 @@ fn clients(config: &ServeConfig, permissions: &Permissions) -> String {
         policies.map(|(namespaces, _)| namespaces.as_str())
     };
     list(&mut parts, "clients that a webhook admits", hooks);
-    list(&mut parts, "any client", served_by(Policy::Builtin));
+    // With a policy file, the built-in handler serves only the namespaces that the file lists.
+    if config.policy_file.is_none() {
+        let who = match config.jwt.is_given() && config.mode == Mode::Production {
+            true => "any client with a token",
+            false => "any client",
+        };
+        list(&mut parts, who, served_by(Policy::Builtin));
+    }
     if config.mode == Mode::Production {
         parts.push(match config.api_tokens {
             Some(_) => "in all other namespaces: clients that a backend or this application admits"

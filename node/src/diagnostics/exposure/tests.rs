@@ -81,11 +81,19 @@ fn a_node_says_whom_its_policy_file_lets_in() {
     let said = text(&config(&[
         ("policy-file", &policy),
         ("jwt-secret-file", &secret),
+        ("backend-policies", "/lobby=builtin"),
     ]));
     let words = "tokens are checked; in /staff-*: clients with a token, subject to the policy \
                  file; in /: clients with a token and guests, subject to the policy file; in all \
                  other namespaces:";
     assert!(said.contains(words), "{said}");
+
+    let without_policy = text(&config(&[
+        ("jwt-secret-file", &secret),
+        ("backend-policies", "/lobby=builtin"),
+    ]));
+    let words = "in /lobby: any client with a token;";
+    assert!(without_policy.contains(words), "{without_policy}");
 }
 
 #[test]
