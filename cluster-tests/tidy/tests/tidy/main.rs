@@ -27,8 +27,9 @@ const FILE_LINES_REPORTED: usize = 800;
 const LINE_CHARS_MAX: usize = 100;
 
 /// What is not ours, or is made, or stays as it was released.
-const SKIPPED: [&str; 8] = [
+const SKIPPED: [&str; 9] = [
     "target",
+    "dist",
     "node_modules",
     ".git",
     ".tools",
