@@ -24,8 +24,8 @@ pub use watch::watch;
 
 use crate::config::parse;
 
-/// The name of the events that a check publishes. Applications in the same room do not handle it.
-const EVENT: &str = "roomcast:check";
+/// The name of the events that a check publishes.
+const EVENT: &str = "check";
 /// The room that is tried if the policy forbids a random room. README's policy allows it.
 const FALLBACK_ROOM: &str = "lobby";
 const TOKEN_FILE: &str = "client-token-file";
