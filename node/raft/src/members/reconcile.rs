@@ -20,7 +20,7 @@ use crate::local::{LocalNode, log_end};
 use crate::network::survey::identify_members;
 use crate::peers::QUERY_TIMEOUT;
 use crate::rules::change::{LogReport, Membership, pending, read_index};
-use crate::rules::plan::{MemberView, plan};
+use crate::rules::plan::{MemberView, plan, replaced_learners};
 
 /// How often a leader checks its group's membership while no change is in progress.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
@@ -123,7 +123,13 @@ async fn lead(
         roomcast_base::metrics::members_changed("removed").increment(leaving.len() as u64);
         return group.remove_learners(leaving).await;
     }
-    let Some(change) = plan(&member_views(local, group, membership, since).await) else {
+    let members = member_views(local, group, membership, since).await;
+    let replaced = replaced_learners(&members);
+    if !replaced.is_empty() {
+        tracing::info!(?replaced, "removing nodes that have been replaced");
+        return group.remove_learners(replaced).await;
+    }
+    let Some(change) = plan(&members) else {
         return Ok(());
     };
     let (voters, removed) = (&change.voters, &change.removed);

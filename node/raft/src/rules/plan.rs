@@ -80,6 +80,18 @@ pub(crate) fn plan(members: &[MemberView]) -> Option<Change> {
     has_majority(members, &change.voters).then_some(change)
 }
 
+/// The former voters whose replacement was interrupted. A replacement first exchanges the votes and
+/// then removes the old node, and the leader can change between these steps.
+pub(crate) fn replaced_learners(members: &[MemberView]) -> BTreeSet<NodeId> {
+    ids(members, |old| {
+        // IDs increase, so a learner with a higher ID is waiting to replace the voter instead.
+        let replaces = |new: &MemberView| {
+            new.votes && is_responsive(new) && new.address == old.address && new.id > old.id
+        };
+        !old.votes && !is_responsive(old) && members.iter().any(replaces)
+    })
+}
+
 /// Why a node must not report ready yet: the cluster would tolerate one
 /// failure less than the operator expects. `None` when its vote is committed in every group, or
 /// when no vote is due to it. `complete` lists the learners that have everything.
@@ -145,6 +157,8 @@ fn exchanged(voters: &BTreeSet<NodeId>, old: NodeId, new: NodeId) -> BTreeSet<No
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    type Edit = fn(&mut [MemberView]);
 
     const GONE: Duration = VOTER_GONE_AFTER;
     const SILENT: Duration = VOTER_SILENT_AFTER;
@@ -221,6 +235,27 @@ mod tests {
         assert_eq!(planned(&members), None, "it may come back");
         members[1].silent = GONE;
         assert_eq!(planned(&members), Some((vec![1, 3, 4], vec![])));
+    }
+
+    #[test]
+    fn a_replacement_that_stopped_after_the_votes_is_completed() {
+        let mut members = voters(4);
+        members[3].address = members[0].address.clone();
+        (members[0].votes, members[0].silent) = (false, SILENT);
+        assert_eq!(replaced_learners(&members), [1].into());
+
+        let changes: [(&str, Edit); 5] = [
+            ("it still votes", |all| all[0].votes = true),
+            ("it responds", |all| all[0].silent = Duration::ZERO),
+            ("it is the newer node", |all| all[0].id = 9),
+            ("its successor is silent", |all| all[3].silent = SILENT),
+            ("it is a spare", |all| all[0].address = "s:1".to_owned()),
+        ];
+        for (reason, change) in changes {
+            let mut members = members.clone();
+            change(&mut members);
+            assert_eq!(replaced_learners(&members), [].into(), "{reason}");
+        }
     }
 
     #[test]
