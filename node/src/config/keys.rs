@@ -86,7 +86,7 @@ keys_table! {
         "Cookie that may carry the client token. It is accepted only from the same origin or from \
          an origin listed in --cors-origins";
     Node "jwt-recheck" "TIME|off" = "15m"
-        "Minimum lifetime of a connection before the expiry of its token closes it. With off, \
+        "A connection closes when its token expires, but not before it is this old. With off, \
          expiry never closes a connection";
     Node "api-open" "WHAT,…" = "status,metrics,openapi"
         "API endpoints that need no token: none, or a list of status, metrics and openapi";

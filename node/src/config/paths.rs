@@ -1,12 +1,8 @@
 //! Resolves the relative paths of a configuration file (docs/reference/configuration.md, "Paths").
 //!
-//! The working directory is tried first, because released versions used only that directory. A path
-//! that exists nowhere also stays there, so a data directory is created where they created it.
+//! The working directory is tried first, because released versions used only that directory.
 
 use std::path::{Path, PathBuf};
-
-/// Every node's data directory has this file.
-const IDENTITY_FILE: &str = "node.json";
 
 /// Where a relative path of a configuration file was found.
 #[derive(Debug, PartialEq, Eq)]
@@ -28,14 +24,6 @@ pub(super) fn find(path: &Path, file: &Path) -> Found {
         Some(beside) if !exists(path) => Found::Nowhere(beside),
         _ => Found::AsWritten,
     }
-}
-
-/// Returns the node's data directory beside `file`, if `path` in the working directory takes
-/// precedence over it and holds no node's data.
-pub(super) fn hidden_data(path: &Path, file: &Path) -> Option<PathBuf> {
-    let has_data = |dir: &Path| dir.join(IDENTITY_FILE).exists();
-    let is_hiding = find(path, file) == Found::AsWritten && !has_data(path);
-    beside(path, file).filter(|beside| is_hiding && has_data(beside))
 }
 
 /// `path` in the directory of `file`, unless that is the same place. Links are not resolved,

@@ -61,9 +61,10 @@ impl Sources {
                 sources.insert(key, text.to_owned(), Origin::Flag(key.flag));
             }
         }
-        sources.reject_hidden_data();
+        // Operators create, move and empty a data directory, so its place must not depend on what
+        // exists.
         KEYS.iter()
-            .filter(|key| key.is_path())
+            .filter(|key| key.is_path() && key.flag != "data-dir")
             .for_each(|key| sources.resolve_path(key));
         sources
     }
@@ -83,32 +84,17 @@ impl Sources {
         }
     }
 
-    /// A node whose data is beside the file must not start with an empty directory of the same name
-    /// that has appeared in the working directory.
-    fn reject_hidden_data(&mut self) {
-        if let Some(RawValue { text, origin, .. }) = self.given.get("data-dir")
-            && let Origin::File(file) = origin
-            && let Some(hidden) = paths::hidden_data(Path::new(text), file)
-        {
-            self.errors.push(ConfigError {
-                key: "data_dir".to_owned(),
-                origin: Some(origin.clone()),
-                wrong: format!(
-                    "`{text}` is ambiguous: it exists in the working directory without a node's \
-                     data, and `{}` holds a node's data",
-                    hidden.display()
-                ),
-                right: "an absolute path".to_owned(),
-            });
-        }
-    }
-
     /// The absolute path of the data directory, if it will be created in the working directory
     /// although a configuration file in another directory names it.
     pub(crate) fn new_data_dir_in_working_directory(&self) -> Option<PathBuf> {
         let value = self.get("data-dir")?;
-        value.also_missing.as_ref()?;
-        std::path::absolute(&value.text).ok()
+        let Origin::File(file) = &value.origin else {
+            return None;
+        };
+        match paths::find(Path::new(&value.text), file) {
+            Found::AsWritten => None,
+            Found::BesideFile(_) | Found::Nowhere(_) => std::path::absolute(&value.text).ok(),
+        }
     }
 
     /// The text and source of a key.

@@ -32,7 +32,7 @@ fn every_path_is_found_beside_the_file_unless_the_working_directory_has_it() {
             let sources = collect(dir.path(), &format!("{} = {name:?}", key.path()), flags);
             sources.get(key.flag).unwrap().text.clone()
         };
-        let expected = match key.is_path() {
+        let expected = match key.is_path() && key.flag != "data-dir" {
             true => beside.to_str().unwrap(),
             false => "only-beside",
         };
@@ -80,22 +80,11 @@ fn a_new_data_directory_stays_in_the_working_directory_and_is_reported() {
     assert_eq!(serve(dir.path(), text).unwrap().data_dir, Path::new("new"));
     assert_eq!(reported(), std::path::absolute("new").ok());
 
-    let beside = dir.path().join("new");
-    std::fs::create_dir(&beside).unwrap();
-    assert_eq!(serve(dir.path(), text).unwrap().data_dir, beside);
-    assert_eq!(reported(), None);
-}
+    // It may belong to another node that shares the file.
+    std::fs::create_dir(dir.path().join("new")).unwrap();
+    assert_eq!(serve(dir.path(), text).unwrap().data_dir, Path::new("new"));
+    assert_eq!(reported(), std::path::absolute("new").ok());
 
-#[test]
-fn a_directory_without_data_never_hides_the_data_beside_the_file() {
-    let dir = tempfile::tempdir().unwrap();
-    let text = "data_dir = \"src\"";
-    std::fs::create_dir(dir.path().join("src")).unwrap();
-    assert_eq!(serve(dir.path(), text).unwrap().data_dir, Path::new("src"));
-
-    std::fs::write(dir.path().join("src/node.json"), "{}").unwrap();
-    let error = serve(dir.path(), text).unwrap_err();
-    assert!(error.contains("`src` is ambiguous"), "{error}");
-    let overridden = collect(dir.path(), text, &[("data-dir", "src")]);
-    assert_eq!(overridden.errors, []);
+    let existing = collect(dir.path(), "data_dir = \"src\"", &[]);
+    assert_eq!(existing.new_data_dir_in_working_directory(), None);
 }
