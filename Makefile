@@ -181,6 +181,7 @@ cluster: build first-version interop ## Tests with real nodes, real clients and 
 
 examples: build first-version interop ## Execute the manual's code blocks; PAGES=docs/guides/tls.md selects pages
 	@.ci/need "PATH=\$$PATH:/usr/sbin && ip -V && curl -V && openssl version && jq -V && pkill -V" iproute2 curl openssl jq procps
+	@node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)' || { echo "examples: expected Node.js 20 or later" >&2; exit 1; }
 	$(CARGO) build --workspace --examples
 	$(MANUAL_VENV)/bin/python -B -m unittest discover -q -s $(MANUAL)
 	ROOMCAST_RELEASED_BIN=$$(.ci/released) \

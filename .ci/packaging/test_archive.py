@@ -19,5 +19,6 @@ class Archive(unittest.TestCase):
         self.assertEqual((files["roomcast"].mode, files["roomcast"].size), (0o755, binary().stat().st_size))
         completions = [f"completions/{name}" for name in ("roomcast.bash", "_roomcast", "roomcast.fish")]
         manual = [str(page.relative_to(ROOT)) for page in ROOT.glob("docs/**/*.md")]
-        for name in ("README.md", "LICENSE", "compose.yaml", "compose/haproxy.cfg", *completions, *manual):
+        others = ["README.md", "LICENSE", "compose.yaml", "compose/haproxy.cfg", "proto/proto/api.proto"]
+        for name in (*others, *completions, *manual):
             self.assertGreater(files[name].size, 0, name)

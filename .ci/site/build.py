@@ -76,12 +76,22 @@ def toctree(caption: str, pages: dict[Path, str]) -> str:
     return f"\n```{{toctree}}\n{options}\n{entries}```\n"
 
 
+def source_files(folder: Path, prefix: str = "") -> list[str]:
+    """The files below a folder, without hidden, installed and built ones."""
+    names: list[str] = []
+    for path in folder.iterdir():
+        is_built = path.name in ("node_modules", "target", "dist", "__pycache__")
+        if not is_built and not path.name.startswith("."):
+            names += source_files(path, f"{prefix}{path.name}/") if path.is_dir() else [prefix + path.name]
+    return names
+
+
 def source_page(path: Path) -> str:
-    """A page that shows a source file, or that lists the tracked files of a folder."""
+    """A page that shows a source file, or that lists the files of a folder."""
     title = f"# `{path.relative_to(ROOT)}`\n\n"
     if path.is_dir():
         # The links are relative to the folder's parent, like those of a page next to the folder.
-        names = subprocess.check_output(["git", "ls-files"], cwd=path, text=True).splitlines()
+        names = sorted(source_files(path))
         return title + "".join(f"- [`{name}`]({path.name}/{name})\n" for name in names)
     language = {"": "text", ".txt": "text", ".mjs": "js"}.get(path.suffix, path.suffix[1:])
     ticks = "`" * 8

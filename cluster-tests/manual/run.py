@@ -20,9 +20,10 @@ HERE = Path(__file__).resolve().parent
 PAGES = ("README.md", "docs/**/*.md", "helm/README.md", "client-sdk/README.md", "client-sdk/*/README.md")
 # A page that takes longer than this is considered to hang.
 PAGE_SECONDS_MAX = 600
+EXIT_SECONDS_MAX = 60
 TAIL_LINES = 20
 # The ports that the examples use. They matter only where network namespaces are unavailable.
-PORTS = [first + offset for first in (3000, 4000, 5000) for offset in range(20)]
+PORTS = [first + offset for first in (3000, 4000, 5000) for offset in range(30)] + [3443, 4318, 8000, 11434]
 
 
 def find_isolation() -> list[str]:
@@ -36,15 +37,23 @@ def find_isolation() -> list[str]:
     return []
 
 
+def is_free(port: int) -> bool:
+    with socket.socket() as listener:
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            listener.bind(("127.0.0.1", port))
+        except OSError:
+            return False
+    return True
+
+
 def require_free_ports() -> None:
-    """Exits if an example could reach a server that it did not start."""
-    for port in PORTS:
-        with socket.socket() as listener:
-            listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            try:
-                listener.bind(("127.0.0.1", port))
-            except OSError:
-                sys.exit(f"examples: port {port} is in use, and network namespaces are unavailable")
+    """Waits for the nodes of the previous page to exit. Exits if a page could reach a foreign server."""
+    deadline = time.monotonic() + EXIT_SECONDS_MAX
+    while taken := [port for port in PORTS if not is_free(port)]:
+        if time.monotonic() > deadline:
+            sys.exit(f"examples: the ports {taken} are in use, and network namespaces are unavailable")
+        time.sleep(0.1)
 
 
 def command(step: Step, file: Path) -> str:
