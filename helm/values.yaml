@@ -315,7 +315,7 @@ test:
   # Where. Empty: the service. With tls.clientSecret it has to be a name of the certificate.
   url: ""
   namespace: /
-  # Empty: a new one.
+  # Empty: a new random room, or `lobby` if the policy forbids that. Its members receive the test's events.
   room: ""
   # Who they are, in production: a Secret of yours whose key `token` has a client's token. Without it
   # a refusal counts as an answer there.
