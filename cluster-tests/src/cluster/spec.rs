@@ -11,7 +11,7 @@ pub struct ClusterSpec {
     /// The number of additional gateways. They have the last indexes, and no id or disk.
     pub gateways: usize,
     /// With seeds, the number of nodes that bootstrap the cluster. No node is given an id, and the
-    /// remaining nodes start with [`Cluster::join`].
+    /// remaining nodes start with `Cluster::join`.
     pub founders: Option<usize>,
     /// Flags of every node, as alternating names and values.
     pub flags: Vec<String>,

@@ -9,7 +9,7 @@
 //! - `port`: accepts and serves connections.
 //!
 //! This module verifies that a request comes from this cluster and is addressed to this node. It
-//! does not interpret requests; [`RaftHandler`] and [`PeerHandler`] do.
+//! does not interpret requests; `RaftHandler` and [`PeerHandler`] do.
 
 mod settings;
 

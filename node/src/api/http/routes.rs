@@ -47,7 +47,7 @@ pub struct Extra {
     pub grpc: Router,
 }
 
-/// Returns the API port's router, for [`super::serve`].
+/// Returns the API port's router, for `serve`.
 pub fn router(
     status: Arc<dyn StatusSource>,
     admin: Arc<dyn AdminSource>,
