@@ -156,7 +156,9 @@ class Container:
             (self.root / folder).mkdir(exist_ok=True)
         (self.root / "etc/resolv.conf").write_text(f"nameserver {HOST}\noptions ndots:0\n")
         (self.root / "etc/hosts").write_text("127.0.0.1 localhost\n")
-        mounts = [*mounts, *(Mount(Path(device), device) for device in ("/dev/null", "/dev/urandom"))]
+        # Every container engine provides these. The static binary opens both random devices.
+        devices = ("/dev/null", "/dev/random", "/dev/urandom")
+        mounts = [*mounts, *(Mount(Path(device), device) for device in devices)]
         targets = [self.root / mount.target.lstrip("/") for mount in mounts]
         for mount, target in zip(mounts, targets):
             (target if mount.source.is_dir() else target.parent).mkdir(parents=True, exist_ok=True)
