@@ -52,7 +52,7 @@ services:
 
   # It checks the nodes itself, so it does not wait for them to start.
   load-balancer:
-    image: docker.io/library/haproxy:3.2
+    image: haproxy:3.2
     command: [haproxy, -f, /usr/local/etc/haproxy/haproxy.cfg]
     read_only: true
     restart: unless-stopped

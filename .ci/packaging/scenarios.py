@@ -66,7 +66,7 @@ class Host:
         if spec["image"] == f"roomcast:{VERSION}":
             image = self.roomcast
         else:
-            assert "/haproxy:" in spec["image"], spec["image"]
+            assert spec["image"].startswith("haproxy:"), spec["image"]
             image = self.haproxy()
             # The entry point of the official image adds these flags.
             command[1:1] = ["-W", "-db"]

@@ -125,7 +125,11 @@ jobs:
       - uses: actions/setup-node@v6
         with:
           node-version: 20
-          registry-url: https://registry.npmjs.org
+      # npm expands the variable when it reads the file, so the token is not stored.
+      - name: Authenticate to npm's default registry
+        run: |
+          registry=$(npm config get registry)
+          echo "${registry#*:}:_authToken=\${NODE_AUTH_TOKEN}" >> ~/.npmrc
       - uses: actions/download-artifact@v8
         with:
           name: dist-common
