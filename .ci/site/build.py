@@ -40,9 +40,6 @@ def convert(text: str, relink: Callable[[str], str]) -> str:
     def replace(found: re.Match[str]) -> str:
         if found["comment"]:
             return "\n" * found[0].count("\n")
-        if found["fence"]:
-            # rustdoc's attributes, as in "rust,no_run", are not part of the language's name.
-            return re.sub(r"\A( *`+\w+),.*", r"\1", found[0])
         if found["path"]:
             return f"]({relink(found['path'])}{found['anchor'] or ''})"
         return found[0]

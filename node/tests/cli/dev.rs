@@ -15,15 +15,15 @@ use nix::unistd::Pid;
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A running `roomcast dev`, killed when dropped.
-pub(super) struct Dev {
+struct Dev {
     process: Child,
     /// The lines of its standard output.
     lines: Receiver<String>,
-    pub(super) port: u16,
+    port: u16,
 }
 
 impl Dev {
-    pub(super) fn start(data_dir: &Path, more: &[&str]) -> Self {
+    fn start(data_dir: &Path, more: &[&str]) -> Self {
         let port = free_base();
         let mut process = command(data_dir, port, more)
             .stdout(Stdio::piped())
@@ -46,7 +46,7 @@ impl Dev {
     }
 
     /// Waits for a line that contains `words`.
-    pub(super) fn line(&self, words: &str) -> String {
+    fn line(&self, words: &str) -> String {
         let until = Instant::now() + PATIENCE;
         let mut seen = Vec::new();
         loop {
