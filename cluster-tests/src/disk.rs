@@ -169,11 +169,9 @@ impl Drop for Disk {
     }
 }
 
-/// Bytes that can still be written to the file system of a directory.
-///
-/// # Errors
-/// When the directory does not exist.
-pub fn free_bytes(dir: &Path) -> io::Result<u64> {
+/// Bytes that can still be written to the file system of a directory. It is private, because other
+/// programs change the free space of every disk that a test did not mount itself.
+fn free_bytes(dir: &Path) -> io::Result<u64> {
     let space = statvfs(dir)?;
     Ok(space.blocks_available() * space.fragment_size())
 }

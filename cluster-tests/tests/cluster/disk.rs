@@ -2,14 +2,12 @@
 //! and no node exits. Clients move to nodes that have the events, and the cluster recovers when the
 //! cause is removed.
 
-use std::fs::File;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use nix::fcntl::{FallocateFlags, fallocate};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
-use roomcast_cluster_tests::disk::{Disk, free_bytes};
+use roomcast_cluster_tests::disk::Disk;
 use roomcast_cluster_tests::http::{self, Answer, metric};
 use roomcast_cluster_tests::payload::Body;
 use roomcast_cluster_tests::process::roomcast_binary;
@@ -25,6 +23,9 @@ const LATER: Duration = Duration::from_secs(30);
 const GIB: u64 = 1 << 30;
 const LOW: &str = "roomcast_log_space_low";
 const WRITTEN: &str = "roomcast_log_written_bytes_total";
+/// The reserve of a 1 GiB disk, and an amount of free space between half of it and all of it.
+const RESERVE: &str = "512MiB";
+const BELOW_RESERVE: u64 = 448 << 20;
 
 async fn wait_low(cluster: &Cluster, node: usize, wanted: bool) {
     let deadline = Instant::now() + 2 * LATER;
@@ -124,33 +125,20 @@ fn may_not_mount() {
     println!("skipped: this user may not mount a file system");
 }
 
-/// A reserve that the shared test disk satisfies, and a file size that violates it. Both leave a
-/// margin for what other tests write and delete meanwhile.
-fn reserve_and_hog_bytes() -> Option<(String, i64)> {
-    let free = free_bytes(&std::env::temp_dir()).unwrap();
-    if free < 4 * GIB {
-        println!("skipped: the disk of the tests has {free} bytes free, less than 4 GiB");
-        return None;
-    }
-    let margin = (free / 4).min(3 * GIB);
-    Some(((free - margin).to_string(), (2 * margin).cast_signed()))
-}
-
 /// Another file fills the disk and is then deleted.
 #[tokio::test]
 async fn a_full_disk_refuses_publishes_until_there_is_space() {
-    let Some((reserve, bytes)) = reserve_and_hog_bytes() else {
-        return;
+    let Some(disk) = Disk::in_memory("1g").unwrap() else {
+        return may_not_mount();
     };
-    let spec = ClusterSpec::new(3).flag("--disk-reserve-bytes", &reserve);
+    let mut spec = ClusterSpec::new(3).flag("--disk-reserve-bytes", RESERVE);
+    spec.within = Some(disk.path());
     let mut stage = Stage::open(&spec).await.unwrap();
     stage.seat_everywhere(&["lobby"]).await.unwrap();
     stage.publish_everywhere(&PublishSpec::new("lobby"));
     stage.wait_acked(100, LATER).await;
 
-    let hog = stage.cluster.folder().join("hog");
-    let file = File::create(&hog).unwrap();
-    fallocate(&file, FallocateFlags::empty(), 0, bytes).unwrap();
+    disk.fill(BELOW_RESERVE).unwrap();
     for node in 0..3 {
         wait_low(&stage.cluster, node, true).await;
     }
@@ -173,8 +161,7 @@ async fn a_full_disk_refuses_publishes_until_there_is_space() {
     let answer = format!("{answer:?}");
     assert!(answer.contains("unavailable"), "{answer}");
 
-    drop(file);
-    std::fs::remove_file(&hog).unwrap();
+    disk.empty().unwrap();
     for node in 0..3 {
         wait_low(&stage.cluster, node, false).await;
     }
@@ -186,22 +173,21 @@ async fn a_full_disk_refuses_publishes_until_there_is_space() {
 /// and new clients are sent elsewhere.
 #[tokio::test]
 async fn a_node_that_is_low_on_space_does_not_lead_and_its_clients_go_on() {
-    let Some((reserve, bytes)) = reserve_and_hog_bytes() else {
-        return;
+    let Some(disk) = Disk::in_memory("1g").unwrap() else {
+        return may_not_mount();
     };
-    let spec = ClusterSpec::new(3).node_flag(0, "--disk-reserve-bytes", &reserve);
+    let mut spec = ClusterSpec::new(3).node_flag(0, "--disk-reserve-bytes", RESERVE);
+    spec.node_within.insert(0, disk.path());
     let mut stage = Stage::open(&spec).await.unwrap();
     stage.seat_everywhere(&["lobby"]).await.unwrap();
-    let hog = stage.cluster.folder().join("hog");
-    let file = File::create(&hog).unwrap();
-    fallocate(&file, FallocateFlags::empty(), 0, bytes).unwrap();
+    disk.fill(BELOW_RESERVE).unwrap();
     wait_not_ready(&stage.cluster, 0, "disk-reserve-bytes").await;
     stage.publish_everywhere(&PublishSpec::new("lobby"));
     stage.wait_acked(300, LATER).await;
     let answer = publish(&stage.cluster, 0, "through the node that is low").await;
     assert_eq!(answer.status, 200, "{answer:?}");
     wait_first_leads_nothing(&stage.cluster).await;
-    std::fs::remove_file(&hog).unwrap();
+    disk.empty().unwrap();
     stage.finish("one disk is low").await;
 }
 
