@@ -8,8 +8,8 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
 use rand::Rng;
 
-/// Ports of one block, the guard's own included.
-const BLOCK: u16 = 16;
+/// Ports of one block, the guard's own included. It divides the offsets that `roomcast dev` adds.
+const BLOCK: u16 = 20;
 /// First port of the range that is searched.
 const LOWEST: u16 = 11_000;
 /// The end of that range. With the 2,000 that `dev` adds, it is below Linux's ephemeral ports.
@@ -20,9 +20,9 @@ const ATTEMPTS: usize = 2_000;
 /// A block of loopback ports; freed on drop.
 #[derive(Debug)]
 pub struct PortBlock {
-    /// A listener that never accepts. Its port marks the block as claimed.
-    _guard: TcpListener,
-    /// The guard's port. The usable ports follow it.
+    /// Listeners that never accept. Each marks one block as claimed.
+    _guards: Vec<TcpListener>,
+    /// The first guard's port. The usable ports follow it.
     base: u16,
 }
 
@@ -35,22 +35,22 @@ impl PortBlock {
         Self::claim_with(&[])
     }
 
-    /// Claims a block whose ports plus each of `offsets` are free as well, as `roomcast dev` needs.
+    /// Claims a block and the blocks at each of `offsets` from it, as `roomcast dev` needs.
     ///
     /// # Errors
     /// When no free block is found.
+    ///
+    /// # Panics
+    /// When an offset is not a multiple of the block size.
     pub fn claim_with(offsets: &[u16]) -> io::Result<Self> {
+        assert!(offsets.iter().all(|offset| offset % BLOCK == 0));
         let blocks = (HIGHEST - LOWEST) / BLOCK;
         for _ in 0..ATTEMPTS {
             let base = LOWEST + BLOCK * rand::rng().random_range(0..blocks);
-            let Ok(guard) = TcpListener::bind(loopback(base)) else {
-                continue;
-            };
-            let mut wanted = (1..BLOCK).map(|slot| base + slot);
-            let free = |port: u16| TcpListener::bind(loopback(port)).is_ok();
-            if wanted.all(|port| free(port) && offsets.iter().all(|more| free(port + more))) {
+            let guards = [0].iter().chain(offsets).map(|offset| guard(base + offset));
+            if let Some(guards) = guards.collect() {
                 return Ok(Self {
-                    _guard: guard,
+                    _guards: guards,
                     base,
                 });
             }
@@ -61,7 +61,7 @@ impl PortBlock {
         ))
     }
 
-    /// The address of a slot, 1 to 15.
+    /// The address of a slot, 1 to 19.
     ///
     /// # Panics
     /// When the slot is not in the block.
@@ -73,6 +73,13 @@ impl PortBlock {
         );
         loopback(self.base + slot)
     }
+}
+
+/// Claims the block that starts at `base`, if all of its ports are free.
+fn guard(base: u16) -> Option<TcpListener> {
+    let guard = TcpListener::bind(loopback(base)).ok()?;
+    let is_free = |slot| TcpListener::bind(loopback(base + slot)).is_ok();
+    (1..BLOCK).all(is_free).then_some(guard)
 }
 
 /// 127.0.0.1 with a port.
@@ -93,5 +100,13 @@ mod tests {
         bases.dedup();
         assert_eq!(bases.len(), 50);
         TcpListener::bind(blocks[0].addr(1)).unwrap();
+    }
+
+    #[test]
+    fn the_blocks_at_the_offsets_are_claimed_too() {
+        let block = PortBlock::claim_with(&[1_000, 2_000]).unwrap();
+        for offset in [0, 1_000, 2_000] {
+            assert!(guard(block.base + offset).is_none(), "{offset}");
+        }
     }
 }

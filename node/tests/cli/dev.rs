@@ -6,6 +6,7 @@ use std::io::{BufRead, BufReader};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::{Duration, Instant};
 
@@ -88,8 +89,11 @@ fn command(data_dir: &Path, port: u16, more: &[&str]) -> Command {
     command
 }
 
-/// A port P such that all ports of a three-node cluster are free.
+/// A port P such that all ports of a three-node cluster are free. No other test of this process
+/// gets one of them, even before the cluster has bound them.
 pub(super) fn free_base() -> u16 {
+    static GIVEN: Mutex<Vec<u16>> = Mutex::new(Vec::new());
+    let mut given = GIVEN.lock().unwrap();
     for _ in 0..1_000 {
         let free = TcpListener::bind("127.0.0.1:0")
             .unwrap()
@@ -97,8 +101,12 @@ pub(super) fn free_base() -> u16 {
             .unwrap()
             .port();
         let base = 10_000 + free % 20_000;
-        let mut offsets = (0..4).flat_map(|i| [i, 1_000 + i, 2_000 + i]).chain([10]);
-        if offsets.all(|offset| TcpListener::bind(("127.0.0.1", base + offset)).is_ok()) {
+        let offsets = (0..4).flat_map(|i| [i, 1_000 + i, 2_000 + i]).chain([10]);
+        let ports: Vec<u16> = offsets.map(|offset| base + offset).collect();
+        let is_free =
+            |port: &u16| !given.contains(port) && TcpListener::bind(("127.0.0.1", *port)).is_ok();
+        if ports.iter().all(is_free) {
+            given.extend(ports);
             return base;
         }
     }
