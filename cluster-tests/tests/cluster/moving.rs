@@ -56,6 +56,22 @@ async fn wait_upgraded(stage: &Stage, at_least: f64) {
     }
 }
 
+/// Repeats the upgrades until no session is carried, because a carried one still needs its owner.
+async fn reconnect_until_all_move(stage: &Stage) {
+    for _ in 0..10 {
+        let moved = total(stage, UPGRADES, &["result=\"moved\""]).await;
+        let carried = total(stage, UPGRADES, &["result=\"carried\""]).await;
+        cut_all(stage).await;
+        wait_upgraded(stage, moved + 1.0).await;
+        // The last upgrades may still be in progress.
+        sleep(Duration::from_secs(4)).await;
+        if total(stage, UPGRADES, &["result=\"carried\""]).await == carried {
+            return;
+        }
+    }
+    panic!("a session was carried in every round");
+}
+
 #[tokio::test]
 async fn sessions_move_with_their_upgrade_and_miss_nothing() {
     let stage = upgrading_stage().await;
@@ -78,10 +94,7 @@ async fn sessions_move_with_their_upgrade_and_miss_nothing() {
 #[tokio::test]
 async fn a_moved_session_does_not_need_its_old_owner() {
     let mut stage = upgrading_stage().await;
-    cut_all(&stage).await;
-    wait_upgraded(&stage, 4.0).await;
-    // The last upgrades may still be in progress.
-    sleep(Duration::from_secs(4)).await;
+    reconnect_until_all_move(&stage).await;
     let victim = 1;
     let before: Vec<_> = stage
         .seats
