@@ -62,6 +62,22 @@ function watch(number, socket) {
   });
 }
 
+// During an upgrade, `engine.close()` takes effect inside the last polling response. The library
+// then delivers that response's events twice (docs/internals/protocol.md). This function waits
+// where `engine.close()` would wait, but closes in a later task.
+function closeTransport(engine) {
+  const retry = () => setImmediate(closeTransport, engine);
+  const isWriting = engine.transport.name === "polling" && engine.writeBuffer.length > 0;
+  if (engine.upgrading) {
+    engine.once("upgrade", retry);
+    engine.once("upgradeError", () => setImmediate(() => engine.close()));
+  } else if (isWriting) {
+    engine.once("drain", retry);
+  } else {
+    engine.close();
+  }
+}
+
 const commands = {
   open(command) {
     const { retries, ackTimeout } = command.options;
@@ -85,7 +101,8 @@ const commands = {
     });
   },
   cut({ socket }) {
-    sockets.get(socket).io.engine?.close();
+    const { engine } = sockets.get(socket).io;
+    if (engine) closeTransport(engine);
   },
   close({ socket }) {
     sockets.get(socket).disconnect();
