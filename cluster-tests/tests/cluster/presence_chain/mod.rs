@@ -172,7 +172,10 @@ async fn a_watcher_that_does_not_read_learns_that_it_has_missed_something() {
         reading.agrees().await;
         missed += usize::from(drops(&cluster).await);
     }
+    let here = reading.count(false);
     drop(writers.pop());
+    let is_noticed = |of: &Watcher| of.count(false) < here;
+    reading.until("a writer is away", is_noticed).await;
     slow.until("a hole is told", |of| of.more > 0).await;
     slow.agrees().await;
     reading.agrees().await;
