@@ -6,12 +6,12 @@ use std::io::{BufRead, BufReader};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use parking_lot::Mutex;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -93,7 +93,7 @@ fn command(data_dir: &Path, port: u16, more: &[&str]) -> Command {
 /// gets one of them, even before the cluster has bound them.
 pub(super) fn free_base() -> u16 {
     static GIVEN: Mutex<Vec<u16>> = Mutex::new(Vec::new());
-    let mut given = GIVEN.lock().unwrap();
+    let mut given = GIVEN.lock();
     for _ in 0..1_000 {
         let free = TcpListener::bind("127.0.0.1:0")
             .unwrap()
