@@ -63,19 +63,12 @@ function watch(number, socket) {
 }
 
 // During an upgrade, `engine.close()` takes effect inside the last polling response. The library
-// then delivers that response's events twice (docs/internals/protocol.md). This function waits
-// where `engine.close()` would wait, but closes in a later task.
+// then delivers that response's events twice (docs/internals/protocol.md). This function defers
+// the last step of the close until the library has delivered the packets that it has decoded.
 function closeTransport(engine) {
-  const retry = () => setImmediate(closeTransport, engine);
-  const isWriting = engine.transport.name === "polling" && engine.writeBuffer.length > 0;
-  if (engine.upgrading) {
-    engine.once("upgrade", retry);
-    engine.once("upgradeError", () => setImmediate(() => engine.close()));
-  } else if (isWriting) {
-    engine.once("drain", retry);
-  } else {
-    engine.close();
-  }
+  const finish = engine._onClose.bind(engine);
+  engine._onClose = (...reason) => process.nextTick(finish, ...reason);
+  engine.close();
 }
 
 const commands = {
