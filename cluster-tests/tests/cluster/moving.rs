@@ -104,14 +104,15 @@ async fn a_moved_session_does_not_need_its_old_owner() {
     stage.cluster.nodes[victim].kill9().unwrap();
     stage.wait_acked(60, LATER).await;
     for (seat, (node, connects)) in stage.seats.iter().zip(before) {
-        let more = seat.client.state().connects - connects;
-        let there = node == Some(victim);
-        assert_eq!(
-            more > 0,
-            there,
-            "{}: at {node:?}, {more} connects",
-            seat.name
-        );
+        if node == Some(victim) {
+            let back = seat
+                .client
+                .wait_for("back", LATER, |s| s.connects > connects);
+            back.await;
+        } else {
+            let now = seat.client.state().connects;
+            assert_eq!(now, connects, "{} at {node:?} reconnected", seat.name);
+        }
     }
     stage.cluster.restart(victim).await.unwrap();
     stage.wait_acked(30, LATER).await;

@@ -83,7 +83,8 @@ async fn a_room_is_shared_by_nodes_of_either_parser() {
     }
     stage.wait_acked(60, LATER).await;
     for seat in &stage.seats {
-        assert!(seat.client.state().recovered > 0, "{}", seat.name);
+        let resumed = seat.client.wait_for("resumed", LATER, |s| s.recovered > 0);
+        resumed.await;
     }
     let report = stage.finish("both parsers").await;
     assert!(report.acknowledged > 200, "{report}");

@@ -126,6 +126,8 @@ async fn a_storm_comes_as_few_bounded_diffs_and_lists_in_pages() {
     });
     let mut late = Watcher::start(&cluster, 2).await;
     assert!(late.pages > 1, "the first page has all of {CROWD}");
+    late.until("all have come", |of| of.members.len() == CROWD)
+        .await;
     assert_eq!(late.members, early.members);
     cluster.nodes[0].kill9().unwrap();
     drop(crowd);
