@@ -62,7 +62,7 @@ async fn reconnect_until_all_move(stage: &Stage) {
         let moved = total(stage, UPGRADES, &["result=\"moved\""]).await;
         let carried = total(stage, UPGRADES, &["result=\"carried\""]).await;
         cut_all(stage).await;
-        wait_upgraded(stage, moved + 1.0).await;
+        wait_upgraded(stage, (moved + 1.0).max(4.0)).await;
         // The last upgrades may still be in progress.
         sleep(Duration::from_secs(4)).await;
         if total(stage, UPGRADES, &["result=\"carried\""]).await == carried {
