@@ -4,27 +4,11 @@ use std::io;
 use std::net::SocketAddr;
 
 use roomcast_core::limits;
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::sleep;
 use tracing::{debug, warn};
 
-/// Binds a listener with `SO_REUSEADDR`, for fast restarts, and a backlog that is long enough for
-/// the reconnecting clients of a failed node.
-///
-/// # Errors
-/// The operating system's error. The caller should add the address.
-pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = if address.is_ipv4() {
-        TcpSocket::new_v4()?
-    } else {
-        TcpSocket::new_v6()?
-    };
-    socket.set_reuseaddr(true)?;
-    // Accepted connections inherit this buffer size.
-    socket.set_send_buffer_size(limits::SEND_BUFFER_BYTES)?;
-    socket.bind(address)?;
-    socket.listen(limits::LISTEN_BACKLOG)
-}
+pub use crate::edge::bind;
+use crate::edge::{TcpListener, TcpStream};
 
 /// Waits for the next connection, and retries after any error. Cancel safe.
 pub async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {

@@ -9,8 +9,8 @@ use http::{Method, Request, StatusCode, header};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
-use tokio::net::TcpStream;
 
+use crate::edge::TcpStream;
 use crate::tls::{MaybeTlsStream, Trust};
 
 /// The maximum size of a response body.

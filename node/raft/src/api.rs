@@ -123,7 +123,7 @@ pub type FatalHook = Arc<dyn Fn(&str) + Send + Sync>;
 pub fn exit_process() -> FatalHook {
     Arc::new(|message: &str| {
         tracing::error!(reason = message, "consensus failed; exiting");
-        std::process::exit(70);
+        roomcast_base::edge::exit(70);
     })
 }
 

@@ -10,11 +10,11 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use roomcast_base::edge::{self, TcpListener};
 use roomcast_base::opaque::Opaque;
 use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
-use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tonic::transport::Channel;
 
@@ -119,11 +119,9 @@ impl Consensus {
         let Some(seeds) = Seeds::of(&config, &outside)? else {
             return Self::start_with(config, outside, None, listener, &machine, handler).await;
         };
-        let listener = listener.into_std().map_err(StartError::Port)?;
         loop {
             // A failed start closes its listener, so each attempt gets a clone.
-            let again = listener.try_clone().and_then(TcpListener::from_std);
-            let again = again.map_err(StartError::Port)?;
+            let again = edge::duplicate(&listener).map_err(StartError::Port)?;
             let (config, outside) = (config.clone(), outside.clone());
             let (seeds, handler) = (Some(&seeds), Arc::clone(&handler));
             match Self::start_with(config, outside, seeds, again, &machine, handler).await {
@@ -625,7 +623,7 @@ async fn start_groups(
 async fn stop_groups(groups: &[Arc<Group>], wal: &Wal) {
     futures_util::future::join_all(groups.iter().map(|group| group.stop())).await;
     let wal = wal.clone();
-    if let Err(e) = tokio::task::spawn_blocking(move || wal.close()).await {
+    if let Err(e) = edge::spawn_blocking(move || wal.close()).await {
         tracing::warn!(error = %e, "the log did not close cleanly");
     }
 }

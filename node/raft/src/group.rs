@@ -13,6 +13,7 @@ use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
 use openraft::raft::ClientWriteResult;
 use openraft::{Instant as _, Raft, ServerState};
+use roomcast_base::edge;
 use roomcast_core::ids::{GroupId, NodeId};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
@@ -230,7 +231,7 @@ impl Group {
             return Err(ReadError::Hole { first: applied + 1 });
         }
         let (log, indexes) = (self.log.clone(), indexes.to_vec());
-        match tokio::task::spawn_blocking(move || log.commands(&indexes)).await {
+        match edge::spawn_blocking(move || log.commands(&indexes)).await {
             Ok(read) => read,
             Err(e) => Err(ReadError::Io(io::Error::other(e))),
         }

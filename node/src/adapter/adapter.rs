@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use roomcast_base::edge::TcpListener;
 use roomcast_base::late::Late;
 use roomcast_base::opaque::Opaque;
 use roomcast_core::ids::{Entropy, GroupId, NodeId, SocketId};
@@ -18,7 +19,6 @@ use roomcast_proto::socketio::Parser;
 use roomcast_raft::peers::{Outside, PeerAddress, PeerHandler};
 use roomcast_raft::{Config, Consensus, ProposeError, StartError, StateMachine};
 use roomcast_state::{Event, bucket_of};
-use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::delivery::replica::{Applied, Replica};

@@ -28,6 +28,7 @@ use std::time::Duration;
 
 use clients::ClientAccess;
 pub(crate) use page::router as page;
+use roomcast_base::edge::{self, TcpListener};
 use roomcast_base::metrics::Metrics;
 use roomcast_base::process;
 use roomcast_base::shutdown::Tasks;
@@ -37,7 +38,6 @@ use roomcast_engine::{DrainPace, Engine, EngineConfig};
 use roomcast_raft::{Outside, PeerAddress, Timings};
 pub use server::{Server, ServerBuilder};
 use tls::PortTls;
-use tokio::net::TcpListener;
 
 use crate::adapter::{Adapter, Forwarder, OwnSettings, Start};
 use crate::api::http::NodeHandle;
@@ -310,8 +310,10 @@ fn adapter_start(
         groups: config.groups,
         timings: Timings::for_round_trip(config.peer_round_trip()),
         disk_reserve_bytes: config.disk_reserve_bytes,
-        log_cache_bytes_max: limits::LOG_CACHE_BYTES_MAX,
-        log_segment_bytes: limits::LOG_SEGMENT_BYTES,
+        log_cache_bytes_max: edge::tuned("log_cache_bytes", limits::LOG_CACHE_BYTES_MAX as u64)
+            as usize,
+        log_segment_bytes: edge::tuned("log_segment_bytes", limits::LOG_SEGMENT_BYTES.into())
+            as u32,
         transfer_bytes_per_second: config.transfer_bytes_per_second,
         entropy: entropy.clone(),
         on_fatal: roomcast_raft::exit_process(),

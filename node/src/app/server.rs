@@ -7,13 +7,12 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use http::{Extensions, HeaderMap};
+use roomcast_base::edge::{Signal, TcpListener};
 use roomcast_base::process::{self, EndSignals};
 use roomcast_base::shutdown::Tasks;
 use roomcast_core::ids::Entropy;
 use roomcast_core::limits;
 use roomcast_engine::{Forbidden, Handshake};
-use tokio::net::TcpListener;
-use tokio::signal::unix::Signal;
 
 use super::clients::ClientAccess;
 use super::{

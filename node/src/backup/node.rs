@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::Stream;
+use roomcast_base::edge;
 use roomcast_core::ids::GroupId;
 use roomcast_core::limits;
 use roomcast_proto::backup as pb;
@@ -152,6 +153,6 @@ fn unreadable(group: GroupId, error: &dyn std::error::Error) -> Aborted {
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Aborted> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = edge::spawn_blocking(work).await;
     done.map_err(|error| Aborted::Node(error.to_string()))
 }

@@ -6,13 +6,13 @@ use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
 
+use roomcast_base::edge::{TcpListener, TcpStream};
 use roomcast_base::listener::accept;
 pub use roomcast_base::listener::bind;
 use roomcast_base::process;
 use roomcast_base::shutdown::Tasks;
 use roomcast_core::limits;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tracing::debug;
 

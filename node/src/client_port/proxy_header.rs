@@ -4,9 +4,9 @@
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use roomcast_base::edge::TcpStream;
 use roomcast_core::limits;
 use tokio::io::AsyncReadExt;
-use tokio::net::TcpStream;
 
 const SIGNATURE: &[u8; 12] = b"\r\n\r\n\0\r\nQUIT\n";
 /// The signature, then version and command, family and transport, and the length.

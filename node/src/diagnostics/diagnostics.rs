@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 use roomcast_base::clock::unix_ms;
+use roomcast_base::edge;
 use roomcast_base::late::Late;
 use roomcast_base::metrics::Metrics;
 use roomcast_core::ids::{NodeId, SocketId};
@@ -222,7 +223,7 @@ impl Diagnostics {
         let Some(adapter) = self.adapter.get().cloned() else {
             return Vec::new();
         };
-        let counted = tokio::task::spawn_blocking(move || namespaces::all(&adapter));
+        let counted = edge::spawn_blocking(move || namespaces::all(&adapter));
         counted.await.unwrap_or_default()
     }
 

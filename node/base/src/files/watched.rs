@@ -14,6 +14,7 @@ use parking_lot::RwLock;
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
+use crate::edge;
 use crate::metrics;
 
 /// The polling interval. Kubernetes itself takes up to a minute to update a mounted Secret.
@@ -108,7 +109,7 @@ impl<T: Send + Sync + 'static> Watched<T> {
             let shared = Arc::clone(&self.shared);
             let known = seen.clone();
             let read = move || shared.read_if_changed(&known);
-            let Ok(Some((now, outcome))) = tokio::task::spawn_blocking(read).await else {
+            let Ok(Some((now, outcome))) = edge::spawn_blocking(read).await else {
                 continue;
             };
             seen = now;

@@ -421,15 +421,21 @@ static INSTALLED: OnceLock<Result<Metrics, InstallError>> = OnceLock::new();
 /// # Errors
 /// Another recorder is already installed.
 pub fn install() -> Result<Metrics, InstallError> {
-    INSTALLED.get_or_init(install_once).clone()
+    let install_once = || {
+        let (recorder, metrics) = recorder();
+        metrics::set_global_recorder(recorder).map_err(|_| InstallError)?;
+        Ok(metrics)
+    };
+    crate::edge::simulated_metrics().map_or_else(|| INSTALLED.get_or_init(install_once).clone(), Ok)
 }
 
-fn install_once() -> Result<Metrics, InstallError> {
+/// Creates a recorder that knows every metric, and the handle that renders it.
+#[must_use]
+pub fn recorder() -> (impl metrics::Recorder + Send + Sync, Metrics) {
     let recorder = buckets(PrometheusBuilder::new()).build_recorder();
+    metrics::with_local_recorder(&recorder, || METRICS.iter().for_each(describe));
     let metrics = Metrics(recorder.handle());
-    metrics::set_global_recorder(recorder).map_err(|_| InstallError)?;
-    METRICS.iter().for_each(describe);
-    Ok(metrics)
+    (recorder, metrics)
 }
 
 fn buckets(mut builder: PrometheusBuilder) -> PrometheusBuilder {

@@ -9,9 +9,10 @@ use std::os::fd::RawFd;
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use roomcast_core::limits;
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::signal::unix::SignalKind;
 pub use usage::{cpu_ms, memory_bytes, memory_max_bytes};
 
+use crate::edge::{Signal, signal};
 pub use crate::logging::start_log_if_none;
 pub use crate::logging::{LOG_VARIABLE, LogError, start_log, with_causes};
 

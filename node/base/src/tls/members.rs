@@ -20,13 +20,13 @@ use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, ServerConfig,
     SignatureScheme,
 };
-use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tokio_util::sync::CancellationToken;
 
 use super::certificate::{CertificateFiles, provider, roots, watch};
 use super::failure::{handshake, reason};
 use super::stream::MaybeTlsStream;
+use crate::edge::TcpStream;
 use crate::files::Watched;
 
 /// The port's label in metrics and log lines.

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::certificate::{provider, roots};
 use super::stream::MaybeTlsStream;
+use crate::edge::TcpStream;
 
 /// A set of trusted CAs. The server's host name is verified against its certificate.
 #[derive(Clone)]

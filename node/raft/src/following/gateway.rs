@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
+use roomcast_base::edge::TcpListener;
 use roomcast_core::ids::{Entropy, GroupId, NodeId};
 use roomcast_proto::peer as pb;
-use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 use tonic::{Status, Streaming};
 

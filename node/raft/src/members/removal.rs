@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use roomcast_base::edge;
 use roomcast_proto::peer as pb;
 use tokio::time::sleep;
 
@@ -61,7 +62,7 @@ pub(crate) async fn check_removed(
             return Ok(());
         }
         let wal = wal.clone();
-        tokio::task::spawn_blocking(move || wal.close()).await.ok();
+        edge::spawn_blocking(move || wal.close()).await.ok();
     }
     Err(StartError::Removed {
         dir: local.data_dir.clone(),

@@ -6,10 +6,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use roomcast_base::edge::{TcpStream, lookup_host};
 use roomcast_core::limits::CALLER_REMEMBERED;
 use roomcast_proto::peer as pb;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
 use crate::local::LocalNode;

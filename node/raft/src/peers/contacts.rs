@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use roomcast_base::edge;
 use roomcast_base::files::replace_json;
 use roomcast_base::tls::MemberTls;
 use roomcast_core::ids::NodeId;
@@ -429,7 +430,7 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Prober<Members> {
         };
         let found = self.peers.contacts.all_found();
         let write = move || replace_json(&dir, FILE_NAME, &found);
-        let saved = tokio::task::spawn_blocking(write).await;
+        let saved = edge::spawn_blocking(write).await;
         if let Err(error) = saved.map_err(io::Error::other).flatten() {
             tracing::warn!(%error, "cannot save the addresses of moved nodes");
         }

@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use http::Uri;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use roomcast_base::edge;
 use roomcast_base::late::Late;
 use roomcast_base::tls::{MaybeTlsStream, MemberTls};
 use roomcast_core::ids::NodeId;
@@ -283,28 +283,26 @@ pub(crate) fn connect_lazily(address: &str, tls: Option<&MemberTls>) -> Option<C
         }
     };
     let endpoint = endpoint
-        .connect_timeout(tls.map_or(CONNECT_TIMEOUT, |_| TLS_CONNECT_TIMEOUT))
-        .tcp_nodelay(true)
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(KEEPALIVE_TIMEOUT)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CLIENT_WINDOW_BYTES);
     Some(match tls {
-        None => endpoint.connect_lazy(),
-        Some(tls) => endpoint.connect_with_connector_lazy(connector(tls.clone())),
+        None => endpoint.connect_with_connector_lazy(edge::connector(CONNECT_TIMEOUT)),
+        Some(tls) => endpoint
+            .connect_timeout(TLS_CONNECT_TIMEOUT)
+            .connect_with_connector_lazy(connector(tls.clone())),
     })
 }
 
 type Io = TokioIo<MaybeTlsStream>;
 
-/// Builds a connector that dials like tonic's default one and then performs the TLS handshake.
+/// Builds a connector that opens a TCP connection and then performs the TLS handshake.
 fn connector(
     tls: MemberTls,
 ) -> impl Service<Uri, Response = Io, Error = BoxError, Future: Send> + Send + 'static {
-    let mut tcp = HttpConnector::new();
-    tcp.set_nodelay(true);
-    tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    let tcp = edge::connector(CONNECT_TIMEOUT);
     service_fn(move |address: Uri| {
         let (tcp, tls) = (tcp.clone(), tls.clone());
         async move {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use roomcast_base::edge;
 use roomcast_core::ids::GroupId;
 use roomcast_proto::peer as pb;
 
@@ -46,7 +47,7 @@ impl Divergence {
     /// Hashes the state after an entry, in the background.
     pub(crate) fn take(self: &Arc<Self>, index: u64, state: Box<dyn FrozenState>) {
         let divergence = Arc::clone(self);
-        tokio::task::spawn_blocking(move || {
+        edge::spawn_blocking(move || {
             let hash = state.seeded_hash(xxhash_rust::xxh3::xxh3_64(VERSION.as_bytes()));
             let mut hashes = divergence.hashes.lock();
             hashes.push_back(pb::StateHash {

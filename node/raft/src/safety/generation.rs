@@ -126,7 +126,7 @@ impl Generations {
 
     /// Replaces the file durably. Blocks.
     pub(crate) fn store(&self) -> io::Result<()> {
-        let _guard = self.writing.lock();
+        let _guard = roomcast_base::edge::lock_for_io(&self.writing);
         let (mut stored, since) = {
             let mut state = self.state.lock();
             state.stored.doubtful = self.barrier.is_in_doubt();

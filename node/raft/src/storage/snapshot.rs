@@ -18,6 +18,7 @@ use nix::errno::Errno;
 use nix::sys::statvfs::fstatvfs;
 use parking_lot::Mutex;
 use prost::Message;
+use roomcast_base::edge::lock_for_io;
 use roomcast_proto::peer as pb;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -177,7 +178,7 @@ impl SnapshotStore {
     pub(crate) fn keep(&self, file: &SnapshotFile) -> io::Result<()> {
         let index = file.meta.last_log_id.as_ref().map_or(0, |id| id.index);
         let path = self.dir.join(format!("snap-{index:020}"));
-        if *file.handle.path.lock() != path {
+        if *lock_for_io(&file.handle.path) != path {
             self.rename_or_copy(file, &path)?;
         }
         let mut current = self.current.lock();
@@ -196,7 +197,7 @@ impl SnapshotStore {
     }
 
     fn rename_or_copy(&self, file: &SnapshotFile, path: &Path) -> io::Result<()> {
-        let mut from = file.handle.path.lock();
+        let mut from = lock_for_io(&file.handle.path);
         let mut temporary = file.handle.temporary.lock();
         if *temporary && from.parent() == Some(&self.dir) {
             fs::rename(&*from, path)?;

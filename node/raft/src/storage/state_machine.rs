@@ -10,6 +10,7 @@ use openraft::entry::RaftEntry;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine, Snapshot};
 use openraft::{OptionalSend, RaftSnapshotBuilder};
 use parking_lot::Mutex;
+use roomcast_base::edge;
 use tokio::sync::watch;
 
 use crate::api::{Committed, FrozenState, StateMachine};
@@ -230,7 +231,5 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    tokio::task::spawn_blocking(work)
-        .await
-        .map_err(io::Error::other)?
+    edge::spawn_blocking(work).await.map_err(io::Error::other)?
 }

@@ -7,10 +7,10 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread::JoinHandle;
 use std::time::Instant;
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
+use roomcast_base::edge::{self, Condvar};
 use roomcast_core::ids::GroupId;
 use roomcast_core::limits;
 
@@ -150,7 +150,7 @@ impl Shared {
             tail.on_durable(Box::new(move |result| drop(done.send(result))));
         }
         self.wake.notify_one();
-        wait.recv().unwrap_or_else(|_| Err(closed()))
+        edge::receive(&wait).unwrap_or_else(|_| Err(closed()))
     }
 }
 
@@ -171,7 +171,7 @@ pub(crate) struct Wal {
 /// Owns the writer thread, and stops it when the last handle is dropped.
 struct WriterThread {
     shared: Arc<Shared>,
-    thread: Mutex<Option<JoinHandle<()>>>,
+    thread: Mutex<Option<edge::Thread>>,
 }
 
 impl WriterThread {
@@ -229,10 +229,7 @@ impl Wal {
         on_fatal: OnFatal,
     ) -> Result<Self, OpenError> {
         let (wal, writer) = Self::recover(disk, options, on_fatal)?;
-        let thread = std::thread::Builder::new().name("log".to_owned());
-        let thread = thread
-            .spawn(move || writer.run())
-            .map_err(OpenError::Disk)?;
+        let thread = edge::spawn_thread("log", move || writer.run()).map_err(OpenError::Disk)?;
         *wal.writer_thread.thread.lock() = Some(thread);
         Ok(wal)
     }

@@ -193,7 +193,7 @@ impl Wal {
     /// # Errors
     /// An I/O error. No retained data is lost.
     pub(crate) fn reclaim(&self, history: &dyn RetainedHistory) -> io::Result<Reclaimed> {
-        let mut cursor = self.shared.reclaiming.lock();
+        let mut cursor = roomcast_base::edge::lock_for_io(&self.shared.reclaiming);
         let ReclaimCursor { segments, archives } = &mut *cursor;
         let (purged, archived) = self.purged();
         let small_bytes = u64::from(self.shared.options.segment_bytes) / SMALL_ARCHIVE_DIVISOR;

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
+use roomcast_base::edge;
 
 use super::disk::DiskFile;
 use super::frame::Position;
@@ -164,7 +165,7 @@ impl Writer {
                     "log writes are paused until disk space or file descriptors are available");
                 self.shared.tail.lock().shortage = Some(shortage);
             }
-            std::thread::sleep(RETRY_INTERVAL);
+            edge::sleep(RETRY_INTERVAL);
         }
     }
 }

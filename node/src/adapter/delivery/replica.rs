@@ -9,6 +9,7 @@ use std::time::Instant;
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::RwLock;
+use roomcast_base::edge;
 use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_core::limits;
 use roomcast_raft::{Committed, FrozenState, RestoreError, StateMachine};
@@ -153,7 +154,7 @@ impl Replica {
                 tracing::error!(group = self.group, index = committed.index, %error,
                     "cannot apply a committed entry, so this node exits rather than diverge from \
                      the other replicas; the Raft log may have been written by a newer version");
-                std::process::exit(EXIT_CANNOT_APPLY);
+                edge::exit(EXIT_CANNOT_APPLY);
             }
         }
     }
@@ -183,7 +184,7 @@ impl StateMachine for Replica {
 
     async fn restore(&self, snapshot: Bytes) -> Result<(), RestoreError> {
         // Decoding a large state is slow, so keep it off the async workers.
-        let decoded = tokio::task::spawn_blocking(move || {
+        let decoded = edge::spawn_blocking(move || {
             GroupState::decode(&snapshot).map_err(|error| RestoreError(error.to_string()))
         });
         let state = decoded

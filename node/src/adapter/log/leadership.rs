@@ -13,7 +13,6 @@ use roomcast_base::clock::unix_ms;
 use roomcast_core::ids::{Entropy, GroupId, Incarnation, NodeId};
 use roomcast_proto::command::{Command, Detach, Founding, RaiseLevel, Settings, command::Body};
 use roomcast_raft::{Consensus, ProposeError};
-use roomcast_state::FEATURE_LEVEL;
 use tokio::time::Instant;
 
 use super::lease_table::LeaseTable;
@@ -227,12 +226,12 @@ impl Leadership {
 
     /// The feature level to raise the group to, once every node supports a higher one.
     fn raise(&self, present: u32, producers: &[(NodeId, Incarnation)]) -> Option<RaiseLevel> {
-        if present >= FEATURE_LEVEL {
+        if present >= super::supported_level() {
             return None;
         }
         let members = self.consensus.members().into_iter().map(|member| member.id);
         let common = self.lease_table.lock().common_level(members, producers);
-        let feature_level = common.min(FEATURE_LEVEL);
+        let feature_level = common.min(super::supported_level());
         if feature_level <= present {
             return None;
         }
@@ -251,7 +250,7 @@ impl Leadership {
             group: self.group,
             table: roomcast_state::default_table(self.groups),
             settings: Some(self.settings.clone()),
-            feature_level: FEATURE_LEVEL,
+            feature_level: super::supported_level(),
         }
     }
 }

@@ -8,7 +8,6 @@ use std::time::Duration;
 use roomcast_core::ids::NodeId;
 use roomcast_proto::peer::{self, RenewRequest};
 use roomcast_raft::peers::Class;
-use roomcast_state::FEATURE_LEVEL;
 use tokio::time::Instant;
 
 use super::lease::Renewal;
@@ -62,7 +61,11 @@ fn renew_all(adapter: &Arc<Adapter>) {
         if status.leading {
             let (sent, applied) = (Instant::now(), status.applied);
             let incarnation = group.pending.incarnation();
-            if is_renewable(adapter, group) && group.leadership.renew(incarnation, FEATURE_LEVEL) {
+            if is_renewable(adapter, group)
+                && group
+                    .leadership
+                    .renew(incarnation, super::supported_level())
+            {
                 group.lease.renewed(Renewal { sent, applied }, applied);
             }
             group.set_leader_rejection(adapter.consensus().disk_trouble());
@@ -94,7 +97,7 @@ async fn renew_at(adapter: Arc<Adapter>, leader: NodeId, groups: Vec<Arc<Group>>
     let request = RenewRequest {
         header: Some(peers.header(leader)),
         leases: renewable.map(lease).collect(),
-        feature_level: FEATURE_LEVEL,
+        feature_level: super::supported_level(),
         declines_leadership: adapter.leaders().declines(&adapter),
         leaders_rest_ms: adapter.leaders().pause_ms(),
     };

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use roomcast_base::edge;
 use roomcast_core::ids::GroupId;
 use roomcast_core::limits;
 use roomcast_raft::Consensus;
@@ -62,7 +63,7 @@ pub(crate) async fn run(adapter: Arc<Adapter>) {
 /// Fetches a group's missing entries. Returns how many remain, or `None` if it is too early.
 async fn fill(consensus: &Consensus, group: &Group) -> std::io::Result<Option<usize>> {
     let view = group.view();
-    let needed = tokio::task::spawn_blocking(move || view.needed_entries()).await;
+    let needed = edge::spawn_blocking(move || view.needed_entries()).await;
     let needed = needed.map_err(std::io::Error::other)?;
     let lacking = consensus.lacking(group.id, needed).await?;
     let mut holes = lacking.len();

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use roomcast_base::edge;
 use roomcast_core::ids::GroupId;
 
 use crate::adapter::group::Group;
@@ -52,7 +53,7 @@ impl Digests {
             return Some(last);
         }
         let (known, id, view) = (Arc::clone(&self.known), group.id as usize, group.view());
-        let task = tokio::task::spawn_blocking(move || {
+        let task = edge::spawn_blocking(move || {
             let digest = Digest {
                 index: view.position().index,
                 hash: view.hash(),

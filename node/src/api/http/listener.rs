@@ -8,11 +8,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use roomcast_base::edge::{TcpListener, TcpStream};
 use roomcast_base::listener::accept;
 use roomcast_base::process;
 use roomcast_base::tls::TlsPort;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The connection limit of the API port. It exceeds what stream consumers and backends can hold, so

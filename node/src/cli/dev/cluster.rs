@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use roomcast_base::edge;
 use roomcast_base::process::EndSignals;
 use roomcast_base::request::{self, ApiRequest};
 use roomcast_core::ids::NodeId;
@@ -93,7 +94,7 @@ pub(super) async fn run_on(config: DevConfig, bind: IpAddr) -> Result<(), DevErr
         return Err(DevError::PortsTaken(taken));
     }
     prepare(&plan, &config)?;
-    let listener = TcpListener::bind(plan.balancer).await;
+    let listener = edge::TcpListener::bind(plan.balancer).await;
     let listener = listener.map_err(system("cannot open the load balancer's port"))?;
 
     let stop = Stop::default();

@@ -18,6 +18,7 @@ pub(crate) use changes::Changes;
 pub use memory::SettingsMemory;
 use memory::{Content, InForce};
 use parking_lot::Mutex;
+use roomcast_base::edge;
 use roomcast_base::metrics;
 use roomcast_core::ids::NodeId;
 use roomcast_proto::command::Settings;
@@ -231,7 +232,7 @@ impl SettingsTracker {
         if is_other {
             let _guard = self.storing.lock().await;
             let memory = self.memory.lock().clone();
-            let stored = tokio::task::spawn_blocking(move || memory.store());
+            let stored = edge::spawn_blocking(move || memory.store());
             if stored.await.is_err() {
                 tracing::debug!("the settings record was not stored: the node is stopping");
             }
