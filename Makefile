@@ -33,6 +33,8 @@ EXAMPLE := node/examples/python
 STREAM := node/examples/stream
 CONSOLE := node/console
 EXAMPLE_VENV := .tools/example-venv
+SIM_PACKAGE := -p roomcast-sim --features simulate
+SIM_BIN := $(TARGET)/sim/sim
 NPM_CI := npm ci --no-audit --no-fund --loglevel=error
 
 FUZZ := proto/fuzz
@@ -67,13 +69,14 @@ endef
 
 .PHONY: help run example quick build test check generate lint verify fix deny unit cluster interop rust-client balancers chart e2e-k8s \
 	guard page page-backend page-console page-polling page-stream picture bench peers flood restarts soak fuzz api-fuzz autobahn npm \
-	example-stream examples docs bench-programs release test-programs first-version
+	sim sim-planted sim-check sim-program example-stream examples docs bench-programs release test-programs first-version
 
 include .ci/release.mk
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 	@echo "  PORT=$(PORT) and MODE=$(MODE) for run; MINUTES=$(MINUTES) for soak and page-polling; SECONDS=$(SECONDS) for fuzz; EXAMPLES=$(EXAMPLES) for api-fuzz;"
+	@echo "  SEED, SEEDS, PLAN, BUG, KEEP_GOING and LOG for sim (docs/internals/testing.md);"
 	@echo "  CLUSTER_THREADS=$(CLUSTER_THREADS) for test and cluster; KINDS=kill,pause for a soak with only these failures; PAGES and TIMES=$(TIMES) for examples"
 
 run: quick $(OFFICIAL) ## Start three nodes, a load balancer and the demo page on PORT; MODE=production adds tokens
@@ -113,7 +116,7 @@ build: ## Build the binary
 # A filter in the environment must not shorten the run, and dist/ stays as it is.
 test: ## Run everything that must pass before a change lands (.ci/run adds a soak)
 	@$(MAKE) -j4 MAKEFLAGS= DIST=$(TARGET)/checked test-programs first-version deny interop docs
-	@$(MAKE) -j1 ONLY= PAGES= PREBUILT= unit guard cluster examples chart packaging
+	@$(MAKE) -j1 ONLY= PAGES= PREBUILT= LOG= unit guard sim-check cluster examples chart packaging
 	@echo "make test: all passed"
 
 check: lint ## The fast check before a commit: Rust formatting, clippy, unit tests and the repository checks
@@ -128,11 +131,13 @@ lint:
 
 test-programs: verify
 	$(CARGO) test --workspace --no-run
+	$(MAKE) sim-program
 
 first-version:
 	@.ci/released >/dev/null
 
 verify: lint $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/node_modules $(NODE_BACKEND)/dist/ready $(PYTHON_CHECKS)/ready ## Check formatting, lints and types in every language
+	$(CARGO) clippy $(SIM_PACKAGE) -- -D warnings
 	@for script in $(DEMO)/*.js $(DEMO)/*.mjs $(STREAM)/*.mjs; do node --check $$script || exit 1; done
 	$(SCRIPT_CHECKS)/node_modules/.bin/eslint -c $(SCRIPT_CHECKS)/eslint.config.mjs $(DEMO)/client.js $(DEMO)/client.test.mjs \
 		$(PEER_NODE)/server.mjs $(CONSOLE)/*.js $(CONSOLE)/test/console.mjs
@@ -175,6 +180,18 @@ unit: npm $(NODE_BACKEND)/dist/ready ## Run the unit tests and the single-proces
 guard: ## Count the instructions of hot paths; none may grow by 10%. WRITE=1 records new counts
 	@.ci/need "valgrind --version" valgrind
 	@.ci/guard $(UNIT) --lib
+
+sim: sim-program ## Simulate a cluster with faults: SEED=7 runs one seed, SEEDS=1000 searches (docs/internals/testing.md)
+	@$(SIM_BIN) run $(SEED:%=--seed %) $(SEEDS:%=--seeds %) $(PLAN:%=--plan %) $(BUG:%=--bug %) $(KEEP_GOING:%=--keep-going)
+
+sim-planted: sim-program ## Plant known bugs one at a time, and count the seeds that find each; BUG=name selects one
+	@$(SIM_BIN) planted $(SEEDS:%=--seeds %) $(BUG)
+
+sim-check: sim-program ## The simulation's part of `make test`: regression scenarios, fixed seeds and some planted bugs
+	@$(SIM_BIN) check cluster-tests/sim/scenarios
+
+sim-program:
+	@$(CARGO) build --profile sim $(SIM_PACKAGE)
 
 cluster: build first-version interop ## Tests with real nodes, real clients and kill -9; ONLY=resume:: selects tests
 	ROOMCAST_BIN=$(BIN) CARGO="$(CARGO)" .ci/cluster $(CLUSTER_THREADS) $(ONLY)

@@ -42,6 +42,7 @@ pub use presence::Presence;
 use reply::{Code, Refusal, error_ack, ok_offset, reply};
 use request::Publish;
 pub(crate) use request::rooms_named;
+use roomcast_base::edge::is_planted;
 use roomcast_core::limits;
 
 use crate::auth::policy::{Grants, Right};
@@ -244,7 +245,10 @@ fn in_order(operation: Operation, ack: Option<Ack>) {
 }
 
 fn send(socket: &Socket, publish: Publish, ack: Option<Ack>) {
-    let broadcast = socket.publish(publish.target).key(publish.key);
+    let key = publish
+        .key
+        .filter(|_| !is_planted("idempotency-key-ignored"));
+    let broadcast = socket.publish(publish.target).key(key);
     match broadcast.emit_as(publish.class, publish.event, publish.attachments) {
         Ok(Some(logged)) => logged.send_ack(ack, AckTiming::Immediate, |result| match result {
             Ok((offset, duplicate)) => ok_offset(&offset, duplicate),

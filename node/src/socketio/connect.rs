@@ -12,12 +12,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use roomcast_base::denials::{self, DenialKind};
+use roomcast_base::edge::is_planted;
 use roomcast_base::metrics;
 use roomcast_core::ids::{Pid, SocketId};
 use roomcast_core::limits;
 use roomcast_engine::{ClientKind, CloseReason, Frames, Handshake, SessionHandle};
 use roomcast_proto::command::op::Kind;
-use roomcast_proto::command::{Allowed, Connect, Resume, Token};
+use roomcast_proto::command::{Allowed, Connect, Resume, Token, resume};
 use roomcast_proto::engineio::Messages;
 use roomcast_proto::socketio::Parser;
 use roomcast_state::{GroupState, LEVEL_OF_RIGHTS, Refusal, ResumeRefusal};
@@ -366,11 +367,18 @@ impl Connecting {
         }
         // A subscriber that resumes by name gets its real `pid` from the operation's result.
         let pid = previous.pid.unwrap_or_else(|| self.adapter.entropy().pid());
+        let mut offset = previous.offset;
+        if is_planted("restore-says-recovered")
+            && let Some(resume::Offset::Known(known)) = &mut offset
+        {
+            let epoch = group.replica.epoch();
+            (known.epoch, known.index) = (epoch, known.index * u64::from(known.epoch == epoch));
+        }
         let resume = Resume {
             pid: pid.0.to_vec().into(),
             namespace: self.namespace.to_string(),
             identity: params.identity.clone(),
-            offset: previous.offset,
+            offset,
             moved: false,
             subscriber,
             manual: params.manual,

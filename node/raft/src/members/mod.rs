@@ -27,6 +27,7 @@ use openraft::errors::{ClientWriteError, RaftError};
 use openraft::{ChangeMembers, Instant as _};
 pub(super) use reconcile::watch;
 pub(super) use removal::check_removed;
+use roomcast_base::edge::is_planted;
 use roomcast_core::ids::{GroupId, NodeId};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -196,7 +197,8 @@ impl Consensus {
     pub fn awaited_vote(&self) -> Option<String> {
         let local = &self.member_state()?.local;
         let awaited = local.awaited_vote.lock().clone()?;
-        (!has_vote(self.node_id(), &memberships(local))).then_some(awaited)
+        let is_ready = has_vote(self.node_id(), &memberships(local));
+        (!is_ready && !is_planted("ready-before-vote")).then_some(awaited)
     }
 
     /// Waits until the cluster has removed this node.
@@ -294,7 +296,9 @@ async fn set_voters(
     group: &Group,
     voters: BTreeSet<NodeId>,
 ) -> Result<(), ChangeError> {
-    check_quorum(local, group, &voters).await?;
+    if !is_planted("removal-without-quorum-check") || voters.is_empty() {
+        check_quorum(local, group, &voters).await?;
+    }
     group.set_voters_unchecked(voters).await
 }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
+use roomcast_base::probe;
 use roomcast_core::ids::NodeId;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -74,6 +75,10 @@ async fn reconcile(local: &LocalNode, group: &Group, led: &mut Option<Leadership
         *led = None;
         return;
     }
+    probe!(
+        "leader change during a membership change",
+        led.is_none() && !group.membership().is_settled
+    );
     let now = Instant::now();
     let led = led.get_or_insert(Leadership {
         since: now,

@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use prost::Message;
+use roomcast_base::edge::is_planted;
 use roomcast_core::ids::NodeId;
 use roomcast_proto::peer as pb;
 use tonic::{Status, Streaming};
@@ -81,7 +82,11 @@ impl RaftHandler for LocalNode {
                 if !generations.barrier.accepts_entries() {
                     return Err(in_doubt());
                 }
-                let request = append_from_wire(request)?;
+                let mut request = append_from_wire(request)?;
+                if is_planted("deliver-before-commit") {
+                    let last = request.entries.last().map(|entry| entry.log_id);
+                    request.leader_commit = request.leader_commit.max(last);
+                }
                 match follower.may_follow(&request.vote) {
                     true => Ok(request),
                     false => Err(second_leader()),

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::raft::VoteRequest;
+use roomcast_base::edge::is_planted;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -205,6 +206,9 @@ fn heartbeat(groups: &[Arc<Group>], is_allowed: bool) {
 
 /// Asks until the responses show what this node needs of each group.
 async fn query_furthest(local: &LocalNode) -> Vec<Furthest> {
+    if is_planted("old-copy-trusts-itself") && local.other_voters().is_empty() {
+        return vec![Furthest::default(); local.started().len()];
+    }
     let mut waiting = WaitReporter::default();
     loop {
         let listened = local.listened();

@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use parking_lot::Mutex;
+use roomcast_base::edge::is_planted;
 use roomcast_core::ids::NodeId;
 use roomcast_proto::peer as pb;
 use serde::{Deserialize, Serialize};
@@ -186,9 +187,13 @@ impl Generations {
     /// Processes the generations in a request. `lives.known` of version 0.1 names no node, and is
     /// ignored: it may be about an earlier node at this address.
     pub(crate) fn on_request(&self, own: NodeId, request: &pb::IdentifyRequest) {
+        let mut known = request.known_lives.get(&own);
+        if is_planted("generation-of-previous-node") {
+            known = known.or(request.known_lives.get(&own.wrapping_sub(1)));
+        }
         let generations = pb::Lives {
             own: request.lives.and_then(|generations| generations.own),
-            known: request.known_lives.get(&own).copied(),
+            known: known.copied(),
         };
         self.observe(request.from, Some(&generations));
     }

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use roomcast_base::edge::is_planted;
 use roomcast_proto::peer as pb;
 
 use crate::api::{Config, StartError};
@@ -87,7 +88,17 @@ async fn find_cluster(
             listened,
         };
         let founder = || ready.clone().expect("a founder is ready first");
-        match decide(me, &responses) {
+        let step = match is_planted("sole-founder-ignores-cluster") && me.founders.len() == 1 {
+            true => decide(
+                Candidate {
+                    called_by: None,
+                    ..me
+                },
+                &[],
+            ),
+            false => decide(me, &responses),
+        };
+        match step {
             Step::Wait(what) => waiting.set_reason(what),
             Step::WaitToBeAdded(what, leader) => {
                 unknown_to = Some(leader.cluster_id.clone());

@@ -14,6 +14,7 @@
 use openraft::Raft;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::storage::Snapshot;
+use roomcast_base::probe;
 
 use crate::storage::snapshot::SnapshotFile;
 use crate::storage::state_machine::Machine;
@@ -26,6 +27,7 @@ pub(crate) async fn install(
     file: SnapshotFile,
 ) -> Result<Vote, String> {
     if let Some(vote) = commit(raft, vote, file.meta.last_log_id).await? {
+        probe!("snapshot skipped because the log has its last entry");
         tracing::debug!("skipping a snapshot whose last entry is already in the log");
         return Ok(vote);
     }

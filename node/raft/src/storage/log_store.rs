@@ -13,6 +13,8 @@ use futures_util::{Stream, TryStreamExt, stream};
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
 use prost::Message;
+use roomcast_base::edge::is_planted;
+use roomcast_base::probe;
 use roomcast_proto::peer as pb;
 use tokio::sync::oneshot;
 
@@ -399,6 +401,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let records = entries.into_iter().map(to_record).collect();
+        if is_planted("acknowledge-before-fsync") {
+            callback.io_completed(Ok(()));
+            return self.log.append(records, Box::new(drop));
+        }
         let done = |result| callback.io_completed(result);
         self.log.append(records, Box::new(done))
     }
@@ -410,6 +416,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if from >= self.next() {
             return Ok(());
         }
+        probe!("log truncated by a new leader");
         let applied = self.divergence.applied.load(Ordering::Acquire);
         if applied > 0 && from <= applied {
             self.divergence.mark_diverged(self.log.id(), from);

@@ -18,7 +18,7 @@ use nix::errno::Errno;
 use nix::sys::statvfs::fstatvfs;
 use parking_lot::Mutex;
 use prost::Message;
-use roomcast_base::edge::lock_for_io;
+use roomcast_base::edge::{is_planted, lock_for_io};
 use roomcast_proto::peer as pb;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -209,6 +209,9 @@ impl SnapshotStore {
             fs::copy(&*from, &copy)?;
             File::open(&copy)?.sync_all()?;
             fs::rename(&copy, path)?;
+        }
+        if is_planted("snapshot-name-not-synced") {
+            return Ok(());
         }
         self.empty.handle.file.sync_all()
     }

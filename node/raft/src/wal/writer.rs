@@ -98,7 +98,9 @@ impl Writer {
                 self.current = None;
             }
         }
-        if let Some((_, file)) = &self.current {
+        if let Some((_, file)) = &self.current
+            && !edge::is_planted("log-without-fsync")
+        {
             file.sync()?;
         }
         Ok(end)

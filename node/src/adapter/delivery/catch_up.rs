@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use roomcast_base::edge::is_planted;
 use roomcast_core::ids::{GroupId, Position};
 use roomcast_core::limits;
 use roomcast_engine::CloseReason;
@@ -50,6 +51,9 @@ impl CatchUp {
 
     async fn replay(&self, start: Position) -> Result<(), Interrupted> {
         let mut cursor = start;
+        if is_planted("replay-starts-late") {
+            cursor.index += 1;
+        }
         let mut wanted = 0;
         loop {
             // A client that never reads waits here. It costs only a cursor and its full outbox.
@@ -79,7 +83,7 @@ impl CatchUp {
         let pending = view.owed(id, generation, after, limits::REPLAY_PAGE_EVENTS);
         // The session was taken over, disconnected or ended, so this socket gets nothing more.
         let pending = pending.ok_or(Interrupted::Stopped)?;
-        if pending.lost {
+        if pending.lost && !is_planted("replay-skips-dropped-events") {
             // Retention removed an event before it was replayed.
             return Err(Interrupted::Failed(CloseReason::SlowConsumer));
         }

@@ -11,6 +11,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use roomcast_base::edge::is_planted;
+use roomcast_base::probe;
 use roomcast_core::ids::{GroupId, Incarnation, Position, SocketId};
 use roomcast_engine::{CloseReason, WriteScope};
 use roomcast_proto::socketio::Parser;
@@ -180,6 +182,15 @@ impl<S: SocketHooks> Fanout<S> {
                 // The snapshot skipped events and the outcomes of pending operations. End this
                 // incarnation: the next one detaches its sessions, and their clients resume.
                 let incarnation = self.pending.incarnation();
+                let sockets = || self.index.sockets_of(incarnation);
+                probe!(
+                    "snapshot installed on a node with sockets",
+                    !sockets().is_empty()
+                );
+                probe!(
+                    "snapshot installed during a replay",
+                    sockets().iter().any(|it| !it.is_live())
+                );
                 self.end_incarnation(incarnation, Failure::UnknownOutcome, CloseReason::NoQuorum);
                 *self.progress.0.lock() = self.replica.view().position();
             }
@@ -200,7 +211,9 @@ impl<S: SocketHooks> Fanout<S> {
                 owner,
                 rooms,
                 ..
-            } if self.has(socket, owner) => self.index.leave(socket, &rooms),
+            } if self.has(socket, owner) && !is_planted("delivery-after-leave") => {
+                self.index.leave(socket, &rooms)
+            }
             Effect::Expired {
                 runner, session, ..
             } if self.pending.incarnation() == runner => self.expiries.push(session),

@@ -10,6 +10,7 @@ use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use prost::Message;
 use roomcast_base::clock::unix_ms;
+use roomcast_base::edge::is_planted;
 use roomcast_core::ids::{Entropy, GroupId, Incarnation, NodeId};
 use roomcast_proto::command::{Command, Detach, Founding, RaiseLevel, Settings, command::Body};
 use roomcast_raft::{Consensus, ProposeError};
@@ -205,7 +206,7 @@ impl Leadership {
             .lease_table
             .lock()
             .expired(term, now, lease, &producers);
-        if !expired.is_empty() {
+        if !expired.is_empty() && !is_planted("dead-node-not-detached") {
             tracing::info!(
                 group = self.group,
                 count = expired.len(),

@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use roomcast_base::edge::is_planted;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -46,7 +47,7 @@ impl LeaseState {
         let (Some(last), Some(length)) = (self.renewed, self.length) else {
             return false;
         };
-        last.elapsed() >= length * 4 / 5
+        last.elapsed() >= length * 4 / 5 && !is_planted("lease-kept-without-leader")
     }
 }
 

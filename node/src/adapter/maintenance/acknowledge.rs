@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use roomcast_base::edge::is_planted;
 use roomcast_core::ids::{Incarnation, Position};
 use roomcast_core::limits;
 use roomcast_proto::command::{self, AcknowledgeAll, acknowledge_all::Except, op::Kind};
@@ -75,6 +76,7 @@ impl Reporter {
             for socket in sockets {
                 let receipt = socket.receipt();
                 match mention(&receipt, through, moves) {
+                    Mention::Exception if is_planted("cursor-ahead-of-client") => {}
                     Mention::Exception => exceptions.push((socket, receipt.arrived)),
                     Mention::Included => included.push(socket),
                     Mention::Absent => {}

@@ -6,6 +6,7 @@ use axum::extract::State;
 use axum::routing::{MethodRouter, get};
 use axum::{Json, Router};
 use roomcast_base::denials::{self, Denial};
+use roomcast_base::edge::is_planted;
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 use roomcast_proto::offset::Offset;
@@ -49,6 +50,7 @@ pub(super) async fn problems(
     query.end()?;
     Ok(Json(match own {
         true => diagnostics.own_problems(),
+        false if is_planted("status-hides-problems") => Problems::default(),
         false => diagnostics.problems().await,
     }))
 }

@@ -1,5 +1,7 @@
 //! Removes a socket from this node when an applied entry ends it or moves it elsewhere.
 
+use roomcast_base::edge::is_planted;
+use roomcast_base::probe;
 use roomcast_core::ids::SocketId;
 use roomcast_engine::CloseReason;
 use roomcast_state::Effect;
@@ -71,12 +73,16 @@ impl<S: SocketHooks> Fanout<S> {
     }
 
     fn fence(&mut self, id: SocketId, generation: u64) {
+        if is_planted("resume-without-fence") {
+            return;
+        }
         if self
             .index
             .get(id)
             .is_some_and(|socket| socket.generation <= generation)
             && let Some(socket) = self.remove(id)
         {
+            probe!("socket fenced during its replay", !socket.is_live());
             socket.stop();
             socket.session.close(CloseReason::Fenced);
         }

@@ -1,0 +1,119 @@
+//! HTTP requests to a node.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full};
+use hyper::{Method, Request};
+use hyper_util::rt::TokioIo;
+use roomcast::api::http::NodeReport;
+use roomcast_base::edge::TcpStream;
+use serde_json::Value;
+use tokio::time::timeout;
+
+use crate::cluster::Node;
+
+pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+/// Longer than any command of the API takes.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(40);
+
+/// Sends one request on a new connection. Any status but 200 is an error with the body as text.
+pub(crate) async fn request(
+    (host, port): (IpAddr, u16),
+    path: &str,
+    body: Option<(&str, String)>,
+) -> Result<Bytes, Failure> {
+    let stream = TcpStream::connect(format!("{host}:{port}")).await?;
+    let (mut sender, connection) =
+        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+    let request = Request::builder()
+        .uri(path)
+        .header("host", format!("{host}:{port}"));
+    let request = match body {
+        None => request.body(Full::<Bytes>::default())?,
+        Some((kind, body)) => request
+            .method(Method::POST)
+            .header("content-type", kind)
+            .body(body.into())?,
+    };
+    let exchange = async move {
+        let response = sender.send_request(request).await?;
+        let status = response.status();
+        let body = response.into_body().collect().await?.to_bytes();
+        match status.is_success() {
+            true => Ok(body),
+            false => Err(String::from_utf8_lossy(&body).into()),
+        }
+    };
+    tokio::join!(exchange, connection).0
+}
+
+pub(crate) async fn get(node: &Node, path: &str) -> Result<Value, Failure> {
+    let body = timeout(
+        COMMAND_TIMEOUT,
+        request((node.host.get(), 4000), path, None),
+    )
+    .await??;
+    Ok(serde_json::from_slice(&body)?)
+}
+
+pub(crate) async fn post(node: &Node, path: &str, body: Value) -> Result<Bytes, Failure> {
+    let body = Some(("application/json", body.to_string()));
+    timeout(
+        COMMAND_TIMEOUT,
+        request((node.host.get(), 4000), path, body),
+    )
+    .await?
+}
+
+/// Returns `None` if the node does not respond.
+pub(crate) async fn status(node: &Node) -> Option<NodeReport> {
+    status_at(node, "/v1/status").await
+}
+
+pub(crate) async fn status_at(node: &Node, path: &str) -> Option<NodeReport> {
+    node.process()?;
+    serde_json::from_value(timeout(STATUS_TIMEOUT, get(node, path)).await.ok()?.ok()?).ok()
+}
+
+/// Asks `/readyz`. The error is the reason why the node is not ready.
+pub(crate) async fn ready(node: &Node) -> Result<(), String> {
+    let name = &node.name;
+    node.process()
+        .ok_or_else(|| format!("{name} is not running"))?;
+    match timeout(
+        STATUS_TIMEOUT,
+        request((node.host.get(), 3000), "/readyz", None),
+    )
+    .await
+    {
+        Ok(Ok(_)) => Ok(()),
+        Ok(Err(reason)) => Err(format!(
+            "{name} is not ready: {}",
+            reason.to_string().trim()
+        )),
+        Err(_) => Err(format!("{name} does not respond")),
+    }
+}
+
+/// The names of the problems that `roomcast status` would print, or `None` without a response.
+pub(crate) async fn problems(node: &Node) -> Option<Vec<String>> {
+    let report = get(node, "/v1/problems").await.ok()?;
+    let problems = report["problems"]
+        .as_array()?
+        .iter()
+        .map(|problem| &problem["what"]);
+    let unreached = report["unreached"]
+        .as_array()?
+        .iter()
+        .map(|node| &node["message"]);
+    Some(problems.chain(unreached).map(Value::to_string).collect())
+}
+
+/// The number of voters that a node reports.
+pub(crate) fn voter_count(status: &NodeReport) -> usize {
+    status.nodes.iter().filter(|node| node.votes).count()
+}

@@ -1,0 +1,39 @@
+//! Checks the conclusions that nodes write to their logs against what really happened.
+
+use crate::world::fail;
+use crate::world::process::{self, Process};
+
+pub(crate) fn check(process: &Process, line: &str) {
+    let name = &process.name;
+    let is_current = process
+        .disk
+        .as_ref()
+        .is_some_and(|disk| !disk.was_put_back.get());
+    let doubts = [
+        "disk is out of date",
+        "directory is a copy",
+        "acknowledged entries are missing",
+    ];
+    if is_current && doubts.iter().any(|doubt| line.contains(doubt)) {
+        fail(
+            "no false alarm",
+            format!("the disk of {name} is current, but it logs: {line}"),
+        );
+    }
+    if line.contains("the nodes' states differ") {
+        fail("equal replicas", format!("{name} logs: {line}"));
+    }
+    if line.contains("raising the feature level") {
+        let is_older =
+            |other: &Process| other.disk.is_some() && other.feature_level < process.feature_level;
+        if let Some(older) = process::all().iter().find(|other| is_older(other)) {
+            fail(
+                "rolling update",
+                format!(
+                    "{name} raises the feature level above that of {}",
+                    older.name
+                ),
+            );
+        }
+    }
+}

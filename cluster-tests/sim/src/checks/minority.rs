@@ -1,0 +1,57 @@
+//! Checks P10 on a node that is cut off from all other nodes.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use crate::api;
+use crate::cluster::Node;
+use crate::run::Run;
+use crate::world::{clock, fail, reached};
+
+/// The longest lease in any plan, and a margin.
+const LEASE_MAX: Duration = Duration::from_secs(7);
+
+/// Watches a node for the duration of its isolation.
+pub(crate) async fn watch_isolated(run: &Run, node: &Node, time: Duration) {
+    let (began, host) = (clock::now(), node.host.get());
+    let hosts = || {
+        run.cluster
+            .nodes()
+            .iter()
+            .map(|node| node.host.get())
+            .collect::<Vec<_>>()
+    };
+    // The partition does not cover nodes that get an address later.
+    let (known, process) = (hosts(), node.process().map(|it| std::rc::Rc::as_ptr(&it)));
+    let is_unchanged =
+        || hosts() == known && node.process().map(|it| std::rc::Rc::as_ptr(&it)) == process;
+    let status = api::status(node).await;
+    if status.is_some_and(|status| !node.is_member() || api::voter_count(&status) > 1) {
+        run.clients.isolated.borrow_mut().insert(host, clock::now());
+        while clock::now() < began + time && is_unchanged() {
+            sleep(Duration::from_millis(50)).await;
+        }
+        run.clients.isolated.borrow_mut().remove(&host);
+        if time > LEASE_MAX && is_unchanged() {
+            check_rejects_clients(node).await;
+        }
+    }
+    sleep((began + time).saturating_sub(clock::now())).await;
+}
+
+async fn check_rejects_clients(node: &Node) {
+    let Some(status) = api::status(node).await else {
+        return;
+    };
+    let path = "/socket.io/?EIO=4&transport=polling";
+    let handshake = api::request((node.host.get(), 3000), path, None);
+    let handshake = tokio::time::timeout(Duration::from_secs(1), handshake).await;
+    match status.ready || matches!(handshake, Ok(Ok(_))) {
+        true => fail(
+            "P10",
+            format!("{} is cut off, but is ready or accepts clients", node.name),
+        ),
+        false => reached("isolated node not ready"),
+    }
+}

@@ -1,0 +1,11 @@
+//! The checks that look at nodes. `clients` checks what clients receive.
+//!
+//! - `end`: what must hold after all faults have ended.
+//! - `log`: what a node must never write to its log.
+//! - `minority`: a node that is cut off.
+//! - `monitor`: replicas and `status`, throughout the run.
+
+pub(crate) mod end;
+pub(crate) mod log;
+pub(crate) mod minority;
+pub(crate) mod monitor;

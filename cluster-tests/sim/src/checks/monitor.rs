@@ -1,0 +1,125 @@
+//! Queries every node throughout the run. Replicas must be equal at equal positions, and `status`
+//! must report a problem while a node is down or not ready.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use roomcast::api::http::NodeReport;
+use tokio::time::sleep;
+
+use crate::api;
+use crate::cluster::Node;
+use crate::run::Run;
+use crate::world::{clock, fail, pick, reached};
+
+const INTERVAL: Duration = Duration::from_secs(2);
+/// How long `status` may take to notice a problem.
+const NOTICE_WITHIN: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+struct Monitor {
+    /// The hash of a cluster's group at an entry, and the node that reported it.
+    hashes: BTreeMap<(String, u32, u64), (String, String)>,
+    /// Since when each member has been down or not ready.
+    unwell_since: BTreeMap<String, Duration>,
+}
+
+pub(crate) async fn watch(run: &Run) {
+    let mut monitor = Monitor::default();
+    loop {
+        sleep(INTERVAL).await;
+        let nodes = run.cluster.nodes();
+        let statuses = join_all(
+            nodes
+                .iter()
+                .map(|it| api::status_at(it, "/v1/status?hash=true")),
+        )
+        .await;
+        for (node, status) in nodes.iter().zip(&statuses) {
+            status
+                .iter()
+                .for_each(|status| monitor.compare(node, status));
+            let is_unwell = status
+                .as_ref()
+                .map_or(node.process().is_none(), |status| !status.ready);
+            match is_unwell && node.is_member() && node.is_settled.get() {
+                true => drop(
+                    monitor
+                        .unwell_since
+                        .entry(node.name.clone())
+                        .or_insert(clock::now()),
+                ),
+                false => drop(monitor.unwell_since.remove(&node.name)),
+            }
+        }
+        let is_overdue = |node: &&Rc<Node>| {
+            let since = monitor.unwell_since.get(&node.name);
+            since.is_some_and(|since| clock::now() - *since > NOTICE_WITHIN)
+        };
+        if let Some(unwell) = nodes.iter().find(is_overdue) {
+            check_reported(run, unwell).await;
+        }
+        // Missing events may still be on their way.
+        run.clients
+            .books
+            .borrow()
+            .iter()
+            .for_each(|book| drop(book.missing()));
+    }
+}
+
+impl Monitor {
+    fn compare(&mut self, node: &Node, status: &NodeReport) {
+        for group in status.groups.iter().filter(|group| !group.hash.is_empty()) {
+            let Some(index) = group.hash_at else {
+                continue;
+            };
+            let key = (status.cluster_id.clone(), group.group, index);
+            let (hash, other) = self
+                .hashes
+                .entry(key)
+                .or_insert((group.hash.clone(), node.name.clone()));
+            if *hash != group.hash {
+                let (name, group) = (&node.name, group.group);
+                fail(
+                    "equal replicas",
+                    format!("{name} and {other} differ at entry {index} of group {group}"),
+                );
+            } else if *other != node.name {
+                reached("replicas compared");
+            }
+        }
+    }
+}
+
+async fn check_reported(run: &Run, unwell: &Node) {
+    let is_unwell = async || {
+        api::status(unwell)
+            .await
+            .map_or(unwell.process().is_none(), |it| !it.ready)
+    };
+    let Some(asked) = pick(&run.cluster.running()).filter(|node| !node.is_hidden.get()) else {
+        return;
+    };
+    let is_listed = async || {
+        let status = api::status(&asked).await;
+        status.is_some_and(|status| status.nodes.iter().any(|node| node.id == unwell.id.get()))
+    };
+    match api::problems(&asked).await {
+        Some(problems) if !problems.is_empty() => {
+            reached("status reported a problem that the checker saw")
+        }
+        Some(_) if is_unwell().await && is_listed().await => {
+            let (asked, unwell) = (&asked.name, &unwell.name);
+            fail(
+                "honest status",
+                format!(
+                    "{asked} says that all is well, but {unwell} has long been down or not ready"
+                ),
+            );
+        }
+        _ => {}
+    }
+}

@@ -1,0 +1,182 @@
+//! The record of one namespace: the oracle of the cluster tests, and what restores add to it.
+
+use std::collections::BTreeMap;
+
+use roomcast_cluster_tests::offset::Offset;
+use roomcast_cluster_tests::oracle::{EventId, Oracle, Outcome, Target};
+
+use crate::world::fail;
+
+pub(crate) struct Book {
+    pub(crate) namespace: String,
+    pub(crate) oracle: Oracle,
+    /// The last entry that the backup contained, if the cluster was restored.
+    pub(crate) restored_through: Option<u64>,
+    /// False after `recover`, which may have lost acknowledged events.
+    pub(crate) is_exact: bool,
+    pub(crate) newest_acknowledged: u64,
+    /// The epoch of the one log that may acknowledge and deliver.
+    epoch: Option<u64>,
+    /// All clients count as one publisher, so that the oracle checks real-time order across them.
+    publisher: u32,
+    events: BTreeMap<EventId, (Target, Outcome)>,
+    subscribers: Vec<usize>,
+    next_seq: u32,
+}
+
+impl Book {
+    pub(super) fn new(namespace: String) -> Self {
+        let oracle = Oracle::new();
+        Self {
+            namespace,
+            publisher: oracle.publisher(),
+            oracle,
+            restored_through: None,
+            is_exact: true,
+            newest_acknowledged: 0,
+            epoch: None,
+            events: BTreeMap::new(),
+            subscribers: Vec::new(),
+            next_seq: 0,
+        }
+    }
+
+    /// Parses an offset, and checks that it belongs to the same log as all others. The result has
+    /// no epoch, because a restored log keeps the positions of its backup.
+    pub(crate) fn position(&mut self, offset: Option<&str>) -> Offset {
+        let Some(offset) = offset.and_then(Offset::parse) else {
+            fail("protocol", format!("{offset:?} is not an offset"));
+            return Offset::default();
+        };
+        if *self.epoch.get_or_insert(offset.epoch) != offset.epoch {
+            fail(
+                "one cluster",
+                format!("{offset} in {} belongs to a second log", self.namespace),
+            );
+        }
+        Offset { epoch: 0, ..offset }
+    }
+
+    pub(crate) fn subscriber(&mut self, name: &str) -> usize {
+        self.subscribers.push(self.oracle.subscriber(name));
+        self.subscribers[self.subscribers.len() - 1]
+    }
+
+    /// The number of the next event. Events with this or a higher number have not been sent yet.
+    pub(super) fn next_seq(&self) -> u32 {
+        self.next_seq
+    }
+
+    pub(super) fn new_event(&mut self, target: Target) -> EventId {
+        let id = EventId {
+            publisher: self.publisher,
+            seq: self.next_seq,
+        };
+        self.next_seq += 1;
+        self.oracle.sent(id, target.clone());
+        self.events.insert(id, (target, Outcome::Unknown));
+        id
+    }
+
+    pub(super) fn settled(&mut self, id: EventId, outcome: Outcome) {
+        self.oracle.settled(id, outcome);
+        self.events.entry(id).and_modify(|event| event.1 = outcome);
+        if let Outcome::Acked(offset) = outcome {
+            self.newest_acknowledged = self.newest_acknowledged.max(offset.index);
+        }
+    }
+
+    /// Starts a new record with the events of a backup. After `recover`, it is unknown which events
+    /// the backup has.
+    pub(super) fn restored(&mut self, through: u64, is_exact: bool) {
+        for subscriber in &self.subscribers {
+            self.oracle.fresh(*subscriber, "");
+        }
+        self.missing()
+            .into_iter()
+            .for_each(|missing| fail("P4", missing));
+        let old = std::mem::replace(self, Self::new(self.namespace.clone()));
+        (self.restored_through, self.next_seq) = (Some(through), old.next_seq);
+        (self.events, self.is_exact) = (old.events, is_exact);
+        for (id, (target, _)) in &self.events {
+            self.oracle.sent(*id, target.clone());
+        }
+        for (id, (_, outcome)) in self.events.clone() {
+            match outcome {
+                Outcome::Acked(_) if !is_exact => self.settled(id, Outcome::Unknown),
+                Outcome::Acked(at) if at.index > through => self.settled(id, Outcome::Refused),
+                outcome => self.settled(id, outcome),
+            }
+        }
+    }
+
+    /// Describes the events that a subscriber has not received. Any other fault fails the run.
+    pub(crate) fn missing(&self) -> Option<String> {
+        let report = self.oracle.audit();
+        let faults = [
+            ("P4", report.duplicated, "delivered twice"),
+            ("P2", report.reordered, "out of order"),
+            (
+                "P12",
+                report.disagreed,
+                "at two positions, or at the position of another event",
+            ),
+            ("P3", report.misplaced, "delivered outside their room"),
+            (
+                "P10",
+                report.phantom,
+                "delivered although they were rejected or discarded",
+            ),
+            ("P1", report.corrupted, "corrupted"),
+        ];
+        let examples = report.examples.join("\n");
+        for (promise, count, what) in faults.into_iter().filter(|(_, count, _)| *count > 0) {
+            fail(
+                promise,
+                format!(
+                    "in {}, {count} events were {what}\n{examples}",
+                    self.namespace
+                ),
+            );
+        }
+        (report.lost > 0).then(|| format!("in {}, events are missing\n{examples}", self.namespace))
+    }
+
+    /// Checks the events that a node's history has. A complete history must have all that are known.
+    pub(crate) fn check_history(
+        &mut self,
+        node: &str,
+        is_complete: bool,
+        events: BTreeMap<Offset, Option<EventId>>,
+    ) {
+        let reader = self.subscriber(&format!("the history at {node}"));
+        for room in super::ROOMS {
+            self.oracle.joining(reader, room);
+        }
+        // The history of a room also has the events that some of its members were excluded from.
+        for (at, id) in &events {
+            match id {
+                Some(id) => self.oracle.received(reader, *id, *at),
+                None => self.oracle.corrupted(reader),
+            }
+        }
+        self.missing();
+        let acknowledged = self
+            .events
+            .iter()
+            .filter_map(|(id, (_, outcome))| match outcome {
+                Outcome::Acked(at) => Some((*id, *at)),
+                _ => None,
+            });
+        let mut lost = acknowledged.filter(|(id, at)| events.get(at) != Some(&Some(*id)));
+        if let Some((id, at)) = lost.next().filter(|_| is_complete) {
+            fail(
+                "P1",
+                format!(
+                    "the history of {} at {node} lacks {id:?}, which was acknowledged at {at}",
+                    self.namespace
+                ),
+            );
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! One client's connections: it connects, reconnects and follows orders.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use roomcast_cluster_tests::payload;
+use roomcast_cluster_tests::wire::Packet;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::link::{Link, Transport};
+use super::session::Session;
+use super::{Order, Phase, Seat};
+use crate::run::Run;
+use crate::world::{clock, fail, pick, random_ms};
+
+/// The ping interval plus the ping timeout.
+const SILENCE_MAX: Duration = Duration::from_millis(11_500);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
+/// The longest time between two checks for orders.
+const ORDER_INTERVAL: Duration = Duration::from_millis(100);
+
+struct Client {
+    run: &'static Run,
+    seat: Rc<Seat>,
+    session: Session,
+    /// The client drops its connections until this time.
+    storm_until: Duration,
+    /// A connection that the client has stopped reading, to resume on another one.
+    abandoned: Option<Link>,
+}
+
+pub(super) async fn run(run: &'static Run, seat: Rc<Seat>) {
+    let transports = [
+        Transport::WebSocket,
+        Transport::WebSocket,
+        Transport::Upgrading,
+        Transport::Polling,
+    ];
+    let transport = pick(&transports).expect("there are transports");
+    let session = Session::new(run, Rc::clone(&seat));
+    let mut client = Client {
+        run,
+        seat,
+        session,
+        storm_until: Duration::ZERO,
+        abandoned: None,
+    };
+    while run.clients.phase.get() != Phase::Leaving && !client.seat.has_vanished.get() {
+        let was_calm = run.is_calm.get();
+        if let Err(error) = client.connection(Link::open(&run.cluster, transport)).await {
+            if was_calm {
+                let name = &client.seat.name;
+                fail(
+                    "P9",
+                    format!("{name} lost a {transport:?} connection without a fault: {error}"),
+                );
+            }
+            client.seat.last_error.replace(error);
+        }
+        client.seat.idle_as.take();
+        client.session.disconnected();
+        sleep(random_ms(20..400)).await;
+    }
+    client.session.close();
+}
+
+impl Client {
+    /// Uses a connection until it breaks, or until the client gives it up.
+    async fn connection(&mut self, mut link: Link) -> Result<(), String> {
+        let era = self.run.clients.era.get();
+        link.send(self.session.connect_packet());
+        let connect_deadline = Instant::now() + CONNECT_TIMEOUT;
+        let (mut heard, mut next_request) = (Instant::now(), Instant::now());
+        loop {
+            let wake = next_request.min(Instant::now() + ORDER_INTERVAL);
+            let packet = tokio::select! {
+                packet = link.incoming.recv() => Some(packet.ok_or("the transport has ended")??),
+                () = sleep_until(wake) => None,
+            };
+            if era != self.run.clients.era.get() {
+                return Ok(());
+            }
+            if let Some(packet) = packet {
+                heard = Instant::now();
+                self.receive(&link, &packet)?;
+            } else if heard.elapsed() > SILENCE_MAX {
+                return Err("ping timeout".to_owned());
+            } else if !self.session.is_connected() && Instant::now() > connect_deadline {
+                return Err("connect timeout".to_owned());
+            }
+            if Instant::now() >= next_request {
+                next_request = Instant::now() + random_ms(1..2 * self.run.cluster.setup.pace_ms);
+                self.session.make_request(&link);
+            }
+            let has_orders = !self.seat.orders.borrow().is_empty();
+            self.seat
+                .idle_as
+                .replace(self.session.idle_as().filter(|_| !has_orders));
+            if self.run.clients.phase.get() == Phase::Leaving {
+                link.send(self.session.disconnect_packet());
+                sleep(Duration::from_millis(300)).await;
+                return Ok(());
+            }
+            let order = self.seat.orders.borrow_mut().pop_front();
+            match order {
+                Some(Order::StopReading(time)) => sleep(time).await,
+                Some(Order::Reconnect(time)) => self.storm_until = clock::now() + time,
+                Some(Order::ConnectAgain) if self.session.is_connected() => {
+                    self.abandoned = Some(link);
+                    return Ok(());
+                }
+                Some(Order::Probe) => {
+                    self.session.publish_once_more();
+                    return Ok(());
+                }
+                Some(Order::Vanish) => {
+                    self.session.close();
+                    sleep(2 * SILENCE_MAX).await;
+                    return Ok(());
+                }
+                _ if clock::now() < self.storm_until && crate::world::one_in(4) => return Ok(()),
+                _ => {}
+            }
+        }
+    }
+
+    fn receive(&mut self, link: &Link, text: &str) -> Result<(), String> {
+        match text {
+            "1" => return Err("the node closed the connection".to_owned()),
+            "2" => link.send("3".to_owned()),
+            "6" => {}
+            _ => match Packet::parse(text) {
+                Some(packet) if packet.kind == '0' => {
+                    let is_recovered = self.session.connected(link, &packet);
+                    if let Some(old) = self.abandoned.take().filter(|_| is_recovered) {
+                        let first_later =
+                            self.run.clients.books.borrow()[self.seat.book].next_seq();
+                        tokio::task::spawn_local(watch_fenced(
+                            old,
+                            first_later,
+                            self.seat.name.clone(),
+                        ));
+                    }
+                }
+                Some(packet) if packet.kind == '2' => self.session.event(&packet),
+                Some(packet) if packet.kind == '3' => self.session.acknowledged(link, &packet),
+                _ => fail("protocol", format!("{} received {text}", self.seat.name)),
+            },
+        }
+        Ok(())
+    }
+}
+
+/// Checks that a connection whose session has resumed elsewhere gets no later event.
+async fn watch_fenced(mut link: Link, first_later: u32, name: String) {
+    while let Ok(Some(Ok(text))) = timeout(SILENCE_MAX, link.incoming.recv()).await {
+        let packet = Packet::parse(&text).filter(|packet| packet.kind == '2');
+        let arguments = packet
+            .as_ref()
+            .and_then(|packet| packet.data.as_array()?.get(1..5));
+        if let Some(id) = arguments
+            .and_then(payload::check)
+            .filter(|id| id.seq >= first_later)
+        {
+            fail(
+                "P7",
+                format!(
+                    "the old connection of {name} received {id:?}, which was published after its resume"
+                ),
+            );
+        }
+    }
+}

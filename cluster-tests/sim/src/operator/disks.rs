@@ -1,0 +1,265 @@
+//! Lost disks, copies and replacements (docs/guides/lost-disks.md).
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::sync::RwLockWriteGuard;
+use tokio::time::sleep;
+
+use super::members::{start_new, try_remove};
+use super::{Claim, members, stop};
+use crate::api;
+use crate::cluster::Node;
+use crate::plan::Step;
+use crate::run::Run;
+use crate::world::disk::Disk;
+use crate::world::process::End;
+use crate::world::{clock, fail, note, one_in, pick};
+
+/// How long an operator waits for a cluster that can lose a disk.
+const PATIENCE: Duration = Duration::from_secs(15);
+
+/// Returns at an instant at which the manual promises that the cluster survives a lost disk: every
+/// member has been ready, no removal is under way, and `status` shows three voters.
+pub(super) async fn until_redundant(run: &Run) -> Option<()> {
+    let deadline = clock::now() + PATIENCE;
+    while clock::now() < deadline && run.cluster.members().len() >= 3 {
+        let status = api::status(&*pick(&run.cluster.members())?).await;
+        let members = run.cluster.members();
+        let ids: BTreeSet<u64> = members.iter().map(|member| member.id.get()).collect();
+        if let Some(status) = status
+            && status
+                .nodes
+                .iter()
+                .map(|node| node.id)
+                .collect::<BTreeSet<_>>()
+                .is_superset(&ids)
+            && status
+                .nodes
+                .iter()
+                .filter(|node| node.votes && ids.contains(&node.id))
+                .count()
+                >= 3
+            && members.iter().all(|member| member.is_settled.get())
+            && run.operator.removals.get() == 0
+        {
+            return Some(());
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+    None
+}
+
+/// Waits until no fault is active and all nodes are ready. No fault begins until the result is
+/// dropped.
+async fn until_calm(run: &Run) -> RwLockWriteGuard<'_, ()> {
+    let calm = run.cluster.faults.write().await;
+    let are_ready = async || {
+        for member in run.cluster.members() {
+            api::ready(&member).await?;
+        }
+        Ok(())
+    };
+    run.until("liveness", are_ready).await;
+    calm
+}
+
+/// Whether this node would bootstrap a cluster alone if it met no other node.
+fn is_sole_founder(run: &Run, node: &Node) -> bool {
+    match run.cluster.setup.uses_seeds {
+        true => *run.cluster.founders.borrow() == [node.host.get()],
+        false => node.knows_no_peers.get(),
+    }
+}
+
+pub(super) async fn replace(run: &Run, step: &Step, removes_wrong_node: bool) -> Option<()> {
+    let _only_loss = run.operator.lost_disk.lock().await;
+    let old = Claim::one(run, step.who, run.cluster.members()).await?;
+    let is_sole_founder = is_sole_founder(run, &old);
+    let _calm = match is_sole_founder {
+        true => Some(until_calm(run).await),
+        false => None,
+    };
+    until_redundant(run).await?;
+    note(format!("{} loses its disk", old.name));
+    old.is_settled.set(false);
+    let hold = stop(
+        run,
+        &old,
+        if one_in(2) {
+            End::Killed
+        } else {
+            End::PowerLost
+        },
+    )
+    .await;
+    if !run.cluster.setup.uses_seeds && (is_sole_founder || one_in(2)) {
+        note(format!(
+            "the operator starts {} with its old ID and an empty disk",
+            old.name
+        ));
+        old.disk.replace(Some(Disk::new()));
+        old.may_end.set(true);
+        old.last_end.take();
+        drop(hold);
+        until_refused(run, &old).await;
+    }
+    let _hold = stop(run, &old, End::Killed).await;
+    run.cluster.retire(&old);
+    sleep(Duration::from_millis(step.for_ms / 8)).await;
+    let wrong_removal = async {
+        if removes_wrong_node {
+            members::remove(run, crate::plan::Who::Any).await;
+        }
+    };
+    let replacement = async {
+        sleep(Duration::from_millis(step.for_ms / 4)).await;
+        start_replacement(run, old.id.get(), old.host.get()).await;
+    };
+    tokio::join!(wrong_removal, replacement);
+    Some(())
+}
+
+/// An empty node under a used ID must refuse to start. If the ID had no vote, it may join instead.
+async fn until_refused(run: &Run, node: &Node) {
+    let has_decided = async || match &*node.last_end.clone().borrow() {
+        Some(End::Refused(_)) => Ok(()),
+        _ => api::ready(node).await,
+    };
+    run.until("a lost disk is rejected", has_decided).await;
+}
+
+async fn start_replacement(run: &Run, old_id: u64, host: IpAddr) {
+    if !run.cluster.setup.uses_seeds {
+        run.until("liveness", async || try_remove(run, old_id).await)
+            .await;
+    }
+    let new = start_new(run, host).await;
+    run.until_ready(&new).await;
+    note(format!("{} is ready", new.name));
+}
+
+pub(super) async fn copy(run: &Run, step: &Step) -> Option<()> {
+    let node = Claim::one(run, step.who, run.cluster.members()).await?;
+    note(format!(
+        "the operator stops {} and copies its disk",
+        node.name
+    ));
+    let status = api::status(&node).await;
+    let hold = stop(run, &node, End::Stopped).await;
+    let is_of_sole_voter = status.is_none_or(|status| api::voter_count(&status) < 2)
+        || run.operator.removals.get() > 0;
+    node.copy
+        .replace(Some((node.disk()?.image(), is_of_sole_voter)));
+    drop(hold);
+    run.until_ready(&node).await;
+    Some(())
+}
+
+pub(super) async fn put_back(run: &Run, step: &Step, keeps_inodes: bool) -> Option<()> {
+    let _only_loss = run.operator.lost_disk.lock().await;
+    let mut copied = run.cluster.members();
+    copied.retain(|member| member.copy.borrow().is_some());
+    let node = Claim::one(run, step.who, copied).await?;
+    let (image, is_of_sole_voter) = node.copy.borrow().clone()?;
+    // Such a copy waits for every address in its configuration.
+    let is_vacant = |host: &IpAddr| {
+        run.cluster
+            .members()
+            .iter()
+            .all(|it| it.host.get() != *host)
+    };
+    let has_dead_seed =
+        run.cluster.setup.uses_seeds && run.cluster.founders.borrow().iter().any(is_vacant);
+    (!is_of_sole_voter || !has_dead_seed).then_some(())?;
+    // The manual demands that the other nodes run. They alone can tell this node its age.
+    let needs_all = keeps_inodes || is_of_sole_voter;
+    let _alone = needs_all
+        .then(|| Exclusive::new(run))
+        .map_or(Some(None), |it| it.map(Some))?;
+    let _calm = match needs_all {
+        true => Some(until_calm(run).await),
+        false => None,
+    };
+    until_redundant(run).await?;
+    node.is_settled.set(false);
+    let hold = stop(run, &node, End::Killed).await;
+    let disk = node.disk()?;
+    disk.was_put_back.set(true);
+    note(format!(
+        "the operator {} the disk of {}",
+        if keeps_inodes {
+            "rolls back"
+        } else {
+            "puts back a copy of"
+        },
+        node.name
+    ));
+    disk.write_image(if keeps_inodes { image } else { image.copied() });
+    drop(hold);
+    run.until_ready(&node).await;
+    Some(())
+}
+
+/// Claims on all members that no other operator has claimed.
+struct Exclusive {
+    _claims: Vec<Claim>,
+}
+
+impl Exclusive {
+    /// Fails if another operator is at work on a member.
+    fn new(run: &Run) -> Option<Self> {
+        let members = run.cluster.members();
+        let count = members.len();
+        let claims: Vec<Claim> = members.into_iter().filter_map(Claim::new).collect();
+        (claims.len() + 1 == count).then_some(Self { _claims: claims })
+    }
+}
+
+/// The manual admits that this creates a second cluster. It promises that the younger cluster
+/// stops serving after the two have met, and that both report the problem.
+pub(super) async fn bootstrap_twice(run: &Run) -> Option<()> {
+    let members = run.cluster.members();
+    let founder: Rc<Node> = members
+        .iter()
+        .find(|node| is_sole_founder(run, node))?
+        .clone();
+    let _calm = until_calm(run).await;
+    until_redundant(run).await?;
+    note(format!(
+        "the operator stops all nodes, and starts {} on an empty disk",
+        founder.name
+    ));
+    let mut holds = Vec::new();
+    for node in run.cluster.nodes() {
+        holds.push((Rc::clone(&node), stop(run, &node, End::Killed).await));
+    }
+    let old_id = founder.id.get();
+    founder.is_hidden.set(true);
+    founder.disk.replace(Some(Disk::new()));
+    holds.retain(|(node, _)| !Rc::ptr_eq(node, &founder));
+    run.until("liveness", async || api::ready(&founder).await)
+        .await;
+    note("the operator starts the other members");
+    holds.retain(|(node, _)| !node.is_member());
+    let has_yielded = async || match api::ready(&founder).await {
+        Ok(()) => Err("the younger cluster still serves".to_owned()),
+        Err(_) => Ok(()),
+    };
+    run.until("one cluster", has_yielded).await;
+    if api::problems(&founder)
+        .await
+        .is_none_or(|problems| problems.is_empty())
+    {
+        fail(
+            "honest status",
+            "the younger of two clusters reports no problem",
+        );
+    }
+    let _hold = stop(run, &founder, End::Killed).await;
+    run.cluster.retire(&founder);
+    start_replacement(run, old_id, founder.host.get()).await;
+    Some(())
+}

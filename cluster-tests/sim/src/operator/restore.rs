@@ -1,0 +1,172 @@
+//! Backup, restore and recovery (docs/guides/backup.md and lost-disks.md).
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use roomcast::cli;
+use roomcast_base::edge;
+use serde_json::json;
+use tokio::time::sleep;
+
+use super::disks::until_redundant;
+use super::members::restart_stranded_gateways;
+use super::{Claim, stop};
+use crate::api::{self, Failure};
+use crate::cluster::{Flags, Hold, Node};
+use crate::plan::Step;
+use crate::run::Run;
+use crate::world::disk::Disk;
+use crate::world::process::End;
+use crate::world::{fail, note, pick};
+
+const FILE: &str = "cluster.backup";
+
+pub(super) async fn back_up_and_restore(run: &Run, step: &Step) -> Option<()> {
+    (!run.cluster.was_restored.get()).then_some(())?;
+    let back_up = async || {
+        let acknowledged = run.clients.newest_acknowledged();
+        let node = pick(&run.cluster.running()).ok_or("no node is running")?;
+        let backup = api::post(&node, "/v1/backup", json!({})).await;
+        std::fs::write(FILE, backup.map_err(|error| error.to_string())?).expect("a writable file");
+        // `roomcast backup` verifies the file as it arrives.
+        let flags = vec![
+            ("node-id", "1".to_owned()),
+            ("initial-cluster", "1=192.0.2.1:5000".to_owned()),
+        ];
+        let flags = [
+            flags,
+            vec![("data-dir", format!("{}/data", Disk::new().root.display()))],
+        ];
+        let output = restore(flags.concat())
+            .await
+            .map_err(|error| error.to_string())?;
+        note(format!("the operator has a backup from {}", node.name));
+        Ok((acknowledged, last_entries(&output)))
+    };
+    let (acknowledged, last_entries) = run.until("liveness", back_up).await;
+    for (group, (acknowledged, last)) in acknowledged.iter().zip(&last_entries).enumerate() {
+        if acknowledged > last {
+            let detail = format!(
+                "a backup of group {group} ends at entry {last}, but entry {acknowledged} was acknowledged before it began"
+            );
+            fail("P1", detail);
+        }
+    }
+    sleep(Duration::from_millis(step.for_ms)).await;
+    let holds = stop_all(run, &run.cluster.members()).await;
+    restore_all(run, holds, true).await
+}
+
+/// The cluster must not serve without a majority, and must say so.
+pub(super) async fn lose_majority(run: &Run, step: &Step) -> Option<()> {
+    (!run.cluster.was_restored.get()).then_some(())?;
+    until_redundant(run).await?;
+    let survivor = Claim::one(run, step.who, run.cluster.members()).await?;
+    let mut lost = run.cluster.members();
+    lost.retain(|member| !Rc::ptr_eq(member, &survivor));
+    note(format!(
+        "all members but {} lose their disks",
+        survivor.name
+    ));
+    let mut holds = stop_all(run, &lost).await;
+    let says_so = async || match api::problems(&survivor).await {
+        Some(problems) if !problems.is_empty() && api::ready(&survivor).await.is_err() => Ok(()),
+        _ => Err("the last member is ready or reports no problem".to_owned()),
+    };
+    run.until("P10", says_so).await;
+    holds.push(stop(run, &survivor, End::Killed).await);
+    let data_dir = format!("{}/data", survivor.disk()?.root.display());
+    let arguments = [
+        "--data-dir",
+        &data_dir,
+        "--accept-missing-events",
+        "--to",
+        FILE,
+    ];
+    if let Err(error) = command("recover", arguments.map(str::to_owned).into()).await {
+        fail("recovery", format!("roomcast recover fails: {error}"));
+    }
+    restore_all(run, holds, false).await
+}
+
+async fn stop_all(run: &Run, nodes: &[Rc<Node>]) -> Vec<Hold> {
+    futures_util::future::join_all(nodes.iter().map(|node| stop(run, node, End::Killed))).await
+}
+
+/// Restores every member on a new disk, and starts it.
+async fn restore_all(run: &Run, holds: Vec<Hold>, is_exact: bool) -> Option<()> {
+    let (cluster, members) = (&run.cluster, run.cluster.members());
+    note("the operator restores all members");
+    cluster.was_restored.set(true);
+    cluster
+        .founders
+        .replace(members.iter().map(|member| member.host.get()).collect());
+    let mut output = String::new();
+    for member in &members {
+        member.knows_no_peers.set(false);
+        member.copy.take();
+        member.disk.replace(Some(Disk::new()));
+        match restore(cluster.identity_flags(member)).await {
+            Ok(printed) => output = printed,
+            Err(error) => fail("recovery", format!("roomcast restore fails: {error}")),
+        }
+        // The machine may lose power at any time after the command has returned.
+        member.disk()?.lose_power();
+    }
+    run.clients.restored(&last_entries(&output), is_exact);
+    drop(holds);
+    restart_stranded_gateways(run).await;
+    for node in cluster.nodes() {
+        // A gateway of the old cluster is ready until its lease ends.
+        let has_joined = async || match api::status(&node).await {
+            Some(status) if status.ready && output.contains(&status.cluster_id) => Ok(()),
+            _ => Err(format!("{} does not serve in the new cluster", node.name)),
+        };
+        run.until("liveness", has_joined).await;
+        run.until_ready(&node).await;
+    }
+    Some(())
+}
+
+async fn restore(mut flags: Flags) -> Result<String, Failure> {
+    flags.extend([
+        ("from", FILE.to_owned()),
+        ("new-cluster", "0123456789abcdef".to_owned()),
+    ]);
+    command(
+        "restore",
+        flags
+            .iter()
+            .map(|(name, value)| format!("--{name}={value}"))
+            .collect(),
+    )
+    .await
+}
+
+/// Runs `roomcast restore` or `roomcast recover`, and returns its output.
+async fn command(name: &'static str, arguments: Vec<String>) -> Result<String, Failure> {
+    let line = ["roomcast", name]
+        .map(str::to_owned)
+        .into_iter()
+        .chain(arguments);
+    let matches = cli::command()
+        .try_get_matches_from(line)?
+        .remove_subcommand();
+    let (_, matches) = matches.expect("the line names a command");
+    let run = if name == "restore" {
+        cli::restore
+    } else {
+        cli::recover
+    };
+    edge::spawn_blocking(move || run(&matches)).await?
+}
+
+/// Reads the last entry of each group from the table that `roomcast restore` prints.
+fn last_entries(output: &str) -> Vec<u64> {
+    let rows = output
+        .lines()
+        .skip_while(|line| !line.starts_with("group  last entry"))
+        .skip(1);
+    rows.map_while(|row| row.split_whitespace().nth(1)?.parse().ok())
+        .collect()
+}

@@ -1,0 +1,105 @@
+//! Operations that put no data at risk.
+
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::signal::unix::SignalKind;
+use tokio::time::sleep;
+
+use super::members::{free_host, vacate};
+use super::{Claim, stop, until_ended};
+use crate::api;
+use crate::plan::{Step, Who};
+use crate::run::Run;
+use crate::world::process::End;
+use crate::world::{note, one_in, pick, random};
+
+const GATEWAYS_MAX: usize = 3;
+const NEWEST_FEATURE_LEVEL: u64 = 4;
+
+pub(super) async fn start_gateway(run: &Run) -> Option<()> {
+    let cluster = &run.cluster;
+    (cluster.nodes().len() - cluster.members().len() < GATEWAYS_MAX).then_some(())?;
+    let gateway = Claim::new(cluster.add(free_host(run), None, 0))?;
+    note(format!("the operator starts {}", gateway.name));
+    run.until_ready(&gateway).await;
+    Some(())
+}
+
+pub(super) async fn stop_gateway(run: &Run) -> Option<()> {
+    let mut gateways = run.cluster.nodes();
+    gateways.retain(|node| !node.is_member());
+    let gateway = Claim::one(run, Who::Any, gateways).await?;
+    note(format!("the operator stops {} permanently", gateway.name));
+    let _hold = stop(
+        run,
+        &gateway,
+        pick(&[End::Stopped, End::Killed, End::PowerLost])?,
+    )
+    .await;
+    run.cluster.retire(&gateway);
+    vacate(run, gateway.host.get());
+    Some(())
+}
+
+pub(super) async fn drain(run: &Run, step: &Step) -> Option<()> {
+    let node = Claim::one(run, step.who, run.cluster.nodes()).await?;
+    note(format!("the operator drains {}", node.name));
+    let _hold = node.hold();
+    node.may_end.set(true);
+    if one_in(2) || api::post(&node, "/v1/drain", json!({})).await.is_err() {
+        node.signal(SignalKind::terminate());
+    }
+    until_ended(run, &node).await;
+    sleep(Duration::from_millis(step.for_ms)).await;
+    Some(())
+}
+
+pub(super) async fn transfer_leader(run: &Run) -> Option<()> {
+    let (at, to) = (pick(&run.cluster.members())?, pick(&run.cluster.members())?);
+    let group = random(0..run.cluster.setup.groups.into());
+    note(format!(
+        "the operator transfers group {group} to {}",
+        to.name
+    ));
+    let body = json!({ "group": group, "to": to.id.get() });
+    api::post(&at, "/v1/transfer-leader", body)
+        .await
+        .ok()
+        .map(drop)
+}
+
+pub(super) async fn snapshot(run: &Run, step: &Step) -> Option<()> {
+    for node in run.choose(step.who, run.cluster.members()).await {
+        note(format!("the operator takes a snapshot on {}", node.name));
+        api::post(&node, "/v1/snapshot", json!({})).await.ok()?;
+    }
+    Some(())
+}
+
+/// Changes the configuration of some nodes. The others get it when they restart.
+pub(super) async fn change_settings(run: &Run, step: &Step) -> Option<()> {
+    let (lease, rooms) = (format!("{}s", random(3..7)), random(10..1_000).to_string());
+    note(format!("the operator sets the lease to {lease}"));
+    run.cluster
+        .settings
+        .replace(vec![("lease", lease), ("rooms-per-socket-max", rooms)]);
+    for node in run.choose(step.who, run.cluster.nodes()).await {
+        run.cluster.write_config(&node);
+        node.signal(SignalKind::hangup());
+    }
+    Some(())
+}
+
+pub(super) async fn upgrade(run: &Run) -> Option<()> {
+    let level = run.cluster.feature_level.replace(NEWEST_FEATURE_LEVEL);
+    (level < NEWEST_FEATURE_LEVEL).then_some(())?;
+    for node in run.cluster.nodes() {
+        note(format!("the operator upgrades {}", node.name));
+        let hold = stop(run, &node, End::Stopped).await;
+        node.feature_level.set(NEWEST_FEATURE_LEVEL);
+        drop(hold);
+        run.until_ready(&node).await;
+    }
+    Some(())
+}

@@ -1,0 +1,108 @@
+//! Generates the plan of a seed. Each seed enables only a random subset of the faults and
+//! operations, so that rare combinations occur often within one run.
+
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
+
+use super::{Action, Fault, Operation, Plan, Retention, Setup, Step, Who};
+
+pub(crate) fn generate(seed: u64) -> Plan {
+    let rng = &mut StdRng::seed_from_u64(seed ^ 0x706c_616e);
+    let setup = setup(rng);
+    let span_ms = of(rng, &[10_000, 20_000, 30_000]);
+    let mut steps = Vec::new();
+    let faults = subset(rng, Fault::ALL, &[0, 1, 2, 3, 4, 6, 10]);
+    for _ in 0..rng.random_range(2..16) {
+        let fault = faults.choose(rng).copied().map(Action::Fault);
+        steps.extend(fault.map(|fault| step(rng, fault, span_ms)));
+    }
+    let operations = subset(rng, Operation::ALL, &[0, 1, 1, 2, 3, 5]);
+    for _ in 0..rng.random_range(1..7) {
+        let operation = operations.choose(rng).copied().map(Action::Operation);
+        steps.extend(operation.map(|operation| step(rng, operation, span_ms)));
+    }
+    // Some steps follow another one closely.
+    for index in 1..steps.len() {
+        if rng.random_ratio(1, 4) {
+            steps[index].at_ms = steps[rng.random_range(0..index)].at_ms + rng.random_range(0..400);
+        }
+    }
+    add_prerequisites(rng, &setup, &mut steps);
+    steps.sort_by_key(|step| step.at_ms);
+    Plan {
+        about: String::new(),
+        seed,
+        planted: None,
+        setup,
+        steps,
+    }
+}
+
+fn of<T: Copy>(rng: &mut StdRng, values: &[T]) -> T {
+    *values.choose(rng).expect("there are values")
+}
+
+fn subset<T: Copy>(rng: &mut StdRng, all: &[T], sizes: &[usize]) -> Vec<T> {
+    let size = of(rng, sizes);
+    all.choose_multiple(rng, size).copied().collect()
+}
+
+fn setup(rng: &mut StdRng) -> Setup {
+    use Retention::{Everything, Short, Unacknowledged};
+    let tick_ms = of(rng, &[2, 5, 5, 10, 10, 10]);
+    Setup {
+        founders: of(rng, &[1, 1, 3, 3, 3, 3, 3, 5]),
+        gateways: of(rng, &[0, 0, 0, 1, 1, 2]),
+        groups: of(rng, &[1, 1, 2, 2, 3]),
+        uses_seeds: rng.random(),
+        founder_keeps_config: rng.random(),
+        feature_level: of(rng, &[3, 4, 4]),
+        retention: of(rng, &[Everything, Everything, Unacknowledged, Short]),
+        snapshot_every_entries: of(rng, &[100, 100, 100_000]),
+        log_segment_bytes: of(rng, &[8 << 10, 32 << 10, 256 << 10]),
+        log_cache_bytes: of(rng, &[0, 16 << 10, 1 << 20]),
+        outbox_frames: of(rng, &[16, 16, 4096]),
+        clients: rng.random_range(3..8),
+        pace_ms: of(rng, &[150, 400, 800, 1500]),
+        tick_ms,
+        latency_ms: of(rng, &[1, 10, 30]),
+        sync_ms: of(rng, &[0, 5, 30]),
+        tcp_window_bytes: of(rng, &[4 << 10, 128 << 10]),
+    }
+}
+
+fn step(rng: &mut StdRng, action: Action, span_ms: u64) -> Step {
+    use Who::{All, Any, First, Last, Leader, Some};
+    let longest_ms = of(rng, &[300, 2_000, 8_000, 16_000]);
+    Step {
+        at_ms: rng.random_range(0..span_ms),
+        action,
+        who: of(
+            rng,
+            &[
+                Any, Any, Any, Leader, Leader, Leader, First, Last, Some, All,
+            ],
+        ),
+        for_ms: rng.random_range(longest_ms / 8..longest_ms),
+    }
+}
+
+/// Gives the operations what they need: a copy to put back, and a cluster that has grown.
+fn add_prerequisites(rng: &mut StdRng, setup: &Setup, steps: &mut Vec<Step>) {
+    let mut add = |operation, steps: &mut Vec<Step>, within_ms| {
+        steps.insert(0, step(rng, Action::Operation(operation), within_ms));
+    };
+    if setup.founders == 1
+        && steps
+            .iter()
+            .any(|it| matches!(it.action, Action::Operation(_)))
+    {
+        add(Operation::AddNode, steps, 4_000);
+        add(Operation::AddNode, steps, 4_000);
+    }
+    let needs_copy = [Operation::PutBackCopy, Operation::RollBackDisk].map(Action::Operation);
+    if steps.iter().any(|step| needs_copy.contains(&step.action)) {
+        add(Operation::CopyDisk, steps, 1_000);
+    }
+}

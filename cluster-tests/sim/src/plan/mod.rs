@@ -1,0 +1,212 @@
+//! What one run does. A seed generates a plan, and a regression scenario is a plan in a file.
+//!
+//! - `generate`: the plan of a seed.
+
+mod generate;
+
+pub(crate) use generate::generate;
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Plan {
+    /// What a regression scenario is about.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) about: String,
+    /// Decides everything that the plan leaves open, such as delays and what clients do.
+    pub(crate) seed: u64,
+    /// The bug that the nodes have in this run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) planted: Option<String>,
+    pub(crate) setup: Setup,
+    pub(crate) steps: Vec<Step>,
+}
+
+/// The cluster, its machines and its clients at the start.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Setup {
+    pub(crate) founders: usize,
+    pub(crate) gateways: usize,
+    pub(crate) groups: u32,
+    /// Whether nodes discover each other with `seeds`, or with `initial_cluster`.
+    pub(crate) uses_seeds: bool,
+    /// Whether the configuration of a sole founder never learns of the nodes that join.
+    pub(crate) founder_keeps_config: bool,
+    pub(crate) feature_level: u64,
+    pub(crate) retention: Retention,
+    pub(crate) snapshot_every_entries: u64,
+    pub(crate) log_segment_bytes: u64,
+    pub(crate) log_cache_bytes: u64,
+    pub(crate) outbox_frames: u64,
+    pub(crate) clients: usize,
+    /// The average time between two requests of a client.
+    pub(crate) pace_ms: u64,
+    /// The resolution of the network's time.
+    pub(crate) tick_ms: u64,
+    /// The longest delay of a packet without a fault.
+    pub(crate) latency_ms: u64,
+    /// The longest duration of a sync without a fault.
+    pub(crate) sync_ms: u64,
+    pub(crate) tcp_window_bytes: usize,
+}
+
+impl Default for Setup {
+    fn default() -> Self {
+        Self {
+            founders: 3,
+            gateways: 0,
+            groups: 2,
+            uses_seeds: false,
+            founder_keeps_config: false,
+            feature_level: 4,
+            retention: Retention::Everything,
+            snapshot_every_entries: 100,
+            log_segment_bytes: 64 << 10,
+            log_cache_bytes: 1 << 20,
+            outbox_frames: 64,
+            clients: 4,
+            pace_ms: 500,
+            tick_ms: 5,
+            latency_ms: 10,
+            sync_ms: 5,
+            tcp_window_bytes: 64 << 10,
+        }
+    }
+}
+
+/// Which events the cluster retains.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Retention {
+    Everything,
+    /// Only events that a session has not acknowledged. Every resume must still succeed.
+    Unacknowledged,
+    /// A few seconds of events and sessions. Only durable subscribers must be recovered.
+    Short,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Step {
+    /// The time after the cluster has first become ready.
+    pub(crate) at_ms: u64,
+    pub(crate) action: Action,
+    /// The nodes that the action concerns.
+    #[serde(default)]
+    pub(crate) who: Who,
+    /// How long a fault lasts, or how long a node stays down.
+    #[serde(default)]
+    pub(crate) for_ms: u64,
+}
+
+/// Nodes, chosen when the step begins.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Who {
+    /// Any one member or gateway.
+    #[default]
+    Any,
+    /// The leader of a group.
+    Leader,
+    /// The oldest member.
+    First,
+    /// The newest member.
+    Last,
+    /// A random subset of the nodes.
+    Some,
+    All,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum Action {
+    Fault(Fault),
+    Operation(Operation),
+}
+
+/// Declares an enum and the list of its variants.
+macro_rules! listed {
+    ($(#[$about:meta])* $name:ident { $($(#[$doc:meta])* $variant:ident,)+ }) => {
+        $(#[$about])*
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+        #[serde(rename_all = "snake_case")]
+        pub(crate) enum $name { $($(#[$doc])* $variant,)+ }
+
+        impl $name {
+            const ALL: &[Self] = &[$(Self::$variant,)+];
+        }
+    };
+}
+
+listed! {
+    /// Something that goes wrong, and that ends without an operator.
+    Fault {
+        Kill,
+        PowerLoss,
+        /// A kill or a power loss at one of the next calls to the disk.
+        CrashAtDiskCall,
+        /// The same during the node's next start.
+        CrashDuringStart,
+        DiskError,
+        FullDisk,
+        SlowDisk,
+        HungDisk,
+        Pause,
+        ClockJump,
+        ClockDrift,
+        /// Cuts the nodes off from all other nodes.
+        Partition,
+        OneWayPartition,
+        /// Blocks a random set of directions between all nodes.
+        RandomPartition,
+        FlappingPartition,
+        Delay,
+        /// Loses packets without retransmission, so that connections hang permanently.
+        HalfOpen,
+        SlowReader,
+        ReconnectStorm,
+        /// A client reconnects while its old connection stays open.
+        DuplicateConnection,
+        /// A client disappears without closing its connection.
+        ClientVanishes,
+    }
+}
+
+listed! {
+    /// Something that an operator does, following the manual.
+    Operation {
+        AddNode,
+        RemoveNode,
+        /// Loses a disk, and replaces the node.
+        ReplaceDisk,
+        /// Loses a disk, and tries to remove a healthy node before the replacement.
+        RemoveWrongNode,
+        CopyDisk,
+        /// Replaces a disk with its copy.
+        PutBackCopy,
+        /// Rolls a volume back to the time of its copy. The files keep their inodes.
+        RollBackDisk,
+        MoveNode,
+        StartGateway,
+        StopGateway,
+        Drain,
+        TransferLeader,
+        Snapshot,
+        ChangeSettings,
+        /// Restarts the nodes one by one with a higher feature level.
+        Upgrade,
+        BackUpAndRestore,
+        /// Loses a majority of the disks, and recovers from a remaining one.
+        LoseMajority,
+        /// Beyond the manual: starts a sole founder on an empty disk while all others are down.
+        BootstrapTwice,
+    }
+}
+
+impl Action {
+    pub(crate) fn name(self) -> String {
+        let name = serde_json::to_value(self).expect("an action is a string");
+        name.as_str().unwrap_or_default().replace('_', " ")
+    }
+}

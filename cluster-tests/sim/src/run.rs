@@ -1,0 +1,172 @@
+//! Runs one plan: starts the cluster and its clients, performs the steps, and checks the result.
+
+use std::cell::Cell;
+use std::io;
+use std::rc::Rc;
+use std::sync::mpsc::SyncSender;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::time::sleep;
+
+use crate::clients::Clients;
+use crate::cluster::{CLIENTS, Cluster, Node, OPERATOR};
+use crate::operator::Operator;
+use crate::outcome::Outcome;
+use crate::plan::{Action, Plan, Step, Who};
+use crate::world::{self, clock, fail, network, note};
+use crate::{api, checks, faults};
+
+/// How long anything may take while no fault is active.
+const LIVENESS_BOUND: Duration = Duration::from_secs(60);
+/// A bound for the whole run, in case a wait has none.
+const RUN_BOUND: Duration = Duration::from_secs(1_800);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const STACK_BYTES: usize = 64 << 20;
+
+/// Everything that the faults, the operator and the checks share.
+pub(crate) struct Run {
+    pub(crate) cluster: Cluster,
+    pub(crate) clients: Clients,
+    pub(crate) operator: Operator,
+    /// Whether all steps are over, and all nodes were ready after them.
+    pub(crate) is_calm: Cell<bool>,
+}
+
+/// Runs a plan on a new thread, and sends the outcome. A process can do this only once.
+pub(crate) fn start(plan: Plan, outcome: SyncSender<Outcome>) -> io::Result<()> {
+    let simulate = move || {
+        let plan = Box::leak(Box::new(plan));
+        world::enter(plan);
+        // The panic hook has recorded the failure.
+        std::panic::catch_unwind(|| simulate(plan)).ok();
+        outcome.send(world::leave()).ok();
+        // The destructors of the nodes must not run outside the simulation.
+        loop {
+            std::thread::park();
+        }
+    };
+    std::thread::Builder::new()
+        .stack_size(STACK_BYTES)
+        .spawn(simulate)
+        .map(drop)
+}
+
+fn simulate(plan: &'static Plan) {
+    let setup = &plan.setup;
+    let mut builder = turmoil::Builder::new();
+    builder
+        .rng_seed(plan.seed)
+        .simulation_duration(RUN_BOUND)
+        .tick_duration(Duration::from_millis(setup.tick_ms))
+        .max_message_latency(Duration::from_millis(setup.latency_ms))
+        .tcp_capacity(1 << 20)
+        .ephemeral_ports(10_000..=65_535)
+        .enable_random_order();
+    // The hosts are never dropped, because the process ends with the run.
+    let sim = Box::leak(Box::new(builder.build()));
+    let run: &'static Run = Box::leak(Box::new(Run {
+        cluster: Cluster::new(setup),
+        clients: Clients::default(),
+        operator: Operator::default(),
+        is_calm: Cell::new(false),
+    }));
+    network::add_host(CLIENTS);
+    sim.host(CLIENTS, move || async move {
+        crate::clients::run_all(run).await;
+        std::future::pending().await
+    });
+    network::add_host(OPERATOR);
+    sim.client(OPERATOR, async move {
+        perform(run, &plan.steps).await;
+        Ok(())
+    });
+    while !world::has_failed() {
+        run.cluster.supervise();
+        match world::step(sim) {
+            Ok(false) => {}
+            Ok(true) => return,
+            Err(error) => fail("the simulator", error.to_string()),
+        }
+    }
+}
+
+async fn perform(run: &'static Run, steps: &[Step]) {
+    tokio::task::spawn_local(checks::monitor::watch(run));
+    for node in run.cluster.nodes() {
+        run.until_ready(&node).await;
+    }
+    note("the cluster is ready");
+    run.clients.choose_namespaces(run).await;
+    run.clients.start.notify_one();
+    join_all(steps.iter().map(|step| async move {
+        sleep(Duration::from_millis(step.at_ms)).await;
+        match step.action {
+            Action::Fault(fault) => faults::inject(run, fault, step).await,
+            Action::Operation(operation) => crate::operator::perform(run, operation, step).await,
+        }
+    }))
+    .await;
+    note("all faults have ended");
+    checks::end::check(run).await;
+}
+
+impl Run {
+    /// Repeats `attempt` until it succeeds. Its error says what is still missing. The promise is
+    /// broken if the attempts still fail long after the last fault.
+    pub(crate) async fn until<T>(
+        &self,
+        promise: &str,
+        mut attempt: impl AsyncFnMut() -> Result<T, String>,
+    ) -> T {
+        let began = clock::now();
+        loop {
+            let missing = match attempt().await {
+                Ok(value) => return value,
+                Err(missing) => missing,
+            };
+            let calm = clock::now() - began.max(self.cluster.last_fault.get());
+            if self.cluster.active_faults.get() == 0 && calm > LIVENESS_BOUND {
+                fail(
+                    promise,
+                    format!("{} s after the last fault: {missing}", calm.as_secs()),
+                );
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Waits for `/readyz`, as the manual tells an operator to do.
+    pub(crate) async fn until_ready(&self, node: &Node) {
+        let ready = async || {
+            api::ready(node).await?;
+            api::status(node)
+                .await
+                .ok_or(format!("{} has no status", node.name))
+        };
+        node.id.set(self.until("liveness", ready).await.node_id);
+        node.is_settled.set(true);
+    }
+
+    /// Chooses among `nodes`.
+    pub(crate) async fn choose(&self, who: Who, nodes: Vec<Rc<Node>>) -> Vec<Rc<Node>> {
+        let members = || nodes.iter().filter(|node| node.is_member()).cloned();
+        let chosen = match who {
+            Who::All => return nodes,
+            Who::Some => return nodes.into_iter().filter(|_| world::one_in(2)).collect(),
+            Who::Any => None,
+            Who::First => members().next(),
+            Who::Last => members().next_back(),
+            Who::Leader => {
+                let leader = self.leader().await;
+                members().find(|node| Some(node.id.get()) == leader)
+            }
+        };
+        chosen.or_else(|| world::pick(&nodes)).into_iter().collect()
+    }
+
+    async fn leader(&self) -> Option<u64> {
+        let status = api::status(&*world::pick(&self.cluster.running())?).await?;
+        world::pick(&status.groups)?.leader
+    }
+}

@@ -1,0 +1,70 @@
+//! Implements the interface through which a node reaches its operating system.
+
+use std::io;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use roomcast_base::edge::{Pending, Simulator, TcpListener, TcpStream, Work};
+use roomcast_base::metrics::Metrics;
+use tokio::signal::unix::SignalKind;
+use tokio::sync::Notify;
+
+use super::process::{self, End, Process};
+use super::{network, plan, threads};
+
+pub(super) struct Edge;
+
+fn caller() -> Rc<Process> {
+    process::current().expect("only nodes make this call")
+}
+
+impl Simulator for Edge {
+    fn bind(&self, address: SocketAddr) -> io::Result<TcpListener> {
+        network::bind(address)
+    }
+
+    fn connect(&self, address: String) -> Pending<io::Result<TcpStream>> {
+        Box::pin(network::connect(address))
+    }
+
+    fn thread(&self, work: Work) -> Pending<()> {
+        threads::spawn(work)
+    }
+
+    fn block_on(&self, event: Pending<()>) -> bool {
+        threads::block_on(event)
+    }
+
+    fn signal(&self, kind: SignalKind) -> Arc<Notify> {
+        caller().signal_handler(kind)
+    }
+
+    fn exit(&self, code: i32) -> ! {
+        caller().end(End::Exited(code));
+        // A thread never returns from this call, and a task unwinds.
+        threads::block_on(Box::pin(std::future::pending()));
+        std::panic::resume_unwind(Box::new(code))
+    }
+
+    fn metrics(&self) -> Metrics {
+        caller().metrics.clone()
+    }
+
+    fn tuned(&self, name: &'static str, value: u64) -> u64 {
+        value.min(match name {
+            "log_segment_bytes" => plan().setup.log_segment_bytes,
+            "log_cache_bytes" => plan().setup.log_cache_bytes,
+            "feature_level" => caller().feature_level,
+            _ => panic!("unknown limit: {name}"),
+        })
+    }
+
+    fn is_planted(&self, name: &'static str) -> bool {
+        plan().planted.as_deref() == Some(name)
+    }
+
+    fn reached(&self, name: &'static str) {
+        super::reached(name);
+    }
+}
