@@ -3,9 +3,12 @@
 //! - `ids`: node, group and socket identifiers, and the source of random numbers.
 //! - `limits`: every built-in limit, with its reason.
 //! - `costs`: the marker for instruction counts.
+//! - `fuzz`: mutation fuzzing, for tests only.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod costs;
+#[cfg(any(test, feature = "testing"))]
+pub mod fuzz;
 pub mod ids;
 pub mod limits;

@@ -7,11 +7,13 @@ use std::time::Duration;
 
 mod backup;
 mod batches;
+mod damage;
 mod insight;
 mod members;
 mod restarts;
 pub use backup::*;
 pub use batches::*;
+pub use damage::*;
 pub use insight::*;
 pub use members::*;
 pub use restarts::*;
