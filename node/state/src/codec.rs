@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use roomcast_core::ids::Position;
+use roomcast_core::limits::COUNTER_MAX;
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::group::SnapshotError;
@@ -101,19 +102,29 @@ impl Writer {
 
 /// Reads values in sequence.
 #[derive(Debug)]
-pub(super) struct Reader<'a>(&'a [u8]);
+pub(super) struct Reader<'a> {
+    rest: &'a [u8],
+    /// The index of the snapshot's last entry. No position is later.
+    pub(super) last_index: u64,
+    /// The snapshot's log time. No event or key is later.
+    pub(super) now_us: u64,
+}
 
 impl<'a> Reader<'a> {
     pub(super) fn new(bytes: &'a [u8]) -> Self {
-        Self(bytes)
+        Self {
+            rest: bytes,
+            last_index: u64::MAX,
+            now_us: u64::MAX,
+        }
     }
 
     pub(super) fn raw(&mut self, count: usize) -> Result<&'a [u8], SnapshotError> {
         let (taken, rest) = self
-            .0
+            .rest
             .split_at_checked(count)
             .ok_or(SnapshotError::Truncated)?;
-        self.0 = rest;
+        self.rest = rest;
         Ok(taken)
     }
 
@@ -152,6 +163,22 @@ impl<'a> Reader<'a> {
         Err(SnapshotError::Invalid("integer"))
     }
 
+    /// Reads an integer of at most `max`. `what` names it in the error.
+    pub(super) fn int_up_to(&mut self, max: u64, what: &'static str) -> Result<u64, SnapshotError> {
+        let value = Some(self.int()?).filter(|value| *value <= max);
+        value.ok_or(SnapshotError::Invalid(what))
+    }
+
+    /// Reads a number that apply increments.
+    pub(super) fn counter(&mut self) -> Result<u64, SnapshotError> {
+        self.int_up_to(COUNTER_MAX, "counter")
+    }
+
+    /// Reads the log time at which something happened.
+    pub(super) fn past_time(&mut self) -> Result<u64, SnapshotError> {
+        self.int_up_to(self.now_us, "log time")
+    }
+
     pub(super) fn int32(&mut self) -> Result<u32, SnapshotError> {
         u32::try_from(self.int()?).map_err(|_| SnapshotError::Invalid("integer"))
     }
@@ -172,7 +199,8 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn position(&mut self) -> Result<Position, SnapshotError> {
-        Ok(Position::new(self.int()?, self.int32()?))
+        let index = self.int_up_to(self.last_index, "position")?;
+        Ok(Position::new(index, self.int32()?))
     }
 
     pub(super) fn option<T>(
@@ -193,7 +221,7 @@ impl<'a> Reader<'a> {
     ) -> Result<Vec<T>, SnapshotError> {
         let count = self.count()?;
         // Every value takes at least one byte, so a corrupt count cannot cause a huge allocation.
-        let mut values = Vec::with_capacity(count.min(self.0.len()).min(1024));
+        let mut values = Vec::with_capacity(count.min(self.rest.len()).min(1024));
         for _ in 0..count {
             values.push(read(self)?);
         }
@@ -201,7 +229,7 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn finish(self) -> Result<(), SnapshotError> {
-        if self.0.is_empty() {
+        if self.rest.is_empty() {
             Ok(())
         } else {
             Err(SnapshotError::Invalid("trailing bytes"))

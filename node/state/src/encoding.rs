@@ -16,9 +16,13 @@ use crate::overrides::{RetentionOverride, RetentionOverrides};
 use crate::producer::{AppliedBatch, Gateway, Producer};
 use crate::session::{ClosedInterval, OpenInterval, Presence, Session};
 use crate::session_index::Token;
-use crate::settings::{CrowdPolicy, Settings};
+use crate::settings::{CrowdPolicy, RETENTION_MS, Settings};
 use crate::subscribers::Subscription;
 use crate::tombstones::Tombstones;
+
+/// The most operations of a batch: an entry has at most 8 MiB, and an operation at least 4 bytes.
+/// A repeated batch produces one effect per operation.
+const BATCH_OPS_MAX: u32 = 1 << 21;
 
 pub(super) fn write_identity(out: &mut Writer, identity: &GroupIdentity) {
     out.int(identity.epoch);
@@ -122,6 +126,10 @@ pub(super) fn read_settings(from: &mut Reader<'_>, version: u8) -> Result<Settin
         },
         ..Settings::DEFAULT
     };
+    // Timers add these durations to a log time.
+    if settings.retention_ms.max(settings.key_window_ms) > *RETENTION_MS.end() {
+        return Err(SnapshotError::Invalid("setting"));
+    }
     if version < 4 {
         return Ok(settings);
     }
@@ -204,7 +212,7 @@ pub(super) fn write_producer(out: &mut Writer, version: u8, producer: &Producer)
 /// Reads a producer in format `version`.
 pub(super) fn read_producer(from: &mut Reader<'_>, version: u8) -> Result<Producer, SnapshotError> {
     let mut producer = Producer::new(from.int()?, from.int()?);
-    producer.sequence = from.int()?;
+    producer.sequence = from.counter()?;
     if version > 2 {
         producer.cursor = from.position()?;
     }
@@ -219,6 +227,9 @@ pub(super) fn read_producer(from: &mut Reader<'_>, version: u8) -> Result<Produc
             notable: from.list(|from| Ok((from.int32()?, read_result(from, version)?)))?,
         }))
     })?;
+    if recent.iter().any(|batch| batch.op_count > BATCH_OPS_MAX) {
+        return Err(SnapshotError::Invalid("operation count"));
+    }
     producer.recent = recent.into_iter().collect();
     Ok(producer)
 }
@@ -354,7 +365,7 @@ pub(super) fn read_key(from: &mut Reader<'_>) -> Result<(KeyName, KeyRecord), Sn
     let record = KeyRecord {
         body: u128::from_le_bytes(from.array()?),
         first: from.position()?,
-        at_us: from.int()?,
+        at_us: from.past_time()?,
     };
     Ok((name, record))
 }
@@ -365,7 +376,7 @@ pub(super) fn read_event(
 ) -> Result<EventMeta, SnapshotError> {
     Ok(EventMeta {
         position: from.position()?,
-        at_us: from.int()?,
+        at_us: from.past_time()?,
         bytes: from.int32()?,
         rooms: from.list(|from| read_room(from, names))?.into(),
     })
@@ -499,7 +510,7 @@ pub(super) fn read_session(
         data: Bytes::copy_from_slice(from.bytes()?),
         recoverable: from.flag()?,
         connected_at: from.position()?,
-        generation: from.int()?,
+        generation: from.counter()?,
         owner: from.int()?,
         presence: match from.option(Reader::int)? {
             None => Presence::Connected,
@@ -542,7 +553,8 @@ pub(super) fn read_session(
         .open
         .windows(2)
         .all(|pair| pair[0].room < pair[1].room);
-    if sorted {
+    // Every session is in its private room.
+    if sorted && session.is_in(&session.id.to_string()) {
         Ok(session)
     } else {
         Err(SnapshotError::Invalid("membership"))

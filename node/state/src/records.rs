@@ -338,7 +338,7 @@ impl Records {
             found.ok_or(SnapshotError::Invalid("lifecycle record string"))
         };
         let mut records = Self {
-            dropped: from.int()?,
+            dropped: from.counter()?,
             complete_after: from.position()?,
             ..Self::default()
         };

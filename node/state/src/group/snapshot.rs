@@ -11,7 +11,10 @@ use bytes::Bytes;
 use roomcast_core::ids::{Incarnation, Pid, Position, SocketId};
 use xxhash_rust::xxh3::Xxh3;
 
-use super::{FEATURE_LEVEL, GivenNode, GroupState, LEVEL_OF_GATEWAYS, LEVEL_OF_RIGHTS, OpContext};
+use super::{
+    FEATURE_LEVEL, GivenNode, GroupState, LEVEL_OF_GATEWAYS, LEVEL_OF_RIGHTS, LOG_TIME_MAX_US,
+    OpContext,
+};
 use crate::codec::{Reader, Writer};
 use crate::encoding::{
     read_event, read_identity, read_key, read_producer, read_session, read_settings,
@@ -155,8 +158,9 @@ impl GroupState {
             return Err(SnapshotError::UnknownVersion(version));
         }
         let mut state = Self::new();
-        state.index = from.int()?;
-        state.log_time_us = from.int()?;
+        state.index = from.counter()?;
+        state.log_time_us = from.int_up_to(LOG_TIME_MAX_US, "log time")?;
+        (from.last_index, from.now_us) = (state.index, state.log_time_us);
         state.identity = from.option(read_identity)?;
         state.settings = read_settings(&mut from, version)?;
         state.feature_level = from.int32()?;
@@ -252,7 +256,12 @@ impl GroupState {
         namespace.broadcasts.last_dropped = from.position()?;
         namespace.tombstones = read_tombstones(from)?;
         for (name, record) in from.list(read_key)? {
+            let (is_known, count) = (namespace.keys.get(&name).is_some(), namespace.keys.len());
             namespace.keys.insert(name, record, u32::MAX);
+            // Each key has its own name and its own position.
+            if is_known || namespace.keys.len() == count {
+                return Err(SnapshotError::Invalid("idempotency key"));
+            }
         }
         let names = from.list(|from| {
             let name = from.text()?;

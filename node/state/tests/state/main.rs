@@ -5,6 +5,7 @@ mod bounds;
 mod checks;
 mod followers;
 mod formats;
+mod fuzz;
 mod model;
 mod model_cursors;
 mod model_identities;

@@ -31,6 +31,8 @@ pub(crate) struct World {
     pub(crate) next_socket: u8,
     /// Batches that were accepted: incarnation, sequence, bytes.
     pub(crate) sent: Vec<(u64, Bytes)>,
+    /// Every applied entry, in order.
+    pub(crate) entries: Vec<Bytes>,
     /// Each socket's rooms, according to the effects.
     pub(crate) told: BTreeMap<SocketId, BTreeSet<String>>,
 }
@@ -48,6 +50,7 @@ impl World {
             next_incarnation: 1,
             next_socket: 1,
             sent: Vec::new(),
+            entries: Vec::new(),
             told: BTreeMap::new(),
         };
         let settings = Some(SETTINGS.to_command());
@@ -83,6 +86,7 @@ impl World {
             body,
         };
         let bytes: Bytes = entry.encode_to_vec().into();
+        self.entries.push(bytes.clone());
         let effects = self
             .state
             .apply_encoded(self.index, &bytes)

@@ -197,3 +197,51 @@ fn what_is_spared_for_a_subscriber_can_be_lost_too() {
     assert_eq!(lost, Err(ResumeRefusal::Dropped));
     assert_eq!(log.resume(2, OLD_EPOCH, events[0]), Ok(events[0]));
 }
+
+#[test]
+fn a_snapshot_with_an_impossible_value_is_rejected() {
+    const ID: SocketId = SocketId([1; 16]);
+    fn producer(state: &mut GroupState) -> &mut crate::producer::Producer {
+        state.producers.get_mut(&10).unwrap()
+    }
+    type Damage = fn(&mut GroupState);
+    let damages: [(&str, Damage); 12] = [
+        ("counter", |state| state.index = u64::MAX),
+        ("counter", |state| state.records.dropped = u64::MAX),
+        ("counter", |state| producer(state).sequence = u64::MAX),
+        ("counter", |state| {
+            state.session_mut(&ID).generation = u64::MAX;
+        }),
+        ("log time", |state| state.log_time_us = u64::MAX),
+        ("log time", |state| {
+            state.namespace_mut("/").events[0].at_us = 1 << 60;
+        }),
+        ("position", |state| {
+            state.namespace_mut("/").broadcasts.last_dropped.index = 99;
+        }),
+        ("setting", |state| state.settings.retention_ms = 1 << 50),
+        ("setting", |state| state.settings.key_window_ms = 1 << 50),
+        ("membership", |state| state.session_mut(&ID).open.clear()),
+        ("idempotency key", |state| {
+            let keys = &mut state.namespace_mut("/").keys;
+            let (name, record) = keys.iter().next().unwrap();
+            let (name, mut record) = (name.clone(), *record);
+            record.first.op += 1;
+            keys.insert(name, record, 9);
+        }),
+        // A repeated batch would produce four billion effects.
+        ("operation count", |state| {
+            Arc::make_mut(&mut producer(state).recent[0]).op_count = u32::MAX;
+        }),
+    ];
+    let mut log = Log::new();
+    log.connect(1, None);
+    log.publish("k");
+    let outcomes = damages.map(|(_, damage)| {
+        let mut state = log.state.clone();
+        damage(&mut state);
+        GroupState::decode(&state.encode()).err()
+    });
+    let expected = damages.map(|(what, _)| Some(SnapshotError::Invalid(what)));
+    assert_eq!(outcomes, expected);
+}
