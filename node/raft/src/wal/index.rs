@@ -295,6 +295,19 @@ impl Index {
         slot.copied().filter(|slot| *slot != Slot::NONE)
     }
 
+    /// Returns the lowest index from `from` onward that may have a slot.
+    pub(super) fn next_stored(&self, from: u64) -> Option<u64> {
+        let dense = from.max(self.first);
+        let dense = Some(dense).filter(|at| at - self.first < self.slots.len() as u64);
+        let sparse = self.sparse.range(from..).next().map(|(index, _)| *index);
+        dense.into_iter().chain(sparse).min()
+    }
+
+    /// Whether the dense slots end with the last entry, as [`Self::push`] requires.
+    pub(super) fn is_consistent(&self) -> bool {
+        self.slots.is_empty() || self.first + self.slots.len() as u64 == self.marks.next()
+    }
+
     /// Returns an entry if it is cached.
     pub(super) fn cached(&self, index: u64) -> Option<&Record> {
         let first = self.cache.front()?.id.index;

@@ -352,8 +352,14 @@ impl Wal {
         let shared = &self.shared;
         for segment in removed {
             for (&group, &(first, last)) in &segment.contents.entries {
-                for index in first..=last {
+                // The range may contain a gap of any length, which a snapshot has skipped.
+                let mut from = first;
+                loop {
                     let mut entries = shared.groups[group as usize].lock();
+                    let Some(index) = entries.next_stored(from).filter(|at| *at <= last) else {
+                        break;
+                    };
+                    from = index + 1;
                     if entries
                         .slot(index)
                         .is_some_and(|slot| slot.position.segment == segment.id)

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::io;
 
 use bytes::BytesMut;
+use roomcast_core::limits::COUNTER_MAX;
 
 use super::RECOVERY_ADVICE;
 use super::disk::Disk;
@@ -43,6 +44,15 @@ pub(crate) enum OpenError {
         group: usize,
         /// The entry's index.
         index: u64,
+    },
+    /// A group's entries do not end with its last entry.
+    #[error(
+        "the entries of group {group} contradict its last index, so this node's log cannot be \
+         trusted. {RECOVERY_ADVICE}"
+    )]
+    Inconsistent {
+        /// The group.
+        group: usize,
     },
 }
 
@@ -190,6 +200,36 @@ fn check_sealed(reader: &SegmentReader, end: Option<End>) -> Result<(), SegmentE
     }
 }
 
+/// Fails if a frame has a term or an index that no log reaches.
+fn check_counters(frame: &Frame) -> Result<(), String> {
+    let Header {
+        kind, term, index, ..
+    } = frame.head;
+    // The index of a vote is a node's ID.
+    let mut highest = if kind == Kind::Vote {
+        term
+    } else {
+        term.max(index)
+    };
+    if kind == Kind::State
+        && let Some(marks) = decode_marks(&frame.payload)
+    {
+        let ids = [marks.purged, marks.last, marks.committed]
+            .into_iter()
+            .flatten();
+        let counters = ids.flat_map(|id| [id.term, id.index]);
+        highest = counters
+            .chain(marks.vote.map(|vote| vote.term))
+            .fold(highest, u64::max);
+    }
+    match highest > COUNTER_MAX {
+        true => Err(format!(
+            "a frame has the impossible term or index {highest}"
+        )),
+        false => Ok(()),
+    }
+}
+
 struct Replay<'a> {
     disk: &'a dyn Disk,
     options: &'a Options,
@@ -237,7 +277,8 @@ impl Replay<'_> {
                 self.sealed(position);
                 return Ok(None);
             }
-            take(self, position, &frame)
+            check_counters(&frame)
+                .and_then(|()| take(self, position, &frame))
                 .map_err(|what| reader.damaged(u64::from(position.offset), what))?;
         }
     }
@@ -297,6 +338,12 @@ impl Replay<'_> {
                         head.index
                     ));
                 }
+                if !group.is_consistent() {
+                    return Err(format!(
+                        "entry {} does not follow the stored entries",
+                        head.index
+                    ));
+                }
                 let len = u32::try_from(frame.payload.len()).unwrap_or(u32::MAX);
                 group.push(id, Slot { position, len });
             }
@@ -333,6 +380,9 @@ impl Replay<'_> {
             if let Some(index) = (marks.first()..marks.next()).find(|at| index.slot(*at).is_none())
             {
                 return Err(OpenError::MissingEntry { group, index });
+            }
+            if !index.is_consistent() {
+                return Err(OpenError::Inconsistent { group });
             }
         }
         Ok(())

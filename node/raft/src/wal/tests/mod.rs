@@ -4,6 +4,7 @@
 mod costs;
 mod crashes;
 mod damage;
+mod fuzz;
 mod shortages;
 mod space;
 mod stalls;
