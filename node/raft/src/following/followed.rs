@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::recent::Recent;
 use crate::api::{Committed, GroupStatus, ReadError, StateMachine};
-use crate::network::convert::entry_from_wire;
+use crate::network::convert::{check_counter, entry_from_wire};
 use crate::types::Content;
 
 /// The state, status and recent entries of one group on a gateway.
@@ -189,6 +189,7 @@ impl FollowedGroup {
         buffer: &mut SnapshotBuffer,
         piece: pb::StatePiece,
     ) -> Result<(), Status> {
+        check_counter(piece.index)?;
         let SnapshotBuffer(bytes) = buffer;
         bytes.extend_from_slice(&piece.data);
         if (bytes.len() as u64) < piece.length {
@@ -283,5 +284,56 @@ mod tests {
             (40, 1)
         );
         assert!(followed.read(&[4]).is_err(), "of another life");
+    }
+
+    fn empty_snapshot(index: u64) -> pb::StatePiece {
+        pb::StatePiece {
+            index,
+            checksum: xxh3_64(b""),
+            ..pb::StatePiece::default()
+        }
+    }
+
+    #[tokio::test]
+    async fn a_snapshot_with_an_impossible_index_is_rejected() {
+        let followed = FollowedGroup::new(0, Arc::new(Memory::default()), 1 << 20);
+        let (mut buffer, piece) = (SnapshotBuffer::default(), empty_snapshot(u64::MAX));
+        assert!(followed.restore(&mut buffer, piece).await.is_err());
+    }
+
+    #[test]
+    fn fuzz_replication_to_a_gateway() {
+        use futures_util::FutureExt;
+        use pb::follow_response::Step;
+
+        use crate::tests::fuzz::{mutated, runtime};
+
+        let runtime = runtime();
+        roomcast_core::fuzz::run(300, |mutator| {
+            let followed = FollowedGroup::new(0, Arc::new(Memory::default()), 64);
+            let mut buffer = SnapshotBuffer::default();
+            let mut is_accepted = false;
+            for _ in 0..6 {
+                let next = followed.status().applied + 1;
+                let step = match mutator.below(4) {
+                    0 => Step::State(empty_snapshot(next)),
+                    1 => Step::Standing(pb::Standing::default()),
+                    _ => Step::Entries(entries(next..next + 3)),
+                };
+                let valid = pb::FollowResponse { step: Some(step) };
+                let handled = match mutated(&valid, mutator).step {
+                    Some(Step::State(piece)) => followed.restore(&mut buffer, piece).boxed(),
+                    Some(Step::Entries(next)) => followed.apply(next).boxed(),
+                    Some(Step::Standing(standing)) => {
+                        followed.set_status(standing);
+                        continue;
+                    }
+                    None => continue,
+                };
+                is_accepted |= runtime.block_on(handled).is_ok();
+                drop(followed.read(&[next, mutator.number(next)]));
+            }
+            is_accepted
+        });
     }
 }

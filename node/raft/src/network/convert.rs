@@ -1,4 +1,5 @@
-//! Conversions between openraft's types and protobuf. A missing field is an `InvalidArgument`.
+//! Conversions between openraft's types and protobuf. A missing field or an impossible value is an
+//! `InvalidArgument`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,6 +8,7 @@ use openraft::raft::{
     AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest,
     VoteRequest, VoteResponse,
 };
+use roomcast_core::limits::COUNTER_MAX;
 use roomcast_proto::peer as pb;
 use tonic::Status;
 
@@ -28,8 +30,19 @@ pub(crate) fn log_id_to_wire(id: &LogId) -> pb::LogId {
     }
 }
 
-pub(crate) fn log_id_from_wire(id: &pb::LogId) -> LogId {
-    log_id(id.term, id.index)
+/// Rejects a term or an index that no log reaches, because adding to it could overflow.
+pub(crate) fn check_counter(counter: u64) -> Result<u64, Status> {
+    match counter > COUNTER_MAX {
+        true => Err(Status::invalid_argument(format!(
+            "the term or index {counter} is above the maximum of {COUNTER_MAX}"
+        ))),
+        false => Ok(counter),
+    }
+}
+
+fn log_id_from_wire(id: Option<pb::LogId>) -> Result<Option<LogId>, Status> {
+    let convert = |id: pb::LogId| Ok(log_id(check_counter(id.term)?, check_counter(id.index)?));
+    id.map(convert).transpose()
 }
 
 pub(crate) fn vote_to_wire(vote: &Vote) -> pb::Vote {
@@ -43,7 +56,7 @@ pub(crate) fn vote_to_wire(vote: &Vote) -> pb::Vote {
 pub(crate) fn vote_from_wire(vote: Option<pb::Vote>) -> Result<Vote, Status> {
     let vote = vote.ok_or_else(|| missing("vote"))?;
     let leader_id = LeaderId {
-        term: vote.term,
+        term: check_counter(vote.term)?,
         voted_for: vote.node_id,
     };
     Ok(Vote {
@@ -114,7 +127,7 @@ pub(crate) fn entry_to_wire(entry: &LogEntry) -> pb::Entry {
 }
 
 pub(crate) fn entry_from_wire(entry: pb::Entry) -> Result<LogEntry, Status> {
-    let log_id = log_id_from_wire(&entry.log_id.ok_or_else(|| missing("log_id"))?);
+    let log_id = log_id_from_wire(entry.log_id)?.ok_or_else(|| missing("log_id"))?;
     let content = match entry.payload {
         None => Content::Blank,
         Some(pb::entry::Payload::Command(command)) => Content::Command(command),
@@ -144,16 +157,43 @@ pub(crate) fn append_to_wire(
 pub(crate) fn append_from_wire(
     request: pb::AppendRequest,
 ) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
-    Ok(AppendEntriesRequest {
+    let request: AppendEntriesRequest<TypeConfig> = AppendEntriesRequest {
         vote: vote_from_wire(request.vote)?,
-        prev_log_id: request.prev_log_id.as_ref().map(log_id_from_wire),
-        leader_commit: request.leader_commit.as_ref().map(log_id_from_wire),
+        prev_log_id: log_id_from_wire(request.prev_log_id)?,
+        leader_commit: log_id_from_wire(request.leader_commit)?,
         entries: request
             .entries
             .into_iter()
             .map(entry_from_wire)
             .collect::<Result<_, _>>()?,
-    })
+    };
+    let mut last = request.prev_log_id;
+    for LogEntry { log_id, .. } in &request.entries {
+        let (term, next) = last.map_or((0, 0), |id| (id.leader_id.term, id.index + 1));
+        if log_id.index != next || log_id.leader_id.term < term {
+            return Err(Status::invalid_argument(
+                "the entries of an append are not consecutive",
+            ));
+        }
+        last = Some(*log_id);
+    }
+    check_leader(&request.vote, last)?;
+    Ok(request)
+}
+
+/// Checks what openraft asserts about the sender of entries or of a snapshot that end with `last`.
+pub(crate) fn check_leader(vote: &Vote, last: Option<LogId>) -> Result<(), Status> {
+    if !vote.committed {
+        return Err(Status::invalid_argument(
+            "the leader's vote is not committed",
+        ));
+    }
+    match last.is_some_and(|last| last.leader_id.term > vote.leader_id.term) {
+        true => Err(Status::invalid_argument(
+            "an entry has a later term than its leader",
+        )),
+        false => Ok(()),
+    }
 }
 
 pub(crate) fn outcome_to_wire(result: StreamAppendResult<TypeConfig>) -> pb::AppendResponse {
@@ -174,7 +214,7 @@ pub(crate) fn outcome_from_wire(
     response: &pb::AppendResponse,
 ) -> Result<StreamAppendResult<TypeConfig>, Status> {
     use pb::append_response::Outcome;
-    let matching = response.matching.as_ref().map(log_id_from_wire);
+    let matching = log_id_from_wire(response.matching)?;
     match response.outcome() {
         Outcome::Success | Outcome::PartialSuccess => Ok(Ok(matching)),
         Outcome::Conflict => {
@@ -190,7 +230,7 @@ pub(crate) fn outcome_from_wire(
 pub(crate) fn vote_request_from_wire(
     request: &pb::VoteRequest,
 ) -> Result<VoteRequest<TypeConfig>, Status> {
-    let last = request.last_log_id.as_ref().map(log_id_from_wire);
+    let last = log_id_from_wire(request.last_log_id)?;
     let mut vote = VoteRequest::new(vote_from_wire(request.vote)?, last);
     vote.leadership_transfer = request.leadership_transfer;
     Ok(vote)
@@ -211,7 +251,7 @@ pub(crate) fn vote_response_to_wire(
 pub(crate) fn vote_response_from_wire(
     response: &pb::VoteResponse,
 ) -> Result<VoteResponse<TypeConfig>, Status> {
-    let last = response.last_log_id.as_ref().map(log_id_from_wire);
+    let last = log_id_from_wire(response.last_log_id)?;
     Ok(VoteResponse::new(
         vote_from_wire(response.vote)?,
         last,
@@ -222,7 +262,7 @@ pub(crate) fn vote_response_from_wire(
 pub(crate) fn transfer_from_wire(
     request: &pb::TransferLeaderRequest,
 ) -> Result<TransferLeaderRequest<TypeConfig>, Status> {
-    let last = request.last_log_id.as_ref().map(log_id_from_wire);
+    let last = log_id_from_wire(request.last_log_id)?;
     Ok(TransferLeaderRequest::new(
         vote_from_wire(request.from_leader)?,
         request.to_node,
@@ -241,9 +281,9 @@ pub(crate) fn snapshot_meta_to_wire(meta: &SnapshotMeta) -> pb::SnapshotMeta {
 
 pub(crate) fn snapshot_meta_from_wire(meta: pb::SnapshotMeta) -> Result<SnapshotMeta, Status> {
     let membership = membership_from_wire(meta.membership.unwrap_or_default())?;
-    let membership_at = meta.membership_log_id.as_ref().map(log_id_from_wire);
+    let membership_at = log_id_from_wire(meta.membership_log_id)?;
     Ok(SnapshotMeta {
-        last_log_id: meta.last_log_id.as_ref().map(log_id_from_wire),
+        last_log_id: log_id_from_wire(meta.last_log_id)?,
         last_membership: StoredMembership::new(membership_at, membership),
     })
 }
@@ -283,5 +323,27 @@ mod tests {
     fn a_message_without_its_vote_is_the_peers_fault() {
         let refused = append_from_wire(pb::AppendRequest::default()).unwrap_err();
         assert_eq!(refused.code(), tonic::Code::InvalidArgument);
+    }
+
+    #[test]
+    fn an_append_that_no_leader_can_send_is_rejected() {
+        let valid = crate::tests::fuzz::append(5, 9);
+        assert!(append_from_wire(valid.clone()).is_ok());
+        type Damage = fn(&mut pb::AppendRequest);
+        let damages: [Damage; 7] = [
+            |append| append.vote.as_mut().unwrap().term = u64::MAX,
+            |append| append.vote.as_mut().unwrap().committed = false,
+            |append| append.leader_commit.as_mut().unwrap().index = u64::MAX,
+            |append| append.prev_log_id = None,
+            |append| drop(append.entries.remove(1)),
+            |append| append.entries[1].log_id.as_mut().unwrap().term = 4,
+            |append| append.entries[2].log_id.as_mut().unwrap().term = 6,
+        ];
+        let rejected = damages.map(|damage| {
+            let mut append = valid.clone();
+            damage(&mut append);
+            append_from_wire(append).is_err()
+        });
+        assert_eq!(rejected, [true; 7]);
     }
 }

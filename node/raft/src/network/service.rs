@@ -37,6 +37,17 @@ fn reject_if_leading_alone(group: &Group) -> Result<(), Status> {
     }
 }
 
+/// Rejects a request whose vote names this node. openraft would make it the leader without an
+/// election.
+fn reject_own_vote(group: &Group, vote: Option<pb::Vote>) -> Result<(), Status> {
+    match vote.is_some_and(|vote| vote.node_id == *group.raft.node_id()) {
+        true => Err(Status::invalid_argument(
+            "the sender's vote names the recipient",
+        )),
+        false => Ok(()),
+    }
+}
+
 fn second_leader() -> Status {
     Status::unavailable("this node has followed another leader in the same term")
 }
@@ -78,6 +89,7 @@ impl RaftHandler for LocalNode {
                         "all appends on a stream must belong to the same group",
                     ));
                 }
+                reject_own_vote(&follower, request.vote)?;
                 space::admit(&follower, &request.entries)?;
                 if !generations.barrier.accepts_entries() {
                     return Err(in_doubt());
@@ -119,6 +131,7 @@ impl RaftHandler for LocalNode {
         message: pb::VoteRequest,
     ) -> Result<pb::VoteResponse, Status> {
         let group = self.group(message.group)?;
+        reject_own_vote(group, message.vote)?;
         reject_if_leading_alone(group)?;
         let generations = &self.generations;
         if !generations.observe(from, message.lives.as_ref()) {
@@ -155,6 +168,7 @@ impl RaftHandler for LocalNode {
         chunks: Streaming<pb::SnapshotRequest>,
     ) -> Result<SnapshotStream, Status> {
         let group = self.group(offer.group)?;
+        reject_own_vote(group, offer.vote)?;
         reject_if_leading_alone(group)?;
         if !self.generations.barrier.accepts_entries() {
             return Err(in_doubt());

@@ -156,7 +156,12 @@ pub(crate) async fn identify_one(
     let mut client = peer_client(channel.ok_or("the address is not valid")?);
     let response = tokio::time::timeout(limit, client.identify(request)).await;
     match response.map_err(|_| "the request timed out")? {
-        Ok(response) => Ok(response.into_inner()),
+        Ok(response) => {
+            let response = response.into_inner();
+            // A node that joins allocates memory per group. A node without a cluster may report 0.
+            crate::storage::identity::check_groups(response.groups.max(1))?;
+            Ok(response)
+        }
         Err(status) => Err(root_cause(&status)),
     }
 }

@@ -110,7 +110,7 @@ impl Generations {
             barrier.close();
         }
         let since = stored.number;
-        stored.number += 1;
+        stored.number = since.saturating_add(1);
         Ok(Self {
             dir: dir.to_owned(),
             run,
@@ -148,7 +148,8 @@ impl Generations {
 
     /// Increments the generation, so that any earlier copy of the disk becomes old.
     pub(crate) fn advance(&self) {
-        self.state.lock().stored.number += 1;
+        let number = &mut self.state.lock().stored.number;
+        *number = number.saturating_add(1);
     }
 
     /// Returns the generations to send to a peer.
@@ -217,7 +218,7 @@ impl Generations {
             );
             state.since = known.number;
             state.stored.outdated = true;
-            state.stored.number = state.stored.number.max(known.number) + 1;
+            state.stored.number = state.stored.number.max(known.number).saturating_add(1);
             self.barrier.close();
             self.changed.notify_one();
         }
@@ -250,14 +251,14 @@ pub(crate) fn is_in_doubt(dir: &Path) -> bool {
 
 /// Reads the file, and returns whether it is a copy.
 fn read(path: &Path) -> io::Result<(Stored, bool)> {
-    let text = match fs::read_to_string(path) {
+    let text = match fs::read(path) {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             return Ok((Stored::default(), false));
         }
         Err(error) => return Err(error),
     };
-    match serde_json::from_str::<Stored>(&text) {
+    match serde_json::from_slice::<Stored>(&text) {
         Ok(stored) => {
             let is_copy = !is_same_file(
                 (stored.inode, stored.born),
@@ -441,5 +442,28 @@ mod tests {
         let old = put_back(&dirs[1], 3, copied);
         meet(&one, &old);
         assert!(old.barrier.is_closed());
+    }
+
+    #[test]
+    fn the_highest_generation_in_the_file_or_from_a_peer_does_not_overflow() {
+        let dir = tempfile::tempdir().unwrap();
+        let generations = start(dir.path(), 1);
+        let known = Some(pb::Life {
+            run: 9,
+            number: u64::MAX,
+            since: 0,
+        });
+        generations.observe(2, Some(&pb::Lives { own: None, known }));
+        generations.advance();
+        generations.store().unwrap();
+        let own = start(dir.path(), 2).for_peer(2).own.unwrap();
+        assert_eq!(own.number, u64::MAX);
+    }
+
+    #[test]
+    fn a_file_with_invalid_utf8_is_treated_like_any_other_damaged_file() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join(FILE_NAME), b"{\xff").unwrap();
+        assert!(start(dir.path(), 1).barrier.is_closed());
     }
 }

@@ -35,6 +35,7 @@ pub(crate) fn check(config: &Config, seeds: Option<&Seeds>) -> Result<(), StartE
     if config.groups == 0 {
         return invalid("the number of groups must be at least 1".to_owned());
     }
+    crate::storage::identity::check_groups(config.groups).map_err(StartError::Config)?;
     if seeds.is_some() {
         return Ok(());
     }

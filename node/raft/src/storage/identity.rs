@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use roomcast_base::files::replace_json;
 use roomcast_core::ids::NodeId;
+use roomcast_core::limits::GROUPS_MAX;
 use roomcast_proto::peer as pb;
 use serde::{Deserialize, Serialize};
 
@@ -124,7 +125,7 @@ impl Identity {
     /// Reads the directory's identity; `None` when it has none. Blocks.
     pub(crate) fn load(dir: &Path) -> Result<Option<Self>, StartError> {
         let path = dir.join(FILE_NAME);
-        let text = match fs::read_to_string(&path) {
+        let text = match fs::read(&path) {
             Ok(text) => text,
             Err(e) if e.kind() == io::ErrorKind::NotFound => {
                 // If data exists without an identity, the node must not bootstrap a new cluster.
@@ -147,7 +148,7 @@ impl Identity {
             path: path.clone(),
             reason,
         };
-        let identity: Self = serde_json::from_str(&text).map_err(|e| damaged(e.to_string()))?;
+        let identity: Self = serde_json::from_slice(&text).map_err(|e| damaged(e.to_string()))?;
         if identity.version != VERSION {
             return Err(damaged(format!(
                 "unknown format version {}",
@@ -159,6 +160,7 @@ impl Identity {
                 "the node is a member, but the cluster id is empty".to_owned(),
             ));
         }
+        check_groups(identity.groups).map_err(damaged)?;
         Ok(Some(identity))
     }
 
@@ -183,6 +185,16 @@ impl Identity {
             dir: dir.to_owned(),
             source,
         })
+    }
+}
+
+/// Checks a number of groups before memory is allocated for each of them.
+pub(crate) fn check_groups(groups: u32) -> Result<(), String> {
+    match (1..=GROUPS_MAX).contains(&groups) {
+        true => Ok(()),
+        false => Err(format!(
+            "the number of groups is {groups}; expected 1 to {GROUPS_MAX}"
+        )),
     }
 }
 
@@ -287,5 +299,17 @@ mod tests {
         assert!(matches!(lock(dir.path()), Err(StartError::Locked(_))));
         drop(held);
         assert!(lock(dir.path()).is_ok());
+    }
+
+    #[test]
+    fn a_damaged_number_of_groups_or_encoding_is_reported_with_the_file_name() {
+        let dir = tempfile::tempdir().unwrap();
+        let is_damaged = || matches!(Identity::load(dir.path()), Err(StartError::Damaged { .. }));
+        for groups in [0, u32::MAX] {
+            Identity::ready(3, groups, &[]).store(dir.path()).unwrap();
+            assert!(is_damaged(), "{groups} groups");
+        }
+        fs::write(dir.path().join(FILE_NAME), b"{\xff").unwrap();
+        assert!(is_damaged(), "invalid UTF-8");
     }
 }

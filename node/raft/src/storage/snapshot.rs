@@ -258,8 +258,12 @@ impl SnapshotFile {
             let message = format!("snapshot {} is damaged: {what}", path.display());
             io::Error::new(io::ErrorKind::InvalidData, message)
         };
+        let read = |buffer: &mut [u8], offset| match file.read_exact_at(buffer, offset) {
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Err(damaged("truncated")),
+            read => read,
+        };
         let mut head = [0; 12];
-        file.read_exact_at(&mut head, 0)?;
+        read(&mut head, 0)?;
         if &head[..8] != MAGIC {
             return Err(damaged("wrong magic number"));
         }
@@ -268,20 +272,20 @@ impl SnapshotFile {
             return Err(damaged("metadata too long"));
         }
         let mut meta = vec![0; meta_len];
-        file.read_exact_at(&mut meta, 12)?;
+        read(&mut meta, 12)?;
         let meta =
             pb::SnapshotMeta::decode(meta.as_slice()).map_err(|_| damaged("invalid metadata"))?;
         let meta = snapshot_meta_from_wire(meta).map_err(|_| damaged("invalid metadata"))?;
         let mut len = [0; 8];
         let len_offset = 12 + meta_len as u64;
-        file.read_exact_at(&mut len, len_offset)?;
+        read(&mut len, len_offset)?;
         let state_offset = len_offset + 8;
         let state_len = u64::from_be_bytes(len);
-        if file.metadata()?.len() != state_offset + state_len + CHECKSUM_BYTES {
+        if Some(file.metadata()?.len()) != state_len.checked_add(state_offset + CHECKSUM_BYTES) {
             return Err(damaged("length"));
         }
         let mut stored = [0; 8];
-        file.read_exact_at(&mut stored, state_offset + state_len)?;
+        read(&mut stored, state_offset + state_len)?;
         let (whole, state_checksum) = checksums(&file, state_offset, state_len)?;
         if u64::from_be_bytes(stored) != whole {
             return Err(damaged("checksum"));
@@ -492,5 +496,55 @@ mod tests {
         fs::write(&path, bytes).unwrap();
         let skipped = SnapshotStore::open(dir.path().to_owned()).unwrap_err();
         assert_eq!(skipped.kind(), io::ErrorKind::InvalidData);
+    }
+
+    const NAME: &str = "snap-00000000000000000005";
+
+    /// Builds a file with a valid checksum.
+    fn sealed(meta: &[u8], state_len: u64, state: &[u8]) -> Vec<u8> {
+        let meta_len = u32::try_from(meta.len()).unwrap().to_be_bytes();
+        let bytes = [&MAGIC[..], &meta_len, meta, &state_len.to_be_bytes(), state].concat();
+        [
+            &bytes[..],
+            &xxhash_rust::xxh3::xxh3_64(&bytes).to_be_bytes(),
+        ]
+        .concat()
+    }
+
+    #[test]
+    fn fuzz_snapshot_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let valid = crate::tests::fuzz::snapshot_meta(5).encode_to_vec();
+        roomcast_core::fuzz::run(1500, |mutator| {
+            let bytes = match mutator.below(4) {
+                0 => mutator.bytes(&sealed(&valid, 5, b"state")),
+                1 => sealed(&valid, mutator.number(5), b"state"),
+                _ => sealed(&mutator.protobuf(&valid), 5, b"state"),
+            };
+            roomcast_core::fuzz::replace_file(&dir.path().join(NAME), &bytes);
+            let opened = newest(dir.path());
+            match &opened {
+                Ok(file) => {
+                    let file = file.as_ref().unwrap();
+                    assert_eq!(file.state().unwrap(), "state");
+                    assert!(file.meta.last_log_id.is_none_or(|id| id.index < u64::MAX));
+                }
+                Err(error) => assert!(error.to_string().contains(NAME), "{error}"),
+            }
+            opened.is_ok()
+        });
+    }
+
+    #[test]
+    fn a_truncated_file_and_an_impossible_length_are_reported_with_the_file_name() {
+        let dir = tempfile::tempdir().unwrap();
+        let meta = snapshot_meta_to_wire(&meta(5)).encode_to_vec();
+        let whole = sealed(&meta, 5, b"state");
+        let truncated = (0..whole.len()).map(|len| whole[..len].to_vec());
+        for bytes in truncated.chain([sealed(&meta, u64::MAX, b"state")]) {
+            fs::write(dir.path().join(NAME), bytes).unwrap();
+            let error = newest(dir.path()).unwrap_err().to_string();
+            assert!(error.contains(&format!("{NAME} is damaged")), "{error}");
+        }
     }
 }

@@ -6,6 +6,7 @@ mod contacts;
 mod disks;
 mod following;
 mod founding;
+pub(crate) mod fuzz;
 mod install;
 mod link;
 mod log;

@@ -12,7 +12,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::partial::{Offered, TransferId};
 use crate::group::Group;
-use crate::network::convert::{snapshot_meta_from_wire, vote_from_wire, vote_to_wire};
+use crate::network::convert::{
+    check_leader, snapshot_meta_from_wire, vote_from_wire, vote_to_wire,
+};
 use crate::storage::space::has_room_for_snapshot;
 use crate::storage::state_machine::blocking;
 use crate::types::{LogId, Vote};
@@ -47,6 +49,12 @@ impl Incoming {
         let vote = vote_from_wire(offer.vote)?;
         let missing = || Status::invalid_argument("the snapshot offer has no metadata");
         let meta = snapshot_meta_from_wire(offer.meta.ok_or_else(missing)?)?;
+        check_leader(&vote, meta.last_log_id)?;
+        if *meta.last_membership.log_id() > meta.last_log_id {
+            return Err(Status::invalid_argument(
+                "the snapshot's membership is later than its last entry",
+            ));
+        }
         let last = meta.last_log_id.map_or(0, |id| id.index);
         let stage = if last <= group.applied() {
             // An earlier call ended while this snapshot was being installed.

@@ -79,7 +79,7 @@ impl PartialSnapshot {
     ) -> io::Result<u64> {
         let mut slot = self.partial.lock();
         let partial = of(transfer_id, &mut slot)?;
-        let end = offset + chunk.len() as u64;
+        let end = offset.saturating_add(chunk.len() as u64);
         if offset != partial.writer.state_len || end > partial.offered.len {
             return Err(io::Error::other(format!(
                 "snapshot chunk {offset}..{end} of {} bytes does not continue at byte {}",
@@ -223,5 +223,14 @@ mod tests {
         arriving.forget_upto(Some(log_id(1, 9)));
         assert_eq!(count(), 0);
         assert!(arriving.add(transfer_id, 2, b"ate").is_err());
+    }
+
+    #[test]
+    fn a_chunk_at_the_highest_offset_is_rejected() {
+        let dir = tempfile::tempdir().unwrap();
+        let offered = offer(&made(&store(&dir, "theirs"), 7, b"state"));
+        let arriving = PartialSnapshot::new(store(&dir, "ours"));
+        let (transfer_id, _) = arriving.begin(offered).unwrap();
+        assert!(arriving.add(transfer_id, u64::MAX, b"state").is_err());
     }
 }
