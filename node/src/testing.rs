@@ -45,3 +45,19 @@ pub(crate) fn steady_clock() {
         }
     });
 }
+
+/// Returns a runtime that runs every task on this thread, where a fuzzer sees their panics.
+pub(crate) fn fuzz_runtime() -> tokio::runtime::Runtime {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    builder.enable_all().build().unwrap()
+}
+
+/// Changes fields of a message. Returns it unchanged if several attempts are not valid protobuf.
+pub(crate) fn mutated<M>(valid: &M, mutator: &mut roomcast_core::fuzz::Mutator) -> M
+where
+    M: prost::Message + Default + Clone,
+{
+    let bytes = valid.encode_to_vec();
+    let decoded = (0..8).find_map(|_| M::decode(&mutator.protobuf(&bytes)[..]).ok());
+    decoded.unwrap_or_else(|| valid.clone())
+}

@@ -108,6 +108,9 @@ impl Authenticator {
     }
 }
 
+/// The longest wait for a token's expiry (30 years). An `Instant` cannot represent every `exp`.
+const LIFETIME_MAX: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);
+
 /// The current token of one socket.
 pub(crate) struct SessionToken {
     authenticator: Authenticator,
@@ -164,8 +167,8 @@ impl SessionToken {
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let Checked { token, at } = self.checked.lock().clone();
         let earliest = at + self.authenticator.recheck?;
-        let expires = Duration::from_secs(token.expires_s) + Duration::from_secs(LEEWAY_S);
-        let left = expires.saturating_sub(unix_time());
+        let expires = Duration::from_secs(token.expires_s.saturating_add(LEEWAY_S));
+        let left = expires.saturating_sub(unix_time()).min(LIFETIME_MAX);
         Some(earliest.max(Instant::now() + left))
     }
 

@@ -300,7 +300,8 @@ fn handshake_from_wire(client: &MovedClient) -> Option<Handshake> {
     let mut headers = HeaderMap::new();
     for Pair { name, value } in &client.headers {
         let name = HeaderName::from_bytes(name.as_bytes()).ok()?;
-        headers.append(name, HeaderValue::from_bytes(value).ok()?);
+        let value = HeaderValue::from_bytes(value).ok()?;
+        headers.try_append(name, value).ok()?;
     }
     let text = |value: &Bytes| String::from_utf8(value.to_vec()).ok();
     let query = client.query.iter();
@@ -361,5 +362,96 @@ mod tests {
         assert!(came.headers["cookie"].is_sensitive());
         let nowhere = MovedClient::default();
         assert!(handshake_from_wire(&nowhere).is_none(), "no address");
+    }
+
+    #[test]
+    fn a_handshake_with_more_headers_than_a_header_map_holds_is_rejected() {
+        let header = |number| Pair {
+            name: format!("h{number}"),
+            value: Bytes::new(),
+        };
+        let client = MovedClient {
+            headers: (0..40_000).map(header).collect(),
+            remote: "127.0.0.1:7".to_owned(),
+            ..MovedClient::default()
+        };
+        assert!(handshake_from_wire(&client).is_none());
+    }
+
+    fn authenticator() -> Authenticator {
+        let secrets = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&secrets, crate::auth::jwt::testing::SECRET).unwrap();
+        let tokens = crate::auth::tokens::TokenVerifier::from_secrets(secrets.path()).unwrap();
+        Authenticator::new(tokens, Some(Duration::ZERO), |_| false)
+    }
+
+    fn moved_token(expires_s: u64) -> MovedToken {
+        MovedToken {
+            claims: r#"{"sub":"ada"}"#.into(),
+            expires_s,
+            issued_s: Some(1),
+            id: None,
+            age_ms: 5,
+        }
+    }
+
+    #[tokio::test]
+    async fn a_token_that_never_expires_has_a_distant_deadline() {
+        for expires_s in [i64::MAX as u64, u64::MAX] {
+            let token = token_from_wire(moved_token(expires_s), authenticator()).unwrap();
+            let next_year = Instant::now() + Duration::from_secs(366 * 86_400);
+            assert!(token.deadline().unwrap() > next_year);
+        }
+    }
+
+    #[test]
+    fn fuzz_moved_clients() {
+        use crate::socketio::testing::Node;
+        use crate::socketio::{Namespace, Namespaces};
+        use crate::testing::{fuzz_runtime, mutated};
+
+        let runtime = fuzz_runtime();
+        let _entered = runtime.enter();
+        let node = runtime.block_on(Node::start(
+            Namespaces::closed().open("/", Namespace::new().build().unwrap()),
+        ));
+        let pair = Pair {
+            name: "cookie".to_owned(),
+            value: "a=b".into(),
+        };
+        let text = r#"52-["e",{"_placeholder":true,"num":0},{"_placeholder":true,"num":1}]"#;
+        let valid = MovedClient {
+            query: vec![pair.clone()],
+            headers: vec![pair],
+            remote: "127.0.0.1:7".to_owned(),
+            partial: Some(MovedPacket {
+                text: text.into(),
+                attachments: vec!["a".into()],
+            }),
+            sockets: vec![MovedSocket {
+                namespace: "/".to_owned(),
+                pid: vec![1; 16].into(),
+                index: 5,
+                asked: vec![1],
+                asked_ids: vec![2],
+                auth: "{}".into(),
+                ..MovedSocket::default()
+            }],
+            parser: roomcast_proto::socketio::Parser::Json.name().to_owned(),
+            kind: 1,
+        };
+        let authenticator = authenticator();
+        roomcast_core::fuzz::run(200, |mutator| {
+            let token = mutated(&moved_token(9), mutator);
+            let token = token_from_wire(token, authenticator.clone());
+            let _ = token.map(|token| (token.deadline(), token.age()));
+            let state = mutator.protobuf(&valid.encode_to_vec()).into();
+            let session = crate::adapter::testing::session(10);
+            let adopted = node.acceptor().adopt(state, session);
+            adopted
+                .map(|adopted| runtime.block_on(adopted.in_place))
+                .is_some()
+        });
+        runtime.block_on(node.end());
     }
 }

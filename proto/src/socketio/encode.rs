@@ -172,9 +172,7 @@ fn write_string(text: &mut BytesMut, value: &str) {
     serde_json::to_writer(text.writer(), value).expect("a string always serializes");
 }
 
-/// Returns the array without its closing bracket.
+/// Returns the array without its closing bracket. A damaged event from a peer may have none.
 fn split_last_bracket(array: &[u8]) -> Option<&[u8]> {
-    let open = array.trim_ascii_end().strip_suffix(b"]");
-    debug_assert!(open.is_some(), "an event is a checked JSON array");
-    open
+    array.trim_ascii_end().strip_suffix(b"]")
 }

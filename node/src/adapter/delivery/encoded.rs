@@ -136,4 +136,23 @@ mod tests {
         assert_eq!(frames.packets().1, [head[..].to_vec()]);
         assert!(Arc::ptr_eq(&frames, &encoded.frames(true)));
     }
+
+    /// The payloads in entries, backups and relayed events are not checked again before delivery.
+    #[test]
+    fn fuzz_event_payloads() {
+        let valid = r#"["e\u00e9\n",-1.5e3,[true,null],{"a":{"_placeholder":true,"num":0}}]"#;
+        roomcast_core::fuzz::run(2000, |mutator| {
+            let mut event = event(Position::new(36, 1), &[], &[]);
+            event.event = match mutator.one_in(3) {
+                true => mutator.bytes(valid.as_bytes()).into(),
+                false => mutator.text(valid).into(),
+            };
+            event.attachments = vec!["a".into(); mutator.below(3)];
+            for parser in [Parser::Json, Parser::Msgpack] {
+                let frames = Encoded::new(&event, 35, parser).frames(mutator.one_in(2));
+                assert!(frames.len() < 200 + 10 * event.event.len());
+            }
+            true
+        });
+    }
 }

@@ -22,7 +22,7 @@ use roomcast_raft::ProposeError;
 use roomcast_raft::peers::{
     BackendStream, BackendsStream, PeerHandler, ProposeStream, UpgradeStream,
 };
-use roomcast_state::{COMMAND_VERSION, Event};
+use roomcast_state::{COMMAND_VERSION, Event, FEATURE_LEVEL};
 use tonic::Status;
 
 use super::api_requests::ApiRequestHandler;
@@ -244,6 +244,8 @@ fn is_supported(command: &Bytes) -> bool {
             let batch = Batch::decode(batch);
             known && batch.is_ok_and(|batch| batch.ops.iter().all(is_complete))
         }
+        Some(Body::Founding(founding)) => known && founding.feature_level <= FEATURE_LEVEL,
+        Some(Body::RaiseLevel(raise)) => known && raise.feature_level <= FEATURE_LEVEL,
         Some(_) => known,
     }
 }
@@ -270,3 +272,6 @@ fn event(emit: Emit) -> Event {
         request: None,
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -23,7 +23,6 @@ pub(super) fn array_and(writer: &mut Writer, text: &[u8], attachments: &[Bytes],
 
 fn write(writer: &mut Writer, text: &[u8], attachments: &[Bytes], last: Option<&str>) {
     let text = std::str::from_utf8(text).unwrap_or_default();
-    debug_assert!(!text.is_empty(), "the input is checked JSON");
     let containers = measure(text, attachments.len());
     let mut containers = containers.into_iter();
     let mut attachments: Vec<Option<&Bytes>> = attachments.iter().map(Some).collect();
