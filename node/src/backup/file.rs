@@ -127,6 +127,10 @@ impl<R: Read> Reader<R> {
             Part::Header(header) if header.version > VERSION => {
                 Err(FileError::UnknownVersion(header.version))
             }
+            // A restore allocates memory per group.
+            Part::Header(header) if header.groups.len() > limits::GROUPS_MAX as usize => {
+                Err(FileError::Damaged(MAGIC.len() as u64))
+            }
             Part::Header(header) => Ok((reader, header)),
             _ => Err(reader.misplaced()),
         }

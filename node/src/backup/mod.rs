@@ -18,6 +18,9 @@ mod node;
 
 mod restore;
 
+#[cfg(test)]
+mod tests;
+
 use std::io::{self, Read};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -68,7 +71,8 @@ pub(crate) fn check(from: impl Read) -> Result<Header, FileError> {
 pub(crate) fn describe(header: &Header) -> String {
     // An HTTP date has a four-digit year.
     let taken = UNIX_EPOCH + Duration::from_millis(header.taken_ms.min(LAST_DATE_MS));
-    let sum = |count: fn(&Group) -> u64| header.groups.iter().map(count).sum::<u64>();
+    let sum =
+        |count: fn(&Group) -> u64| header.groups.iter().map(count).fold(0, u64::saturating_add);
     format!(
         "{} events and {} sessions in {} groups of cluster {}, as of {}",
         sum(|group| group.events),

@@ -10,6 +10,7 @@ use std::io::Read;
 
 use bytes::{Bytes, BytesMut};
 use roomcast_core::ids::{GroupId, NodeId};
+use roomcast_core::limits;
 use roomcast_proto::backup as pb;
 use roomcast_raft::offline::{InitialCluster, NewDirectory, Reserved, canonical};
 use roomcast_raft::peers::PeerAddress;
@@ -114,6 +115,9 @@ impl GroupRestore<'_> {
     ) -> Result<u64, BackupError> {
         let group = self.group;
         let invalid = |reason: String| BackupError::State { group, reason };
+        if self.last >= limits::COUNTER_MAX {
+            return Err(invalid(format!("the index {} is impossible", self.last)));
+        }
         // Moving the state to the new cluster's log advances it by one entry.
         let last = self.last + 1;
         directory.begin_group(group, last)?;
