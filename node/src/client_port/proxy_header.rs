@@ -136,4 +136,49 @@ mod tests {
             assert_eq!(read(kind, rest), reported, "{kind:x?}");
         }
     }
+
+    /// Version 1 is not supported. Its text must reach the HTTP server unread, like any other data.
+    #[test]
+    fn fuzz_proxy_headers() {
+        use tokio::io::AsyncWriteExt;
+
+        let runtime = crate::testing::fuzz_runtime();
+        let listener = runtime
+            .block_on(tokio::net::TcpListener::bind("127.0.0.1:0"))
+            .unwrap();
+        roomcast_core::fuzz::run(500, |mutator| {
+            let (family, addresses) = *mutator.pick(&[(0x11, IPV4), (0x21, IPV6)]);
+            let block = mutator.bytes(addresses);
+            let mut length = block.len() as u64;
+            if mutator.one_in(4) {
+                length = mutator.number(length);
+            }
+            let length = (length as u16).to_be_bytes();
+            let header = [&SIGNATURE[..], &[0x21, family], &length, &block, b"GET /"].concat();
+            let sent = match mutator.below(6) {
+                0 => mutator.bytes(b"PROXY TCP4 1.2.3.4 127.0.0.1 4660 80\r\nGET /"),
+                1 | 2 => mutator.bytes(&header),
+                _ => header,
+            };
+            runtime.block_on(async {
+                let address = listener.local_addr().unwrap();
+                let mut proxy = TcpStream::connect(address).await.unwrap();
+                let (mut stream, _) = listener.accept().await.unwrap();
+                proxy.write_all(&sent).await.unwrap();
+                proxy.shutdown().await.unwrap();
+                let Ok(client) = take(&mut stream, Sender::Trusted).await else {
+                    return false;
+                };
+                let mut rest = Vec::new();
+                stream.read_to_end(&mut rest).await.unwrap();
+                let consumed = match sent.starts_with(SIGNATURE) {
+                    true => HEAD_BYTES + usize::from(u16::from_be_bytes([sent[14], sent[15]])),
+                    false => 0,
+                };
+                assert!(consumed <= HEAD_BYTES + limits::PROXY_HEADER_BYTES_MAX);
+                assert_eq!(rest, sent[consumed..]);
+                client.is_some()
+            })
+        });
+    }
 }

@@ -273,4 +273,18 @@ mod tests {
                 .contains("cannot be read")
         );
     }
+
+    #[test]
+    fn fuzz_api_token_files() {
+        const TOKEN: &str = "a123456789abcdef";
+        let valid = format!("# tokens\nb123456789abcdef\nbilling publish,read {TOKEN}\n");
+        roomcast_core::fuzz::run(3000, |mutator| {
+            let tokens = ApiTokens::parse(&mutator.text(&valid));
+            match &tokens {
+                Ok(tokens) => assert!(tokens.principal(tokens.token_for(Scope::Read)).is_some()),
+                Err(error) => assert!(!error.contains(TOKEN), "{error}"),
+            }
+            tokens.is_ok()
+        });
+    }
 }

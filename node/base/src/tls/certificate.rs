@@ -49,7 +49,8 @@ impl CertificateFiles {
         let expires = chain.iter().filter_map(|der| expiry(der)).min();
         let key = private_key(&self.key).map_err(named(&self.key))?;
         let key = pair(chain, key).map_err(named(&self.certificate))?;
-        let expires = expires.ok_or("the certificate has no valid expiry date")?;
+        let expires = expires.ok_or_else(|| "has no valid expiry date".to_owned());
+        let expires = expires.map_err(named(&self.certificate))?;
         Ok(Certificate {
             key: Arc::new(key),
             expires,

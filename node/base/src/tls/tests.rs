@@ -195,3 +195,41 @@ async fn while_tls_is_optional_nodes_meet_those_without() {
     let link = required.connect(|| TcpStream::connect(address)).await;
     assert!(link.is_err());
 }
+
+fn pem(label: &str, der: &[u8]) -> String {
+    let text = roomcast_proto::engineio::base64::encode(der);
+    format!("-----BEGIN {label}-----\n{text}\n-----END {label}-----\n")
+}
+
+#[test]
+fn fuzz_certificate_and_key_files() {
+    // Ed25519 signatures have no random part, so a fixed key gives a fixed certificate.
+    let prefix = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
+    let key = [&prefix[..], &[7; 32]].concat();
+    let params = rcgen::CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
+    let pair = rcgen::KeyPair::try_from(&key[..]).unwrap();
+    let certificate = params.self_signed(&pair).unwrap().der().to_vec();
+    let directory = tempfile::tempdir().unwrap();
+    let files = CertificateFiles {
+        certificate: directory.path().join("tls.crt"),
+        key: directory.path().join("tls.key"),
+    };
+    roomcast_core::fuzz::run(1500, |mutator| {
+        let changed = mutator.der(&certificate);
+        let _: Option<_> = super::expiry::expiry(&changed);
+        let mut texts = [pem("CERTIFICATE", &certificate), pem("PRIVATE KEY", &key)];
+        match mutator.below(6) {
+            at @ (0 | 1) => texts[at] = mutator.text(&texts[at]),
+            2 => texts[1] = pem("PRIVATE KEY", &mutator.der(&key)),
+            _ => texts[0] = pem("CERTIFICATE", &changed),
+        }
+        roomcast_core::fuzz::replace_file(&files.certificate, texts[0].as_bytes());
+        roomcast_core::fuzz::replace_file(&files.key, texts[1].as_bytes());
+        drop(roots(&files.certificate));
+        let read = files.read();
+        if let Err(error) = &read {
+            assert!(error.contains("/tls."), "the error names no file: {error}");
+        }
+        read.is_ok()
+    });
+}

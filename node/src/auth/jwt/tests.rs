@@ -275,3 +275,44 @@ fn a_claim_is_found_by_its_whole_name_or_by_its_path() {
         assert_eq!(claims.texts(name), texts, "{name}");
     }
 }
+
+#[test]
+fn fuzz_key_files_and_key_sets() {
+    use rustls::pki_types::SubjectPublicKeyInfoDer;
+    use rustls::pki_types::pem::PemObject;
+
+    let kinds = [
+        ("RS256", "rsa"),
+        ("ES256", "p256"),
+        ("ES384", "p384"),
+        ("EdDSA", "ed25519"),
+    ];
+    let kinds = kinds.map(|(algorithm, key)| {
+        let signed = token(&json!({ "alg": algorithm }), &claims(json!({})), key);
+        (signed, file(&format!("{key}.public.pem")))
+    });
+    let sets = ["set.json", "provider.auth0.json", "provider.keycloak.json"].map(file);
+    roomcast_core::fuzz::run(1000, |mutator| {
+        let (signed, pem) = mutator.pick(&kinds);
+        let keys = match mutator.below(6) {
+            0 => Keys::secrets(&mutator.text(&format!("# current\n{SECRET}\n{SECRET}2\n"))),
+            1 => Keys::public(&mutator.text(pem)),
+            2 | 3 => {
+                let der = SubjectPublicKeyInfoDer::from_pem_slice(pem.as_bytes()).unwrap();
+                let text = roomcast_proto::engineio::base64::encode(&mutator.der(&der));
+                Keys::public(&format!(
+                    "-----BEGIN PUBLIC KEY-----\n{text}\n-----END PUBLIC KEY-----\n"
+                ))
+            }
+            _ => {
+                let set = mutator.pick(&sets);
+                Keys::public(&mutator.text(set))
+            }
+        };
+        match &keys {
+            Ok(keys) => drop(check(signed, keys, &[])),
+            Err(error) => assert!(!error.contains(SECRET), "{error}"),
+        }
+        keys.is_ok()
+    });
+}

@@ -149,3 +149,22 @@ fn each_wrong_file_says_where_and_what_would_be_right() {
         assert!(refused.contains(wrong), "{file}: {refused}");
     }
 }
+
+#[test]
+fn fuzz_policy_files() {
+    let ada = claims(json!({ "sub": "ada", "teams": ["red", "blue"], "org": 7 }));
+    roomcast_core::fuzz::run(2000, |mutator| {
+        let Ok(permissions) = Permissions::parse(&mutator.text(FILE)) else {
+            return false;
+        };
+        for namespace in ["/", "/game-1", "/game-é"] {
+            drop(permissions.missing(namespace, &ada));
+            for claims in [Some(&ada), None] {
+                if let Ok(Some(grants)) = permissions.grants(namespace, claims) {
+                    assert!(grants.lines().count() <= limits::GRANTED_ROOMS_MAX + 1);
+                }
+            }
+        }
+        true
+    });
+}
