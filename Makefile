@@ -68,7 +68,7 @@ define install-venv
 endef
 
 .PHONY: help run example quick build test check generate lint verify fix deny unit cluster interop rust-client balancers chart e2e-k8s \
-	guard page page-backend page-console page-polling page-stream picture bench peers flood restarts soak fuzz api-fuzz autobahn npm \
+	guard page page-backend page-console page-polling page-stream picture bench peers flood restarts soak fuzz fuzz-inputs api-fuzz autobahn npm \
 	sim sim-planted sim-check sim-program example-stream examples docs bench-programs release test-programs first-version
 
 include .ci/release.mk
@@ -314,6 +314,10 @@ fuzz: ## Fuzz every decoder, one after the other, SECONDS each (proto/fuzz/READM
 	cd $(FUZZ) && for target in $(FUZZ_TARGETS); do mkdir -p target/corpus/$$target; \
 		RUSTC_BOOTSTRAP=1 $(CARGO) fuzz run --fuzz-dir . $$target target/corpus/$$target \
 		corpus/$$target -- -max_total_time=$(SECONDS) -max_len=4096 || exit 1; done
+
+fuzz-inputs: ## Fuzz what comes from disks and peers, FUZZ_SECONDS=60 for each fuzzer; SEED=1 repeats a run
+	ROOMCAST_FUZZ_SECONDS=$(or $(FUZZ_SECONDS),60) ROOMCAST_FUZZ_SEED=$(or $(SEED),$$(date +%s)000000) \
+		$(UNIT) --lib --test state --no-fail-fast -- --show-output ::fuzz_
 
 # The suite runs only on Python 2.7, which Debian no longer ships.
 autobahn: $(AUTOBAHN)/packages ## Autobahn's WebSocket suite against the gateway; PYTHON2 names a Python 2.7
