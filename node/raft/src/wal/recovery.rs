@@ -12,7 +12,7 @@ use roomcast_core::limits::COUNTER_MAX;
 use super::RECOVERY_ADVICE;
 use super::disk::Disk;
 use super::frame::{Frame, HEADER_BYTES, Header, Kind, Position};
-use super::index::{EntryId, Index, SavedVote, Slot};
+use super::index::{EntryId, Index, Marks, SavedVote, Slot};
 use super::log::Options;
 use super::reclaim::Catalog;
 use super::segment::{End, SegmentError, SegmentId, SegmentReader, UNFINISHED};
@@ -92,6 +92,7 @@ pub(super) fn recover(
         catalog: Catalog::default(),
         next: newest.map_or(SegmentId(0), SegmentId::next),
         before: None,
+        early_checkpoint: None,
     };
     for id in segments.iter().filter(|id| !id.is_archive()) {
         replay.log_segment(*id, Some(*id) == newest)?;
@@ -230,6 +231,11 @@ fn check_counters(frame: &Frame) -> Result<(), String> {
     }
 }
 
+/// Whether a checkpoint has the last entry and the vote that the replay has found.
+fn agree(checkpoint: &Marks, replayed: &Marks) -> bool {
+    (checkpoint.last, checkpoint.vote) == (replayed.last, replayed.vote)
+}
+
 struct Replay<'a> {
     disk: &'a dyn Disk,
     options: &'a Options,
@@ -239,6 +245,9 @@ struct Replay<'a> {
     next: SegmentId,
     /// The previously replayed segment.
     before: Option<SegmentId>,
+    /// A group's checkpoint that differs from the replayed marks. In the logs of version 0.1.0, it
+    /// may already include the change in the frame that follows the checkpoints.
+    early_checkpoint: Option<(usize, Marks)>,
 }
 
 impl Replay<'_> {
@@ -251,6 +260,8 @@ impl Replay<'_> {
         let end = self.read(&mut reader, |replay, position, frame| {
             replay.frame(position, frame, known)
         })?;
+        self.check_early_checkpoint()
+            .map_err(|what| reader.damaged(u64::from(reader.position().offset), what))?;
         if is_newest {
             self.sync_marker
                 .check(reader.position())
@@ -258,6 +269,8 @@ impl Replay<'_> {
         }
         match end {
             Some(end) if is_newest => self.seal_newest(&mut reader, &end),
+            // A process that was killed may have written the seal without syncing it.
+            None if is_newest => reader.file().sync().map_err(OpenError::Disk),
             end => Ok(check_sealed(&reader, end)?),
         }
     }
@@ -325,6 +338,12 @@ impl Replay<'_> {
             }
             _ => {}
         }
+        if !matches!(
+            head.kind,
+            Kind::State | Kind::Vote | Kind::Truncate | Kind::Purge
+        ) {
+            self.check_early_checkpoint()?;
+        }
         let group = self.groups.get_mut(head.group as usize);
         let group = group.ok_or_else(|| format!("group {} is unknown", head.group))?;
         match head.kind {
@@ -359,17 +378,32 @@ impl Replay<'_> {
             Kind::Committed => group.marks.committed = Some(id).min(group.marks.last),
             Kind::State => {
                 let marks = decode_marks(&frame.payload).ok_or("a checkpoint frame is invalid")?;
-                let same = (group.marks.last, group.marks.vote) == (marks.last, marks.vote);
-                if known && !same {
-                    return Err(format!(
-                        "checkpoint {marks:?} does not match the replayed {:?}",
-                        group.marks
-                    ));
+                if known && !agree(&marks, &group.marks) {
+                    self.check_early_checkpoint()?;
+                    self.early_checkpoint = Some((head.group as usize, marks));
+                } else {
+                    group.adopt(marks);
                 }
-                group.adopt(marks);
+                return Ok(());
             }
             Kind::Segments | Kind::Mark | Kind::Dropped | Kind::Archived | Kind::Seal => {}
         }
+        self.check_early_checkpoint()
+    }
+
+    /// Fails unless the replay has reached the checkpoint that differed from it.
+    fn check_early_checkpoint(&mut self) -> Result<(), String> {
+        let Some((group, marks)) = self.early_checkpoint.take() else {
+            return Ok(());
+        };
+        let group = &mut self.groups[group];
+        if !agree(&marks, &group.marks) {
+            return Err(format!(
+                "checkpoint {marks:?} does not match the replayed {:?}",
+                group.marks
+            ));
+        }
+        group.adopt(marks);
         Ok(())
     }
 

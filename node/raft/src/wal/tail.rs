@@ -138,8 +138,9 @@ impl Tail {
 
     /// Queues a change to a group's marks. The caller has already updated the group's index.
     pub(super) fn put_mark(&mut self, group: GroupId, head: Header, marks: Marks) {
-        self.marks[group as usize] = marks;
+        // The frame may start a new segment, whose checkpoint must not include the change yet.
         self.put(head, &Bytes::new());
+        self.marks[group as usize] = marks;
     }
 
     /// Registers a callback for when everything queued so far is durable.

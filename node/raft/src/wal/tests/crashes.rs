@@ -55,6 +55,23 @@ fn a_run_without_a_crash_is_read_back() {
 }
 
 #[test]
+fn a_log_survives_a_kill_during_recovery_and_a_later_power_loss() {
+    let whole = SimulatedDisk::default();
+    let (allowed, _) = run(&whole, &script());
+    for (operation, seed) in (0..8).flat_map(|at| (0..8).map(move |seed| (at, seed))) {
+        // A failed operation ends the process, and its earlier writes stay unsynced.
+        let disk = whole.copy();
+        disk.fail_at(operation);
+        drop(open(&disk));
+        disk.fail_at(usize::MAX);
+        open(&disk).unwrap().sync().unwrap();
+        let context = format!("operation {operation}, seed {seed}");
+        let wal = open(&disk.reboot(seed)).unwrap_or_else(|error| panic!("{context}: {error}"));
+        assert_one_of(&wal, &allowed, &context);
+    }
+}
+
+#[test]
 fn what_was_durable_survives_a_crash_at_any_operation() {
     let script = script();
     let whole = SimulatedDisk::default();
