@@ -1,7 +1,7 @@
 //! Subscribes to the backend list of every other node. If a node is unreachable, its backends are
 //! removed immediately, because calls to them would fail too.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use prost::Message as _;
@@ -10,6 +10,7 @@ use roomcast_core::limits;
 use roomcast_proto::api::Hello;
 use roomcast_proto::peer::BackendsList;
 use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
 use tonic::Status;
 
 use super::description::Description;
@@ -17,23 +18,23 @@ use super::hub::Hub;
 use super::registry::{Backend, Transport};
 use super::tunnel::Tunnel;
 
-/// Subscribes to every member, including new ones, until the node stops.
+/// Subscribes to every other node, including new ones, until the node stops.
 pub(super) async fn run(hub: Arc<Hub>) {
-    let mut followed: HashSet<NodeId> = HashSet::new();
+    let mut followed: HashMap<NodeId, JoinHandle<()>> = HashMap::new();
     let mut every = tokio::time::interval(limits::BACKEND_MEMBERS_EVERY);
     loop {
         every.tick().await;
+        followed.retain(|_, task| !task.is_finished());
         for node in hub.adapter.other_nodes() {
-            if followed.insert(node) {
-                tokio::spawn(follow(Arc::clone(&hub), node));
-            }
+            let start = || tokio::spawn(follow(Arc::clone(&hub), node));
+            followed.entry(node).or_insert_with(start);
         }
     }
 }
 
-/// Resubscribes forever. Retrying a removed member is useless but cheap.
+/// Resubscribes until the node has left the cluster. A gateway has a new ID after each start.
 async fn follow(hub: Arc<Hub>, node: NodeId) {
-    loop {
+    while hub.adapter.other_nodes().contains(&node) {
         if let Err(status) = sync_backends(&hub, node).await {
             tracing::debug!(node, %status, "the subscription to a node's backend list failed");
         }

@@ -151,6 +151,12 @@ impl Contacts {
             .collect()
     }
 
+    /// Forgets the gateways that have left. Their IDs are never used again.
+    pub(super) fn forget_gateways_except(&self, present: &BTreeSet<NodeId>) {
+        let mut nodes = self.nodes.lock();
+        nodes.retain(|node, _| *node <= NODE_ID_MAX || present.contains(node));
+    }
+
     /// The addresses at which the responding nodes reach this one.
     pub(crate) fn own_addresses(&self) -> Vec<String> {
         let nodes = self.nodes.lock();
@@ -353,6 +359,7 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Prober<Members> {
             for gone in known.difference(&others) {
                 roomcast_base::metrics::peer_up(NodeId::to_string(gone)).set(f64::NAN);
             }
+            self.peers.forget_departed(&others);
             known = others;
         }
     }

@@ -1,11 +1,12 @@
 //! Addresses of other nodes, connections per traffic class, and the header of every peer request.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use futures_util::TryFutureExt;
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -16,6 +17,8 @@ use roomcast_core::ids::NodeId;
 use roomcast_core::limits::{NODE_ID_MAX, PEER_MESSAGE_BYTES_MAX};
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
+use tokio::time::{Instant, timeout};
+use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 use tower::{BoxError, Service, ServiceExt, service_fn};
@@ -23,8 +26,8 @@ use tower::{BoxError, Service, ServiceExt, service_fn};
 use super::bandwidth::Bandwidth;
 use super::contacts::{Contacts, Waits};
 use super::settings::{
-    CLIENT_WINDOW_BYTES, CONNECT_TIMEOUT, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT,
-    STREAM_WINDOW_BYTES, TLS_CONNECT_TIMEOUT,
+    CLIENT_WINDOW_BYTES, CONNECT_TIMEOUT, FAILURE_STALE_AFTER, KEEPALIVE_INTERVAL,
+    KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES, TLS_CONNECT_TIMEOUT,
 };
 
 /// The ID and address of a node.
@@ -267,6 +270,16 @@ impl Peers {
         self.client(node, class).ok_or_else(unknown)
     }
 
+    /// Forgets the connections to nodes that are neither one of `members` nor a current gateway.
+    pub(crate) fn forget_departed(&self, members: &BTreeSet<NodeId>) {
+        let mut present = members.clone();
+        present.extend(self.gateways().iter().map(|gateway| gateway.id));
+        self.channels
+            .lock()
+            .retain(|(node, _), _| present.contains(node));
+        self.contacts.forget_gateways_except(&present);
+    }
+
     /// Clears the pool. Each connection closes when its last user drops it.
     pub(crate) fn disconnect(&self) {
         self.channels.lock().clear();
@@ -288,39 +301,46 @@ pub(crate) fn connect_lazily(address: &str, tls: Option<&MemberTls>) -> Option<C
         .keep_alive_while_idle(true)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CLIENT_WINDOW_BYTES);
-    Some(match tls {
-        None => endpoint.connect_with_connector_lazy(edge::connector(CONNECT_TIMEOUT)),
-        Some(tls) => endpoint
-            .connect_timeout(TLS_CONNECT_TIMEOUT)
-            .connect_with_connector_lazy(connector(tls.clone())),
-    })
+    Some(endpoint.connect_with_connector_lazy(connector(tls.cloned())))
 }
 
 type Io = TokioIo<MaybeTlsStream>;
 
-/// Builds a connector that opens a TCP connection and then performs the TLS handshake.
+/// Builds the connector of a channel.
+///
+/// A channel stops polling a connection attempt when its request is cancelled, and reports the
+/// attempt's result to the next request. That request may come long after the network has healed.
+/// Each attempt therefore runs in a task, and a failure that no request has awaited is discarded.
 fn connector(
-    tls: MemberTls,
+    tls: Option<MemberTls>,
 ) -> impl Service<Uri, Response = Io, Error = BoxError, Future: Send> + Send + 'static {
-    let tcp = edge::connector(CONNECT_TIMEOUT);
     service_fn(move |address: Uri| {
-        let (tcp, tls) = (tcp.clone(), tls.clone());
+        let tls = tls.clone();
         async move {
-            let dial = || {
-                let stream = tcp.clone().oneshot(address.clone());
-                async {
-                    stream
-                        .await
-                        .map(TokioIo::into_inner)
-                        .map_err(io::Error::other)
+            loop {
+                let (address, tls) = (address.clone(), tls.clone());
+                let attempt =
+                    async move { (connect(&address, tls.as_ref()).await, Instant::now()) };
+                match AbortOnDropHandle::new(tokio::spawn(attempt)).await? {
+                    (Err(_), failed) if failed.elapsed() > FAILURE_STALE_AFTER => {}
+                    (connected, _) => return connected.map(TokioIo::new),
                 }
-            };
-            tls.connect(dial)
-                .await
-                .map(TokioIo::new)
-                .map_err(BoxError::from)
+            }
         }
     })
+}
+
+async fn connect(address: &Uri, tls: Option<&MemberTls>) -> Result<MaybeTlsStream, BoxError> {
+    let dial = || {
+        let stream = edge::connector(CONNECT_TIMEOUT).oneshot(address.clone());
+        async { stream.await.map(TokioIo::into_inner) }
+    };
+    let Some(tls) = tls else {
+        return Ok(MaybeTlsStream::Plain(dial().await?));
+    };
+    let secured = tls.connect(|| dial().map_err(io::Error::other));
+    let secured = timeout(TLS_CONNECT_TIMEOUT, secured).await;
+    Ok(secured.map_err(io::Error::from)??)
 }
 
 /// Creates a gRPC client with the message size limits for peers.

@@ -8,6 +8,8 @@ pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The connect timeout with TLS. Starting nodes perform many handshakes at once, and a shorter
 /// timeout would make busy nodes repeat them.
 pub(super) const TLS_CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
+/// A failure to connect that has waited this long for a request says nothing about the present.
+pub(super) const FAILURE_STALE_AFTER: Duration = Duration::from_millis(200);
 /// The client sends an HTTP/2 ping after this much silence. Without pings, a partition would leave
 /// the connection dead permanently. Heartbeats and lease renewals are more frequent, so they make
 /// pings unnecessary on a busy connection.

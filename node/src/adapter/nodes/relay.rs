@@ -106,6 +106,10 @@ impl Relay {
             Kind::ServerAnswer(_) => "server_answer",
         };
         let mut links = self.links.lock();
+        if !links.contains_key(&to) {
+            // Forget the links to nodes that have left.
+            links.retain(|_, link| !link.is_closed());
+        }
         let link = match links.entry(to) {
             Entry::Occupied(known) => known.into_mut(),
             // The target can derive from client input, so only known nodes get a link.

@@ -72,7 +72,12 @@ impl LeaderBalancer {
             declines: request.declines_leadership,
             paused_until: at + pause.min(limits::LEADERS_REST),
         };
-        self.others.lock().insert(from, report);
+        let mut others = self.others.lock();
+        if others.insert(from, report).is_none() {
+            // Forget the gateways that have left. A report has no effect after the longest pause.
+            let is_recent = |report: &PeerReport| report.at.elapsed() < limits::LEADERS_REST;
+            others.retain(|node, report| *node <= limits::NODE_ID_MAX || is_recent(report));
+        }
     }
 
     /// Whether this node currently declines to lead any group.
