@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
+use openraft::async_runtime::WatchReceiver;
 use roomcast_base::probe;
 use roomcast_core::ids::NodeId;
 use tokio::time::{Instant, sleep, timeout};
@@ -60,11 +61,28 @@ pub(crate) async fn watch(local: Arc<LocalNode>, stop: CancellationToken) {
     let all = async {
         tokio::join!(
             steps,
+            learn_addresses(&local),
             removal::wait_for_removal(&local),
             readiness::wait(&local)
         )
     };
     stop.run_until_cancelled(all).await;
+}
+
+/// Learns each new member's address as soon as group 0 has it. The member may then become ready,
+/// and clients expect every node to forward their requests to it.
+async fn learn_addresses(local: &LocalNode) {
+    let first = &local.started()[0];
+    let mut changes = first.raft.server_metrics();
+    loop {
+        let membership = changes.borrow_watched().membership_config.clone();
+        for (id, node) in membership.nodes() {
+            local.peers.learn(*id, &node.address);
+        }
+        if changes.changed().await.is_err() {
+            return;
+        }
+    }
 }
 
 async fn reconcile(local: &LocalNode, group: &Group, led: &mut Option<Leadership>) {
