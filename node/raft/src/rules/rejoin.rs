@@ -187,10 +187,15 @@ pub(crate) fn sole_voter(
 ) -> SoleVoter {
     let witnesses = witnesses(disk, responses);
     let has_grown = (0..disk.logs.len()).any(|group| {
-        let newest = newest(group, disk, &witnesses);
-        let mut voters = configs(newest).into_iter().flatten();
-        membership_at(newest) > membership_at(&disk.logs[group])
-            && voters.any(|voter| voter != disk.node_id)
+        let (own, newest) = (&disk.logs[group], newest(group, disk, &witnesses));
+        let is_alone = |log| {
+            configs(log)
+                .into_iter()
+                .flatten()
+                .all(|id| id == disk.node_id)
+        };
+        // A group that already has other voters may change while this node is down.
+        membership_at(newest) > membership_at(own) && is_alone(own) && !is_alone(newest)
     });
     let is_unknown = |id: &NodeId| !witnesses.contains_key(id) && !lists(&disk.logs[0], *id);
     if has_grown {

@@ -292,6 +292,16 @@ fn a_sole_voter_doubts_its_disk_when_a_peer_knows_a_later_membership() {
 }
 
 #[test]
+fn a_node_that_stopped_while_its_cluster_grew_trusts_its_disk() {
+    // Only group 0 had its new voters. It has recorded another change since.
+    let own = [log(3, &[1, 2, 3]), log(1, &[1])];
+    let later = vec![log(4, &[1, 2, 3]), log(1, &[1])];
+    let responses = [member(2, |it| it.log_ends = later.clone())];
+    let step = sole_voter(disk(&own), &responses, &[], Listened::ForRunningNodes);
+    assert_eq!(step, SoleVoter::Lead);
+}
+
+#[test]
 fn a_leader_with_an_older_membership_removes_no_node() {
     let leader = |at| {
         member(2, move |it| {
