@@ -135,6 +135,8 @@ pub(crate) async fn set_aside(dir: &Path, node: NodeId) -> Result<PathBuf, Start
     let names = [
         "log",
         "groups",
+        // A crash at the end of a restore leaves this directory behind.
+        identity::UNFINISHED,
         generation::FILE_NAME,
         other_cluster::FILE_NAME,
         identity::FILE_NAME,
