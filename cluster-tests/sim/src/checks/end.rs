@@ -180,21 +180,15 @@ async fn replicas_agree(run: &Run) -> Result<(), String> {
 /// After its clients have left, a node has only the tasks that its groups and peers need.
 fn is_at_baseline(run: &Run) -> Result<(), String> {
     let (groups, nodes) = (run.cluster.setup.groups as usize, run.cluster.nodes());
-    let tasks_max = 1000;
+    let tasks_max = 35 + 12 * groups + (nodes.len() - 1) * (30 + 5 * groups);
     for node in &nodes {
         let connections = network::connection_count(node.host.get(), CLIENTS);
         let tasks = node.process().map_or(0, |process| process.task_count());
-        if std::env::var_os("TASKS").is_some() {
-            eprintln!(
-                "TASKS g={groups} n={} member={} {tasks}",
-                nodes.len(),
-                node.is_member()
-            );
-        }
         if connections > 0 || tasks > tasks_max {
             let name = &node.name;
             return Err(format!(
-                "{name} has {connections} client connections and {tasks} tasks; expected: none and at most {tasks_max}"
+                "{name} has {connections} client connections and {tasks} tasks; \
+                 expected: none and at most {tasks_max}"
             ));
         }
     }

@@ -142,7 +142,7 @@ impl Book {
         (report.lost > 0).then(|| format!("in {}, events are missing\n{examples}", self.namespace))
     }
 
-    /// Checks the events that a node's history has. A complete history must have all that are known.
+    /// Checks a node's history. A complete history must have every acknowledged event.
     pub(crate) fn check_history(
         &mut self,
         node: &str,

@@ -23,6 +23,7 @@ struct Client {
     run: &'static Run,
     seat: Rc<Seat>,
     session: Session,
+    transport: Transport,
     /// The client drops its connections until this time.
     storm_until: Duration,
     /// A connection that the client has stopped reading, to resume on another one.
@@ -42,6 +43,7 @@ pub(super) async fn run(run: &'static Run, seat: Rc<Seat>) {
         run,
         seat,
         session,
+        transport,
         storm_until: Duration::ZERO,
         abandoned: None,
     };
@@ -132,7 +134,10 @@ impl Client {
             _ => match Packet::parse(text) {
                 Some(packet) if packet.kind == '0' => {
                     let is_recovered = self.session.connected(link, &packet);
-                    if let Some(old) = self.abandoned.take().filter(|_| is_recovered) {
+                    // An upgrade of the old connection that is still under way takes the session
+                    // back, and the node then closes the new connection instead.
+                    let is_fenced = is_recovered && self.transport != Transport::Upgrading;
+                    if let Some(old) = self.abandoned.take().filter(|_| is_fenced) {
                         let first_later =
                             self.run.clients.books.borrow()[self.seat.book].next_seq();
                         tokio::task::spawn_local(watch_fenced(
@@ -165,7 +170,8 @@ async fn watch_fenced(mut link: Link, first_later: u32, name: String) {
             fail(
                 "P7",
                 format!(
-                    "the old connection of {name} received {id:?}, which was published after its resume"
+                    "the old connection of {name} received {id:?}, which was published \
+                     after its resume"
                 ),
             );
         }

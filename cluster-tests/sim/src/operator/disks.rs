@@ -101,6 +101,7 @@ pub(super) async fn replace(run: &Run, step: &Step, removes_wrong_node: bool) ->
             old.name
         ));
         old.disk.replace(Some(Disk::new()));
+        old.disk()?.was_put_back.set(true);
         old.may_end.set(true);
         old.last_end.take();
         drop(hold);
@@ -124,9 +125,12 @@ pub(super) async fn replace(run: &Run, step: &Step, removes_wrong_node: bool) ->
 
 /// An empty node under a used ID must refuse to start. If the ID had no vote, it may join instead.
 async fn until_refused(run: &Run, node: &Node) {
-    let has_decided = async || match &*node.last_end.clone().borrow() {
-        Some(End::Refused(_)) => Ok(()),
-        _ => api::ready(node).await,
+    let has_decided = async || {
+        let has_refused = matches!(*node.last_end.borrow(), Some(End::Refused(_)));
+        match has_refused {
+            true => Ok(()),
+            false => api::ready(node).await,
+        }
     };
     run.until("a lost disk is rejected", has_decided).await;
 }

@@ -111,12 +111,12 @@ pub(super) async fn remove(run: &Run, who: Who) -> Option<()> {
     let mut removed = None;
     let is_gone = async || {
         if let Some(End::Stopped) = &*node.last_end.borrow() {
-            return Ok(());
+            return Ok(true);
         }
         if let Some(End::Refused(reason)) = &*node.last_end.borrow()
             && reason.contains("removed")
         {
-            return Ok(());
+            return Ok(true);
         }
         // A removed node with seeds that restarts joins again under a new ID.
         let status = api::status(&node)
@@ -125,12 +125,20 @@ pub(super) async fn remove(run: &Run, who: Who) -> Option<()> {
         node.id
             .set(status.map_or(node.id.get(), |status| status.node_id));
         if removed != Some(node.id.get()) {
-            try_remove(run, node.id.get()).await?;
+            match try_remove(run, node.id.get()).await {
+                // Of two members, only one has a vote.
+                Err(error) if error.contains("the last voter") => return Ok(false),
+                outcome => outcome?,
+            }
             removed = Some(node.id.get());
         }
         Err(format!("{} was removed but has not shut down", node.name))
     };
-    run.until("liveness", is_gone).await;
+    if !run.until("liveness", is_gone).await {
+        note(format!("{} is the last voter and stays", node.name));
+        run.operator.removals.update(|count| count - 1);
+        return None;
+    }
     // The supervisor may have restarted the node since.
     let _hold = stop(run, &node, End::Killed).await;
     run.cluster.retire(&node);

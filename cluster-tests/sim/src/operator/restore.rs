@@ -47,7 +47,8 @@ pub(super) async fn back_up_and_restore(run: &Run, step: &Step) -> Option<()> {
     for (group, (acknowledged, last)) in acknowledged.iter().zip(&last_entries).enumerate() {
         if acknowledged > last {
             let detail = format!(
-                "a backup of group {group} ends at entry {last}, but entry {acknowledged} was acknowledged before it began"
+                "a backup of group {group} ends at entry {last}, but entry {acknowledged} was \
+                 acknowledged before it began"
             );
             fail("P1", detail);
         }
@@ -119,7 +120,12 @@ async fn restore_all(run: &Run, holds: Vec<Hold>, is_exact: bool) -> Option<()> 
     for node in cluster.nodes() {
         // A gateway of the old cluster is ready until its lease ends.
         let has_joined = async || match api::status(&node).await {
-            Some(status) if status.ready && output.contains(&status.cluster_id) => Ok(()),
+            Some(status)
+                if status.ready
+                    && output.contains(&format!("new cluster {}", status.cluster_id)) =>
+            {
+                Ok(())
+            }
             _ => Err(format!("{} does not serve in the new cluster", node.name)),
         };
         run.until("liveness", has_joined).await;

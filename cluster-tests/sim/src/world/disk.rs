@@ -128,7 +128,10 @@ impl Content {
     /// Applies a random part of a change.
     fn tear(&mut self, change: &Change) {
         let Change::Write(offset, bytes) = change else {
-            return one_in(2).then(|| self.apply(change)).unwrap_or_default();
+            if one_in(2) {
+                self.apply(change);
+            }
+            return;
         };
         let (mut at, mut rest, mut outcomes) = (*offset, &bytes[..], [false; 2]);
         while !rest.is_empty() {

@@ -45,9 +45,13 @@ pub(super) fn unrecorded<T>(work: impl FnOnce() -> T) -> T {
 /// Closes the files that the abandoned threads of a process still hold, including its lock.
 pub(super) fn close_all(disk: &Rc<Disk>) {
     OPEN.with_borrow_mut(|open| {
-        for (fd, _) in open.extract_if(.., |_, file| Rc::ptr_eq(&file.disk, disk)) {
-            unsafe { syscall(libc::SYS_close, fd) };
-        }
+        open.retain(|fd, file| {
+            let is_of_disk = Rc::ptr_eq(&file.disk, disk);
+            if is_of_disk {
+                unsafe { syscall(libc::SYS_close, *fd) };
+            }
+            !is_of_disk
+        });
     });
 }
 

@@ -1,4 +1,4 @@
-//! Replaces libc's clocks, randomness and resource usage for the simulation's thread.
+//! Replaces libc's clocks, randomness, limits and resource usage for the simulation's thread.
 //!
 //! The linker prefers these definitions to libc's, in the node's dependencies too. Other threads
 //! get the real system calls.
@@ -9,8 +9,9 @@
 )]
 
 use std::cell::{Cell, RefCell};
+use std::ptr::null;
 
-use libc::{c_int, c_uint, c_void, clockid_t, rusage, size_t, ssize_t, syscall, timespec};
+use libc::{c_int, c_uint, c_void, clockid_t, rlimit, rusage, size_t, ssize_t, syscall, timespec};
 use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
 
@@ -73,4 +74,24 @@ unsafe extern "C" fn getrusage(who: c_int, out: *mut rusage) -> c_int {
     }
     unsafe { out.write_bytes(0, 1) };
     0
+}
+
+/// Simulated processes have ample limits, whatever the limits of the real process are.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn getrlimit(resource: c_uint, out: *mut rlimit) -> c_int {
+    if !is_active() {
+        return unsafe { syscall(libc::SYS_prlimit64, 0, resource, null::<rlimit>(), out) }
+            as c_int;
+    }
+    let (rlim_cur, rlim_max) = (1 << 20, 1 << 20);
+    unsafe { out.write(rlimit { rlim_cur, rlim_max }) };
+    0
+}
+
+#[unsafe(no_mangle)]
+unsafe extern "C" fn setrlimit(resource: c_uint, new: *const rlimit) -> c_int {
+    if is_active() {
+        return 0;
+    }
+    unsafe { syscall(libc::SYS_prlimit64, 0, resource, new, null::<rlimit>()) as c_int }
 }

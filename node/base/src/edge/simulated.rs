@@ -20,6 +20,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::signal::unix::SignalKind;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
+use tower::Service;
 
 use crate::metrics::Metrics;
 
@@ -186,8 +187,7 @@ pub async fn lookup_host(address: &str) -> io::Result<impl Iterator<Item = Socke
 
 pub fn connector(
     timeout: Duration,
-) -> impl tower::Service<Uri, Response = TokioIo<TcpStream>, Error = io::Error, Future: Send> + Clone
-{
+) -> impl Service<Uri, Response = TokioIo<TcpStream>, Error = io::Error, Future: Send> + Clone {
     tower::service_fn(move |uri: Uri| async move {
         let address = uri.authority().ok_or(io::ErrorKind::InvalidInput)?;
         let stream = tokio::time::timeout(timeout, TcpStream::connect(address)).await??;

@@ -88,17 +88,7 @@ async fn find_cluster(
             listened,
         };
         let founder = || ready.clone().expect("a founder is ready first");
-        let step = match is_planted("sole-founder-ignores-cluster") && me.founders.len() == 1 {
-            true => decide(
-                Candidate {
-                    called_by: None,
-                    ..me
-                },
-                &[],
-            ),
-            false => decide(me, &responses),
-        };
-        match step {
+        match decide_unless_planted(me, &responses) {
             Step::Wait(what) => waiting.set_reason(what),
             Step::WaitToBeAdded(what, leader) => {
                 unknown_to = Some(leader.cluster_id.clone());
@@ -138,6 +128,14 @@ async fn find_cluster(
         }
         tokio::time::sleep(ROUND).await;
     }
+}
+
+fn decide_unless_planted<'a>(mut me: Candidate<'_>, responses: &'a PeerResponses) -> Step<'a> {
+    if is_planted("sole-founder-ignores-cluster") && me.founders.len() == 1 {
+        me.called_by = None;
+        return decide(me, &[]);
+    }
+    decide(me, responses)
 }
 
 fn cluster_id(config: &Config) -> String {
