@@ -23,13 +23,20 @@ impl Sample {
         let found = labels.find(|(label, _)| label == name);
         found.map(|(_, value)| value.as_str())
     }
+
+    fn series_labels(&self) -> impl Iterator<Item = &(String, String)> {
+        self.labels.iter().filter(|(name, _)| name != "le")
+    }
 }
 
 impl Reading {
     /// Reads Prometheus' text format, as this process writes it.
     pub(super) fn of(text: &str, at: Instant) -> Self {
         let lines = text.lines().filter(|line| !line.starts_with('#'));
-        let samples = lines.filter_map(sample).collect();
+        let mut samples: Vec<Sample> = lines.filter_map(sample).collect();
+        // The text lists series in an order that differs between processes. The buckets of one
+        // histogram keep their order.
+        samples.sort_by(|a, b| a.series_labels().cmp(b.series_labels()));
         Self { at, samples }
     }
 
@@ -96,6 +103,14 @@ fn read_labels(mut text: &str) -> Vec<(String, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn series_are_sorted_and_buckets_keep_their_order() {
+        let text = "a{g=\"2\",le=\"5\"} 3\na{g=\"1\",le=\"5\"} 1\na{g=\"1\",le=\"10\"} 2\n";
+        let reading = Reading::of(text, Instant::now());
+        let values: Vec<f64> = reading.of_metric("a").map(|sample| sample.value).collect();
+        assert_eq!(values, [1.0, 2.0, 3.0]);
+    }
 
     #[test]
     fn labels_are_read_whatever_is_in_them() {
