@@ -106,23 +106,6 @@ fn mutate_disk(disk: &SimulatedDisk, mutator: &mut Mutator) {
     }
 }
 
-/// Retains no history, so that every purged segment is deleted.
-struct NoHistory;
-
-impl RetainedHistory for NoHistory {
-    fn first(&self, _: u32) -> u64 {
-        u64::MAX
-    }
-
-    fn retained(&self, _: u32, _: RangeInclusive<u64>) -> Option<Vec<Part>> {
-        Some(Vec::new())
-    }
-
-    fn trim(&self, _: &Bytes, _: &[u32]) -> Option<Bytes> {
-        None
-    }
-}
-
 /// Reads, appends, purges and reclaims, as a running node does.
 fn use_log(wal: &Wal) {
     assert!(wal.memory_bytes() < 64 * 1024);

@@ -121,6 +121,23 @@ fn trimmed(payload: &Bytes, parts: &[u32]) -> Option<Bytes> {
     (payload.len() > bytes).then(|| payload.slice(..bytes))
 }
 
+/// Retains no history, so that every purged segment is deleted.
+struct NoHistory;
+
+impl RetainedHistory for NoHistory {
+    fn first(&self, _: u32) -> u64 {
+        u64::MAX
+    }
+
+    fn retained(&self, _: u32, _: RangeInclusive<u64>) -> Option<Vec<Part>> {
+        Some(Vec::new())
+    }
+
+    fn trim(&self, _: &Bytes, _: &[u32]) -> Option<Bytes> {
+        None
+    }
+}
+
 /// Retains every third entry as history.
 struct EveryThird;
 

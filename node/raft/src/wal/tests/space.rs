@@ -297,31 +297,19 @@ fn what_was_taken_back_does_not_return_when_its_successors_are_gone() {
 fn nothing_that_raft_needs_goes() {
     let disk = SimulatedDisk::default();
     let wal = open(&disk).unwrap();
-    struct Nothing;
-    impl RetainedHistory for Nothing {
-        fn first(&self, _: u32) -> u64 {
-            u64::MAX
-        }
-        fn retained(&self, _: u32, _: RangeInclusive<u64>) -> Option<Vec<Part>> {
-            Some(Vec::new())
-        }
-        fn trim(&self, _: &Bytes, _: &[u32]) -> Option<Bytes> {
-            None
-        }
-    }
     for group in 0..GROUPS {
         Step::Append(group, 1, 40).run(&wal).unwrap();
     }
-    assert_eq!(wal.reclaim(&Nothing).unwrap().segments, 0);
+    assert_eq!(wal.reclaim(&NoHistory).unwrap().segments, 0);
     for group in 0..2 {
         Step::Purge(group, 39).run(&wal).unwrap();
     }
-    wal.reclaim(&Nothing).unwrap();
+    wal.reclaim(&NoHistory).unwrap();
     for index in 0..40 {
         assert!(wal.group(2).read(index).unwrap().is_some());
     }
     Step::Purge(2, 39).run(&wal).unwrap();
-    assert!(wal.reclaim(&Nothing).unwrap().segments > 0);
+    assert!(wal.reclaim(&NoHistory).unwrap().segments > 0);
     assert!(wal.group(2).read(5).unwrap().is_none());
     wal.close();
     let wal = open(&disk).unwrap();
