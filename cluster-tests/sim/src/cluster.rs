@@ -219,6 +219,10 @@ impl Cluster {
         self.nodes.borrow().clone()
     }
 
+    pub(crate) fn hosts(&self) -> Vec<IpAddr> {
+        self.nodes().iter().map(|node| node.host.get()).collect()
+    }
+
     pub(crate) fn members(&self) -> Vec<Rc<Node>> {
         self.nodes()
             .into_iter()

@@ -74,8 +74,8 @@ fn client_order(fault: Fault, time: Duration) -> Option<Order> {
 }
 
 async fn of_nodes(run: &Run, fault: Fault, nodes: &[Rc<Node>], time: Duration) {
-    let hosts = |nodes: &[Rc<Node>]| nodes.iter().map(|node| node.host.get()).collect::<Vec<_>>();
-    let (chosen, all) = (hosts(nodes), hosts(&run.cluster.nodes()));
+    let chosen: Vec<_> = nodes.iter().map(|node| node.host.get()).collect();
+    let all = run.cluster.hosts();
     // If all nodes are chosen, each is cut off from every other one.
     let mut outgoing = pairs(&chosen, &all);
     outgoing.retain(|(_, to)| chosen.len() == all.len() || !chosen.contains(to));

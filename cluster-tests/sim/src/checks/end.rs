@@ -159,7 +159,7 @@ async fn check_history(run: &Run, node: &Node, book: usize) {
     book.check_history(&node.name, is_complete, events);
 }
 
-/// All nodes reach the same state, in which no session is connected.
+/// All nodes reach the same state.
 async fn replicas_agree(run: &Run) -> Result<(), String> {
     let nodes = run.cluster.nodes();
     let statuses = nodes

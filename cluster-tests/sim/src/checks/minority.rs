@@ -1,5 +1,6 @@
 //! Checks P10 on a node that is cut off from all other nodes.
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -15,17 +16,11 @@ const LEASE_MAX: Duration = Duration::from_secs(7);
 /// Watches a node for the duration of its isolation.
 pub(crate) async fn watch_isolated(run: &Run, node: &Node, time: Duration) {
     let (began, host) = (clock::now(), node.host.get());
-    let hosts = || {
-        run.cluster
-            .nodes()
-            .iter()
-            .map(|node| node.host.get())
-            .collect::<Vec<_>>()
-    };
     // The partition does not cover nodes that get an address later.
-    let (known, process) = (hosts(), node.process().map(|it| std::rc::Rc::as_ptr(&it)));
-    let is_unchanged =
-        || hosts() == known && node.process().map(|it| std::rc::Rc::as_ptr(&it)) == process;
+    let (hosts, process) = (run.cluster.hosts(), node.process());
+    let is_same_process =
+        || node.process().as_ref().map(Rc::as_ptr) == process.as_ref().map(Rc::as_ptr);
+    let is_unchanged = || run.cluster.hosts() == hosts && is_same_process();
     let status = api::status(node).await;
     if status.is_some_and(|status| !node.is_member() || api::voter_count(&status) > 1) {
         run.clients.isolated.borrow_mut().insert(host, clock::now());

@@ -41,17 +41,13 @@ pub(crate) async fn watch(run: &Run) {
             status
                 .iter()
                 .for_each(|status| monitor.compare(node, status));
-            let is_unwell = status
-                .as_ref()
-                .map_or(node.process().is_none(), |status| !status.ready);
-            match is_unwell && node.is_member() && node.is_settled.get() {
-                true => drop(
-                    monitor
-                        .unwell_since
-                        .entry(node.name.clone())
-                        .or_insert(clock::now()),
-                ),
-                false => drop(monitor.unwell_since.remove(&node.name)),
+            if is_unwell(node, status.as_ref()) && node.is_member() && node.is_settled.get() {
+                monitor
+                    .unwell_since
+                    .entry(node.name.clone())
+                    .or_insert(clock::now());
+            } else {
+                monitor.unwell_since.remove(&node.name);
             }
         }
         let is_overdue = |node: &&Rc<Node>| {
@@ -94,12 +90,13 @@ impl Monitor {
     }
 }
 
+/// Whether a node is down or reports that it is not ready.
+fn is_unwell(node: &Node, status: Option<&NodeReport>) -> bool {
+    status.map_or(node.process().is_none(), |status| !status.ready)
+}
+
 async fn check_reported(run: &Run, unwell: &Node) {
-    let is_unwell = async || {
-        api::status(unwell)
-            .await
-            .map_or(unwell.process().is_none(), |it| !it.ready)
-    };
+    let is_still_unwell = async || is_unwell(unwell, api::status(unwell).await.as_ref());
     let Some(asked) = pick(&run.cluster.running()).filter(|node| !node.is_hidden.get()) else {
         return;
     };
@@ -111,7 +108,7 @@ async fn check_reported(run: &Run, unwell: &Node) {
         Some(problems) if !problems.is_empty() => {
             reached("status reported a problem that the checker saw")
         }
-        Some(_) if is_unwell().await && is_listed().await => {
+        Some(_) if is_still_unwell().await && is_listed().await => {
             let (asked, unwell) = (&asked.name, &unwell.name);
             fail(
                 "honest status",

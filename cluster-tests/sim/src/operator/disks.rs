@@ -180,11 +180,8 @@ pub(super) async fn put_back(run: &Run, step: &Step, keeps_inodes: bool) -> Opti
     (!is_of_sole_voter || !has_dead_seed).then_some(())?;
     // The manual demands that the other nodes run. They alone can tell this node its age.
     let needs_all = keeps_inodes || is_of_sole_voter;
-    let _alone = needs_all
-        .then(|| Exclusive::new(run))
-        .map_or(Some(None), |it| it.map(Some))?;
-    let _calm = match needs_all {
-        true => Some(until_calm(run).await),
+    let _alone_and_calm = match needs_all {
+        true => Some((claim_other_members(run)?, until_calm(run).await)),
         false => None,
     };
     until_redundant(run).await?;
@@ -207,19 +204,12 @@ pub(super) async fn put_back(run: &Run, step: &Step, keeps_inodes: bool) -> Opti
     Some(())
 }
 
-/// Claims on all members that no other operator has claimed.
-struct Exclusive {
-    _claims: Vec<Claim>,
-}
-
-impl Exclusive {
-    /// Fails if another operator is at work on a member.
-    fn new(run: &Run) -> Option<Self> {
-        let members = run.cluster.members();
-        let count = members.len();
-        let claims: Vec<Claim> = members.into_iter().filter_map(Claim::new).collect();
-        (claims.len() + 1 == count).then_some(Self { _claims: claims })
-    }
+/// Claims all members but the one that the caller has. Fails if another operator has one.
+fn claim_other_members(run: &Run) -> Option<Vec<Claim>> {
+    let members = run.cluster.members();
+    let count = members.len();
+    let claims: Vec<Claim> = members.into_iter().filter_map(Claim::new).collect();
+    (claims.len() + 1 == count).then_some(claims)
 }
 
 /// The manual admits that this creates a second cluster. It promises that the younger cluster
