@@ -47,8 +47,7 @@ pub(crate) struct Node {
     /// Whether this is a sole founder whose configuration names no other node.
     pub(crate) knows_no_peers: Cell<bool>,
     pub(crate) feature_level: Cell<u64>,
-    /// A copy of the disk, and whether it is from a time with a single voter.
-    pub(crate) copy: RefCell<Option<(Image, bool)>>,
+    pub(crate) copy: RefCell<Option<DiskCopy>>,
     /// A trap for the disk during the next start.
     pub(crate) start_trap: RefCell<Option<(u64, Trap)>>,
     pub(crate) last_end: RefCell<Option<End>>,
@@ -56,6 +55,14 @@ pub(crate) struct Node {
     start_at: Cell<Duration>,
     /// The configuration, which a running process reads again on SIGHUP.
     flags: Arc<Mutex<Flags>>,
+}
+
+#[derive(Clone)]
+pub(crate) struct DiskCopy {
+    pub(crate) image: Image,
+    /// Whether it is from a time with a single voter.
+    pub(crate) is_of_sole_voter: bool,
+    pub(crate) is_of_running_node: bool,
 }
 
 pub(crate) struct Cluster {
@@ -68,7 +75,8 @@ pub(crate) struct Cluster {
     pub(crate) feature_level: Cell<u64>,
     /// The replicated settings that the operator has changed.
     pub(crate) settings: RefCell<Flags>,
-    pub(crate) was_restored: Cell<bool>,
+    /// When the members were last restored.
+    pub(crate) restored_at: Cell<Option<Duration>>,
     /// Each fault holds a read lock. The manual allows some operations only without faults.
     pub(crate) faults: RwLock<()>,
     pub(crate) active_faults: Cell<u32>,
@@ -114,8 +122,10 @@ impl Node {
 
     /// Checks that a process had a reason to end.
     fn ended(&self, process: &Process, end: End, cluster: &Cluster) {
-        let is_old_gateway = !self.is_member() && cluster.was_restored.get();
-        let is_excused = process.had_disk_error.get() || self.may_end.get() || is_old_gateway;
+        let is_old_gateway =
+            !self.is_member() && cluster.restored_at.get() >= Some(process.started_at);
+        let is_expected = self.may_end.get() && !matches!(end, End::Exited(_));
+        let is_excused = process.had_disk_error.get() || is_expected || is_old_gateway;
         let name = &self.name;
         let complaint = match &end {
             End::Killed | End::PowerLost => None,
@@ -154,7 +164,7 @@ impl Cluster {
             vacant_hosts: RefCell::default(),
             feature_level: Cell::new(setup.feature_level),
             settings: RefCell::default(),
-            was_restored: Cell::default(),
+            restored_at: Cell::default(),
             faults: RwLock::default(),
             active_faults: Cell::default(),
             last_fault: Cell::default(),

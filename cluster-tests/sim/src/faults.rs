@@ -29,7 +29,10 @@ pub(crate) async fn inject(run: &Run, fault: Fault, step: &Step) {
         let clients = run.clients.order(order);
         if !clients.is_empty() {
             note(format!("{name}: {}", clients.join(", ")));
-            fired(&name);
+            // The client counts a second connection when it opens one.
+            if order != Order::ConnectAgain {
+                fired(&name);
+            }
         }
         sleep(time).await;
     } else {
@@ -55,12 +58,35 @@ pub(crate) async fn inject(run: &Run, fault: Fault, step: &Step) {
                 time.as_secs_f64(),
                 names.join(", ")
             ));
-            fired(&name);
-            of_nodes(run, fault, &nodes, time).await;
+            if takes_effect(run, fault, &nodes) {
+                fired(&name);
+            }
+            let failover = async {
+                if let [node] = &nodes[..]
+                    && Fault::NEED_FAILOVER.contains(&fault)
+                {
+                    checks::majority::watch(run, node, time).await;
+                }
+            };
+            tokio::join!(of_nodes(run, fault, &nodes, time), failover);
         }
     }
     cluster.active_faults.update(|count| count - 1);
     cluster.last_fault.set(clock::now());
+}
+
+/// Whether a fault has an effect at once. A disk counts its traps when they trigger.
+fn takes_effect(run: &Run, fault: Fault, nodes: &[Rc<Node>]) -> bool {
+    let runs = nodes.iter().any(|node| node.process().is_some());
+    match fault {
+        Fault::CrashAtDiskCall | Fault::DiskError => false,
+        Fault::Partition
+        | Fault::OneWayPartition
+        | Fault::RandomPartition
+        | Fault::FlappingPartition
+        | Fault::Delay => runs && run.cluster.running().len() > 1,
+        _ => runs,
+    }
 }
 
 fn client_order(fault: Fault, time: Duration) -> Option<Order> {
@@ -84,10 +110,12 @@ async fn of_nodes(run: &Run, fault: Fault, nodes: &[Rc<Node>], time: Duration) {
     match fault {
         Fault::Partition => {
             let _partition = Partition::new(both);
-            match nodes {
-                [node] => checks::minority::watch_isolated(run, node, time).await,
-                _ => sleep(time).await,
-            }
+            let side = match chosen.len() == all.len() {
+                true => 1,
+                false => nodes.iter().filter(|node| node.is_member()).count(),
+            };
+            let watch = |node| checks::minority::watch_isolated(run, node, side, time);
+            join_all(nodes.iter().map(|node| watch(node))).await;
         }
         Fault::OneWayPartition => block(if one_in(2) { outgoing } else { incoming }, time).await,
         Fault::RandomPartition => {

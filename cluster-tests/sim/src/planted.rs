@@ -22,4 +22,5 @@ pub(crate) const BUGS: &[&str] = &[
     "lease-kept-without-leader",
     "dead-node-not-detached",
     "status-hides-problems",
+    "closed-connection-not-freed",
 ];

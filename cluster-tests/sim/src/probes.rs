@@ -14,7 +14,6 @@ pub(crate) enum Source {
 
 #[rustfmt::skip]
 pub(crate) const PROBES: &[(&str, Source)] = &[
-    ("crash at a call to the disk", Call),
     ("power loss undid a change of a file name", Call),
     ("log truncated by a new leader", Call),
     ("leader change during a membership change", Call),
@@ -28,9 +27,14 @@ pub(crate) const PROBES: &[(&str, Source)] = &[
     ("removal rejected for lack of a quorum", Call),
     ("address reused", Call),
     ("two operators at once", Call),
+    ("disk lost right after a replacement", Call),
+    ("snapshot of a running node rolled back", Call),
+    ("subscriber resumed by its name alone", Call),
+    ("majority served during a fault", Call),
     ("isolated node not ready", Call),
     ("status reported a problem that the checker saw", Call),
     ("replicas compared", Call),
+    ("memory checked for leaks", Call),
     ("snapshot received", Log("receiving a snapshot")),
     ("snapshot transfer resumed", Log("resuming a snapshot transfer")),
     ("history backfilled", Log("backfill finished")),

@@ -31,6 +31,8 @@ pub(crate) struct Run {
     pub(crate) operator: Operator,
     /// Whether all steps are over, and all nodes were ready after them.
     pub(crate) is_calm: Cell<bool>,
+    pub(crate) steps_begun: Cell<u32>,
+    pub(crate) steps_under_way: Cell<u32>,
 }
 
 /// Runs a plan on a new thread, and sends the outcome. A process can do this only once.
@@ -70,6 +72,8 @@ fn simulate(plan: &'static Plan) {
         clients: Clients::default(),
         operator: Operator::default(),
         is_calm: Cell::new(false),
+        steps_begun: Cell::new(0),
+        steps_under_way: Cell::new(0),
     }));
     network::add_host(CLIENTS);
     sim.host(CLIENTS, move || async move {
@@ -101,10 +105,13 @@ async fn perform(run: &'static Run, steps: &[Step]) {
     run.clients.start.notify_one();
     join_all(steps.iter().map(|step| async move {
         sleep(Duration::from_millis(step.at_ms)).await;
+        run.steps_begun.update(|count| count + 1);
+        run.steps_under_way.update(|count| count + 1);
         match step.action {
             Action::Fault(fault) => faults::inject(run, fault, step).await,
             Action::Operation(operation) => crate::operator::perform(run, operation, step).await,
         }
+        run.steps_under_way.update(|count| count - 1);
     }))
     .await;
     note("all faults have ended");

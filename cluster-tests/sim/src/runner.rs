@@ -29,6 +29,8 @@ fn run_child(plan: &Plan) -> Result<Outcome, crate::api::Failure> {
     let mut command = Command::new(std::env::current_exe()?);
     command
         .arg("child")
+        .env_clear()
+        .envs(std::env::vars().filter(|(name, _)| name == "LOG" || name == "RUST_BACKTRACE"))
         .current_dir(&directory)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped());

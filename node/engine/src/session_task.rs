@@ -138,6 +138,9 @@ struct DeregisterGuard {
 impl Drop for DeregisterGuard {
     fn drop(&mut self) {
         self.registry.remove(&self.handle.sid());
+        if roomcast_base::edge::is_planted("closed-connection-not-freed") {
+            std::mem::forget(self.handle.clone());
+        }
         let reason = self.handle.finish_close(CloseReason::TransportError);
         self.handle.outbox().discard();
         self.handle.counters().session_closed(reason);

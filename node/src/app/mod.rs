@@ -314,7 +314,7 @@ fn adapter_start(
             as usize,
         log_segment_bytes: edge::tuned("log_segment_bytes", limits::LOG_SEGMENT_BYTES.into())
             as u32,
-        transfer_bytes_per_second: config.transfer_bytes_per_second,
+        transfer_bytes_per_second: edge::tuned("transfer_rate", config.transfer_bytes_per_second),
         entropy: entropy.clone(),
         on_fatal: roomcast_raft::exit_process(),
     };
@@ -326,7 +326,7 @@ fn adapter_start(
     let start = Start {
         consensus,
         peer,
-        snapshot_every_entries: config.snapshot_every_entries,
+        snapshot_every_entries: edge::tuned("snapshot_entries", config.snapshot_every_entries),
         settings: config.cluster.to_proto(),
         propose_settings: false,
         parser: config.engine.parser,

@@ -3,18 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use roomcast_cluster_tests::offset::Offset;
 use roomcast_cluster_tests::payload;
 use serde_json::Value;
 use tokio::time::sleep;
 
 use crate::api;
 use crate::clients::{Order, Phase, ROOMS};
-use crate::cluster::{CLIENTS, Node};
+use crate::cluster::Node;
 use crate::plan::Retention;
 use crate::run::Run;
-use crate::world::{fail, network};
+use crate::world::{fail, pick};
 
-pub(crate) async fn check(run: &Run) {
+pub(crate) async fn check(run: &'static Run) {
     for node in run.cluster.nodes() {
         run.until_ready(&node).await;
     }
@@ -46,7 +47,7 @@ pub(crate) async fn check(run: &Run) {
     sleep(Duration::from_millis(500)).await;
     run.until("equal replicas", async || replicas_agree(run).await)
         .await;
-    run.until("P11", async || is_at_baseline(run)).await;
+    super::resources::check(run).await;
 }
 
 fn clients_are_idle(run: &Run) -> Result<(), String> {
@@ -72,14 +73,7 @@ async fn get(node: &Node, path: &str) -> Result<Value, String> {
 
 /// The connected members of each namespace's main room are exactly its clients.
 async fn presence_is_exact(run: &Run, node: &Node) -> Result<(), String> {
-    let namespaces: Vec<_> = run
-        .clients
-        .books
-        .borrow()
-        .iter()
-        .map(|it| it.namespace.clone())
-        .collect();
-    for (book, namespace) in namespaces.iter().enumerate() {
+    for (book, namespace) in run.clients.namespaces().iter().enumerate() {
         let page = get(
             node,
             &format!("/v1/members?namespace={namespace}&room={}", ROOMS[0]),
@@ -108,55 +102,70 @@ async fn presence_is_exact(run: &Run, node: &Node) -> Result<(), String> {
 
 /// A node's history has every acknowledged event that the cluster retains, at its position.
 async fn check_history(run: &Run, node: &Node, book: usize) {
-    let (namespace, newest) = {
-        let book = &run.clients.books.borrow()[book];
-        (book.namespace.clone(), book.newest_acknowledged)
-    };
-    let mut events = BTreeMap::new();
-    let mut is_complete = true;
+    let (mut events, mut complete_after) = (BTreeMap::new(), BTreeMap::new());
     for room in ROOMS {
-        let mut query = format!("/v1/history?namespace={namespace}&room={room}&limit=500");
-        let first_page = query.clone();
-        loop {
-            let read = async || {
-                let status = api::status(node).await.ok_or("no status")?;
-                let group = run.clients.group_of(book);
-                (status
-                    .groups
-                    .get(group)
-                    .is_some_and(|it| it.applied >= newest))
-                .then_some(())
-                .ok_or("the node lags")?;
-                get(node, &query).await
-            };
-            let page = run.until("P1", read).await;
-            is_complete &= page["complete"] == true;
-            for event in page["events"].as_array().into_iter().flatten() {
-                let at = run.clients.books.borrow_mut()[book].position(event["offset"].as_str());
-                events.insert(
-                    at,
-                    event["args"]
-                        .as_array()
-                        .and_then(|args| payload::check(args)),
-                );
-            }
-            if page["more"] != true {
-                break;
-            }
-            query = format!(
-                "{first_page}&after={}",
-                page["offset"].as_str().unwrap_or_default()
-            );
+        let (listed, is_complete) = history(run, node, (book, room), None).await;
+        let position =
+            |event: &Value| run.clients.books.borrow_mut()[book].position(event["offset"].as_str());
+        for event in &listed {
+            let arguments = event["args"].as_array();
+            events.insert(position(event), arguments.and_then(|it| payload::check(it)));
+        }
+        // Retention leaves gaps, so an incomplete history is read again from one of its events.
+        if is_complete {
+            complete_after.insert(room, Offset::default());
+        } else if let Some(start) = pick(&listed)
+            && let (later, true) = history(run, node, (book, room), Some(&start)).await
+            && listed.ends_with(&later)
+        {
+            complete_after.insert(room, position(&start));
         }
     }
     let book = &mut run.clients.books.borrow_mut()[book];
-    if !is_complete && run.cluster.setup.retention == Retention::Everything && book.is_exact {
+    let is_complete = |room: &&str| complete_after.get(room) == Some(&Offset::default());
+    let keeps_all = run.cluster.setup.retention == Retention::Everything && book.is_exact;
+    if keeps_all && !ROOMS.iter().all(is_complete) {
+        let (namespace, name) = (&book.namespace, &node.name);
         fail(
             "P6",
-            format!("the history of {namespace} at {} is incomplete", node.name),
+            format!("the history of {namespace} at {name} is incomplete"),
         );
     }
-    book.check_history(&node.name, is_complete, events);
+    book.check_history(&node.name, &complete_after, events);
+}
+
+/// Reads the events of a room after an event, and whether the node says that none is missing.
+async fn history(
+    run: &Run,
+    node: &Node,
+    (book, room): (usize, &str),
+    after: Option<&Value>,
+) -> (Vec<Value>, bool) {
+    let namespace = &run.clients.namespaces()[book];
+    let group = run.clients.group_of(book);
+    let newest = run.clients.newest_acknowledged()[group];
+    let start = |at: &Value| format!("&after={}", at["offset"].as_str().unwrap_or_default());
+    let (mut events, mut is_complete) = (Vec::new(), true);
+    let mut after = after.map(start).unwrap_or_default();
+    loop {
+        let query = format!("/v1/history?namespace={namespace}&room={room}&limit=500{after}");
+        let read = async || {
+            let status = api::status(node).await.ok_or("no status")?;
+            let is_current = status
+                .groups
+                .get(group)
+                .is_some_and(|it| it.applied >= newest);
+            is_current.then_some(()).ok_or("the node lags")?;
+            get(node, &query).await
+        };
+        let page = run.until("P1", read).await;
+        is_complete &= page["complete"] == true;
+        events.extend(page["events"].as_array().into_iter().flatten().cloned());
+        if page["more"] != true {
+            return (events, is_complete);
+        }
+        after = start(&page);
+    }
 }
 
 /// All nodes reach the same state.
@@ -175,22 +184,4 @@ async fn replicas_agree(run: &Run) -> Result<(), String> {
     (states.len() == 1)
         .then_some(())
         .ok_or(format!("the nodes have the states {states:?}"))
-}
-
-/// After its clients have left, a node has only the tasks that its groups and peers need.
-fn is_at_baseline(run: &Run) -> Result<(), String> {
-    let (groups, nodes) = (run.cluster.setup.groups as usize, run.cluster.nodes());
-    let tasks_max = 35 + 12 * groups + (nodes.len() - 1) * (30 + 5 * groups);
-    for node in &nodes {
-        let connections = network::connection_count(node.host.get(), CLIENTS);
-        let tasks = node.process().map_or(0, |process| process.task_count());
-        if connections > 0 || tasks > tasks_max {
-            let name = &node.name;
-            return Err(format!(
-                "{name} has {connections} client connections and {tasks} tasks; \
-                 expected: none and at most {tasks_max}"
-            ));
-        }
-    }
-    Ok(())
 }

@@ -1,4 +1,4 @@
-//! Checks P10 on a node that is cut off from all other nodes.
+//! Checks P10 on a node that is cut off from the majority.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -13,8 +13,8 @@ use crate::world::{clock, fail, reached};
 /// The longest lease in any plan, and a margin.
 const LEASE_MAX: Duration = Duration::from_secs(7);
 
-/// Watches a node for the duration of its isolation.
-pub(crate) async fn watch_isolated(run: &Run, node: &Node, time: Duration) {
+/// Watches a node for the duration of its isolation. Its side of the partition has `side` members.
+pub(crate) async fn watch_isolated(run: &Run, node: &Node, side: usize, time: Duration) {
     let (began, host) = (clock::now(), node.host.get());
     // The partition does not cover nodes that get an address later.
     let (hosts, process) = (run.cluster.hosts(), node.process());
@@ -22,7 +22,9 @@ pub(crate) async fn watch_isolated(run: &Run, node: &Node, time: Duration) {
         || node.process().as_ref().map(Rc::as_ptr) == process.as_ref().map(Rc::as_ptr);
     let is_unchanged = || run.cluster.hosts() == hosts && is_same_process();
     let status = api::status(node).await;
-    if status.is_some_and(|status| !node.is_member() || api::voter_count(&status) > 1) {
+    // A removal can turn several members into a majority.
+    let is_minority = |voters| 2 * side <= voters && (side <= 1 || !run.operator.is_removing());
+    if status.is_some_and(|status| is_minority(api::voter_count(&status))) {
         run.clients.isolated.borrow_mut().insert(host, clock::now());
         while clock::now() < began + time && is_unchanged() {
             sleep(Duration::from_millis(50)).await;

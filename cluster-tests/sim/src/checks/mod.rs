@@ -2,10 +2,14 @@
 //!
 //! - `end`: what must hold after all faults have ended.
 //! - `log`: what a node must never write to its log.
+//! - `majority`: the other members while one node has a fault.
 //! - `minority`: a node that is cut off.
 //! - `monitor`: replicas and `status`, throughout the run.
+//! - `resources`: connections, tasks and memory at the end.
 
 pub(crate) mod end;
 pub(crate) mod log;
+pub(crate) mod majority;
 pub(crate) mod minority;
 pub(crate) mod monitor;
+mod resources;

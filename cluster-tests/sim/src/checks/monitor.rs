@@ -90,9 +90,10 @@ impl Monitor {
     }
 }
 
-/// Whether a node is down or reports that it is not ready.
+/// Whether a node is down, is paused or reports that it is not ready.
 fn is_unwell(node: &Node, status: Option<&NodeReport>) -> bool {
-    status.map_or(node.process().is_none(), |status| !status.ready)
+    let is_silent = node.process().is_none_or(|process| process.is_paused());
+    status.map_or(is_silent, |status| !status.ready)
 }
 
 async fn check_reported(run: &Run, unwell: &Node) {

@@ -87,8 +87,8 @@ impl Book {
     }
 
     /// Starts a new record with the events of a backup. After `recover`, it is unknown which events
-    /// the backup has.
-    pub(super) fn restored(&mut self, through: u64, is_exact: bool) {
+    /// after the entry `applied` the backup has.
+    pub(super) fn restored(&mut self, through: u64, applied: Option<u64>) {
         for subscriber in &self.subscribers {
             self.oracle.fresh(*subscriber, "");
         }
@@ -97,13 +97,15 @@ impl Book {
             .for_each(|missing| fail("P4", missing));
         let old = std::mem::replace(self, Self::new(self.namespace.clone()));
         (self.restored_through, self.next_seq) = (Some(through), old.next_seq);
-        (self.events, self.is_exact) = (old.events, is_exact);
+        (self.events, self.is_exact) = (old.events, applied.is_none());
         for (id, (target, _)) in &self.events {
             self.oracle.sent(*id, target.clone());
         }
         for (id, (_, outcome)) in self.events.clone() {
             match outcome {
-                Outcome::Acked(_) if !is_exact => self.settled(id, Outcome::Unknown),
+                Outcome::Acked(at) if applied.is_some_and(|last| at.index > last.min(through)) => {
+                    self.settled(id, Outcome::Unknown);
+                }
                 Outcome::Acked(at) if at.index > through => self.settled(id, Outcome::Refused),
                 outcome => self.settled(id, outcome),
             }
@@ -142,11 +144,12 @@ impl Book {
         (report.lost > 0).then(|| format!("in {}, events are missing\n{examples}", self.namespace))
     }
 
-    /// Checks a node's history. A complete history must have every acknowledged event.
+    /// Checks a node's history. It must have every acknowledged event of each room after the given
+    /// position.
     pub(crate) fn check_history(
         &mut self,
         node: &str,
-        is_complete: bool,
+        complete_after: &BTreeMap<&str, Offset>,
         events: BTreeMap<Offset, Option<EventId>>,
     ) {
         let reader = self.subscriber(&format!("the history at {node}"));
@@ -161,15 +164,15 @@ impl Book {
             }
         }
         self.missing();
-        let acknowledged = self
-            .events
-            .iter()
-            .filter_map(|(id, (_, outcome))| match outcome {
-                Outcome::Acked(at) => Some((*id, *at)),
-                _ => None,
-            });
-        let mut lost = acknowledged.filter(|(id, at)| events.get(at) != Some(&Some(*id)));
-        if let Some((id, at)) = lost.next().filter(|_| is_complete) {
+        let required = self.events.iter().filter_map(|(id, (target, outcome))| {
+            let Outcome::Acked(at) = outcome else {
+                return None;
+            };
+            let is_retained = |room: &String| complete_after.get(&**room).is_some_and(|it| it < at);
+            target.rooms.iter().any(is_retained).then_some((*id, *at))
+        });
+        let mut lost = required.filter(|(id, at)| events.get(at) != Some(&Some(*id)));
+        if let Some((id, at)) = lost.next() {
             fail(
                 "P1",
                 format!(

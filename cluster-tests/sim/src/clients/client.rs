@@ -11,7 +11,7 @@ use super::link::{Link, Transport};
 use super::session::Session;
 use super::{Order, Phase, Seat};
 use crate::run::Run;
-use crate::world::{clock, fail, pick, random_ms};
+use crate::world::{clock, fail, fired, pick, random_ms};
 
 /// The ping interval plus the ping timeout.
 const SILENCE_MAX: Duration = Duration::from_millis(11_500);
@@ -49,7 +49,7 @@ pub(super) async fn run(run: &'static Run, seat: Rc<Seat>) {
     };
     while run.clients.phase.get() != Phase::Leaving && !client.seat.has_vanished.get() {
         let was_calm = run.is_calm.get();
-        if let Err(error) = client.connection(Link::open(&run.cluster, transport)).await {
+        if let Err(error) = client.connection(Link::open(run, transport)).await {
             if was_calm {
                 let name = &client.seat.name;
                 fail(
@@ -108,6 +108,7 @@ impl Client {
                 Some(Order::StopReading(time)) => sleep(time).await,
                 Some(Order::Reconnect(time)) => self.storm_until = clock::now() + time,
                 Some(Order::ConnectAgain) if self.session.is_connected() => {
+                    fired("duplicate connection");
                     self.abandoned = Some(link);
                     return Ok(());
                 }

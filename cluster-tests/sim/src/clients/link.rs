@@ -15,7 +15,7 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::{WebSocketStream, client_async};
 
 use crate::api::{Failure, request};
-use crate::cluster::Cluster;
+use crate::run::Run;
 use crate::world::random_ms;
 
 const PATH: &str = "/socket.io/?EIO=4&roomcast=1";
@@ -26,7 +26,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 type WebSocket = WebSocketStream<TcpStream>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Transport {
+pub(crate) enum Transport {
     WebSocket,
     Polling,
     /// Long-polling, and an upgrade to WebSocket at a random time.
@@ -34,10 +34,10 @@ pub(super) enum Transport {
 }
 
 /// Dropping it closes the connection without a goodbye.
-pub(super) struct Link {
+pub(crate) struct Link {
     /// Ends with the error that closed the connection. It holds only one packet, so a client that
     /// does not read stops its transport.
-    pub(super) incoming: mpsc::Receiver<Result<String, String>>,
+    pub(crate) incoming: mpsc::Receiver<Result<String, String>>,
     /// The node at the other end of the WebSocket, if there is one.
     pub(super) node: Rc<Cell<Option<IpAddr>>>,
     outgoing: mpsc::Sender<String>,
@@ -45,18 +45,18 @@ pub(super) struct Link {
 }
 
 struct Pump {
-    cluster: &'static Cluster,
+    run: &'static Run,
     incoming: mpsc::Sender<Result<String, String>>,
     node: Rc<Cell<Option<IpAddr>>>,
 }
 
 impl Link {
-    pub(super) fn open(cluster: &'static Cluster, transport: Transport) -> Self {
+    pub(crate) fn open(run: &'static Run, transport: Transport) -> Self {
         let (sender, incoming) = mpsc::channel(1);
         let (outgoing, mut to_send) = mpsc::channel(QUEUE_MAX);
         let node = Rc::<Cell<_>>::default();
         let pump = Pump {
-            cluster,
+            run,
             incoming: sender,
             node: Rc::clone(&node),
         };
@@ -120,7 +120,7 @@ impl Pump {
     }
 
     fn any_node(&self) -> Result<IpAddr, Failure> {
-        Ok(self.cluster.balance().ok_or("no node is running")?)
+        Ok(self.run.cluster.balance().ok_or("no node is running")?)
     }
 
     async fn open_websocket(&self, query: &str) -> Result<(WebSocket, IpAddr), Failure> {
@@ -146,6 +146,7 @@ impl Pump {
         upgrades: bool,
         to_send: &mut mpsc::Receiver<String>,
     ) -> Result<(WebSocket, IpAddr), Failure> {
+        let is_calm = self.run.is_calm.get();
         let open = timeout(HANDSHAKE_TIMEOUT, self.http("", None)).await??;
         let open: Value = serde_json::from_str(open.get(1..).unwrap_or_default())?;
         let sid = format!("&sid={}", open["sid"].as_str().unwrap_or_default());
@@ -170,12 +171,16 @@ impl Pump {
             }
         };
         let upgrade = async {
-            sleep(random_ms(0..3_000)).await;
-            // After a failed probe, a client keeps polling.
-            if upgrades && let Ok(Ok(probed)) = timeout(HANDSHAKE_TIMEOUT, self.probe(&sid)).await {
-                is_pausing.set(true);
-                pause.notify_one();
-                return Ok(probed);
+            if upgrades {
+                sleep(random_ms(0..if is_calm { 100 } else { 3_000 })).await;
+                let probed = timeout(HANDSHAKE_TIMEOUT, self.probe(&sid)).await;
+                let probed = probed.unwrap_or_else(|elapsed| Err(elapsed.into()));
+                // After a failed probe, a client keeps polling. Without a fault, none may fail.
+                if probed.is_ok() || is_calm {
+                    is_pausing.set(true);
+                    pause.notify_one();
+                    return probed;
+                }
             }
             std::future::pending().await
         };

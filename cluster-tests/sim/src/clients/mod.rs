@@ -7,7 +7,7 @@
 
 pub(crate) mod book;
 mod client;
-mod link;
+pub(crate) mod link;
 mod session;
 
 use std::cell::{Cell, RefCell};
@@ -97,6 +97,17 @@ impl Clients {
         seats.iter().map(|seat| seat.name.clone()).collect()
     }
 
+    pub(crate) fn namespaces(&self) -> Vec<String> {
+        let books = self.books.borrow();
+        books.iter().map(|book| book.namespace.clone()).collect()
+    }
+
+    /// The number of events that the clients have tried to publish.
+    pub(crate) fn event_count(&self) -> usize {
+        let books = self.books.borrow();
+        books.iter().map(|book| book.next_seq() as usize).sum()
+    }
+
     pub(crate) fn group_of(&self, book: usize) -> usize {
         self.groups.borrow()[book]
     }
@@ -110,8 +121,9 @@ impl Clients {
         newest
     }
 
-    /// Records a restore, with the last entry of each group in the backup.
-    pub(crate) fn restored(&self, last_entries: &[u64], is_exact: bool) {
+    /// Records a restore, with the last entry of each group in the backup. After `recover`, only
+    /// the entries up to `applied` are certain.
+    pub(crate) fn restored(&self, last_entries: &[u64], applied: Option<&[u64]>) {
         self.era.update(|era| era + 1);
         for (book, group) in self
             .books
@@ -119,10 +131,8 @@ impl Clients {
             .iter_mut()
             .zip(&*self.groups.borrow())
         {
-            book.restored(
-                last_entries.get(*group).copied().unwrap_or_default(),
-                is_exact,
-            );
+            let of_group = |entries: &[u64]| entries.get(*group).copied().unwrap_or_default();
+            book.restored(of_group(last_entries), applied.map(of_group));
         }
     }
 

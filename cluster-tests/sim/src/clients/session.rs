@@ -40,8 +40,12 @@ pub(super) struct Session {
     run: &'static Run,
     seat: Rc<Seat>,
     is_durable: bool,
+    /// Whether the client has resumed by its name alone, and may receive its events again.
+    expects_repeats: bool,
     /// The socket ID, while the client is connected.
     socket: Option<String>,
+    /// The socket ID of the last connection.
+    last_socket: String,
     pid: Option<String>,
     offset: Option<String>,
     /// The restore after which this client has last connected, and its number in that oracle.
@@ -68,7 +72,9 @@ impl Session {
             run,
             seat,
             is_durable: one_in(4),
+            expects_repeats: false,
             socket: None,
+            last_socket: String::new(),
             pid: None,
             offset: None,
             registration: None,
@@ -108,15 +114,16 @@ impl Session {
             .filter(|_| is_idle && self.has_published_last)
     }
 
-    pub(super) fn connect_packet(&self) -> String {
+    pub(super) fn connect_packet(&mut self) -> String {
         let mut auth = json!({ "identity": self.seat.name });
-        let subscriber = self.is_durable.then(|| "durable".to_owned());
-        for (key, value) in [
-            ("pid", &self.pid),
-            ("offset", &self.offset),
-            ("subscriber", &subscriber),
-        ] {
-            if let Some(value) = value {
+        if self.is_durable {
+            auth["subscriber"] = json!("durable");
+        }
+        // A new process of a durable subscriber knows only its name.
+        let is_by_name = self.is_durable && self.number().is_some() && one_in(4);
+        self.expects_repeats |= is_by_name;
+        for (key, value) in [("pid", &self.pid), ("offset", &self.offset)] {
+            if let Some(value) = value.as_ref().filter(|_| !is_by_name) {
                 auth[key] = json!(value);
             }
         }
@@ -141,7 +148,7 @@ impl Session {
         let number = self.number().expect("the client is registered");
         let may_fail = self.run.cluster.setup.retention == Retention::Short && !self.is_durable;
         if is_after_restore {
-            self.continue_after_restore(number, is_recovered);
+            self.continue_after_restore(number, is_recovered, may_fail);
         } else if self.pid.is_some() && !is_recovered && !may_fail {
             let promise = if packet.text("/resume/reason") == Some("dropped") {
                 "P6"
@@ -160,17 +167,19 @@ impl Session {
             self.received.clear();
             self.position = Offset::default();
         }
+        if std::mem::replace(&mut self.last_socket, socket.clone()) != socket && is_recovered {
+            fail(
+                "P4",
+                format!("{} was recovered under another ID", self.seat.name),
+            );
+        }
         (self.pid, self.socket) = (pid, Some(socket));
         self.make_request(link);
         is_recovered
     }
 
     /// A recovered session has the rooms that it had in the backup. Only the first is certain.
-    fn continue_after_restore(&mut self, number: usize, is_recovered: bool) {
-        if !is_recovered {
-            return reached("session not recovered after a restore");
-        }
-        reached("session recovered after a restore");
+    fn continue_after_restore(&mut self, number: usize, is_recovered: bool, may_fail: bool) {
         let book = self.book();
         let through = book.restored_through.unwrap_or_default();
         let last = self
@@ -178,8 +187,20 @@ impl Session {
             .as_deref()
             .and_then(Offset::parse)
             .unwrap_or_default();
+        let (name, last_position) = (&self.seat.name, Offset { epoch: 0, ..last });
+        if !is_recovered {
+            let has_joined = self
+                .joined
+                .get(ROOMS[0])
+                .is_some_and(|at| *at < last_position);
+            if book.is_exact && !may_fail && has_joined && last.index <= through {
+                let detail = format!("{name} was not recovered at {last}, which is in the backup");
+                fail("P4", detail);
+            }
+            return reached("session not recovered after a restore");
+        }
+        reached("session recovered after a restore");
         if last.index > through {
-            let name = &self.seat.name;
             fail(
                 "P4",
                 format!("{name} was recovered at {last}, but the backup ends at entry {through}"),
@@ -190,10 +211,10 @@ impl Session {
         }
         if let Some(at) = self.joined.get(ROOMS[0]).filter(|at| at.index <= through) {
             book.oracle
-                .joined(number, 0, ROOMS[0], Offset { epoch: 0, ..last }.max(*at));
+                .joined(number, 0, ROOMS[0], last_position.max(*at));
         }
         self.to_join = ROOMS.into();
-        self.position = Offset { epoch: 0, ..last };
+        self.position = last_position;
     }
 
     pub(super) fn disconnected(&mut self) {
@@ -330,6 +351,10 @@ impl Session {
         let Some(id) = arguments.and_then(payload::check) else {
             return self.book().oracle.corrupted(number);
         };
+        if self.expects_repeats && self.received.contains(&id) {
+            return reached("subscriber resumed by its name alone");
+        }
+        self.expects_repeats = false;
         if !self.received.insert(id) {
             fail(
                 "P4 or P12",

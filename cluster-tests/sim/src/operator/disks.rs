@@ -11,41 +11,34 @@ use tokio::time::sleep;
 use super::members::{start_new, try_remove};
 use super::{Claim, members, stop};
 use crate::api;
-use crate::cluster::Node;
+use crate::cluster::{DiskCopy, Node};
 use crate::plan::Step;
 use crate::run::Run;
 use crate::world::disk::Disk;
 use crate::world::process::End;
-use crate::world::{clock, fail, note, one_in, pick};
+use crate::world::{clock, fail, note, one_in, pick, reached};
 
 /// How long an operator waits for a cluster that can lose a disk.
 const PATIENCE: Duration = Duration::from_secs(15);
 
 /// Returns at an instant at which the manual promises that the cluster survives a lost disk: every
-/// member has been ready, no removal is under way, and `status` shows three voters.
-pub(super) async fn until_redundant(run: &Run) -> Option<()> {
+/// member has been ready, no removal is under way, and `status` shows three voters. Returns the
+/// voters.
+pub(super) async fn until_redundant(run: &Run) -> Option<BTreeSet<u64>> {
     let deadline = clock::now() + PATIENCE;
     while clock::now() < deadline && run.cluster.members().len() >= 3 {
         let status = api::status(&*pick(&run.cluster.members())?).await;
         let members = run.cluster.members();
         let ids: BTreeSet<u64> = members.iter().map(|member| member.id.get()).collect();
-        if let Some(status) = status
-            && status
-                .nodes
-                .iter()
-                .map(|node| node.id)
-                .collect::<BTreeSet<_>>()
-                .is_superset(&ids)
-            && status
-                .nodes
-                .iter()
-                .filter(|node| node.votes && ids.contains(&node.id))
-                .count()
-                >= 3
+        let listed = status.map(|status| status.nodes).unwrap_or_default();
+        let voters = listed.iter().filter(|node| node.votes).map(|node| node.id);
+        let voters: BTreeSet<u64> = voters.filter(|id| ids.contains(id)).collect();
+        if voters.len() >= 3
+            && ids.iter().all(|id| listed.iter().any(|it| it.id == *id))
             && members.iter().all(|member| member.is_settled.get())
-            && run.operator.removals.get() == 0
+            && !run.operator.is_removing()
         {
-            return Some(());
+            return Some(voters);
         }
         sleep(Duration::from_millis(100)).await;
     }
@@ -77,12 +70,39 @@ fn is_sole_founder(run: &Run, node: &Node) -> bool {
 pub(super) async fn replace(run: &Run, step: &Step, removes_wrong_node: bool) -> Option<()> {
     let _only_loss = run.operator.lost_disk.lock().await;
     let old = Claim::one(run, step.who, run.cluster.members()).await?;
-    let is_sole_founder = is_sole_founder(run, &old);
-    let _calm = match is_sole_founder {
+    let calm = match is_sole_founder(run, &old) {
         true => Some(until_calm(run).await),
         false => None,
     };
-    until_redundant(run).await?;
+    let voters = until_redundant(run).await?;
+    let mut others = run.cluster.members();
+    others.retain(|member| member.name != old.name);
+    let had_vote = voters.contains(&old.id.get());
+    lose_disk(run, step, old, (had_vote, removes_wrong_node)).await?;
+    drop(calm);
+    // The manual says that `/readyz` of the new node tells when the next node can be stopped.
+    let members = run.cluster.members();
+    let is_member = |node: &Rc<Node>| members.iter().any(|member| Rc::ptr_eq(member, node));
+    let is_as_before = members.len() == 3 && others.len() == 2 && others.iter().all(is_member);
+    if is_as_before
+        && !run.operator.is_removing()
+        && let Some(next) = pick(&others).filter(|next| !is_sole_founder(run, next) && one_in(2))
+        && let Some(next) = Claim::new(next)
+    {
+        reached("disk lost right after a replacement");
+        lose_disk(run, step, next, (true, false)).await;
+    }
+    Some(())
+}
+
+/// Destroys a node's disk, and returns after its replacement is ready.
+async fn lose_disk(
+    run: &Run,
+    step: &Step,
+    old: Claim,
+    (had_vote, removes_wrong_node): (bool, bool),
+) -> Option<()> {
+    let is_sole_founder = is_sole_founder(run, &old);
     note(format!("{} loses its disk", old.name));
     old.is_settled.set(false);
     let hold = stop(
@@ -105,7 +125,13 @@ pub(super) async fn replace(run: &Run, step: &Step, removes_wrong_node: bool) ->
         old.may_end.set(true);
         old.last_end.take();
         drop(hold);
-        until_refused(run, &old).await;
+        let members = run.cluster.members().len();
+        let has_joined = !is_refused(run, &old).await;
+        let is_unchanged = run.cluster.members().len() == members && !run.operator.is_removing();
+        if has_joined && had_vote && is_unchanged {
+            let detail = format!("{} is ready with the ID of a voter", old.name);
+            fail("a lost disk is rejected", detail);
+        }
     }
     let _hold = stop(run, &old, End::Killed).await;
     run.cluster.retire(&old);
@@ -124,15 +150,15 @@ pub(super) async fn replace(run: &Run, step: &Step, removes_wrong_node: bool) ->
 }
 
 /// An empty node under a used ID must refuse to start. If the ID had no vote, it may join instead.
-async fn until_refused(run: &Run, node: &Node) {
+async fn is_refused(run: &Run, node: &Node) -> bool {
     let has_decided = async || {
         let has_refused = matches!(*node.last_end.borrow(), Some(End::Refused(_)));
         match has_refused {
-            true => Ok(()),
-            false => api::ready(node).await,
+            true => Ok(true),
+            false => api::ready(node).await.map(|()| false),
         }
     };
-    run.until("a lost disk is rejected", has_decided).await;
+    run.until("a lost disk is rejected", has_decided).await
 }
 
 async fn start_replacement(run: &Run, old_id: u64, host: IpAddr) {
@@ -147,16 +173,27 @@ async fn start_replacement(run: &Run, old_id: u64, host: IpAddr) {
 
 pub(super) async fn copy(run: &Run, step: &Step) -> Option<()> {
     let node = Claim::one(run, step.who, run.cluster.members()).await?;
-    note(format!(
-        "the operator stops {} and copies its disk",
-        node.name
-    ));
     let status = api::status(&node).await;
-    let hold = stop(run, &node, End::Stopped).await;
-    let is_of_sole_voter = status.is_none_or(|status| api::voter_count(&status) < 2)
-        || run.operator.removals.get() > 0;
-    node.copy
-        .replace(Some((node.disk()?.image(), is_of_sole_voter)));
+    let is_of_running_node = one_in(2);
+    let hold = if is_of_running_node {
+        note(format!(
+            "the operator takes a snapshot of the volume of {}",
+            node.name
+        ));
+        None
+    } else {
+        note(format!(
+            "the operator stops {} and copies its disk",
+            node.name
+        ));
+        Some(stop(run, &node, End::Stopped).await)
+    };
+    node.copy.replace(Some(DiskCopy {
+        image: node.disk()?.image(),
+        is_of_sole_voter: status.is_none_or(|status| api::voter_count(&status) < 2)
+            || run.operator.is_removing(),
+        is_of_running_node,
+    }));
     drop(hold);
     run.until_ready(&node).await;
     Some(())
@@ -167,7 +204,11 @@ pub(super) async fn put_back(run: &Run, step: &Step, keeps_inodes: bool) -> Opti
     let mut copied = run.cluster.members();
     copied.retain(|member| member.copy.borrow().is_some());
     let node = Claim::one(run, step.who, copied).await?;
-    let (image, is_of_sole_voter) = node.copy.borrow().clone()?;
+    let DiskCopy {
+        image,
+        is_of_sole_voter,
+        is_of_running_node,
+    } = node.copy.borrow().clone()?;
     // Such a copy waits for every address in its configuration.
     let is_vacant = |host: &IpAddr| {
         run.cluster
@@ -198,6 +239,9 @@ pub(super) async fn put_back(run: &Run, step: &Step, keeps_inodes: bool) -> Opti
         },
         node.name
     ));
+    if keeps_inodes && is_of_running_node {
+        reached("snapshot of a running node rolled back");
+    }
     disk.write_image(if keeps_inodes { image } else { image.copied() });
     drop(hold);
     run.until_ready(&node).await;
@@ -252,6 +296,12 @@ pub(super) async fn bootstrap_twice(run: &Run) -> Option<()> {
             "the younger of two clusters reports no problem",
         );
     }
+    let older = members.iter().find(|it| !Rc::ptr_eq(it, &founder))?;
+    let says_so = async || match api::problems(older).await {
+        Some(problems) if !problems.is_empty() => Ok(()),
+        _ => Err("the older of two clusters reports no problem".to_owned()),
+    };
+    run.until("honest status", says_so).await;
     let _hold = stop(run, &founder, End::Killed).await;
     run.cluster.retire(&founder);
     start_replacement(run, old_id, founder.host.get()).await;

@@ -37,15 +37,21 @@ pub(crate) struct Operator {
     at_work: Cell<u32>,
 }
 
+impl Operator {
+    pub(crate) fn is_removing(&self) -> bool {
+        self.removals.get() > 0
+    }
+}
+
 /// Performs an operation, unless the cluster has no node that it could apply to.
 pub(crate) async fn perform(run: &Run, operation: Operation, step: &Step) {
-    use Operation::{BackUpAndRestore, BootstrapTwice, LoseMajority, Upgrade};
+    use Operation::{BackUpAndRestore, BootstrapTwice, LoseMajority};
     let operator = &run.operator;
     let _turn = match operation {
-        BackUpAndRestore | LoseMajority | BootstrapTwice | Upgrade => {
-            Err(operator.cluster.write().await)
-        }
-        _ => Ok(operator.cluster.read().await),
+        // It takes the write lock after its backup.
+        BackUpAndRestore => (None, None),
+        LoseMajority | BootstrapTwice => (None, Some(operator.cluster.write().await)),
+        _ => (Some(operator.cluster.read().await), None),
     };
     if operator.at_work.replace(operator.at_work.get() + 1) > 0 {
         reached("two operators at once");
@@ -66,7 +72,7 @@ pub(crate) async fn perform(run: &Run, operation: Operation, step: &Step) {
         Operation::TransferLeader => routine::transfer_leader(run).await,
         Operation::Snapshot => routine::snapshot(run, step).await,
         Operation::ChangeSettings => routine::change_settings(run, step).await,
-        Upgrade => routine::upgrade(run).await,
+        Operation::Upgrade => routine::upgrade(run).await,
         BackUpAndRestore => restore::back_up_and_restore(run, step).await,
         LoseMajority => restore::lose_majority(run, step).await,
     };

@@ -17,17 +17,19 @@ use crate::plan::Step;
 use crate::run::Run;
 use crate::world::disk::Disk;
 use crate::world::process::End;
-use crate::world::{fail, note, pick};
+use crate::world::{clock, fail, note, pick};
 
-const FILE: &str = "cluster.backup";
+const RECOVERED_FILE: &str = "recovered.backup";
 
 pub(super) async fn back_up_and_restore(run: &Run, step: &Step) -> Option<()> {
-    (!run.cluster.was_restored.get()).then_some(())?;
+    run.cluster.restored_at.get().is_none().then_some(())?;
+    let file = format!("{}.backup", run.steps_begun.get());
     let back_up = async || {
         let acknowledged = run.clients.newest_acknowledged();
         let node = pick(&run.cluster.running()).ok_or("no node is running")?;
         let backup = api::post(&node, "/v1/backup", json!({})).await;
-        std::fs::write(FILE, backup.map_err(|error| error.to_string())?).expect("a writable file");
+        let backup = backup.map_err(|error| error.to_string())?;
+        std::fs::write(&file, backup).expect("a writable file");
         // `roomcast backup` verifies the file as it arrives.
         let flags = vec![
             ("node-id", "1".to_owned()),
@@ -37,7 +39,7 @@ pub(super) async fn back_up_and_restore(run: &Run, step: &Step) -> Option<()> {
             flags,
             vec![("data-dir", format!("{}/data", Disk::new().root.display()))],
         ];
-        let output = restore(flags.concat())
+        let output = restore(&file, flags.concat())
             .await
             .map_err(|error| error.to_string())?;
         note(format!("the operator has a backup from {}", node.name));
@@ -54,13 +56,15 @@ pub(super) async fn back_up_and_restore(run: &Run, step: &Step) -> Option<()> {
         }
     }
     sleep(Duration::from_millis(step.for_ms)).await;
+    let _turn = run.operator.cluster.write().await;
+    run.cluster.restored_at.get().is_none().then_some(())?;
     let holds = stop_all(run, &run.cluster.members()).await;
-    restore_all(run, holds, true).await
+    restore_all(run, holds, &file, None).await
 }
 
 /// The cluster must not serve without a majority, and must say so.
 pub(super) async fn lose_majority(run: &Run, step: &Step) -> Option<()> {
-    (!run.cluster.was_restored.get()).then_some(())?;
+    run.cluster.restored_at.get().is_none().then_some(())?;
     until_redundant(run).await?;
     let survivor = Claim::one(run, step.who, run.cluster.members()).await?;
     let mut lost = run.cluster.members();
@@ -75,6 +79,9 @@ pub(super) async fn lose_majority(run: &Run, step: &Step) -> Option<()> {
         _ => Err("the last member is ready or reports no problem".to_owned()),
     };
     run.until("P10", says_so).await;
+    let status = async || api::status(&survivor).await.ok_or("no status".to_owned());
+    let groups = run.until("liveness", status).await.groups;
+    let applied: Vec<u64> = groups.iter().map(|group| group.applied).collect();
     holds.push(stop(run, &survivor, End::Killed).await);
     let data_dir = format!("{}/data", survivor.disk()?.root.display());
     let arguments = [
@@ -82,23 +89,29 @@ pub(super) async fn lose_majority(run: &Run, step: &Step) -> Option<()> {
         &data_dir,
         "--accept-missing-events",
         "--to",
-        FILE,
+        RECOVERED_FILE,
     ];
     if let Err(error) = command("recover", arguments.map(str::to_owned).into()).await {
         fail("recovery", format!("roomcast recover fails: {error}"));
     }
-    restore_all(run, holds, false).await
+    restore_all(run, holds, RECOVERED_FILE, Some(&applied)).await
 }
 
 async fn stop_all(run: &Run, nodes: &[Rc<Node>]) -> Vec<Hold> {
     futures_util::future::join_all(nodes.iter().map(|node| stop(run, node, End::Killed))).await
 }
 
-/// Restores every member on a new disk, and starts it.
-async fn restore_all(run: &Run, holds: Vec<Hold>, is_exact: bool) -> Option<()> {
+/// Restores every member on a new disk, and starts it. After `recover`, `applied` has the last
+/// entry of each group that the surviving node had applied.
+async fn restore_all(
+    run: &Run,
+    holds: Vec<Hold>,
+    file: &str,
+    applied: Option<&[u64]>,
+) -> Option<()> {
     let (cluster, members) = (&run.cluster, run.cluster.members());
     note("the operator restores all members");
-    cluster.was_restored.set(true);
+    cluster.restored_at.set(Some(clock::now()));
     cluster
         .founders
         .replace(members.iter().map(|member| member.host.get()).collect());
@@ -107,14 +120,14 @@ async fn restore_all(run: &Run, holds: Vec<Hold>, is_exact: bool) -> Option<()> 
         member.knows_no_peers.set(false);
         member.copy.take();
         member.disk.replace(Some(Disk::new()));
-        match restore(cluster.identity_flags(member)).await {
+        match restore(file, cluster.identity_flags(member)).await {
             Ok(printed) => output = printed,
             Err(error) => fail("recovery", format!("roomcast restore fails: {error}")),
         }
         // The machine may lose power at any time after the command has returned.
         member.disk()?.lose_power();
     }
-    run.clients.restored(&last_entries(&output), is_exact);
+    run.clients.restored(&last_entries(&output), applied);
     drop(holds);
     restart_stranded_gateways(run).await;
     for node in cluster.nodes() {
@@ -134,9 +147,9 @@ async fn restore_all(run: &Run, holds: Vec<Hold>, is_exact: bool) -> Option<()> 
     Some(())
 }
 
-async fn restore(mut flags: Flags) -> Result<String, Failure> {
+async fn restore(file: &str, mut flags: Flags) -> Result<String, Failure> {
     flags.extend([
-        ("from", FILE.to_owned()),
+        ("from", file.to_owned()),
         ("new-cluster", "0123456789abcdef".to_owned()),
     ]);
     command(

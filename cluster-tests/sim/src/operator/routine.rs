@@ -12,7 +12,7 @@ use crate::api;
 use crate::plan::{Step, Who};
 use crate::run::Run;
 use crate::world::process::End;
-use crate::world::{note, one_in, pick, random};
+use crate::world::{has_reached, note, one_in, pick, random};
 
 const GATEWAYS_MAX: usize = 3;
 const NEWEST_FEATURE_LEVEL: u64 = 4;
@@ -70,11 +70,12 @@ pub(super) async fn transfer_leader(run: &Run) -> Option<()> {
 }
 
 pub(super) async fn snapshot(run: &Run, step: &Step) -> Option<()> {
-    for node in run.choose(step.who, run.cluster.members()).await {
+    let nodes = run.choose(step.who, run.cluster.members()).await;
+    for node in &nodes {
         note(format!("the operator takes a snapshot on {}", node.name));
-        api::post(&node, "/v1/snapshot", json!({})).await.ok()?;
+        api::post(node, "/v1/snapshot", json!({})).await.ok()?;
     }
-    Some(())
+    nodes.first().map(drop)
 }
 
 /// Changes the configuration of some nodes. The others get it when they restart.
@@ -84,22 +85,41 @@ pub(super) async fn change_settings(run: &Run, step: &Step) -> Option<()> {
     run.cluster
         .settings
         .replace(vec![("lease", lease), ("rooms-per-socket-max", rooms)]);
-    for node in run.choose(step.who, run.cluster.nodes()).await {
-        run.cluster.write_config(&node);
+    let nodes = run.choose(step.who, run.cluster.nodes()).await;
+    for node in &nodes {
+        run.cluster.write_config(node);
         node.signal(SignalKind::hangup());
     }
-    Some(())
+    nodes.first().map(drop)
 }
 
+/// Upgrades one node at a time, while other operators work on other nodes.
 pub(super) async fn upgrade(run: &Run) -> Option<()> {
     let level = run.cluster.feature_level.replace(NEWEST_FEATURE_LEVEL);
     (level < NEWEST_FEATURE_LEVEL).then_some(())?;
-    for node in run.cluster.nodes() {
+    loop {
+        let mut old = run.cluster.nodes();
+        old.retain(|node| node.feature_level.get() < NEWEST_FEATURE_LEVEL);
+        if old.is_empty() {
+            break;
+        }
+        // A node of the old version must have joined before the level rises.
+        let have_joined = old.iter().all(|node| node.is_settled.get());
+        let free = Claim::one(run, Who::Any, old).await;
+        let Some(node) = free.filter(|_| have_joined) else {
+            sleep(Duration::from_millis(200)).await;
+            continue;
+        };
         note(format!("the operator upgrades {}", node.name));
         let hold = stop(run, &node, End::Stopped).await;
         node.feature_level.set(NEWEST_FEATURE_LEVEL);
         drop(hold);
         run.until_ready(&node).await;
     }
+    let is_raised = async || match has_reached("feature level raised") {
+        true => Ok(()),
+        false => Err("all nodes are upgraded, but the feature level is not raised".to_owned()),
+    };
+    run.until("rolling update", is_raised).await;
     Some(())
 }

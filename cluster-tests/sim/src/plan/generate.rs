@@ -29,6 +29,9 @@ pub(crate) fn generate(seed: u64) -> Plan {
         }
     }
     add_prerequisites(rng, &setup, &mut steps);
+    if rng.random_ratio(1, 12) {
+        begin_with_outage(rng, &mut steps);
+    }
     steps.sort_by_key(|step| step.at_ms);
     Plan {
         about: String::new(),
@@ -60,6 +63,7 @@ fn setup(rng: &mut StdRng) -> Setup {
         feature_level: of(rng, &[3, 4, 4]),
         retention: of(rng, &[Everything, Everything, Unacknowledged, Short]),
         snapshot_every_entries: of(rng, &[100, 100, 100_000]),
+        snapshots_eagerly: rng.random_ratio(1, 3),
         log_segment_bytes: of(rng, &[8 << 10, 32 << 10, 256 << 10]),
         log_cache_bytes: of(rng, &[0, 16 << 10, 1 << 20]),
         outbox_frames: of(rng, &[16, 16, 4096]),
@@ -103,6 +107,22 @@ fn add_prerequisites(rng: &mut StdRng, setup: &Setup, steps: &mut Vec<Step>) {
     }
     let needs_copy = [Operation::PutBackCopy, Operation::RollBackDisk].map(Action::Operation);
     if steps.iter().any(|step| needs_copy.contains(&step.action)) {
-        add(Operation::CopyDisk, steps, 1_000);
+        add(
+            Operation::CopyDisk,
+            steps,
+            if setup.founders == 1 { 1_000 } else { 8_000 },
+        );
     }
+}
+
+/// Begins with one long fault that nothing overlaps with, so that a failover can be demanded.
+fn begin_with_outage(rng: &mut StdRng, steps: &mut Vec<Step>) {
+    const OUTAGE_MS: u64 = 12_500;
+    steps.iter_mut().for_each(|step| step.at_ms += OUTAGE_MS);
+    steps.push(Step {
+        at_ms: 0,
+        action: Action::Fault(of(rng, &Fault::NEED_FAILOVER)),
+        who: of(rng, &[Who::Leader, Who::Leader, Who::Any]),
+        for_ms: OUTAGE_MS,
+    });
 }

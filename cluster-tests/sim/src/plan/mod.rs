@@ -36,6 +36,9 @@ pub(crate) struct Setup {
     pub(crate) feature_level: u64,
     pub(crate) retention: Retention,
     pub(crate) snapshot_every_entries: u64,
+    /// Whether nodes take snapshots much more often than their settings allow, and send them
+    /// slowly.
+    pub(crate) snapshots_eagerly: bool,
     pub(crate) log_segment_bytes: u64,
     pub(crate) log_cache_bytes: u64,
     pub(crate) outbox_frames: u64,
@@ -62,6 +65,7 @@ impl Default for Setup {
             feature_level: 4,
             retention: Retention::Everything,
             snapshot_every_entries: 100,
+            snapshots_eagerly: false,
             log_segment_bytes: 64 << 10,
             log_cache_bytes: 1 << 20,
             outbox_frames: 64,
@@ -202,6 +206,19 @@ listed! {
         /// Beyond the manual: starts a sole founder on an empty disk while all others are down.
         BootstrapTwice,
     }
+}
+
+impl Fault {
+    /// The faults of one node that must not keep the other members from serving.
+    pub(crate) const NEED_FAILOVER: [Self; 7] = [
+        Self::Kill,
+        Self::PowerLoss,
+        Self::Pause,
+        Self::FullDisk,
+        Self::HungDisk,
+        Self::Partition,
+        Self::OneWayPartition,
+    ];
 }
 
 impl Action {

@@ -15,7 +15,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::process::{self, End};
-use super::{fail, files, fired, note, one_in, random, random_ms, reached, threads};
+use super::{fail, files, fired, heap, note, one_in, random, random_ms, reached, threads};
 
 const SECTOR_BYTES: u64 = 512;
 /// The free space of a disk without a fault.
@@ -118,7 +118,7 @@ impl Content {
             }
             Change::Write(offset, bytes) => {
                 let (start, end) = (*offset as usize, *offset as usize + bytes.len());
-                self.bytes.resize(self.bytes.len().max(end), 0);
+                heap::uncounted(|| self.bytes.resize(self.bytes.len().max(end), 0));
                 self.bytes[start..end].copy_from_slice(bytes);
                 self.len = self.len.max(end as u64);
             }
@@ -231,7 +231,7 @@ impl Disk {
         disk
     }
 
-    /// The content of a disk that no process uses.
+    /// The content of a disk, including what has not been synced.
     pub(crate) fn image(&self) -> Image {
         let mut image = self.image.borrow().clone();
         image.sync_all();
@@ -343,12 +343,12 @@ impl Disk {
         match self.trap.take() {
             Some((0, Trap::End(end))) => {
                 note(format!("{} ends at its call of {call}", process.name));
-                reached("crash at a call to the disk");
+                fired("crash at disk call");
                 process.end(end);
             }
             Some((0, Trap::Error)) => {
                 note(format!("{} gets an I/O error from {call}", process.name));
-                fired("I/O error");
+                fired("disk error");
                 process.had_disk_error.set(true);
                 return Err(libc::EIO);
             }

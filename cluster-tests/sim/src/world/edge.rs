@@ -13,6 +13,9 @@ use tokio::sync::Notify;
 use super::process::{self, End, Process};
 use super::{network, plan, threads};
 
+/// Small enough that a transfer has several chunks.
+const SNAPSHOT_CHUNK_BYTES: u64 = 512;
+
 pub(super) struct Edge;
 
 fn caller() -> Rc<Process> {
@@ -52,9 +55,17 @@ impl Simulator for Edge {
     }
 
     fn tuned(&self, name: &'static str, value: u64) -> u64 {
+        let eagerly = |small| match plan().setup.snapshots_eagerly {
+            true => small,
+            false => value,
+        };
         value.min(match name {
+            "snapshot_entries" => eagerly(20),
+            "snapshot_check_ms" => eagerly(300),
+            "transfer_rate" => eagerly(64 << 10),
             "log_segment_bytes" => plan().setup.log_segment_bytes,
             "log_cache_bytes" => plan().setup.log_cache_bytes,
+            "snapshot_chunk_bytes" => SNAPSHOT_CHUNK_BYTES,
             "feature_level" => caller().feature_level,
             _ => panic!("unknown limit: {name}"),
         })

@@ -6,6 +6,7 @@
 //! - `disk`: which data is durable, and disk faults.
 //! - `edge`: the node's interface to this world.
 //! - `files`: the file system calls of libc.
+//! - `heap`: the memory that each process holds.
 //! - `network`: TCP connections, partitions and backpressure.
 //! - `observe`: the nodes' logs, metrics and panics.
 //! - `process`: one run of a node.
@@ -16,6 +17,7 @@ pub(crate) mod clock;
 pub(crate) mod disk;
 mod edge;
 mod files;
+mod heap;
 pub(crate) mod network;
 mod observe;
 pub(crate) mod process;
@@ -53,6 +55,7 @@ pub(crate) fn enter(plan: &'static Plan) {
     RNG.set(StdRng::seed_from_u64(plan.seed));
     IS_ACTIVE.set(true);
     system::skip_calibration();
+    heap::allocate_shared_tables();
     clock::start();
     observe::install();
     roomcast_base::edge::install(&edge::Edge);
@@ -136,6 +139,10 @@ pub(crate) fn fired(kind: &str) {
 pub(crate) fn reached(probe: &str) {
     assert!(crate::probes::exists(probe), "unknown probe: {probe}");
     OUTCOME.with_borrow_mut(|outcome| increment(&mut outcome.probes, probe));
+}
+
+pub(crate) fn has_reached(probe: &str) -> bool {
+    OUTCOME.with_borrow(|outcome| outcome.probes.contains_key(probe))
 }
 
 fn increment(counts: &mut BTreeMap<String, u64>, name: &str) {

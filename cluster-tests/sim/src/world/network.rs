@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 
@@ -17,7 +17,7 @@ use futures_util::FutureExt;
 use roomcast_base::edge::{self, Connection, Port};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::{fail, one_in, plan, process, random, trace};
+use super::{fail, heap, one_in, plan, process, random, trace};
 
 /// One direction of a connection, as its source and its destination.
 type Direction = (SocketAddr, SocketAddr);
@@ -123,7 +123,7 @@ pub(super) fn bind(address: SocketAddr) -> io::Result<edge::TcpListener> {
 
 impl Port for Listener {
     fn accept(&self) -> Pin<Box<dyn Future<Output = io::Result<edge::TcpStream>> + Send + '_>> {
-        Box::pin(async { Stream::wrap(self.1.0.accept().await?.0) })
+        Box::pin(async { Stream::wrap(uncounted(self.1.0.accept()).await?.0) })
     }
 
     fn address(&self) -> SocketAddr {
@@ -137,7 +137,13 @@ pub(super) async fn connect(address: String) -> io::Result<edge::TcpStream> {
         poll_fn(|cx| poll_open(cx, local, remote.ip())).await;
         poll_fn(|cx| poll_open(cx, remote.ip(), local)).await;
     }
-    Stream::wrap(turmoil::net::TcpStream::connect(remote).await?)
+    Stream::wrap(uncounted(turmoil::net::TcpStream::connect(remote)).await?)
+}
+
+/// turmoil keeps some memory of closed connections, which must not count for a node.
+async fn uncounted<T>(call: impl Future<Output = T>) -> T {
+    let mut call = pin!(call);
+    poll_fn(|cx| heap::uncounted(|| call.as_mut().poll(cx))).await
 }
 
 #[derive(Debug)]
@@ -244,7 +250,7 @@ impl AsyncWrite for Stream {
         };
         let bytes = &bytes[..ready!(self.poll_reserve(cx, wanted))];
         trace(bytes);
-        Pin::new(&mut self.inner).poll_write(cx, bytes)
+        heap::uncounted(|| Pin::new(&mut self.inner).poll_write(cx, bytes))
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {

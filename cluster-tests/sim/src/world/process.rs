@@ -14,7 +14,7 @@ use tokio::signal::unix::SignalKind;
 use tokio::sync::Notify;
 
 use super::disk::Disk;
-use super::{clock, files, network, observe, threads};
+use super::{clock, files, heap, network, observe, threads};
 
 /// Why a process has ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,6 +53,7 @@ pub(crate) struct Process {
     pub(crate) host: IpAddr,
     pub(crate) disk: Option<Rc<Disk>>,
     pub(crate) feature_level: u64,
+    pub(crate) started_at: Duration,
     pub(crate) wall_offset_ms: Cell<i64>,
     /// The last error in the node's log.
     pub(crate) last_error: RefCell<String>,
@@ -62,6 +63,7 @@ pub(crate) struct Process {
     pub(super) manual_clock: Cell<Option<Duration>>,
     pub(super) recorder: Box<dyn metrics::Recorder>,
     pub(super) metrics: Metrics,
+    pub(super) heap: heap::Account,
     main: RefCell<Option<Main>>,
     runtime: OnceCell<Handle>,
     signals: RefCell<BTreeMap<i32, Arc<Notify>>>,
@@ -109,12 +111,14 @@ impl Process {
             host,
             disk,
             feature_level,
+            started_at: clock::now(),
             wall_offset_ms: Cell::default(),
             last_error: RefCell::default(),
             had_disk_error: Cell::default(),
             manual_clock: Cell::default(),
             recorder: Box::new(recorder),
             metrics,
+            heap: Box::leak(Box::default()),
             main: RefCell::new(Some(main)),
             runtime: OnceCell::new(),
             signals: RefCell::default(),
@@ -162,6 +166,10 @@ impl Process {
         self.runtime
             .get()
             .map_or(0, |it| it.metrics().num_alive_tasks())
+    }
+
+    pub(crate) fn heap_bytes(&self) -> usize {
+        self.heap.load(std::sync::atomic::Ordering::Relaxed)
     }
 
     pub(crate) fn is_paused(&self) -> bool {

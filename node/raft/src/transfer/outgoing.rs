@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use roomcast_base::edge;
 use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
@@ -99,7 +100,8 @@ impl Outgoing {
         offset: u64,
     ) -> Result<u64, Status> {
         let file = self.file.clone();
-        let data = blocking(move || file.read(offset, SNAPSHOT_CHUNK_BYTES)).await;
+        let size = edge::tuned("snapshot_chunk_bytes", SNAPSHOT_CHUNK_BYTES as u64) as usize;
+        let data = blocking(move || file.read(offset, size)).await;
         let data = data.map_err(|e| Status::internal(format!("cannot read the snapshot: {e}")))?;
         let len = data.len();
         self.peers.bulk.take(len).await;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use roomcast_base::edge;
 use roomcast_core::ids::GroupId;
 use roomcast_core::limits;
 use roomcast_proto::kept;
@@ -82,7 +83,8 @@ impl Activity {
 
 /// Runs until the node stops. A snapshot is due after `every_entries` entries.
 pub(crate) async fn run(adapter: Arc<Adapter>, every_entries: u64) {
-    let mut every = tokio::time::interval(CHECK_INTERVAL);
+    let check_ms = edge::tuned("snapshot_check_ms", CHECK_INTERVAL.as_millis() as u64);
+    let mut every = tokio::time::interval(Duration::from_millis(check_ms));
     let mut snapshots = vec![Snapshots::default(); adapter.groups().len()];
     let mut activity = Activity::new();
     loop {
