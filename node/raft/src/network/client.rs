@@ -31,6 +31,7 @@ use crate::network::convert::{
     append_to_wire, log_id_to_wire, outcome_from_wire, vote_response_from_wire, vote_to_wire,
 };
 use crate::network::heartbeat::HeartbeatStream;
+use crate::network::lent::lend;
 use crate::peers::{Class, Peers};
 use crate::safety::generation::Generations;
 use crate::settings::APPEND_TIMEOUT;
@@ -232,6 +233,7 @@ impl GroupClient {
         if Pin::new(&mut input).peek().await.is_none() {
             return Ok(stream::empty().boxed());
         }
+        let (loan, input) = lend(input);
         let requests = input.map(move |request| {
             sender.sent(&request);
             pb::AppendRequest {
@@ -245,12 +247,12 @@ impl GroupClient {
         let opened = pending.wait(client.append(requests)).await;
         let opened = opened.ok_or_else(|| unreachable("the append timed out"))?;
         let responses = opened.map_err(|status| self.failed(&status))?.into_inner();
-        let responses = stream::unfold(Some(responses), move |responses| {
+        let responses = stream::unfold(Some((responses, loan)), move |call| {
             let pending = pending.clone();
             async move {
-                let mut responses = responses?;
+                let (mut responses, loan) = call?;
                 let response = self.next_response(&mut responses, &pending).await?;
-                let rest = matches!(response, Ok(Ok(_))).then_some(responses);
+                let rest = matches!(response, Ok(Ok(_))).then_some((responses, loan));
                 Some((response, rest))
             }
         });
