@@ -21,10 +21,6 @@ pub(crate) async fn check(run: &'static Run) {
     }
     run.clients.phase.set(Phase::Finishing);
     run.until("liveness", async || clients_are_idle(run)).await;
-    // Without a fault, no connection may break, whichever nodes its requests reach.
-    run.is_calm.set(true);
-    run.clients.order(Order::Probe);
-    run.until("liveness", async || clients_are_idle(run)).await;
     let all_delivered = async || {
         let missing = run
             .clients
@@ -34,6 +30,11 @@ pub(crate) async fn check(run: &'static Run) {
             .find_map(|book| book.missing());
         missing.map_or(Ok(()), Err)
     };
+    run.until("P4", all_delivered).await;
+    // Without a fault, no connection may break, whichever nodes its requests reach.
+    run.is_calm.set(true);
+    run.clients.order(Order::Probe);
+    run.until("liveness", async || clients_are_idle(run)).await;
     run.until("P4", all_delivered).await;
     for node in run.cluster.nodes() {
         run.until("P8", async || presence_is_exact(run, &node).await)

@@ -179,6 +179,20 @@ pub(super) async fn move_node(run: &Run, step: &Step) -> Option<()> {
     drop(hold);
     run.until_ready(&node).await;
     restart_stranded_gateways(run).await;
+    let is_known = async || {
+        for other in run.cluster.running().iter().filter(|it| !it.is_member()) {
+            let status = api::status(other).await.ok_or("a gateway has no status")?;
+            let listed = status.nodes.iter().find(|it| it.id == node.id.get());
+            if listed.is_some_and(|it| it.address != node.peer_address()) {
+                return Err(format!(
+                    "{} has an old address of {}",
+                    other.name, node.name
+                ));
+            }
+        }
+        Ok(())
+    };
+    run.until("liveness", is_known).await;
     Some(())
 }
 

@@ -1,5 +1,7 @@
-//! Detects that a gateway's cluster was replaced by another one, as after a restore. The gateway
-//! then exits: its state, sessions and streams belong to the old cluster.
+//! Queries the seeds while a gateway has lost contact with its cluster.
+//!
+//! If the members have moved, the gateway finds them again. If another cluster has replaced its
+//! own, as after a restore, the gateway exits: its state, sessions and streams are of the old one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,7 +46,8 @@ pub(super) async fn watch(
     }
 }
 
-/// The id of the cluster that a seed is a member of.
+/// The id of the cluster that a seed is a member of. A seed of the gateway's own cluster becomes a
+/// candidate address of the node that responds there.
 async fn cluster_at(seed: &str, peers: &Peers) -> Option<String> {
     let request = pb::IdentifyRequest {
         from: peers.node_id(),
@@ -52,6 +55,12 @@ async fn cluster_at(seed: &str, peers: &Peers) -> Option<String> {
     };
     let response = identify_one(seed, peers, request, QUERY_TIMEOUT).await;
     let response = response.ok()?;
+    if response.cluster_id == peers.cluster_id() {
+        let addresses = vec![seed.to_owned()];
+        peers
+            .contacts
+            .record_advertised(response.node_id, addresses);
+    }
     (response.stage() == pb::Stage::Member).then_some(response.cluster_id)
 }
 
