@@ -309,8 +309,9 @@ type Io = TokioIo<MaybeTlsStream>;
 /// Builds the connector of a channel.
 ///
 /// A channel stops polling a connection attempt when its request is cancelled, and reports the
-/// attempt's result to the next request. That request may come long after the network has healed.
-/// Each attempt therefore runs in a task, and a failure that no request has awaited is discarded.
+/// attempt's result to the next request. That request may come long after the network has healed, or
+/// after the peer has restarted. Each attempt therefore runs in a task, and a result that no
+/// request has awaited is discarded.
 fn connector(
     tls: Option<MemberTls>,
 ) -> impl Service<Uri, Response = Io, Error = BoxError, Future: Send> + Send + 'static {
@@ -323,6 +324,8 @@ fn connector(
                     async move { (connect(&address, tls.as_ref()).await, Instant::now()) };
                 match AbortOnDropHandle::new(tokio::spawn(attempt)).await? {
                     (Err(_), failed) if failed.elapsed() > FAILURE_STALE_AFTER => {}
+                    // No ping has checked this connection since.
+                    (Ok(_), opened) if opened.elapsed() > KEEPALIVE_INTERVAL => {}
                     (connected, _) => return connected.map(TokioIo::new),
                 }
             }
@@ -371,6 +374,20 @@ mod tests {
         let (stream, _) = listener.accept().await.unwrap();
         tokio::time::sleep(CONNECT_TIMEOUT.mul_f32(1.3)).await;
         tls.accept(stream).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_connection_that_no_request_awaited_is_replaced() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = format!("http://{}", listener.local_addr().unwrap());
+        let mut attempt = Box::pin(connector(None).oneshot(address.parse().unwrap()));
+        assert!(futures_util::poll!(&mut attempt).is_pending());
+        // The peer restarts while nothing polls the attempt.
+        drop(listener.accept().await.unwrap());
+        tokio::time::sleep(2 * KEEPALIVE_INTERVAL).await;
+        let _connection = attempt.await.unwrap();
+        let second = timeout(Duration::from_secs(10), listener.accept()).await;
+        assert!(second.is_ok(), "the request got the closed connection");
     }
 
     #[test]
