@@ -386,7 +386,7 @@ mod tests {
         drop(listener.accept().await.unwrap());
         tokio::time::sleep(2 * KEEPALIVE_INTERVAL).await;
         let _connection = attempt.await.unwrap();
-        let second = timeout(Duration::from_secs(10), listener.accept()).await;
+        let second = timeout(10 * CONNECT_TIMEOUT, listener.accept()).await;
         assert!(second.is_ok(), "the request got the closed connection");
     }
 
