@@ -290,13 +290,13 @@ impl Cluster {
         *node.flags.lock() = flags;
     }
 
-    /// Whether a node's configuration has the address of a current member.
+    /// Whether a node's configuration has the address of another current member.
     pub(crate) fn knows_a_member(&self, node: &Node) -> bool {
         let flags = node.flags.lock();
         let is_listed = |address: &str| flags.iter().any(|(_, value)| value.contains(address));
         self.members()
             .iter()
-            .any(|member| is_listed(&member.peer_address()))
+            .any(|member| member.name != node.name && is_listed(&member.peer_address()))
     }
 
     /// The flags that say which node this is, and where the others are.

@@ -13,13 +13,17 @@ use crate::clients::{Order, Phase, ROOMS};
 use crate::cluster::Node;
 use crate::plan::Retention;
 use crate::run::Run;
-use crate::world::{fail, pick};
+use crate::world::{clock, fail, pick};
+
+/// A node can lose its lease this long after a fault has ended.
+const AFTERMATH: Duration = Duration::from_secs(5);
 
 pub(crate) async fn check(run: &'static Run) {
+    run.clients.phase.set(Phase::Finishing);
+    sleep((run.cluster.last_fault.get() + AFTERMATH).saturating_sub(clock::now())).await;
     for node in run.cluster.nodes() {
         run.until_ready(&node).await;
     }
-    run.clients.phase.set(Phase::Finishing);
     run.until("liveness", async || clients_are_idle(run)).await;
     let all_delivered = async || {
         let missing = run

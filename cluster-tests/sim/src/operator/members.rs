@@ -146,7 +146,7 @@ pub(super) async fn remove(run: &Run, who: Who) -> Option<()> {
     run.operator.removals.update(|count| count - 1);
     note(format!("{} is removed", node.name));
     vacate(run, node.host.get());
-    restart_stranded_gateways(run).await;
+    restart_stranded(run).await;
     Some(())
 }
 
@@ -178,7 +178,7 @@ pub(super) async fn move_node(run: &Run, step: &Step) -> Option<()> {
     note(format!("{} moves to {}", node.name, node.host.get()));
     drop(hold);
     run.until_ready(&node).await;
-    restart_stranded_gateways(run).await;
+    restart_stranded(run).await;
     let is_known = async || {
         for other in run.cluster.running().iter().filter(|it| !it.is_member()) {
             let status = api::status(other).await.ok_or("a gateway has no status")?;
@@ -196,14 +196,17 @@ pub(super) async fn move_node(run: &Run, step: &Step) -> Option<()> {
     Some(())
 }
 
-/// Restarts the gateways whose seeds name no member any more.
-pub(super) async fn restart_stranded_gateways(run: &Run) {
-    let is_stranded = |node: &Rc<Node>| !node.is_member() && !run.cluster.knows_a_member(node);
-    for gateway in run.cluster.running().into_iter().filter(is_stranded) {
+/// Restarts the gateways and the joining members whose configuration names no member any more.
+pub(super) async fn restart_stranded(run: &Run) {
+    let is_stranded = |node: &Rc<Node>| {
+        let is_joining = !node.is_settled.get() && !node.knows_no_peers.get();
+        (!node.is_member() || is_joining) && !run.cluster.knows_a_member(node)
+    };
+    for node in run.cluster.running().into_iter().filter(is_stranded) {
         note(format!(
-            "the operator restarts {} with new seeds",
-            gateway.name
+            "the operator restarts {} with new addresses",
+            node.name
         ));
-        stop(run, &gateway, End::Killed).await;
+        stop(run, &node, End::Killed).await;
     }
 }

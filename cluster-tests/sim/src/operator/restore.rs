@@ -9,7 +9,7 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::disks::until_redundant;
-use super::members::restart_stranded_gateways;
+use super::members::restart_stranded;
 use super::{Claim, stop};
 use crate::api::{self, Failure};
 use crate::cluster::{Flags, Hold, Node};
@@ -129,7 +129,7 @@ async fn restore_all(
     }
     run.clients.restored(&last_entries(&output), applied);
     drop(holds);
-    restart_stranded_gateways(run).await;
+    restart_stranded(run).await;
     for node in cluster.nodes() {
         // A gateway of the old cluster is ready until its lease ends.
         let has_joined = async || match api::status(&node).await {
