@@ -309,8 +309,8 @@ type Io = TokioIo<MaybeTlsStream>;
 /// Builds the connector of a channel.
 ///
 /// A channel stops polling a connection attempt when its request is cancelled, and reports the
-/// attempt's result to the next request. That request may come long after the network has healed, or
-/// after the peer has restarted. Each attempt therefore runs in a task, and a result that no
+/// attempt's result to the next request. That request may come long after the network has healed,
+/// or after the peer has restarted. Each attempt therefore runs in a task, and a result that no
 /// request has awaited is discarded.
 fn connector(
     tls: Option<MemberTls>,
