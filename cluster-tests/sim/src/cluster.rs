@@ -229,6 +229,11 @@ impl Cluster {
         self.nodes.borrow().clone()
     }
 
+    /// Whether a node has not been retired.
+    pub(crate) fn contains(&self, node: &Rc<Node>) -> bool {
+        self.nodes.borrow().iter().any(|it| Rc::ptr_eq(it, node))
+    }
+
     pub(crate) fn hosts(&self) -> Vec<IpAddr> {
         self.nodes().iter().map(|node| node.host.get()).collect()
     }

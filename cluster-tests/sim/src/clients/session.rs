@@ -42,10 +42,9 @@ pub(super) struct Session {
     is_durable: bool,
     /// Whether the client has resumed by its name alone, and may receive its events again.
     expects_repeats: bool,
-    /// The socket ID, while the client is connected.
-    socket: Option<String>,
-    /// The socket ID of the last connection.
-    last_socket: String,
+    is_connected: bool,
+    /// The socket ID of the current or the last connection.
+    socket: String,
     pid: Option<String>,
     offset: Option<String>,
     /// The restore after which this client has last connected, and its number in that oracle.
@@ -73,8 +72,8 @@ impl Session {
             seat,
             is_durable: one_in(4),
             expects_repeats: false,
-            socket: None,
-            last_socket: String::new(),
+            is_connected: false,
+            socket: String::new(),
             pid: None,
             offset: None,
             registration: None,
@@ -104,14 +103,12 @@ impl Session {
     }
 
     pub(super) fn is_connected(&self) -> bool {
-        self.socket.is_some()
+        self.is_connected
     }
 
     pub(super) fn idle_as(&self) -> Option<String> {
         let is_idle = self.calls.is_empty() && self.retries.is_empty() && self.to_join.is_empty();
-        self.socket
-            .clone()
-            .filter(|_| is_idle && self.has_published_last)
+        (self.is_connected && is_idle && self.has_published_last).then(|| self.socket.clone())
     }
 
     pub(super) fn connect_packet(&mut self) -> String {
@@ -167,13 +164,13 @@ impl Session {
             self.received.clear();
             self.position = Offset::default();
         }
-        if std::mem::replace(&mut self.last_socket, socket.clone()) != socket && is_recovered {
+        if is_recovered && socket != self.socket {
             fail(
                 "P4",
                 format!("{} was recovered under another ID", self.seat.name),
             );
         }
-        (self.pid, self.socket) = (pid, Some(socket));
+        (self.pid, self.socket, self.is_connected) = (pid, socket, true);
         self.make_request(link);
         is_recovered
     }
@@ -218,7 +215,7 @@ impl Session {
     }
 
     pub(super) fn disconnected(&mut self) {
-        (self.socket, self.last_published) = (None, None);
+        (self.is_connected, self.last_published) = (false, None);
         for call in std::mem::take(&mut self.calls).into_values() {
             self.repeat(call);
         }

@@ -81,9 +81,9 @@ pub(super) async fn replace(run: &Run, step: &Step, removes_wrong_node: bool) ->
     lose_disk(run, step, old, (had_vote, removes_wrong_node)).await?;
     drop(calm);
     // The manual says that `/readyz` of the new node tells when the next node can be stopped.
-    let members = run.cluster.members();
-    let is_member = |node: &Rc<Node>| members.iter().any(|member| Rc::ptr_eq(member, node));
-    let is_as_before = members.len() == 3 && others.len() == 2 && others.iter().all(is_member);
+    let is_as_before = run.cluster.members().len() == 3
+        && others.len() == 2
+        && others.iter().all(|other| run.cluster.contains(other));
     if is_as_before
         && !run.operator.is_removing()
         && let Some(next) = pick(&others).filter(|next| !is_sole_founder(run, next) && one_in(2))

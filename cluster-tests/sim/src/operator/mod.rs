@@ -94,12 +94,7 @@ impl Claim {
     async fn one(run: &Run, who: Who, mut nodes: Vec<Rc<Node>>) -> Option<Self> {
         nodes.retain(|node| !node.is_busy.get());
         let node = run.choose(who, nodes).await.pop()?;
-        let exists = run
-            .cluster
-            .nodes()
-            .iter()
-            .any(|other| Rc::ptr_eq(other, &node));
-        exists.then(|| Self::new(node))?
+        run.cluster.contains(&node).then(|| Self::new(node))?
     }
 }
 

@@ -20,7 +20,7 @@ use libc::{
 };
 
 use super::disk::{self, Change, Disk, Entry, NameChange};
-use super::{is_active, trace};
+use super::{is_active, switched_off, trace};
 
 #[derive(Clone)]
 struct Open {
@@ -36,10 +36,7 @@ thread_local! {
 
 /// Runs the simulator's own file operations.
 pub(super) fn unrecorded<T>(work: impl FnOnce() -> T) -> T {
-    let was_recording = IS_RECORDING.replace(false);
-    let result = work();
-    IS_RECORDING.set(was_recording);
-    result
+    switched_off(&IS_RECORDING, work)
 }
 
 /// Closes the files that the abandoned threads of a process still hold, including its lock.

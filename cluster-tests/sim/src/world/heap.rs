@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use mimalloc::MiMalloc;
 
-use super::{is_active, process};
+use super::{is_active, process, switched_off};
 
 /// The bytes that a process holds. Blocks can outlive their process, so an account is never freed.
 pub(super) type Account = &'static AtomicUsize;
@@ -26,10 +26,7 @@ thread_local! {
 
 /// Runs code that allocates the simulator's own memory on behalf of a process.
 pub(super) fn uncounted<T>(work: impl FnOnce() -> T) -> T {
-    let was_counting = IS_COUNTING.replace(false);
-    let result = work();
-    IS_COUNTING.set(was_counting);
-    result
+    switched_off(&IS_COUNTING, work)
 }
 
 /// openraft's histograms share 26 MB of tables, which would otherwise count for the first node.

@@ -27,6 +27,7 @@ mod threads;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::thread::LocalKey;
 use std::time::Duration;
 
 use rand::rngs::StdRng;
@@ -76,6 +77,14 @@ pub(crate) fn leave() -> Outcome {
 
 fn is_active() -> bool {
     IS_ACTIVE.get()
+}
+
+/// Runs `work` while a flag is false.
+fn switched_off<T>(flag: &'static LocalKey<Cell<bool>>, work: impl FnOnce() -> T) -> T {
+    let before = flag.replace(false);
+    let result = work();
+    flag.set(before);
+    result
 }
 
 pub(crate) fn plan() -> &'static Plan {
