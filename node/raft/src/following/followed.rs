@@ -14,6 +14,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::recent::Recent;
 use crate::api::{Committed, GroupStatus, ReadError, StateMachine};
 use crate::network::convert::{check_counter, entry_from_wire};
+use crate::peers::Peers;
 use crate::types::Content;
 
 /// The state, status and recent entries of one group on a gateway.
@@ -79,6 +80,15 @@ impl FollowedGroup {
 
     pub(crate) fn members(&self) -> BTreeMap<NodeId, String> {
         self.source.lock().members.clone()
+    }
+
+    /// The members or, until a replica has reported them, the nodes that a seed has named.
+    pub(super) fn replicas(&self, peers: &Peers) -> BTreeMap<NodeId, String> {
+        let members = self.members();
+        match members.is_empty() {
+            true => peers.addresses(),
+            false => members,
+        }
     }
 
     /// Whether this node has applied everything that its source last reported.

@@ -73,6 +73,14 @@ impl Gateway {
             config.on_fatal,
         );
         tokio::spawn(port.stop.clone().run_until_cancelled_owned(replaced));
+        let known = Arc::clone(&peers);
+        let prober = Prober {
+            peers: Arc::clone(&peers),
+            members: move || first.replicas(&known).into_iter().collect(),
+            advertised: outside.advertised,
+            data_dir: None,
+        };
+        tokio::spawn(prober.run(port.stop.clone()));
         for group in &followed {
             let what = || {
                 let (id, has, all) = (group.id, group.status().applied, group.source().applied);
@@ -80,13 +88,6 @@ impl Gateway {
             };
             progress::with_progress(&peers.waits, what, group.caught_up()).await;
         }
-        let watch = Prober {
-            peers: Arc::clone(&peers),
-            members: move || first.members().into_iter().collect(),
-            advertised: outside.advertised,
-            data_dir: None,
-        };
-        tokio::spawn(watch.run(port.stop.clone()));
         Ok(Self {
             peers,
             groups: followed,
@@ -130,8 +131,10 @@ async fn find(seeds: &[String], peers: &Peers, advertised: &[String]) -> u32 {
             match identify_one(seed, peers, request, QUERY_TIMEOUT).await {
                 Ok(response) if response.stage() == pb::Stage::Member && response.groups > 0 => {
                     peers.set_cluster_id(response.cluster_id);
-                    peers.learn(response.node_id, seed);
-                    learn_others(response.node_id, peers, advertised).await;
+                    let node = response.node_id;
+                    peers.learn(node, seed);
+                    peers.contacts.record_advertised(node, response.addresses);
+                    learn_others(node, peers, advertised).await;
                     return response.groups;
                 }
                 Ok(_) => missing.push(format!("{seed} has no cluster yet")),

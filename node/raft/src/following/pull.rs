@@ -45,8 +45,8 @@ pub(super) async fn run(followed: Arc<FollowedGroup>, peers: Arc<Peers>) {
     };
     loop {
         let leader = pull.followed.status().leader;
-        let nodes = pull.replicas();
-        let Some(node) = sources.next(nodes.into_iter(), leader) else {
+        let nodes = pull.followed.replicas(&pull.peers);
+        let Some(node) = sources.next(nodes.into_keys(), leader) else {
             sleep(PAUSE).await;
             continue;
         };
@@ -75,14 +75,6 @@ struct Pull {
 }
 
 impl Pull {
-    fn replicas(&self) -> Vec<NodeId> {
-        let members = self.followed.members();
-        match members.is_empty() {
-            true => self.peers.addresses().into_keys().collect(),
-            false => members.into_keys().collect(),
-        }
-    }
-
     /// Follows a replica until it fails (`Err`) or a better one is available (`Ok`).
     async fn follow(&mut self, node: NodeId, sources: &Sources) -> Result<(), Status> {
         let mut steps = self.begin(node).await?;

@@ -46,8 +46,9 @@ pub(super) async fn watch(
     }
 }
 
-/// The id of the cluster that a seed is a member of. A seed of the gateway's own cluster becomes a
-/// candidate address of the node that responds there.
+/// The id of the cluster that a seed is a member of. If that is the gateway's own cluster, the
+/// addresses that the node advertises become its candidates. The seed does not, because several
+/// nodes may share it.
 async fn cluster_at(seed: &str, peers: &Peers) -> Option<String> {
     let request = pb::IdentifyRequest {
         from: peers.node_id(),
@@ -56,10 +57,8 @@ async fn cluster_at(seed: &str, peers: &Peers) -> Option<String> {
     let response = identify_one(seed, peers, request, QUERY_TIMEOUT).await;
     let response = response.ok()?;
     if response.cluster_id == peers.cluster_id() {
-        let addresses = vec![seed.to_owned()];
-        peers
-            .contacts
-            .record_advertised(response.node_id, addresses);
+        let (node, addresses) = (response.node_id, response.addresses.clone());
+        peers.contacts.record_advertised(node, addresses);
     }
     (response.stage() == pb::Stage::Member).then_some(response.cluster_id)
 }

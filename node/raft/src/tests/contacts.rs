@@ -13,7 +13,7 @@ fn contact(node: &Node, id: NodeId) -> PeerContact {
 
 impl NodeSpec {
     /// Moves to a port that no other node knows.
-    async fn move_away(&mut self) {
+    pub(super) async fn move_away(&mut self) {
         let moved = NodeSpec::new(self.id, self.dir.clone()).await;
         *self = moved;
     }

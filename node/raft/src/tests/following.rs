@@ -6,18 +6,27 @@ use futures_util::StreamExt;
 use parking_lot::Mutex;
 use roomcast_proto::peer::follow_response::Step;
 use tokio::net::TcpListener;
+use tokio::time::timeout;
 
-use super::{Cluster, Echo, GROUPS, Memory, config, until};
+use super::{Cluster, Echo, GROUPS, LIMIT, Memory, config, until};
 use crate::following::Feed;
-use crate::{Config, Consensus, Outside, ProposeError, ReadError, StateMachine};
+use crate::{Config, Consensus, Outside, ProposeError, ReadError, StateMachine, Timings};
 
 /// Starts a gateway, and returns it with its state of group 0.
 async fn gateway(cluster: &Cluster) -> (Consensus, Arc<Memory>) {
     let seeds = cluster.specs.iter().map(|spec| spec.address.clone());
+    gateway_at(seeds.collect(), cluster.timings, Outside::default()).await
+}
+
+async fn gateway_at(
+    seeds: Vec<String>,
+    timings: Timings,
+    outside: Outside,
+) -> (Consensus, Arc<Memory>) {
     let config = Config {
         is_gateway: true,
-        seeds: seeds.collect(),
-        ..config(900, "nowhere".into(), Vec::new(), cluster.timings)
+        seeds,
+        ..config(900, "nowhere".into(), Vec::new(), timings)
     };
     let made: Arc<Mutex<Vec<Arc<Memory>>>> = Arc::default();
     let states = Arc::clone(&made);
@@ -27,7 +36,6 @@ async fn gateway(cluster: &Cluster) -> (Consensus, Arc<Memory>) {
         state
     };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let outside = Outside::default();
     let started = Consensus::start_seen(config, outside, listener, machine, Arc::new(Echo));
     let consensus = started.await.unwrap();
     let first = Arc::clone(&states.lock()[0]);
@@ -123,5 +131,55 @@ async fn whom_the_log_has_left_behind_gets_the_state_anew() {
     .await;
     assert!(ahead.is_err(), "it has more than this node");
     drop(steps);
+    cluster.kill_all().await;
+}
+
+/// Starts a sole voter, and moves it. The membership keeps the old address.
+async fn moved_sole_voter(command: &str, bulk_rate: u64) -> Cluster {
+    let mut cluster = Cluster::running(1).await;
+    cluster.propose(0, command).await;
+    cluster.kill(0).await;
+    cluster.specs[0].move_away().await;
+    cluster.specs[0].bulk_rate = bulk_rate;
+    cluster.start_one(0).await.unwrap();
+    cluster.applied(0, 1).await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_seed_does_not_become_the_address_of_a_node() {
+    let mut cluster = moved_sole_voter("command", 1 << 30).await;
+    let advertised = cluster.specs[0].address.clone();
+    // Another spelling stands in for a load balancer, whose connections may reach any node.
+    let seeds = vec![advertised.replace(':', ":0")];
+    let (gateway, _) = gateway_at(seeds, cluster.timings, Outside::default()).await;
+    until("the gateway uses the advertised address", || {
+        gateway.contacts()[0].address == advertised
+    })
+    .await;
+    gateway.shutdown().await;
+    cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gateway_finds_a_moved_node_while_it_catches_up() {
+    let mut cluster = moved_sole_voter(&"x".repeat(3 << 20), 1_000).await;
+    let (seeds, outside) = (vec![cluster.specs[0].address.clone()], Outside::default());
+    let waits = outside.waits.clone();
+    let started = gateway_at(seeds, cluster.timings, outside);
+    let interrupt = async {
+        until("the gateway awaits the snapshot", || {
+            let what = waits.what();
+            what.contains("group 0 to catch up: entry 0 of") && !what.ends_with(" of 0")
+        })
+        .await;
+        cluster.kill(0).await;
+        cluster.specs[0].bulk_rate = 1 << 30;
+        cluster.start_one(0).await.unwrap();
+    };
+    let both = timeout(LIMIT, async { tokio::join!(started, interrupt) });
+    let ((gateway, state), ()) = both.await.expect("the gateway starts");
+    until("it has caught up", || state.count() == 1).await;
+    gateway.shutdown().await;
     cluster.kill_all().await;
 }
