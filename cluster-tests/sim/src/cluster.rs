@@ -295,13 +295,13 @@ impl Cluster {
         *node.flags.lock() = flags;
     }
 
-    /// Whether a node's configuration has the address of another current member.
+    /// Whether a node's configuration has the address of another member that has joined.
     pub(crate) fn knows_a_member(&self, node: &Node) -> bool {
         let flags = node.flags.lock();
         let is_listed = |address: &str| flags.iter().any(|(_, value)| value.contains(address));
-        self.members()
-            .iter()
-            .any(|member| member.name != node.name && is_listed(&member.peer_address()))
+        let mut others = self.members();
+        others.retain(|member| member.name != node.name && member.is_settled.get());
+        others.iter().any(|it| is_listed(&it.peer_address()))
     }
 
     /// The flags that say which node this is, and where the others are.
