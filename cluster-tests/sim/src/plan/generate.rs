@@ -9,7 +9,7 @@ use super::{Action, Fault, Operation, Plan, Retention, Setup, Step, Who};
 
 pub(crate) fn generate(seed: u64) -> Plan {
     let rng = &mut StdRng::seed_from_u64(seed ^ 0x706c_616e);
-    let setup = setup(rng);
+    let mut setup = setup(rng);
     let span_ms = of(rng, &[10_000, 20_000, 30_000]);
     let mut steps = Vec::new();
     let faults = subset(rng, Fault::ALL, &[0, 1, 2, 3, 4, 6, 10]);
@@ -31,6 +31,8 @@ pub(crate) fn generate(seed: u64) -> Plan {
     add_prerequisites(rng, &setup, &mut steps);
     if rng.random_ratio(1, 12) {
         begin_with_outage(rng, &mut steps);
+    } else if rng.random_ratio(1, 20) {
+        let_readers_fall_behind(rng, &mut setup, &mut steps);
     }
     steps.sort_by_key(|step| step.at_ms);
     Plan {
@@ -113,6 +115,17 @@ fn add_prerequisites(rng: &mut StdRng, setup: &Setup, steps: &mut Vec<Step>) {
             if setup.founders == 1 { 1_000 } else { 8_000 },
         );
     }
+}
+
+/// Adds slow readers that fill their buffers, which needs a heavy load and a long pause together.
+/// In most of these seeds, the retention is too short for them.
+fn let_readers_fall_behind(rng: &mut StdRng, setup: &mut Setup, steps: &mut Vec<Step>) {
+    (setup.outbox_frames, setup.tcp_window_bytes, setup.pace_ms) = (16, 4 << 10, 150);
+    setup.retention = of(rng, &[setup.retention, Retention::Short]);
+    steps.push(Step {
+        for_ms: rng.random_range(6_000..10_000),
+        ..step(rng, Action::Fault(Fault::SlowReader), 10_000)
+    });
 }
 
 /// Begins with one long fault that nothing overlaps with, so that a failover can be demanded.
