@@ -236,13 +236,14 @@ async fn of_disk(fault: Fault, node: &Node, time: Duration, trap: Trap) {
             sleep(time).await;
             disk.hangs.update(|count| count - 1);
         }
-        _ => {
+        Fault::CrashAtDiskCall | Fault::DiskError => {
             // The number of calls in this time is unknown, so the trap is set at a random moment.
             sleep(random_ms(0..time.as_millis() as u64 / 2 + 1)).await;
             disk.arm(random(0..40), trap);
             sleep(time / 2).await;
             disk.disarm();
         }
+        _ => unimplemented!("the fault {fault:?}"),
     }
 }
 
