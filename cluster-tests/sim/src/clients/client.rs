@@ -70,7 +70,9 @@ impl Client {
     /// Uses a connection until it breaks, or until the client gives it up.
     async fn connection(&mut self, mut link: Link) -> Result<(), String> {
         let era = self.run.clients.era.get();
-        link.send(self.session.connect_packet());
+        let connect = self.session.connect_packet();
+        tracing::debug!(target: "clients", "{} sends {connect}", self.seat.name);
+        link.send(connect);
         let connect_deadline = Instant::now() + CONNECT_TIMEOUT;
         let (mut heard, mut next_request) = (Instant::now(), Instant::now());
         loop {
@@ -128,6 +130,7 @@ impl Client {
     }
 
     fn receive(&mut self, link: &Link, text: &str) -> Result<(), String> {
+        tracing::debug!(target: "clients", "{} receives {}", self.seat.name, abridged(text));
         match text {
             "1" => return Err("the node closed the connection".to_owned()),
             "2" => link.send("3".to_owned()),
@@ -154,6 +157,16 @@ impl Client {
             },
         }
         Ok(())
+    }
+}
+
+/// A packet without the middle of a long payload.
+fn abridged(text: &str) -> String {
+    const END_BYTES: usize = 60;
+    let tail = text.len().saturating_sub(END_BYTES);
+    match (text.get(..END_BYTES), text.get(tail..)) {
+        (Some(head), Some(end)) if tail > 2 * END_BYTES => format!("{head}…{end}"),
+        _ => text.to_owned(),
     }
 }
 

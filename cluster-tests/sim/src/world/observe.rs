@@ -45,9 +45,10 @@ struct NodeLog;
 
 impl<S: Subscriber> Layer<S> for NodeLog {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        let Some(process) = process::current().filter(|_| !process::has_ended()) else {
+        let process = process::current();
+        if process.is_some() && process::has_ended() {
             return;
-        };
+        }
         let mut line = String::new();
         event.record(&mut |field: &Field, value: &dyn Debug| {
             match field.name() {
@@ -58,12 +59,13 @@ impl<S: Subscriber> Layer<S> for NodeLog {
         });
         let level = *event.metadata().level();
         if is_verbose() {
-            eprintln!(
-                "{:8.3} s    {} {level}: {line}",
-                clock::now().as_secs_f64(),
-                process.name
-            );
+            let name = process.as_ref().map_or("outside", |it| &it.name);
+            let seconds = clock::now().as_secs_f64();
+            eprintln!("{seconds:8.3} s    {name} {level}: {line}");
         }
+        let Some(process) = process else {
+            return;
+        };
         for (name, source) in PROBES {
             if matches!(source, Source::Log(text) if line.contains(text)) {
                 reached(name);
