@@ -38,6 +38,8 @@ pub(super) struct Source {
     pub(super) members: BTreeMap<NodeId, String>,
     /// The learners.
     pub(super) without_vote: Vec<NodeId>,
+    /// The nodes that have responded at a seed since this report, and their addresses.
+    found: BTreeMap<NodeId, String>,
 }
 
 /// The chunks of a snapshot that have been received so far.
@@ -82,13 +84,21 @@ impl FollowedGroup {
         self.source.lock().members.clone()
     }
 
-    /// The members or, until a replica has reported them, the nodes that a seed has named.
+    /// The nodes that this gateway may follow: the members, and the nodes found at the seeds. Until
+    /// a replica has reported the members, all known nodes stand in for them.
     pub(super) fn replicas(&self, peers: &Peers) -> BTreeMap<NodeId, String> {
-        let members = self.members();
-        match members.is_empty() {
+        let source = self.source();
+        let mut replicas = source.found;
+        replicas.extend(match source.members.is_empty() {
             true => peers.addresses(),
-            false => members,
-        }
+            false => source.members,
+        });
+        replicas
+    }
+
+    /// Adds a node to the replicas until the next status report.
+    pub(super) fn add_found(&self, node: NodeId, address: &str) {
+        self.source.lock().found.insert(node, address.to_owned());
     }
 
     /// Whether this node has applied everything that its source last reported.
@@ -155,6 +165,7 @@ impl FollowedGroup {
         (source.applied, source.members) =
             (standing.applied, standing.members.into_iter().collect());
         source.without_vote = standing.without_vote;
+        source.found.clear();
         drop(source);
         self.status.send_if_modified(|status| {
             let before = (status.leader, status.term);

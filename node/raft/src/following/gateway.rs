@@ -65,15 +65,14 @@ impl Gateway {
             let pull = pull::run(Arc::clone(group), Arc::clone(&peers));
             tokio::spawn(port.stop.clone().run_until_cancelled_owned(pull));
         }
-        let first = Arc::clone(&followed[0]);
         let replaced = replaced::watch(
             config.seeds,
             Arc::clone(&peers),
-            Arc::clone(&first),
+            followed.clone(),
             config.on_fatal,
         );
         tokio::spawn(port.stop.clone().run_until_cancelled_owned(replaced));
-        let known = Arc::clone(&peers);
+        let (first, known) = (Arc::clone(&followed[0]), Arc::clone(&peers));
         let prober = Prober {
             peers: Arc::clone(&peers),
             members: move || first.replicas(&known).into_iter().collect(),

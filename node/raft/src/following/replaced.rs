@@ -1,7 +1,8 @@
 //! Queries the seeds while a gateway has lost contact with its cluster.
 //!
-//! If the members have moved, the gateway finds them again. If another cluster has replaced its
-//! own, as after a restore, the gateway exits: its state, sessions and streams are of the old one.
+//! If the members have moved or changed, the gateway finds them again. If another cluster has
+//! replaced its own, as after a restore, the gateway exits: its state, sessions and streams are of
+//! the old one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,21 +21,22 @@ use crate::peers::{Peers, QUERY_TIMEOUT};
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 
 /// Runs until the cluster was replaced. The seeds are queried only while the gateway is not in
-/// contact with a majority of the members of `first`, its group 0.
+/// contact with a majority of the members of group 0.
 pub(super) async fn watch(
     seeds: Vec<String>,
     peers: Arc<Peers>,
-    first: Arc<FollowedGroup>,
+    groups: Vec<Arc<FollowedGroup>>,
     on_fatal: FatalHook,
 ) {
     loop {
         sleep(CHECK_EVERY).await;
-        let members = first.members();
+        let members = groups[0].members();
         let up = members.keys().filter(|node| is_up(&peers, **node)).count();
         if 2 * up > members.len() {
             continue;
         }
-        let clusters = join_all(seeds.iter().map(|seed| cluster_at(seed, &peers))).await;
+        let clusters = seeds.iter().map(|seed| cluster_at(seed, &peers, &groups));
+        let clusters = join_all(clusters).await;
         let clusters: Vec<String> = clusters.into_iter().flatten().collect();
         let own = peers.cluster_id();
         if let Some(other) = successor(own, &clusters) {
@@ -46,21 +48,26 @@ pub(super) async fn watch(
     }
 }
 
-/// The id of the cluster that a seed is a member of. If that is the gateway's own cluster, the
-/// addresses that the node advertises become its candidates. The seed does not, because several
-/// nodes may share it.
-async fn cluster_at(seed: &str, peers: &Peers) -> Option<String> {
+/// The id of the cluster that a seed is a member of.
+async fn cluster_at(seed: &str, peers: &Peers, groups: &[Arc<FollowedGroup>]) -> Option<String> {
     let request = pb::IdentifyRequest {
         from: peers.node_id(),
         ..pb::IdentifyRequest::default()
     };
     let response = identify_one(seed, peers, request, QUERY_TIMEOUT).await;
     let response = response.ok()?;
+    let is_member = response.stage() == pb::Stage::Member;
     if response.cluster_id == peers.cluster_id() {
-        let (node, addresses) = (response.node_id, response.addresses.clone());
+        let (node, addresses) = (response.node_id, response.addresses);
+        if is_member && !groups[0].members().contains_key(&node) {
+            let address = addresses.first().map_or(seed, String::as_str);
+            peers.learn(node, address);
+            groups.iter().for_each(|it| it.add_found(node, address));
+        }
+        // The seed does not replace a known address, because several nodes may share it.
         peers.contacts.record_advertised(node, addresses);
     }
-    (response.stage() == pb::Stage::Member).then_some(response.cluster_id)
+    is_member.then_some(response.cluster_id)
 }
 
 /// A cluster that has more of the responding seeds than the gateway's own cluster.

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use futures_util::StreamExt;
 use parking_lot::Mutex;
 use roomcast_proto::peer::follow_response::Step;
-use tokio::net::TcpListener;
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 use super::{Cluster, Echo, GROUPS, LIMIT, Memory, config, until};
@@ -179,6 +180,34 @@ async fn a_gateway_finds_a_moved_node_while_it_catches_up() {
     };
     let both = timeout(LIMIT, async { tokio::join!(started, interrupt) });
     let ((gateway, state), ()) = both.await.expect("the gateway starts");
+    until("it has caught up", || state.count() == 1).await;
+    gateway.shutdown().await;
+    cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gateway_finds_the_members_after_the_only_node_that_it_knows_has_died() {
+    let mut cluster = Cluster::running(3).await;
+    cluster.propose(0, "command").await;
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let seeds = vec![
+        proxy.local_addr().unwrap().to_string(),
+        cluster.specs[1].address.clone(),
+    ];
+    let started = gateway_at(seeds, cluster.timings, Outside::default());
+    let die_after_first_response = async {
+        let (mut gateway, _) = proxy.accept().await.unwrap();
+        let mut node = TcpStream::connect(&cluster.specs[0].address).await.unwrap();
+        // The gateway opens its second connection after it has the response.
+        let unanswered = tokio::select! {
+            Err(error) = copy_bidirectional(&mut gateway, &mut node) => Err(error),
+            second = proxy.accept() => second,
+        };
+        cluster.kill(0).await;
+        drop((unanswered, proxy));
+    };
+    let both = async { tokio::join!(started, die_after_first_response) };
+    let ((gateway, state), ()) = timeout(LIMIT, both).await.expect("the gateway starts");
     until("it has caught up", || state.count() == 1).await;
     gateway.shutdown().await;
     cluster.kill_all().await;
