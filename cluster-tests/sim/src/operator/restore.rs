@@ -120,10 +120,12 @@ async fn restore_all(
         member.knows_no_peers.set(false);
         member.copy.take();
         member.disk.replace(Some(Disk::new()));
-        match restore(file, cluster.identity_flags(member)).await {
-            Ok(printed) => output = printed,
-            Err(error) => fail("recovery", format!("roomcast restore fails: {error}")),
-        }
+        // A fault of the new disk makes the command fail. The operator then repeats it.
+        let attempt = async || {
+            let printed = restore(file, cluster.identity_flags(member)).await;
+            printed.map_err(|error| format!("roomcast restore fails: {error}"))
+        };
+        output = run.until("recovery", attempt).await;
         // The machine may lose power at any time after the command has returned.
         member.disk()?.lose_power();
     }
