@@ -282,6 +282,7 @@ impl Cluster {
         let mut flags = self.identity_flags(node);
         flags.extend(self.settings.borrow().iter().cloned());
         flags.extend(fixed_flags(self.setup));
+        flags.push(("feature-level-max", node.feature_level.get().to_string()));
         if node.is_member() {
             flags.extend([
                 ("groups", self.setup.groups.to_string()),

@@ -138,19 +138,27 @@ impl Adapter {
     /// # Errors
     /// See [`Adapter::start`].
     pub async fn start_seen(start: Start, outside: Outside) -> Result<Arc<Self>, StartError> {
-        Self::start_boxed(start, outside).await
+        Self::start_at_level(start, outside, roomcast_state::FEATURE_LEVEL).await
     }
 
+    /// Like [`Adapter::start_seen`], for a node that agrees to feature levels up to `level`.
+    ///
     /// Boxes the future, so that consensus is compiled here and not again in each calling crate.
+    #[doc(hidden)]
     #[inline(never)]
-    fn start_boxed(
+    pub fn start_at_level(
         start: Start,
         outside: Outside,
+        level: u32,
     ) -> BoxFuture<'static, Result<Arc<Self>, StartError>> {
-        Box::pin(Self::start_parts(start, outside))
+        Box::pin(Self::start_parts(start, outside, level))
     }
 
-    async fn start_parts(start: Start, outside: Outside) -> Result<Arc<Self>, StartError> {
+    async fn start_parts(
+        start: Start,
+        outside: Outside,
+        supported_level: u32,
+    ) -> Result<Arc<Self>, StartError> {
         let peers = Arc::new(PeerDispatcher::default());
         let created = Mutex::new(Vec::new());
         let machine = |group| {
@@ -177,6 +185,7 @@ impl Adapter {
         let (expiries, expired) = Expiries::new();
         let setup = GroupSetup {
             expiries,
+            supported_level,
             node,
             address: address
                 .filter(|_| consensus.is_gateway())

@@ -79,6 +79,8 @@ pub(crate) struct GroupSetup {
     pub(crate) entropy: Entropy,
     pub(crate) requests: Arc<Requests>,
     pub(crate) expiries: Expiries,
+    /// The highest feature level that this node agrees to.
+    pub(crate) supported_level: u32,
 }
 
 impl Group {
@@ -104,6 +106,7 @@ impl Group {
             Arc::clone(&replica),
             setup.settings.clone(),
             setup.entropy.clone(),
+            setup.supported_level,
         ));
         let (submissions, submitted) = Submissions::new();
         let submissions = Arc::new(submissions);

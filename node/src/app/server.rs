@@ -239,7 +239,7 @@ impl ServerBuilder {
         )?;
         let remembered = remembered(&config);
         let (start, outside) = adapter_start(&config, peer, entropy, &node);
-        let adapter = Adapter::start_seen(start, outside).await?;
+        let adapter = Adapter::start_at_level(start, outside, config.supported_level()).await?;
         // A node that joined through seeds learns its ID only now.
         config.node_id = adapter.consensus().node_id();
         client_side.port.engine().set_node(config.node_id);

@@ -32,6 +32,8 @@ pub struct InitialCluster {
     /// `--peer-round-trip`, unless it has its default. It is stored here because a new field of
     /// `ServeConfig` would break programs that list all of its fields.
     pub(super) round_trip: Option<Duration>,
+    /// `--feature-level-max`, which is stored here for the same reason.
+    pub(super) feature_level_max: Option<u32>,
 }
 
 impl InitialCluster {
@@ -82,6 +84,7 @@ impl InitialCluster {
         Ok(Self {
             members,
             round_trip: None,
+            feature_level_max: None,
         })
     }
 }

@@ -120,6 +120,12 @@ impl ServeConfig {
         given.unwrap_or(limits::REGIONAL_ROUND_TRIP)
     }
 
+    /// The highest feature level that this node agrees to.
+    pub(crate) fn supported_level(&self) -> u32 {
+        let given = self.initial_cluster.feature_level_max;
+        given.unwrap_or(roomcast_state::FEATURE_LEVEL)
+    }
+
     /// Whether the message size limit follows the cluster's current `event-bytes-max`. It does
     /// unless `max-payload` was set to another value.
     pub(crate) fn messages_follow_events(&self) -> bool {
@@ -182,7 +188,6 @@ impl ServeConfig {
         let peer_addr = reader.listen("peer-addr");
         let identity = NodeIdentity::read(reader, role, peer_addr);
         let rates = limits::TRANSFER_BYTES_PER_SECOND_MIN..=1 << 40;
-        let round_trips = Duration::from_millis(1)..=limits::PEER_ROUND_TRIP_MAX;
         let mode = reader.value("mode", mode);
         let cluster = ClusterSettings::read(reader);
         let http = HttpConfig::read(reader);
@@ -225,9 +230,7 @@ impl ServeConfig {
             backends: BackendConfig::read(reader),
             observing: ObservingConfig::read(reader),
         };
-        let round_trip = reader.duration("peer-round-trip", round_trips);
-        config.initial_cluster.round_trip =
-            Some(round_trip).filter(|it| *it != limits::REGIONAL_ROUND_TRIP);
+        config.read_added_settings(reader);
         config.extend_default_lease();
         config.reject_equal_ports(reader);
         if let Some(permissions) = permissions {
@@ -239,6 +242,20 @@ impl ServeConfig {
             reader.reject_conflict("page-dir", &["mode"], (problem, expected));
         }
         config
+    }
+
+    /// Reads the settings that have no public field.
+    fn read_added_settings(&mut self, reader: &mut Reader) {
+        let round_trips = Duration::from_millis(1)..=limits::PEER_ROUND_TRIP_MAX;
+        let round_trip = reader.duration("peer-round-trip", round_trips);
+        self.initial_cluster.round_trip =
+            Some(round_trip).filter(|it| *it != limits::REGIONAL_ROUND_TRIP);
+        let levels =
+            roomcast_state::LEVEL_OF_BACKENDS.into()..=roomcast_state::FEATURE_LEVEL.into();
+        let level = reader.optional("feature-level-max", |text| {
+            super::reader::number(text, &levels)
+        });
+        self.initial_cluster.feature_level_max = level.map(|level| level as u32);
     }
 
     /// The lease must outlast a failover, which takes about ten round trips longer between distant

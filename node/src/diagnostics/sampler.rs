@@ -120,6 +120,7 @@ fn states(adapter: &Adapter) {
         metrics::events_spared(label.clone()).set(counts.spared as f64);
         metrics::subscribers(label.clone()).set(counts.subscribers as f64);
         metrics::revocations(label.clone()).set(view.revocation_count() as f64);
+        metrics::feature_level(label.clone()).set(view.feature_level());
         metrics::lifecycle_records(label.clone()).set(view.record_count() as f64);
         let lag = Duration::from_micros(view.lag_us());
         metrics::acknowledge_lag_seconds(label).set(lag.as_secs_f64());

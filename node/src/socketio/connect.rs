@@ -71,6 +71,8 @@ pub(super) struct ConnectParams {
     pub(super) allowed: Option<Allowed>,
     /// Identifies the client's token, so that it can be revoked.
     pub(super) token: Option<Token>,
+    /// For a durable subscriber, the last entry that this node had applied when the client arrived.
+    pub(super) seen_index: Option<u64>,
 }
 
 impl ConnectParams {
@@ -93,6 +95,7 @@ impl ConnectParams {
                 prefixes: rooms.beginnings,
             }),
             token: None,
+            seen_index: None,
         }
     }
 
@@ -175,6 +178,7 @@ impl Connecting {
         let resumed = payload.previous.as_ref().and_then(|previous| previous.pid);
         let resumed = resumed.and_then(|pid| self.with_state(|state| state.socket_of(&pid)));
         let id = resumed.unwrap_or(new_id);
+        let seen_index = subscriber.is_some().then(|| self.applied_index());
         let (token, mut decision) = match self.admit(&request, id).await {
             Ok(admitted) => admitted,
             Err(Unadmitted::Rejected(rejection)) => {
@@ -201,6 +205,7 @@ impl Connecting {
         }
         let params = ConnectParams {
             token: token.as_ref().map(SessionToken::revocation_key),
+            seen_index,
             ..ConnectParams::new(decision, recoverable, subscriber, payload.manual)
         };
         let deadline = Instant::now() + limits::OPERATION_DEADLINE;
@@ -321,6 +326,10 @@ impl Connecting {
         self.slot.attached(socket).await;
     }
 
+    fn applied_index(&self) -> u64 {
+        self.with_state(GroupState::position).index
+    }
+
     async fn attach(
         &self,
         params: &ConnectParams,
@@ -380,6 +389,7 @@ impl Connecting {
             identity: params.identity.clone(),
             offset,
             moved: false,
+            generation: 0,
             subscriber,
             manual: params.manual,
             allowed: params.allowed.clone(),
@@ -420,6 +430,7 @@ impl Connecting {
             manual: params.manual,
             end_subscriber: params.subscriber.as_ref().is_some_and(|of| of.end),
             token: params.token.clone(),
+            seen_index: rejection.and(params.seen_index),
         };
         let kind = Kind::Connect(connect);
         let opening = Opening::Connect {
@@ -446,11 +457,15 @@ impl Connecting {
                 Err(AttachError::TooManyRooms(limit))
             }
             (Attached::Refused(Refusal::TokenRevoked), _) => Err(AttachError::TokenRevoked),
+            (Attached::Refused(Refusal::Stale), _) => {
+                tracing::debug!("a newer connection has created this durable subscriber");
+                Err(Failure::Unavailable.into())
+            }
+            (Attached::NotRecovered(_), _) => Err(Failure::Unavailable.into()),
             (Attached::Refused(refusal), _) => {
                 tracing::warn!(?refusal, "the state machine rejected a connect");
                 Err(Failure::Unavailable.into())
             }
-            (Attached::NotRecovered(_), _) => Err(Failure::Unavailable.into()),
         }
     }
 

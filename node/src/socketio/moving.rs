@@ -195,6 +195,7 @@ impl Connecting {
                 op: moved.op,
             })),
             moved: true,
+            generation: moved.generation,
             subscriber: None,
             manual: false,
             allowed: None,
@@ -209,6 +210,7 @@ impl Connecting {
             rooms: Vec::new(),
             allowed: None,
             token: None,
+            seen_index: None,
         };
         let ids = moved.asked_ids.into_iter().map(Some).chain(repeat(None));
         let pending_acks = moved.asked.into_iter().zip(ids);
@@ -236,6 +238,7 @@ fn moved_socket(socket: &Socket, frozen: Frozen) -> MovedSocket {
         pid: local.pid.0.to_vec().into(),
         identity: local.identity.as_deref().map(str::to_owned),
         recoverable: local.recoverable,
+        generation: local.generation,
         epoch: socket.group.epoch(),
         index: frozen.delivered.index,
         op: frozen.delivered.op,

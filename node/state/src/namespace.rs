@@ -291,9 +291,9 @@ impl Namespace {
         }
     }
 
-    /// Removes one pin from an event, and drops the event with its last pin. Returns the bytes
-    /// charged for it.
-    pub(super) fn unpin(&mut self, position: Position) -> u64 {
+    /// Removes one pin from an event. With its last pin, the event moves to `dropped`. Returns the
+    /// bytes charged for it.
+    pub(super) fn unpin(&mut self, position: Position, dropped: &mut Vec<EventMeta>) -> u64 {
         let Some(pinned) = self.pinned.get_mut(&position) else {
             debug_assert!(false, "an event in a subscriber's list is pinned");
             return 0;
@@ -305,6 +305,7 @@ impl Namespace {
         {
             self.pinned_bytes -= bytes;
             self.forget_event(&pinned.event);
+            dropped.push(pinned.event);
         }
         bytes
     }

@@ -60,8 +60,8 @@ pub struct Session {
     /// Past memberships, sorted by their end. Only those that may contain a replayable event are
     /// kept.
     pub(super) closed: Vec<ClosedInterval>,
-    /// The last event within discarded intervals. It counts as dropped, so a resume that starts
-    /// before it fails.
+    /// The last event within discarded intervals, or the last one that was dropped before a pinned
+    /// event. A resume that starts before it fails.
     pub(super) lost_through: Position,
 }
 
@@ -264,6 +264,19 @@ impl Session {
         let at = event.position;
         at > self.connected_at
             && (event.rooms.is_empty() || event.rooms.iter().any(|room| self.was_in(room, at)))
+    }
+
+    /// Iterates over the memberships that may contain events after `cursor`: room, start and end.
+    pub(super) fn unfinished_intervals(
+        &self,
+        cursor: Position,
+    ) -> impl Iterator<Item = (&Arc<str>, Position, Option<Position>)> {
+        let open = self.open.iter().map(|it| (&it.room, it.from, None));
+        let closed = self
+            .closed
+            .iter()
+            .filter(move |it| it.last_inside > Some(cursor));
+        open.chain(closed.map(|it| (&it.room, it.from, Some(it.to))))
     }
 
     /// Returns the session without the memberships that are no longer allowed, or `None` if all are

@@ -138,9 +138,9 @@ impl Client {
             _ => match Packet::parse(text) {
                 Some(packet) if packet.kind == '0' => {
                     let is_recovered = self.session.connected(link, &packet);
-                    // An upgrade of the old connection that is still under way takes the session
-                    // back, and the node then closes the new connection instead.
-                    let is_fenced = is_recovered && self.transport != Transport::Upgrading;
+                    let may_move_back = self.transport == Transport::Upgrading
+                        && !self.run.cluster.setup.has_safe_resumes();
+                    let is_fenced = is_recovered && !may_move_back;
                     if let Some(old) = self.abandoned.take().filter(|_| is_fenced) {
                         let first_later =
                             self.run.clients.books.borrow()[self.seat.book].next_seq();

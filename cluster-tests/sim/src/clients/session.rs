@@ -143,7 +143,11 @@ impl Session {
             self.retries.clear();
         }
         let number = self.number().expect("the client is registered");
-        let may_fail = self.run.cluster.setup.retention == Retention::Short && !self.is_durable;
+        let setup = self.run.cluster.setup;
+        let may_fail = match self.is_durable {
+            true => !setup.has_safe_resumes(),
+            false => setup.retention == Retention::Short,
+        };
         if is_after_restore {
             self.continue_after_restore(number, is_recovered, may_fail);
         } else if self.pid.is_some() && !is_recovered && !may_fail {

@@ -9,13 +9,12 @@ use tokio::time::sleep;
 use super::members::{free_host, vacate};
 use super::{Claim, stop, until_ended};
 use crate::api;
-use crate::plan::{Step, Who};
+use crate::plan::{NEWEST_FEATURE_LEVEL, Step, Who};
 use crate::run::Run;
 use crate::world::process::End;
 use crate::world::{has_reached, note, one_in, pick, random};
 
 const GATEWAYS_MAX: usize = 3;
-const NEWEST_FEATURE_LEVEL: u64 = 4;
 
 pub(super) async fn start_gateway(run: &Run) -> Option<()> {
     let cluster = &run.cluster;

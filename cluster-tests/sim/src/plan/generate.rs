@@ -5,7 +5,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
-use super::{Action, Fault, Operation, Plan, Retention, Setup, Step, Who};
+use super::{Action, Fault, NEWEST_FEATURE_LEVEL, Operation, Plan, Retention, Setup, Step, Who};
 
 pub(crate) fn generate(seed: u64) -> Plan {
     let rng = &mut StdRng::seed_from_u64(seed ^ 0x706c_616e);
@@ -62,7 +62,7 @@ fn setup(rng: &mut StdRng) -> Setup {
         groups: of(rng, &[1, 1, 2, 2, 3]),
         uses_seeds: rng.random(),
         founder_keeps_config: rng.random(),
-        feature_level: of(rng, &[3, 4, 4]),
+        feature_level: NEWEST_FEATURE_LEVEL - of(rng, &[1, 0, 0, 0]),
         retention: of(rng, &[Everything, Everything, Unacknowledged, Short]),
         snapshot_every_entries: of(rng, &[100, 100, 100_000]),
         snapshots_eagerly: rng.random_ratio(1, 3),

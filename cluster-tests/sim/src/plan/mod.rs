@@ -7,6 +7,8 @@ mod generate;
 pub(crate) use generate::generate;
 use serde::{Deserialize, Serialize};
 
+pub(crate) const NEWEST_FEATURE_LEVEL: u64 = roomcast::state::FEATURE_LEVEL as u64;
+
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Plan {
@@ -54,6 +56,14 @@ pub(crate) struct Setup {
     pub(crate) tcp_window_bytes: usize,
 }
 
+impl Setup {
+    /// Below level 5, a durable subscriber's resume may fail, and a late upgrade may take a session
+    /// back from a newer connection.
+    pub(crate) fn has_safe_resumes(&self) -> bool {
+        self.feature_level >= 5
+    }
+}
+
 impl Default for Setup {
     fn default() -> Self {
         Self {
@@ -62,7 +72,7 @@ impl Default for Setup {
             groups: 2,
             uses_seeds: false,
             founder_keeps_config: false,
-            feature_level: 4,
+            feature_level: NEWEST_FEATURE_LEVEL,
             retention: Retention::Everything,
             snapshot_every_entries: 100,
             snapshots_eagerly: false,

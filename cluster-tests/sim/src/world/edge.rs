@@ -66,7 +66,6 @@ impl Simulator for Edge {
             "log_segment_bytes" => plan().setup.log_segment_bytes,
             "log_cache_bytes" => plan().setup.log_cache_bytes,
             "snapshot_chunk_bytes" => SNAPSHOT_CHUNK_BYTES,
-            "feature_level" => caller().feature_level,
             _ => panic!("unknown limit: {name}"),
         })
     }

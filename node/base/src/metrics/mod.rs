@@ -386,6 +386,9 @@ metrics_table! {
         "Unix time of the last change to a cluster setting, by key; 0 if unknown";
     Gauge settings_differing() "roomcast_settings_differing"
         "Cluster settings whose value in effect differs from this node's configuration";
+    Gauge feature_level(group) "roomcast_feature_level"
+        "The group's feature level; a version that supports only lower levels cannot run in this \
+         cluster";
     Gauge lease_held(group) "roomcast_lease_held"
         "1 while this node holds its lease, by group";
 }

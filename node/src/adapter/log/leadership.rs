@@ -37,6 +37,8 @@ pub(crate) struct Leadership {
     replica: Arc<Replica>,
     settings: Settings,
     entropy: Entropy,
+    /// The highest feature level that this node agrees to.
+    pub(super) supported_level: u32,
     clock: Mutex<LogClock>,
     /// Ensures that commands are proposed in the order in which they were stamped.
     order: tokio::sync::Mutex<()>,
@@ -103,6 +105,7 @@ impl Leadership {
         replica: Arc<Replica>,
         settings: Settings,
         entropy: Entropy,
+        supported_level: u32,
     ) -> Self {
         Self {
             group,
@@ -111,6 +114,7 @@ impl Leadership {
             replica,
             settings,
             entropy,
+            supported_level,
             clock: Mutex::new(LogClock::new()),
             order: tokio::sync::Mutex::new(()),
             lease_table: Mutex::default(),
@@ -227,12 +231,12 @@ impl Leadership {
 
     /// The feature level to raise the group to, once every node supports a higher one.
     fn raise(&self, present: u32, producers: &[(NodeId, Incarnation)]) -> Option<RaiseLevel> {
-        if present >= super::supported_level() {
+        if present >= self.supported_level {
             return None;
         }
         let members = self.consensus.members().into_iter().map(|member| member.id);
         let common = self.lease_table.lock().common_level(members, producers);
-        let feature_level = common.min(super::supported_level());
+        let feature_level = common.min(self.supported_level);
         if feature_level <= present {
             return None;
         }
@@ -251,7 +255,7 @@ impl Leadership {
             group: self.group,
             table: roomcast_state::default_table(self.groups),
             settings: Some(self.settings.clone()),
-            feature_level: super::supported_level(),
+            feature_level: self.supported_level,
         }
     }
 }

@@ -26,8 +26,3 @@ mod lease_table;
 
 pub(super) mod lease;
 pub(super) mod renewal;
-
-/// The highest feature level that this node supports.
-fn supported_level() -> u32 {
-    roomcast_base::edge::tuned("feature_level", roomcast_state::FEATURE_LEVEL.into()) as u32
-}

@@ -26,9 +26,18 @@ const RENEW_DEADLINE: Duration = Duration::from_millis(1500);
 pub(crate) async fn run(adapter: Arc<Adapter>) {
     let mut every = tokio::time::interval(RENEW_INTERVAL);
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut has_warned = false;
     loop {
         every.tick().await;
         for group in adapter.groups() {
+            let level = group.with_state(roomcast_state::GroupState::feature_level);
+            if level > group.leadership.supported_level && !has_warned {
+                has_warned = true;
+                tracing::warn!(
+                    level,
+                    "feature-level-max has no effect, because the cluster has a higher level"
+                );
+            }
             if group.lease.expire(group.with_state(lease_length)) {
                 tracing::warn!(
                     group = group.id,
@@ -61,11 +70,8 @@ fn renew_all(adapter: &Arc<Adapter>) {
         if status.leading {
             let (sent, applied) = (Instant::now(), status.applied);
             let incarnation = group.pending.incarnation();
-            if is_renewable(adapter, group)
-                && group
-                    .leadership
-                    .renew(incarnation, super::supported_level())
-            {
+            let level = group.leadership.supported_level;
+            if is_renewable(adapter, group) && group.leadership.renew(incarnation, level) {
                 group.lease.renewed(Renewal { sent, applied }, applied);
             }
             group.set_leader_rejection(adapter.consensus().disk_trouble());
@@ -97,7 +103,7 @@ async fn renew_at(adapter: Arc<Adapter>, leader: NodeId, groups: Vec<Arc<Group>>
     let request = RenewRequest {
         header: Some(peers.header(leader)),
         leases: renewable.map(lease).collect(),
-        feature_level: super::supported_level(),
+        feature_level: adapter.groups()[0].leadership.supported_level,
         declines_leadership: adapter.leaders().declines(&adapter),
         leaders_rest_ms: adapter.leaders().pause_ms(),
     };

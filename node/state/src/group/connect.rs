@@ -13,7 +13,7 @@ use roomcast_proto::command::resume::Offset;
 
 use super::rooms::distinct;
 use super::sessions::{Ending, bytes16};
-use super::{GroupState, LEVEL_OF_RIGHTS, OpContext};
+use super::{GroupState, LEVEL_OF_RIGHTS, LEVEL_OF_SAFE_RESUMES, OpContext};
 use crate::allowed_rooms::AllowedRooms;
 use crate::effect::{Effect, OpResult, Refusal, ResumeRefusal, Verdict};
 use crate::namespace::Namespace;
@@ -43,11 +43,8 @@ impl GroupState {
         self.check_namespace_count(&connect.namespace)?;
         let identity = connect.identity.as_deref();
         let token = self.check_token(identity, connect.token.as_ref())?;
-        let evicted = self.choose_evictions(
-            identity,
-            &connect.namespace,
-            self.replaced_subscriber(&connect),
-        )?;
+        let replaced = self.replaced_subscriber(&connect)?;
+        let evicted = self.choose_evictions(identity, &connect.namespace, replaced)?;
         let subscriber = self.claim_subscriber_name(ctx.position, &connect, effects)?;
         self.evict(ctx.position, &evicted, effects);
 
@@ -117,13 +114,22 @@ impl GroupState {
     }
 
     /// Returns the durable subscriber that this connect replaces because it uses the same name.
-    fn replaced_subscriber(&self, connect: &command::Connect) -> Option<SocketId> {
-        let name = SubscriberName {
+    ///
+    /// A connect may be delayed until after its client has connected again. It is rejected then, so
+    /// that the newer subscriber keeps its rooms and events.
+    fn replaced_subscriber(&self, connect: &command::Connect) -> Result<Option<SocketId>, Refusal> {
+        let name = connect.subscriber.as_deref().map(|name| SubscriberName {
             identity: connect.identity.as_deref().map(Arc::from),
-            name: Arc::from(connect.subscriber.as_deref()?),
+            name: Arc::from(name),
+        });
+        let Some(session) = name.and_then(|name| self.subscriber(&connect.namespace, &name)) else {
+            return Ok(None);
         };
-        let session = self.subscriber(&connect.namespace, &name)?;
-        Some(session.id)
+        let is_newer = |seen| session.connected_at.index > seen;
+        if self.feature_level >= LEVEL_OF_SAFE_RESUMES && connect.seen_index.is_some_and(is_newer) {
+            return Err(Refusal::Stale);
+        }
+        Ok(Some(session.id))
     }
 
     /// Returns the new session's subscriber name, if it is to be a durable subscriber.
@@ -340,6 +346,11 @@ impl GroupState {
         if session.identity.as_deref() != resume.identity.as_deref() {
             return Err(ResumeRefusal::OtherIdentity);
         }
+        // A delayed move must not take the session back from a connection that has resumed it.
+        let is_late = resume.generation != 0 && resume.generation != session.generation;
+        if is_late && self.feature_level >= LEVEL_OF_SAFE_RESUMES {
+            return Err(ResumeRefusal::Unknown);
+        }
         let start = self.replay_start(session, position, resume)?;
         let namespace = self
             .namespaces
@@ -425,11 +436,15 @@ impl GroupState {
         namespace: &Namespace,
         start: Position,
     ) -> bool {
-        let is_retained = session.subscription.is_some() && self.cursor(&session.id) <= Some(start);
-        if is_retained {
+        let cursor = session
+            .subscription
+            .as_ref()
+            .and_then(|_| self.cursor(&session.id));
+        if cursor.is_some_and(|cursor| cursor <= start) {
             return session.lost_through > start;
         }
-        lost_after(session, namespace, start)
+        let pinned_after = cursor.filter(|_| self.feature_level >= LEVEL_OF_SAFE_RESUMES);
+        lost_after(session, namespace, start, pinned_after)
     }
 
     fn take_over(
@@ -597,7 +612,14 @@ fn presents_pid(session: &Session, resume: &command::Resume) -> bool {
 ///
 /// The state does not store exclusions, so a dropped event that excluded the session counts as
 /// lost. That can turn a recovery into a new session, but it never hides a gap.
-fn lost_after(session: &Session, namespace: &Namespace, start: Position) -> bool {
+///
+/// The session's events after `pinned_after` are pinned when they leave retention.
+fn lost_after(
+    session: &Session,
+    namespace: &Namespace,
+    start: Position,
+    pinned_after: Option<Position>,
+) -> bool {
     let start = start.max(session.connected_at);
     if session.lost_through > start || namespace.broadcasts.last_dropped > start {
         return true;
@@ -612,7 +634,10 @@ fn lost_after(session: &Session, namespace: &Namespace, start: Position) -> bool
                 return false;
             };
             let last_dropped = if namespace.low_water_mark >= last_inside {
-                last_inside
+                match pinned_after.is_some_and(|cursor| cursor < last_inside) {
+                    true => session.lost_through,
+                    false => last_inside,
+                }
             } else {
                 // The room's last drop is at most the low-water mark, so it is not after the
                 // interval.

@@ -54,7 +54,7 @@ use crate::tombstones::Tombstones;
 pub const COMMAND_VERSION: u32 = 1;
 
 /// The highest feature level that this build understands.
-pub const FEATURE_LEVEL: u32 = 4;
+pub const FEATURE_LEVEL: u32 = 5;
 
 /// The feature level that enables removing rooms on resume, token revocation and the limit on
 /// sessions per identity. Below it, apply ignores those fields, as older builds do.
@@ -65,6 +65,10 @@ pub const LEVEL_OF_GATEWAYS: u32 = 3;
 
 /// The feature level at which every node understands the backend messages of `Welcome.level` 1.
 pub const LEVEL_OF_BACKENDS: u32 = 4;
+
+/// The feature level at which a delayed move or connect cannot replace a newer session, and at which
+/// a pinned event never counts as dropped.
+const LEVEL_OF_SAFE_RESUMES: u32 = 5;
 
 /// The maximum log time (146,000 years), chosen so that adding a window cannot overflow.
 const LOG_TIME_MAX_US: u64 = 1 << 62;
@@ -307,9 +311,7 @@ impl GroupState {
                 self.configure(configure);
                 self.run_timers(ctx, &mut effects);
             }
-            Some(Body::RaiseLevel(raise)) => {
-                self.feature_level = self.feature_level.max(raise.feature_level);
-            }
+            Some(Body::RaiseLevel(raise)) => self.raise_level(raise.feature_level),
             Some(Body::GiveNode(give)) => self.assign_node_id(*give),
             Some(Body::Batch(_)) => {
                 let batch = batch.expect("the batch was decoded above");
@@ -381,6 +383,16 @@ impl GroupState {
             self.reconcile_namespace(&name);
         }
         self.mark_over_limit();
+    }
+
+    fn raise_level(&mut self, level: u32) {
+        let before = self.feature_level;
+        self.feature_level = before.max(level);
+        if before < LEVEL_OF_SAFE_RESUMES {
+            for id in self.pinning.clone() {
+                self.record_earlier_drops(&id);
+            }
+        }
     }
 
     /// Assigns a node id, unless the same or a higher id was already assigned.

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use roomcast_core::ids::{Incarnation, Position, SocketId};
 use roomcast_proto::command;
 
-use super::{GroupState, OpContext};
+use super::{GroupState, LEVEL_OF_SAFE_RESUMES, OpContext};
 use crate::effect::{Effect, OpResult, Refusal};
 use crate::namespace::{EventMeta, Namespace};
 use crate::session::Session;
@@ -388,7 +388,9 @@ impl GroupState {
                     subscription.pinned.push_back(position);
                     subscription.pinned_bytes += bytes;
                 }
-                self.pinning.insert(id);
+                if self.pinning.insert(id).is_none() {
+                    self.record_earlier_drops(&id);
+                }
                 if self.exceeded_limit(&id).is_some() {
                     self.over_limit.insert(id);
                 }
@@ -396,30 +398,77 @@ impl GroupState {
         }
     }
 
+    /// Records in a subscriber what its rooms have dropped before its first pinned event. A room
+    /// cannot tell that later, because it goes on to drop events from after a leave.
+    pub(super) fn record_earlier_drops(&mut self, id: &SocketId) {
+        let session = &self.sessions[id];
+        let namespace = self.namespaces.get(&session.namespace);
+        let (Some(namespace), Some(cursor)) = (namespace, self.cursor(id)) else {
+            return;
+        };
+        let drops = session
+            .unfinished_intervals(cursor)
+            .filter_map(|(room, from, _)| {
+                Some(namespace.last_dropped(room).min(cursor)).filter(|last| *last > from)
+            });
+        if let Some(last) = drops.max() {
+            self.record_drop(id, last);
+        }
+    }
+
+    /// Records a dropped event that was pinned, in its subscribers that still have pinned events.
+    pub(super) fn record_later_drop(&mut self, name: &str, event: &EventMeta) {
+        let at = event.position;
+        let mut recipients = self.possible_subscribers(name, event);
+        recipients.retain(|id| {
+            let Some(cursor) = self.cursor(id).filter(|_| self.pinning.contains(id)) else {
+                return false;
+            };
+            let mut intervals = self.sessions[id].unfinished_intervals(cursor);
+            intervals.any(|(room, from, to)| {
+                from < at && to.is_none_or(|to| at < to) && event.rooms.contains(room)
+            })
+        });
+        recipients.iter().for_each(|id| self.record_drop(id, at));
+    }
+
+    fn record_drop(&mut self, id: &SocketId, position: Position) {
+        if self.feature_level >= LEVEL_OF_SAFE_RESUMES && position > self.sessions[id].lost_through
+        {
+            self.session_mut(id).lost_through = position;
+        }
+    }
+
     /// Returns the durable subscribers that an event is addressed to and that have not acknowledged
     /// it.
     pub(super) fn pending_subscribers(&self, name: &str, event: &EventMeta) -> BTreeSet<SocketId> {
-        let mut pending = BTreeSet::new();
-        let Some(namespace) = self.namespaces.get(name) else {
-            return pending;
-        };
-        let subscribers = &namespace.subscribers;
-        let least = subscribers.cursors.least(|owner| self.cursor_of(owner));
+        let cursors = self.namespaces.get(name).map(|it| &it.subscribers.cursors);
+        let least = cursors.and_then(|cursors| cursors.least(|owner| self.cursor_of(owner)));
         if least.is_none_or(|least| least >= event.position) {
-            return pending;
+            return BTreeSet::new();
         }
-        if event.rooms.is_empty() {
-            pending.extend(subscribers.by_name.values());
-        }
-        for room in event.rooms.iter().filter_map(|r| namespace.rooms.get(r)) {
-            pending.extend(&room.subscribers);
-        }
-        pending.extend(&subscribers.leavers);
+        let mut pending = self.possible_subscribers(name, event);
         pending.retain(|id| {
             self.cursor(id) < Some(event.position)
                 && self.sessions.get(id).is_some_and(|s| s.is_recipient(event))
         });
         pending
+    }
+
+    /// Returns the durable subscribers that are in an event's rooms, or that have left some room.
+    fn possible_subscribers(&self, name: &str, event: &EventMeta) -> BTreeSet<SocketId> {
+        let mut all = BTreeSet::new();
+        let Some(namespace) = self.namespaces.get(name) else {
+            return all;
+        };
+        if event.rooms.is_empty() {
+            all.extend(namespace.subscribers.by_name.values());
+        }
+        for room in event.rooms.iter().filter_map(|r| namespace.rooms.get(r)) {
+            all.extend(&room.subscribers);
+        }
+        all.extend(&namespace.subscribers.leavers);
+        all
     }
 
     /// Unpins a session's events up to its cursor.
@@ -466,10 +515,16 @@ impl GroupState {
         if subscription.is_some_and(|subscription| subscription.pinned.is_empty()) {
             self.pinning.remove(id);
         }
-        let mut bytes = 0;
+        let (mut bytes, mut dropped) = (0, Vec::new());
         self.change_namespace(&name, |namespace| {
-            bytes = released.into_iter().map(|at| namespace.unpin(at)).sum();
+            bytes = released
+                .into_iter()
+                .map(|at| namespace.unpin(at, &mut dropped))
+                .sum();
         });
+        for event in &dropped {
+            self.record_later_drop(&name, event);
+        }
         if let Some(subscription) = &mut self.session_mut(id).subscription {
             subscription.pinned_bytes -= bytes;
         }

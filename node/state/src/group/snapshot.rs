@@ -420,6 +420,7 @@ impl GroupState {
                 let session = self.session_mut(&id);
                 session.lost_through = session.lost_through.max(event.position);
             }
+            self.record_later_drop(name, event);
             self.unpin_everywhere(event);
         }
         if lost.is_empty() {

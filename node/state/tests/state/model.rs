@@ -30,6 +30,8 @@ pub(crate) struct ModelSession {
     pub(crate) start: Position,
     /// Where it was attached or last listed as an exception. Reports up to here do not apply to it.
     pub(crate) held: Position,
+    /// The last dropped event of a membership with further events, while events were pinned for it.
+    pub(crate) before_pinned: Position,
     /// Every membership that it ever had: room, from, to.
     pub(crate) intervals: Vec<(String, Position, Option<Position>)>,
     /// The room and start of each membership that the server made.
@@ -278,6 +280,20 @@ impl Model {
             event.dropped = pinned_by.is_empty();
             event.pinned_by = Some(pinned_by);
         }
+        for session in self.sessions.values_mut() {
+            if has_pinned(&self.events, session) {
+                let mut unfinished = session.clone();
+                unfinished.intervals.retain(|interval| {
+                    let last = last_inside(&self.events, session, interval);
+                    interval.2.is_none() || last.is_some_and(|last| last.position > session.cursor)
+                });
+                let is_lost =
+                    |e: &&ModelEvent| e.dropped && !e.rooms.is_empty() && unfinished.reached_by(e);
+                let last = self.events.iter().rfind(is_lost);
+                let last = last.map_or(Position::ZERO, |event| event.position);
+                session.before_pinned = session.before_pinned.max(last);
+            }
+        }
     }
 
     /// Returns the events pinned for a session.
@@ -435,17 +451,12 @@ impl Model {
     /// documented conservative cases: exclusions are ignored, and a left room counts as dropped
     /// once its last event in the interval has left retention, even if that is pinned for others.
     pub(crate) fn lost(&self, session: &ModelSession, start: Position) -> bool {
-        let last_left = |(room, from, to): &(String, Position, Option<Position>)| {
-            let mut of_room = self
-                .events
-                .iter()
-                .filter(|event| event.namespace == session.namespace && event.rooms.contains(room));
-            let inside = |e: &&ModelEvent| e.position > *from && Some(e.position) < *to;
-            let last = of_room.rfind(inside);
-            last.is_some_and(|last| last.beyond && last.position > start)
+        let last_left = |interval| {
+            let is_kept = |at| session.subscriber.is_some() && at > session.cursor;
+            let last = last_inside(&self.events, session, interval);
+            last.is_some_and(|last| last.beyond && last.position > start && !is_kept(last.position))
         };
-        let is_kept = session.subscriber.is_some() && start >= session.cursor;
-        if !is_kept && session.intervals.iter().any(last_left) {
+        if session.before_pinned > start || session.intervals.iter().any(last_left) {
             return true;
         }
         let later = |event: &&ModelEvent| event.position > start && event.dropped;
@@ -461,4 +472,24 @@ impl Model {
         let owed = |event: &ModelEvent| session.reached_by(event) && !session.is_excepted(event);
         self.events.iter().filter(later).any(owed)
     }
+}
+
+/// Whether an event that a durable subscriber has not acknowledged has left retention.
+fn has_pinned(events: &[ModelEvent], session: &ModelSession) -> bool {
+    let is_pinned = |event: &ModelEvent| {
+        event.beyond && event.position > session.cursor && session.reached_by(event)
+    };
+    session.subscriber.is_some() && events.iter().any(is_pinned)
+}
+
+/// The last event of a membership that has ended.
+fn last_inside<'a>(
+    events: &'a [ModelEvent],
+    session: &ModelSession,
+    (room, from, to): &(String, Position, Option<Position>),
+) -> Option<&'a ModelEvent> {
+    events.iter().rfind(|event| {
+        let is_inside = event.position > *from && Some(event.position) < *to;
+        is_inside && event.namespace == session.namespace && event.rooms.contains(room)
+    })
 }

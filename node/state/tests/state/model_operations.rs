@@ -164,6 +164,11 @@ impl Model {
             let key = (namespace.clone(), identity.clone(), name);
             self.subscriber(&key)
         });
+        if let (Some(replaced), Some(seen)) = (replaced, connect.seen_index)
+            && self.sessions[&replaced].connect.index > seen
+        {
+            return Err(Refusal::Stale);
+        }
         let crowded = self.choose_evictions(connect, replaced)?;
         let subscriber = self.subscribe(at, connect)?;
         for id in crowded {
@@ -182,6 +187,7 @@ impl Model {
             away_until_us: None,
             cursor: at,
             held: at,
+            before_pinned: Position::ZERO,
             subscriber,
             manual: connect.manual,
             start: at,
@@ -355,6 +361,9 @@ impl Model {
         }
         if session.identity != resume.identity {
             return Err(ResumeRefusal::OtherIdentity);
+        }
+        if ![0, session.generation].contains(&resume.generation) {
+            return Err(ResumeRefusal::Unknown);
         }
         let start = match &resume.offset {
             None => begin,

@@ -173,6 +173,7 @@ pub(crate) fn operation(line: &str) -> command::Op {
             manual: words.value("manual") == Some("yes"),
             end_subscriber: words.value("end") == Some("yes"),
             token: words.value("token").map(token),
+            seen_index: words.number("seen"),
         }),
         "resume" => Kind::Resume(resume(&mut words)),
         "join" => {
@@ -315,6 +316,7 @@ fn resume(words: &mut Words<'_>) -> command::Resume {
             Some(text) => Some(command::resume::Offset::Known(offset(text))),
         },
         moved: words.value("moved") == Some("yes"),
+        generation: words.number("generation").unwrap_or_default(),
         allowed: words.value("allowed").map(allowed),
         token: words.value("token").map(token),
     }

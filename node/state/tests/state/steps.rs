@@ -251,6 +251,7 @@ impl World {
             recoverable: act.number % 10 != 9,
             rooms: rooms.map(|room| room.to_string()).collect(),
             token: token(act.number / 3),
+            seen_index: (act.number % 5 < 2).then(|| self.model.index.saturating_sub(8)),
         })
     }
 
@@ -297,6 +298,11 @@ impl World {
             },
             offset,
             moved: act.number.is_multiple_of(5),
+            generation: if act.number % 10 == 5 {
+                act.pick as u64 % 3
+            } else {
+                0
+            },
             token: token(act.number / 5),
             allowed: (act.number % 5 == 1).then(|| command::Allowed {
                 rooms: act.rooms.iter().map(|&n| ROOMS[n % 4].to_owned()).collect(),
