@@ -634,10 +634,11 @@ fn lost_after(
                 return false;
             };
             let last_dropped = if namespace.low_water_mark >= last_inside {
-                match pinned_after.is_some_and(|cursor| cursor < last_inside) {
-                    true => session.lost_through,
-                    false => last_inside,
+                if pinned_after.is_some_and(|cursor| cursor < last_inside) {
+                    // The event is pinned, so `lost_through` covers the drops of this interval.
+                    return false;
                 }
+                last_inside
             } else {
                 // The room's last drop is at most the low-water mark, so it is not after the
                 // interval.

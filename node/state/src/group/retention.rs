@@ -418,6 +418,9 @@ impl GroupState {
 
     /// Records a dropped event that was pinned, in its subscribers that still have pinned events.
     pub(super) fn record_later_drop(&mut self, name: &str, event: &EventMeta) {
+        if self.pinning.is_empty() {
+            return;
+        }
         let at = event.position;
         let mut recipients = self.possible_subscribers(name, event);
         recipients.retain(|id| {
