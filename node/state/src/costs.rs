@@ -22,6 +22,10 @@ struct Group {
 
 impl Group {
     fn new() -> Self {
+        Self::with_settings(None)
+    }
+
+    fn with_settings(settings: Option<command::Settings>) -> Self {
         let mut group = Self {
             state: GroupState::new(),
             index: 0,
@@ -30,6 +34,7 @@ impl Group {
         let founding = command::Founding {
             epoch: 1,
             feature_level: FEATURE_LEVEL,
+            settings,
             ..command::Founding::default()
         };
         let register = command::Register {
@@ -57,20 +62,21 @@ impl Group {
 
     /// Encodes one operation per socket, in batches.
     fn batches(&mut self, kind: impl Fn(usize) -> Kind) -> Vec<(u64, Bytes)> {
-        let mut entries = Vec::new();
-        for first in (0..OPERATIONS).step_by(BATCH) {
-            self.sequence += 1;
-            let ops = (first..first + BATCH).map(|n| command::Op {
-                kind: Some(kind(n)),
-            });
-            let batch = command::Batch {
-                incarnation: INCARNATION,
-                sequence: self.sequence,
-                ops: ops.collect(),
-            };
-            entries.push(self.entry(Body::Batch(batch.encode_to_vec().into())));
-        }
-        entries
+        (0..OPERATIONS)
+            .step_by(BATCH)
+            .map(|first| self.batch((first..first + BATCH).map(&kind)))
+            .collect()
+    }
+
+    /// Encodes operations as one batch.
+    fn batch(&mut self, kinds: impl Iterator<Item = Kind>) -> (u64, Bytes) {
+        self.sequence += 1;
+        let batch = command::Batch {
+            incarnation: INCARNATION,
+            sequence: self.sequence,
+            ops: kinds.map(|kind| command::Op { kind: Some(kind) }).collect(),
+        };
+        self.entry(Body::Batch(batch.encode_to_vec().into()))
     }
 
     fn apply(&mut self, entries: &[(u64, Bytes)]) {
@@ -160,4 +166,44 @@ fn a_resume_is_applied() {
     assert_eq!(group.state.counts().connected, 0);
     counted(|| group.apply(&resumes));
     assert_eq!(group.state.counts().connected, OPERATIONS);
+}
+
+/// The cost per event must not grow with the number of subscribers in the room.
+#[test]
+fn a_pinned_event_is_released() {
+    let mut group = Group::with_settings(Some(command::Settings {
+        retention_count: 1,
+        ..command::Settings::default()
+    }));
+    let subscribe = |n| {
+        Kind::Connect(command::Connect {
+            id: id(n),
+            pid: id(n),
+            namespace: "/chat".to_owned(),
+            subscriber: Some(format!("subscriber {n}")),
+            recoverable: true,
+            rooms: vec!["room 0".to_owned()],
+            ..command::Connect::default()
+        })
+    };
+    let mut entries = vec![group.batch((0..ROOM).map(subscribe))];
+    entries.extend(group.batches(|_| publish(0)));
+    let index = group.index;
+    let acknowledge = |n, op| {
+        Kind::Acknowledge(command::Acknowledge {
+            socket: socket(n),
+            offset: Some(command::Offset {
+                epoch: 1,
+                index,
+                op,
+            }),
+        })
+    };
+    // Subscriber 0 keeps the whole backlog, and each other subscriber keeps one event.
+    entries.push(group.batch((1..ROOM).map(|n| acknowledge(n, 97))));
+    group.apply(&entries);
+    assert_eq!(group.state.counts().spared, OPERATIONS - 1);
+    let release = group.batch(std::iter::once(acknowledge(0, 99)));
+    counted(|| group.apply(&[release]));
+    assert_eq!(group.state.counts().spared, 1);
 }

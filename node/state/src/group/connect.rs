@@ -356,7 +356,8 @@ impl GroupState {
             .namespaces
             .get(&session.namespace)
             .ok_or(ResumeRefusal::Unknown)?;
-        // Dropped events of a room that is no longer allowed do not count as missed.
+        // Dropped events of a room that is no longer allowed do not count as missed, unless
+        // `lost_through` has recorded them. That position does not name a room.
         let restricted = self.restricted(session, resume);
         if self.has_lost(restricted.as_ref().unwrap_or(session), namespace, start) {
             return Err(ResumeRefusal::Dropped);

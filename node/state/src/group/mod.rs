@@ -67,7 +67,7 @@ pub const LEVEL_OF_GATEWAYS: u32 = 3;
 pub const LEVEL_OF_BACKENDS: u32 = 4;
 
 /// The feature level at which a delayed move or connect cannot replace a newer session, and at
-/// which a pinned event never counts as dropped.
+/// which an event never counts as dropped for a subscriber that has it pinned.
 const LEVEL_OF_SAFE_RESUMES: u32 = 5;
 
 /// The maximum log time (146,000 years), chosen so that adding a window cannot overflow.

@@ -11,7 +11,8 @@
 //! minimum retention. If that event is unacknowledged, the check repeats until it is acknowledged
 //! or a limit drops it. The work per entry is bounded, and the next entry continues it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 
 use roomcast_core::ids::{Incarnation, Position, SocketId};
@@ -416,23 +417,32 @@ impl GroupState {
         }
     }
 
-    /// Records a dropped event that was pinned, in its subscribers that still have pinned events.
-    pub(super) fn record_later_drop(&mut self, name: &str, event: &EventMeta) {
-        if self.pinning.is_empty() {
+    /// Records dropped events that were pinned, in their subscribers that still have pinned events.
+    /// One entry can release a long backlog, so each subscriber is visited once for all events.
+    pub(super) fn record_later_drops(&mut self, name: &str, events: &[EventMeta]) {
+        if events.is_empty() || self.pinning.is_empty() {
             return;
         }
-        let at = event.position;
-        let mut recipients = self.possible_subscribers(name, event);
-        recipients.retain(|id| {
-            let Some(cursor) = self.cursor(id).filter(|_| self.pinning.contains(id)) else {
-                return false;
+        let mut drops: BTreeMap<&Arc<str>, BTreeSet<Position>> = BTreeMap::new();
+        for event in events {
+            for room in &*event.rooms {
+                drops.entry(room).or_default().insert(event.position);
+            }
+        }
+        for id in self.possible_subscribers(name, drops.keys().copied()) {
+            let Some(cursor) = self.cursor(&id).filter(|_| self.pinning.contains(&id)) else {
+                continue;
             };
-            let mut intervals = self.sessions[id].unfinished_intervals(cursor);
-            intervals.any(|(room, from, to)| {
-                from < at && to.is_none_or(|to| at < to) && event.rooms.contains(room)
-            })
-        });
-        recipients.iter().for_each(|id| self.record_drop(id, at));
+            let intervals = self.sessions[&id].unfinished_intervals(cursor);
+            let inside = intervals.filter_map(|(room, from, to)| {
+                let end = to.map_or(Bound::Unbounded, Bound::Excluded);
+                let last = drops.get(room)?.range((Bound::Unbounded, end)).next_back();
+                last.copied().filter(|last| *last > from)
+            });
+            if let Some(last) = inside.max() {
+                self.record_drop(&id, last);
+            }
+        }
     }
 
     fn record_drop(&mut self, id: &SocketId, position: Position) {
@@ -450,7 +460,10 @@ impl GroupState {
         if least.is_none_or(|least| least >= event.position) {
             return BTreeSet::new();
         }
-        let mut pending = self.possible_subscribers(name, event);
+        let mut pending = self.possible_subscribers(name, event.rooms.iter());
+        if event.rooms.is_empty() {
+            pending.extend(self.namespaces[name].subscribers.by_name.values());
+        }
         pending.retain(|id| {
             self.cursor(id) < Some(event.position)
                 && self.sessions.get(id).is_some_and(|s| s.is_recipient(event))
@@ -458,16 +471,17 @@ impl GroupState {
         pending
     }
 
-    /// Returns the durable subscribers that are in an event's rooms, or that have left some room.
-    fn possible_subscribers(&self, name: &str, event: &EventMeta) -> BTreeSet<SocketId> {
+    /// Returns the durable subscribers that are in one of the rooms, or that have left some room.
+    fn possible_subscribers<'a>(
+        &self,
+        name: &str,
+        rooms: impl Iterator<Item = &'a Arc<str>>,
+    ) -> BTreeSet<SocketId> {
         let mut all = BTreeSet::new();
         let Some(namespace) = self.namespaces.get(name) else {
             return all;
         };
-        if event.rooms.is_empty() {
-            all.extend(namespace.subscribers.by_name.values());
-        }
-        for room in event.rooms.iter().filter_map(|r| namespace.rooms.get(r)) {
+        for room in rooms.filter_map(|r| namespace.rooms.get(r)) {
             all.extend(&room.subscribers);
         }
         all.extend(&namespace.subscribers.leavers);
@@ -525,9 +539,7 @@ impl GroupState {
                 .map(|at| namespace.unpin(at, &mut dropped))
                 .sum();
         });
-        for event in &dropped {
-            self.record_later_drop(&name, event);
-        }
+        self.record_later_drops(&name, &dropped);
         if let Some(subscription) = &mut self.session_mut(id).subscription {
             subscription.pinned_bytes -= bytes;
         }

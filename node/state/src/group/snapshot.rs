@@ -420,7 +420,7 @@ impl GroupState {
                 let session = self.session_mut(&id);
                 session.lost_through = session.lost_through.max(event.position);
             }
-            self.record_later_drop(name, event);
+            self.record_later_drops(name, std::slice::from_ref(event));
             self.unpin_everywhere(event);
         }
         if lost.is_empty() {
