@@ -24,8 +24,10 @@ pub(crate) fn check(process: &Process, line: &str) {
         fail("equal replicas", format!("{name} logs: {line}"));
     }
     if line.contains("raising the feature level") {
-        let is_older =
-            |other: &Process| other.disk.is_some() && other.feature_level < process.feature_level;
+        let is_older = |other: &Process| {
+            let is_member = other.disk.as_ref().is_some_and(|it| !it.is_leaving.get());
+            is_member && other.feature_level < process.feature_level
+        };
         if let Some(older) = process::all().iter().find(|other| is_older(other)) {
             fail(
                 "rolling update",

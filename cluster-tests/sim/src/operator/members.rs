@@ -108,6 +108,8 @@ pub(super) async fn remove(run: &Run, who: Who) -> Option<()> {
     run.operator.removals.update(|count| count + 1);
     node.may_end.set(true);
     node.last_end.take();
+    let disk = node.disk()?;
+    disk.is_leaving.set(true);
     let mut removed = None;
     let is_gone = async || {
         if let Some(End::Stopped) = &*node.last_end.borrow() {
@@ -136,6 +138,7 @@ pub(super) async fn remove(run: &Run, who: Who) -> Option<()> {
     };
     if !run.until("liveness", is_gone).await {
         note(format!("{} is the last voter and stays", node.name));
+        disk.is_leaving.set(false);
         run.operator.removals.update(|count| count - 1);
         return None;
     }

@@ -81,6 +81,8 @@ pub(crate) struct Disk {
     pub(crate) root: PathBuf,
     /// Whether the operator has put back an earlier state.
     pub(crate) was_put_back: Cell<bool>,
+    /// Whether the operator removes its node, which may then run without being a member.
+    pub(crate) is_leaving: Cell<bool>,
     /// The additional time that a sync takes.
     pub(crate) slowness: Cell<Duration>,
     /// The number of faults that keep every sync from returning.
