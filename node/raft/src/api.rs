@@ -28,6 +28,11 @@ pub trait StateMachine: Send + Sync + 'static {
         let _ = (gateway, command);
         None
     }
+    /// Whether the state may refer to entries that the log lacks, because a snapshot has replaced
+    /// it. The other voters keep their votes until this node has fetched the entries.
+    fn lacks_entries(&self) -> bool {
+        false
+    }
 }
 
 /// One committed command.

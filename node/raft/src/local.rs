@@ -260,7 +260,14 @@ impl LocalNode {
             token: identity.map_or(0, |it| it.token),
             in_doubt: barrier.is_in_doubt(),
             cannot_store: groups.first().is_some_and(|it| !space::can_store(&it.wal)),
+            lacks_events: self.lacks_events(),
         })
+    }
+
+    /// Whether this node still has to fetch the retained events of a snapshot.
+    pub(super) fn lacks_events(&self) -> bool {
+        let mut groups = self.started().iter();
+        groups.any(|group| group.state.lacks_entries())
     }
 }
 

@@ -39,6 +39,7 @@ use super::nodes::api_requests::ApiRequestHandler;
 use super::nodes::backends::BackendPeers;
 use super::nodes::dispatcher::PeerDispatcher;
 use super::nodes::gateways::{self, GatewayDirectory};
+use super::nodes::members::Additions;
 use super::nodes::relay::Relay;
 use super::nodes::requests::{Answer, Requests};
 use super::nodes::server_events::{ServerAnswers, ServerEvent, ServerEvents};
@@ -113,6 +114,7 @@ pub struct AdapterParts {
     settings: Late<Arc<SettingsTracker>>,
     leaders: LeaderBalancer,
     pub(super) pinned: PinnedStates,
+    pub(super) additions: Additions,
 }
 
 impl Deref for Adapter {
@@ -202,21 +204,21 @@ impl Adapter {
             .zip(0..)
             .map(|((replica, applied), id)| Group::start(&setup, id, replica, applied))
             .collect();
-        let relay = Relay::new(consensus.clone());
         let parts = Opaque::new(AdapterParts {
             digests: Digests::new(groups.len()),
             groups,
             parser: start.parser,
+            relay: Relay::new(consensus.clone()),
             consensus,
             entropy: start.entropy,
             requests,
             server_events,
-            relay,
             peers: Arc::clone(&peers),
             stream_slots: Arc::new(Semaphore::new(limits::FOLLOWERS_MAX)),
             settings: Late::new(),
             leaders: LeaderBalancer::default(),
             pinned: PinnedStates::default(),
+            additions: Additions::default(),
         });
         let adapter = Arc::new(Self { parts });
         peers.serve(&adapter);

@@ -69,3 +69,15 @@ async fn commands_that_need_the_leader_work_at_every_node_and_at_a_gateway() {
     }
     site.assert_serves().await;
 }
+
+/// Nodes retry a request to add a node, so the leader can receive it twice.
+#[tokio::test]
+async fn a_repeated_request_to_add_a_node_does_not_replace_that_node() {
+    let mut site = Site::start(Discovery::Static, 3).await;
+    site.wait_ready().await;
+    site.lead_first_group(0).await;
+    let unused = site.cluster.addrs[4].peer.to_string();
+    let first = added_id(&site.run(0, &["add-node", &unused]).await).unwrap();
+    let second = added_id(&site.run(1, &["add-node", &unused]).await).unwrap();
+    assert_eq!(first, second);
+}

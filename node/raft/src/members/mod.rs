@@ -47,6 +47,9 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the new voters may take to store an entry.
 const STORE_DEADLINE: Duration = Duration::from_secs(3);
 const STORE_POLL: Duration = Duration::from_millis(10);
+/// How long a change waits for the new voters to fetch the retained events.
+const BACKFILL_DEADLINE: Duration = Duration::from_secs(3);
+const BACKFILL_POLL: Duration = Duration::from_millis(250);
 /// How long all groups may take to commit one step of a change.
 const COMMIT_DEADLINE: Duration = Duration::from_secs(10);
 const COMMIT_POLL: Duration = Duration::from_millis(50);
@@ -123,6 +126,29 @@ impl Consensus {
         drop(guard);
         let has_it = |it: &Membership| it.is_settled && it.nodes.contains_key(&node.id);
         state.wait_until(|all| all.iter().all(has_it)).await
+    }
+
+    /// Asks which member runs at an address now.
+    #[doc(hidden)]
+    pub async fn member_at(&self, address: &str) -> Option<NodeId> {
+        let local = &self.member_state()?.local;
+        let mut members = local.other_members();
+        members.retain(|member| member.address == address);
+        let responses = identify_members(local, &members, QUERY_TIMEOUT).await;
+        responses.first().map(|response| response.node_id)
+    }
+
+    /// Whether this node leads group 0, and a learner that stays has not stored any of its entries.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_empty_learner(&self, node: NodeId) -> bool {
+        self.member_state().is_some_and(|state| {
+            let first = state.group(0);
+            first.status().leading
+                && first.without_vote().contains(&node)
+                && !first.stored_by(0).contains(&node)
+                && !state.local.leaving.lock().contains(&node)
+        })
     }
 
     /// Removes a node, and returns after every group has committed that. This node must lead
@@ -297,17 +323,45 @@ async fn set_voters(
     voters: BTreeSet<NodeId>,
 ) -> Result<(), ChangeError> {
     if !is_planted("removal-without-quorum-check") || voters.is_empty() {
-        check_quorum(local, group, &voters).await?;
+        check_change(local, group, &voters).await?;
     }
     group.set_voters_unchecked(voters).await
 }
 
-/// Requires that a majority of these voters has healthy disks and stores an entry written now.
-async fn check_quorum(
+/// Requires that these voters have a working majority and the retained events. It waits briefly
+/// for a voter that fetches events.
+async fn check_change(
     local: &LocalNode,
     group: &Group,
     voters: &BTreeSet<NodeId>,
 ) -> Result<(), ChangeError> {
+    let deadline = Instant::now() + BACKFILL_DEADLINE;
+    loop {
+        let index = check_quorum(local, group, voters).await?;
+        if !is_needed_for_events(local, group, voters, index).await {
+            return Ok(());
+        }
+        if Instant::now() >= deadline {
+            return Err(ChangeError::Refused {
+                group: group.id,
+                reason: format!(
+                    "too few of the remaining voters {:?} have all retained events; try again \
+                     after their `roomcast_history_holes` is 0",
+                    Vec::from_iter(voters)
+                ),
+            });
+        }
+        sleep(BACKFILL_POLL).await;
+    }
+}
+
+/// Requires that a majority of these voters has healthy disks and stores an entry written now.
+/// Returns the index of that entry.
+async fn check_quorum(
+    local: &LocalNode,
+    group: &Group,
+    voters: &BTreeSet<NodeId>,
+) -> Result<u64, ChangeError> {
     let mut others = local.other_members();
     others.retain(|member| voters.contains(&member.id));
     let responses = identify_members(local, &others, QUERY_TIMEOUT)
@@ -326,13 +380,41 @@ async fn check_quorum(
     loop {
         let stored = &group.stored_by(index) & &healthy;
         if is_safe(voters, &stored) {
-            return Ok(());
+            return Ok(index);
         }
         if Instant::now() >= deadline {
             return Err(unsafe_change(group, voters, &stored));
         }
         sleep(STORE_POLL).await;
     }
+}
+
+/// Whether a voter that loses its vote may have the only copy of some retained events. It keeps
+/// its vote until every majority of the new voters has a node with all events. A voter that is down
+/// cannot supply them, and may leave at once. `index` is an entry that was just written.
+async fn is_needed_for_events(
+    local: &LocalNode,
+    group: &Group,
+    voters: &BTreeSet<NodeId>,
+    index: u64,
+) -> bool {
+    let leaving = &group.membership().voters - voters;
+    if leaving.is_empty() {
+        return false;
+    }
+    // Before the query, because a voter may install a snapshot in order to store the entry.
+    let stored = &group.stored_by(index) & voters;
+    let responses = identify_members(local, &local.other_members(), QUERY_TIMEOUT).await;
+    let responses = responses.iter().map(|it| {
+        // Version 0.1 reports no cluster, and reports missing events only in `is_complete`.
+        let is_old_and_incomplete = it.cluster.is_none() && !it.is_complete;
+        (it.node_id, it.lacks_events || is_old_and_incomplete)
+    });
+    let own = (local.peers.node_id(), local.lacks_events());
+    let lacks_events: BTreeMap<NodeId, bool> = responses.chain([own]).collect();
+    let has_all = |id: &&NodeId| lacks_events.get(id) == Some(&false);
+    stored.iter().filter(has_all).count() * 2 < voters.len()
+        && leaving.iter().any(|id| lacks_events.contains_key(id))
 }
 
 fn unsafe_change(group: &Group, voters: &BTreeSet<NodeId>, able: &BTreeSet<NodeId>) -> ChangeError {
@@ -463,7 +545,7 @@ pub(super) mod test {
         let state = at.member_state().expect("the node is a member");
         let mut voters = state.group(0).membership().voters;
         voters.remove(&node);
-        check_quorum(&state.local, state.group(0), &voters).await
+        check_change(&state.local, state.group(0), &voters).await
     }
 
     /// The leader of group 0 gives up its vote, as when it finishes its own removal.

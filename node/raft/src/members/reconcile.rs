@@ -110,6 +110,16 @@ async fn reconcile(local: &LocalNode, group: &Group, led: &mut Option<Leadership
         return;
     };
     let membership = group.membership();
+    // openraft lets a leader continue without a vote. Such a leader stops receiving group 0 when it
+    // is removed there, and could then never finish the removal in its own group.
+    if membership.is_settled
+        && !membership.voters.contains(&local.peers.node_id())
+        && let Some(next) = group.successors().first()
+    {
+        group.transfer_leader(*next).await.ok();
+        led.next_try = Instant::now() + CHECK_EVERY;
+        return;
+    }
     let outcome = match group.id {
         _ if !membership.is_settled => group.set_voters_unchecked(membership.voters).await,
         0 => lead(local, group, &membership, led.since).await,
@@ -225,7 +235,7 @@ async fn follow(
     }
     if !wanted.voters.contains(&local.peers.node_id()) {
         let mut next = group.successors().into_iter();
-        // Without a successor that stays, this node makes the change and steps down after it.
+        // Without a successor that stays, this node makes the change and hands over after it.
         if let Some(next) = next.find(|id| wanted.voters.contains(id)) {
             group.transfer_leader(next).await.ok();
             sleep(CHECK_EVERY).await;

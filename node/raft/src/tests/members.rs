@@ -8,7 +8,7 @@ use crate::members::test::{check_removal, demote_leader, votes};
 use crate::peers::PeerAddress;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_group_follows_a_leader_of_group_0_that_has_no_vote() {
+async fn a_leader_without_a_vote_hands_over_and_every_group_follows() {
     let cluster = Cluster::running(3).await;
     for group in 1..GROUPS {
         cluster.transfer_leader(group, 0).await;
@@ -18,6 +18,10 @@ async fn every_group_follows_a_leader_of_group_0_that_has_no_vote() {
     until("every group has the voters of group 0", || {
         let groups = votes(&cluster.node(0).consensus);
         groups.iter().all(|voters| *voters == [1, 2])
+    })
+    .await;
+    until("a voter leads group 0", || {
+        (0..2).any(|slot| cluster.node(slot).consensus.status(0).leading)
     })
     .await;
 }
@@ -169,5 +173,31 @@ async fn a_removal_that_leaves_no_working_majority_is_rejected() {
     assert_eq!(votes(consensus), [[1, 2, 3], [1, 2, 3]]);
     cluster.propose(0, "after").await;
     cluster.applied(0, 1).await;
+    cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_voter_stays_while_the_others_lack_retained_events() {
+    let mut cluster = Cluster::running(3).await;
+    let leader = cluster.lasting_leader(0).await;
+    let (other, leaving) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.transfer_leader(1, leader).await;
+    let consensus = cluster.node(leader).consensus.clone();
+    let id = cluster.specs[leaving].id;
+
+    *cluster.node(other).states[1].lacks_entries.lock() = true;
+    check_removal(&consensus, id).await.unwrap();
+
+    *cluster.node(leader).states[0].lacks_entries.lock() = true;
+    let outcome = consensus.remove_node(id).await;
+    let Err(ChangeError::Refused { reason, .. }) = outcome else {
+        panic!("{outcome:?}");
+    };
+    assert!(reason.contains("have all retained events"), "{reason}");
+    assert_eq!(votes(&consensus), [[1, 2, 3], [1, 2, 3]]);
+
+    // A voter that is down cannot supply the events.
+    cluster.kill(leaving).await;
+    consensus.remove_node(id).await.unwrap();
     cluster.kill_all().await;
 }

@@ -54,6 +54,8 @@ pub(super) struct Memory {
     pub(super) restore_takes: Mutex<Duration>,
     /// Whether a restore has ever started.
     pub(super) restore_began: Mutex<bool>,
+    /// The value of [`StateMachine::lacks_entries`].
+    pub(super) lacks_entries: Mutex<bool>,
 }
 
 impl Memory {
@@ -86,6 +88,10 @@ impl StateMachine for Memory {
 
     fn freeze(&self) -> Box<dyn FrozenState> {
         Box::new(Frozen(self.commands.lock().clone()))
+    }
+
+    fn lacks_entries(&self) -> bool {
+        *self.lacks_entries.lock()
     }
 
     async fn restore(&self, mut snapshot: Bytes) -> Result<(), RestoreError> {

@@ -50,6 +50,8 @@ pub(crate) struct Replica {
     bytes_applied: AtomicU64,
     /// The number of snapshots that have replaced the state.
     restores: AtomicU64,
+    /// The value of `restores` at which the log last had all retained events.
+    backfilled: AtomicU64,
     /// Which node last changed each of the group's settings.
     changes: Changes,
     /// The index of the last applied entry.
@@ -75,6 +77,7 @@ impl Replica {
             entries_applied: roomcast_base::metrics::entries_applied(),
             bytes_applied: AtomicU64::new(0),
             restores: AtomicU64::new(0),
+            backfilled: AtomicU64::new(0),
             changes: Changes::default(),
             applied: watch::Sender::new(0),
         }
@@ -113,6 +116,11 @@ impl Replica {
     /// log may lack entries that the state refers to.
     pub(crate) fn restores(&self) -> u64 {
         self.restores.load(Ordering::Acquire)
+    }
+
+    /// Records that the log has all events of the state after this number of restores.
+    pub(crate) fn set_backfilled(&self, restores: u64) {
+        self.backfilled.store(restores, Ordering::Release);
     }
 
     async fn report(&self, applied: Applied) {
@@ -180,6 +188,10 @@ impl StateMachine for Replica {
 
     fn freeze(&self) -> Box<dyn FrozenState> {
         Box::new(Frozen(self.view()))
+    }
+
+    fn lacks_entries(&self) -> bool {
+        self.backfilled.load(Ordering::Acquire) != self.restores()
     }
 
     async fn restore(&self, snapshot: Bytes) -> Result<(), RestoreError> {

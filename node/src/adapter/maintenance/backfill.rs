@@ -10,7 +10,7 @@ use std::time::Duration;
 use roomcast_base::edge;
 use roomcast_core::ids::GroupId;
 use roomcast_core::limits;
-use roomcast_raft::Consensus;
+use roomcast_raft::{Consensus, StateMachine as _};
 
 use crate::adapter::adapter::Adapter;
 use crate::adapter::group::Group;
@@ -22,17 +22,15 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// Runs until the node stops.
 pub(crate) async fn run(adapter: Arc<Adapter>) {
-    // For each group, the restore count at which its log was last complete.
-    let mut filled = vec![0; adapter.groups().len()];
     loop {
         let mut pause = CHECK_INTERVAL;
-        for (group, filled) in adapter.groups().iter().zip(&mut filled) {
+        for group in adapter.groups() {
             let restores = group.replica.restores();
-            if *filled == restores {
+            if !group.replica.lacks_entries() {
                 continue;
             }
             match fill(adapter.consensus(), group).await {
-                Ok(Some(0)) => *filled = restores,
+                Ok(Some(0)) => group.replica.set_backfilled(restores),
                 // The log's first index has not been moved past the snapshot yet.
                 Ok(None) => {}
                 Ok(Some(holes)) => {
@@ -50,10 +48,8 @@ pub(crate) async fn run(adapter: Arc<Adapter>) {
                 }
             }
         }
-        let groups = adapter.groups().iter().zip(&filled);
-        let has_all = groups
-            .into_iter()
-            .all(|(group, filled)| *filled == group.replica.restores());
+        let mut groups = adapter.groups().iter();
+        let has_all = !groups.any(|group| group.replica.lacks_entries());
         let is_complete = has_all && adapter.serves().is_ok();
         adapter.consensus().set_complete(is_complete);
         tokio::time::sleep(pause).await;

@@ -3,9 +3,11 @@
 //! Any node accepts a request and forwards it to the leader of group 0. That leader assigns the ids
 //! of new nodes and changes the membership.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits::NODE_ID_MAX;
 use roomcast_proto::command::GiveNode;
@@ -31,6 +33,14 @@ const RESPONSE_DEADLINE: Duration = Duration::from_secs(40);
 const VIEW_LAG: Duration = Duration::from_secs(2);
 /// The pause before a retry.
 const PAUSE: Duration = Duration::from_millis(200);
+
+/// The nodes that this leader has added. A request to add a node can arrive twice, because nodes
+/// retry it. The second request must not replace the node of the first.
+#[derive(Debug, Default)]
+pub(crate) struct Additions {
+    /// The term of group 0 and the id, by address. The lock is held during an addition.
+    by_address: tokio::sync::Mutex<BTreeMap<String, (u64, NodeId)>>,
+}
 
 /// Why a membership change failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -135,11 +145,19 @@ impl Adapter {
     }
 
     /// Makes a change on the leader of group 0.
-    async fn change_as_leader(&self, change: &Change) -> Result<NodeId, MembersError> {
-        match change {
-            Change::Add(new) => self.add_node_as_leader(new).await,
-            Change::Remove(node) => self.remove_node_as_leader(*node).await.map(|()| *node),
-        }
+    ///
+    /// The future is boxed, because the future of a server contains it. An application that awaits
+    /// a server would otherwise exceed the compiler's recursion limit.
+    fn change_as_leader<'a>(
+        &'a self,
+        change: &'a Change,
+    ) -> BoxFuture<'a, Result<NodeId, MembersError>> {
+        Box::pin(async move {
+            match change {
+                Change::Add(new) => self.add_node_as_leader(new).await,
+                Change::Remove(node) => self.remove_node_as_leader(*node).await.map(|()| *node),
+            }
+        })
     }
 
     async fn remove_node_as_leader(&self, node: NodeId) -> Result<(), MembersError> {
@@ -169,16 +187,23 @@ impl Adapter {
             let reason = format!("no node leads group {group}");
             return Err(MembersError::Unavailable(reason));
         }
-        let contacts = self.consensus().contacts();
-        let existing = contacts.iter().find(|member| member.address == address);
-        if let Some(existing) = existing.filter(|existing| existing.failure.is_none()) {
-            if existing.id == node_id {
-                return Ok(node_id);
+        let mut added = self.additions.by_address.lock().await;
+        let term = self.consensus().status(0).term;
+        added.retain(|_, (of_term, id)| *of_term == term && self.consensus().is_empty_learner(*id));
+        if let Some(&(_, id)) = added.get(&address).filter(|_| node_id == 0) {
+            self.consensus()
+                .add_learner(PeerAddress { id, address })
+                .await?;
+            return Ok(id);
+        }
+        if let Some(id) = self.running_at(&address).await {
+            if id == node_id {
+                return Ok(id);
             }
-            let id = existing.id;
             let reason = format!("node {id} is already running at {address}");
             return Err(MembersError::Refused(reason));
         }
+        let contacts = self.consensus().contacts();
         let given = self.groups()[0].view().given_node().node;
         let highest = contacts.iter().map(|member| member.id).max();
         let highest = highest.unwrap_or_default().max(given);
@@ -194,10 +219,21 @@ impl Adapter {
             wanted => wanted,
         };
         self.assign_id(id).await?;
+        added.insert(address.clone(), (term, id));
         self.consensus()
             .add_learner(PeerAddress { id, address })
             .await?;
         Ok(id)
+    }
+
+    /// Returns the member that runs at an address. The last failure of a member that has just
+    /// started is out of date, so the member is asked again.
+    async fn running_at(&self, address: &str) -> Option<NodeId> {
+        let mut contacts = self.consensus().contacts().into_iter();
+        match contacts.find(|member| member.address == address)? {
+            member if member.failure.is_none() => Some(member.id),
+            _ => self.consensus().member_at(address).await,
+        }
     }
 
     /// Records in the log that an id was assigned.
