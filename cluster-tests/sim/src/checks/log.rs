@@ -5,10 +5,12 @@ use crate::world::process::{self, Process};
 
 pub(crate) fn check(process: &Process, line: &str) {
     let name = &process.name;
-    let is_current = process
-        .disk
-        .as_ref()
-        .is_some_and(|disk| !disk.was_put_back.get());
+    let is_current = process.disk.as_ref().is_some_and(|disk| {
+        // A leader sends an entry before its own sync ends, so its peers can have a membership that
+        // a power loss took from it. A sole voter cannot tell that from an old copy.
+        let lost_membership = disk.has_lost_power.get() && line.contains("a later membership");
+        !disk.was_put_back.get() && !lost_membership
+    });
     let doubts = [
         "disk is out of date",
         "directory is a copy",
