@@ -124,6 +124,15 @@ impl Run {
     pub(crate) async fn until<T>(
         &self,
         promise: &str,
+        attempt: impl AsyncFnMut() -> Result<T, String>,
+    ) -> T {
+        self.within(LIVENESS_BOUND, promise, attempt).await
+    }
+
+    async fn within<T>(
+        &self,
+        bound: Duration,
+        promise: &str,
         mut attempt: impl AsyncFnMut() -> Result<T, String>,
     ) -> T {
         let began = clock::now();
@@ -133,7 +142,7 @@ impl Run {
                 Err(missing) => missing,
             };
             let calm = clock::now() - began.max(self.cluster.last_fault.get());
-            if self.cluster.active_faults.get() == 0 && calm > LIVENESS_BOUND {
+            if self.cluster.active_faults.get() == 0 && calm > bound {
                 fail(
                     promise,
                     format!("{} s after the last fault: {missing}", calm.as_secs()),
@@ -151,7 +160,13 @@ impl Run {
                 .await
                 .ok_or(format!("{} has no status", node.name))
         };
-        node.id.set(self.until("liveness", ready).await.node_id);
+        // A new member copies all events of the run so far, possibly over a very slow network.
+        let bound = match node.is_member() && !node.is_settled.get() {
+            true => LIVENESS_BOUND.max(clock::now()),
+            false => LIVENESS_BOUND,
+        };
+        let status = self.within(bound, "liveness", ready).await;
+        node.id.set(status.node_id);
         node.is_settled.set(true);
     }
 

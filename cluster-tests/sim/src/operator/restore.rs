@@ -29,6 +29,9 @@ pub(super) async fn back_up_and_restore(run: &Run, step: &Step) -> Option<()> {
         let node = pick(&run.cluster.running()).ok_or("no node is running")?;
         let backup = api::post(&node, "/v1/backup", json!({})).await;
         let backup = backup.map_err(|error| error.to_string())?;
+        if node.is_hidden.get() {
+            return Err("the backup is from the younger of two clusters".to_owned());
+        }
         std::fs::write(&file, backup).expect("a writable file");
         // `roomcast backup` verifies the file as it arrives.
         let flags = vec![
