@@ -73,6 +73,8 @@ pub(super) struct ConnectParams {
     pub(super) token: Option<Token>,
     /// For a durable subscriber, the last entry that this node had applied when the client arrived.
     pub(super) seen_index: Option<u64>,
+    /// The session of the client's `pid`, with its generation when the client arrived.
+    pub(super) seen_session: Option<(SocketId, u64)>,
 }
 
 impl ConnectParams {
@@ -96,6 +98,7 @@ impl ConnectParams {
             }),
             token: None,
             seen_index: None,
+            seen_session: None,
         }
     }
 
@@ -175,9 +178,8 @@ impl Connecting {
             handshake: &self.handshake,
         };
         let new_id = self.adapter.entropy().socket_id();
-        let resumed = payload.previous.as_ref().and_then(|previous| previous.pid);
-        let resumed = resumed.and_then(|pid| self.with_state(|state| state.socket_of(&pid)));
-        let id = resumed.unwrap_or(new_id);
+        let seen_session = self.previous_session(&payload);
+        let id = seen_session.map_or(new_id, |(id, _)| id);
         let seen_index = subscriber.is_some().then(|| self.applied_index());
         let (token, mut decision) = match self.admit(&request, id).await {
             Ok(admitted) => admitted,
@@ -206,6 +208,7 @@ impl Connecting {
         let params = ConnectParams {
             token: token.as_ref().map(SessionToken::revocation_key),
             seen_index,
+            seen_session,
             ..ConnectParams::new(decision, recoverable, subscriber, payload.manual)
         };
         let deadline = Instant::now() + limits::OPERATION_DEADLINE;
@@ -330,6 +333,31 @@ impl Connecting {
         self.with_state(GroupState::position).index
     }
 
+    /// Returns the ID and the generation of the session that the client's `pid` names.
+    fn previous_session(&self, payload: &ConnectPayload) -> Option<(SocketId, u64)> {
+        let pid = payload.previous.as_ref()?.pid?;
+        self.with_state(|state| {
+            let session = state.session_by_id(&state.socket_of(&pid)?)?;
+            Some((session.id, session.generation))
+        })
+    }
+
+    /// Returns the generation of the client's durable subscriber, or 0 if it has none. Admission
+    /// can be slow, so the generation from before it is used if the client has presented its `pid`.
+    fn subscriber_generation(&self, params: &ConnectParams) -> u64 {
+        let Some(subscriber) = &params.subscriber else {
+            return 0;
+        };
+        self.with_state(|state| {
+            let identity = params.identity.as_deref();
+            let session = state.subscriber_named(&self.namespace, identity, &subscriber.name);
+            session.map_or(0, |session| match params.seen_session {
+                Some((id, generation)) if id == session.id => generation,
+                _ => session.generation,
+            })
+        })
+    }
+
     async fn attach(
         &self,
         params: &ConnectParams,
@@ -342,6 +370,7 @@ impl Connecting {
             return Err(Failure::Unavailable.into());
         }
         if let Some(previous) = previous.filter(|_| params.recoverable) {
+            let generation = self.subscriber_generation(params);
             let _resuming = self.connect_queue.resuming();
             match self.resume(params, &previous, deadline).await? {
                 Ok(attached) => {
@@ -350,7 +379,7 @@ impl Connecting {
                 }
                 Err(reason) => {
                     metrics::resumes(reason.word()).increment(1);
-                    rejection = Some(reason);
+                    rejection = Some((reason, generation));
                 }
             }
         }
@@ -410,13 +439,15 @@ impl Connecting {
         }
     }
 
+    /// `rejection` says why a resume has failed, and has the subscriber's generation before it.
     async fn connect(
         &self,
         params: &ConnectParams,
-        rejection: Option<ResumeRefusal>,
+        rejection: Option<(ResumeRefusal, u64)>,
         id: SocketId,
         deadline: Instant,
     ) -> Result<AttachedSocket, AttachError> {
+        let (rejection, seen_generation) = rejection.unzip();
         let pid = self.adapter.entropy().pid();
         let connect = Connect {
             id: id.0.to_vec().into(),
@@ -431,6 +462,7 @@ impl Connecting {
             end_subscriber: params.subscriber.as_ref().is_some_and(|of| of.end),
             token: params.token.clone(),
             seen_index: rejection.and(params.seen_index),
+            seen_generation: seen_generation.unwrap_or_default(),
         };
         let kind = Kind::Connect(connect);
         let opening = Opening::Connect {
@@ -458,7 +490,9 @@ impl Connecting {
             }
             (Attached::Refused(Refusal::TokenRevoked), _) => Err(AttachError::TokenRevoked),
             (Attached::Refused(Refusal::Stale), _) => {
-                tracing::debug!("a newer connection has created this durable subscriber");
+                tracing::debug!(
+                    "a newer connection has created or resumed this durable subscriber"
+                );
                 Err(Failure::Unavailable.into())
             }
             (Attached::NotRecovered(_), _) => Err(Failure::Unavailable.into()),

@@ -211,6 +211,7 @@ impl Connecting {
             allowed: None,
             token: None,
             seen_index: None,
+            seen_session: None,
         };
         let ids = moved.asked_ids.into_iter().map(Some).chain(repeat(None));
         let pending_acks = moved.asked.into_iter().zip(ids);

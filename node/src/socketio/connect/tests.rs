@@ -37,6 +37,7 @@ fn ann(issued_s: u64, id: &str) -> ConnectParams {
     let id = id.to_owned();
     ConnectParams {
         seen_index: None,
+        seen_session: None,
         identity: Some("ann".to_owned()),
         data: Bytes::new(),
         recoverable: true,

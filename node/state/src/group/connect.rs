@@ -115,18 +115,19 @@ impl GroupState {
 
     /// Returns the durable subscriber that this connect replaces because it uses the same name.
     ///
-    /// A connect may be delayed until after its client has connected again. It is rejected then, so
-    /// that the newer subscriber keeps its rooms and events.
+    /// A connect may be delayed until after its client has connected or resumed again. It is
+    /// rejected then, so that the subscriber keeps its rooms and events.
     fn replaced_subscriber(&self, connect: &command::Connect) -> Result<Option<SocketId>, Refusal> {
-        let name = connect.subscriber.as_deref().map(|name| SubscriberName {
-            identity: connect.identity.as_deref().map(Arc::from),
-            name: Arc::from(name),
-        });
-        let Some(session) = name.and_then(|name| self.subscriber(&connect.namespace, &name)) else {
+        let (namespace, identity) = (&connect.namespace, connect.identity.as_deref());
+        let name = connect.subscriber.as_deref();
+        let Some(session) = name.and_then(|name| self.subscriber_named(namespace, identity, name))
+        else {
             return Ok(None);
         };
         let is_newer = |seen| session.connected_at.index > seen;
-        if self.feature_level >= LEVEL_OF_SAFE_RESUMES && connect.seen_index.is_some_and(is_newer) {
+        let is_late = connect.seen_index.is_some_and(is_newer)
+            || ![0, session.generation].contains(&connect.seen_generation);
+        if is_late && self.feature_level >= LEVEL_OF_SAFE_RESUMES {
             return Err(Refusal::Stale);
         }
         Ok(Some(session.id))
@@ -178,6 +179,21 @@ impl GroupState {
             return Err(Refusal::TokenRevoked);
         }
         Ok(Some(Box::new(token)))
+    }
+
+    /// Returns the session of the durable subscriber that an identity has under a name.
+    #[must_use]
+    pub fn subscriber_named(
+        &self,
+        namespace: &str,
+        identity: Option<&str>,
+        name: &str,
+    ) -> Option<&Session> {
+        let name = SubscriberName {
+            identity: identity.map(Arc::from),
+            name: Arc::from(name),
+        };
+        self.subscriber(namespace, &name)
     }
 
     /// Returns the session of a durable subscriber.

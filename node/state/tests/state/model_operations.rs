@@ -164,8 +164,9 @@ impl Model {
             let key = (namespace.clone(), identity.clone(), name);
             self.subscriber(&key)
         });
-        if let (Some(replaced), Some(seen)) = (replaced, connect.seen_index)
-            && self.sessions[&replaced].connect.index > seen
+        if let Some(replaced) = replaced.map(|id| &self.sessions[&id])
+            && (replaced.connect.index > connect.seen_index.unwrap_or(u64::MAX)
+                || ![0, replaced.generation].contains(&connect.seen_generation))
         {
             return Err(Refusal::Stale);
         }

@@ -161,20 +161,7 @@ fn overrides(text: &str) -> command::RetentionOverrides {
 pub(crate) fn operation(line: &str) -> command::Op {
     let mut words = Words::new(line);
     let kind = match words.word() {
-        "connect" => Kind::Connect(command::Connect {
-            id: id_bytes(words.word()),
-            pid: words.value("pid").map_or(Bytes::new(), id_bytes),
-            namespace: words.word().to_owned(),
-            identity: words.value("as").map(str::to_owned),
-            data: Bytes::from(words.value("data").unwrap_or_default().to_owned()),
-            recoverable: words.value("recovery") != Some("off"),
-            rooms: words.rooms("rooms"),
-            subscriber: words.value("name").map(str::to_owned),
-            manual: words.value("manual") == Some("yes"),
-            end_subscriber: words.value("end") == Some("yes"),
-            token: words.value("token").map(token),
-            seen_index: words.number("seen"),
-        }),
+        "connect" => Kind::Connect(connect(&mut words)),
         "resume" => Kind::Resume(resume(&mut words)),
         "join" => {
             let socket = reference(words.word());
@@ -296,6 +283,24 @@ fn allowed(text: &str) -> command::Allowed {
     command::Allowed {
         rooms: rooms.into_iter().map(room).collect(),
         prefixes: prefixes.map(str::to_owned).collect(),
+    }
+}
+
+fn connect(words: &mut Words<'_>) -> command::Connect {
+    command::Connect {
+        id: id_bytes(words.word()),
+        pid: words.value("pid").map_or(Bytes::new(), id_bytes),
+        namespace: words.word().to_owned(),
+        identity: words.value("as").map(str::to_owned),
+        data: Bytes::from(words.value("data").unwrap_or_default().to_owned()),
+        recoverable: words.value("recovery") != Some("off"),
+        rooms: words.rooms("rooms"),
+        subscriber: words.value("name").map(str::to_owned),
+        manual: words.value("manual") == Some("yes"),
+        end_subscriber: words.value("end") == Some("yes"),
+        token: words.value("token").map(token),
+        seen_index: words.number("seen"),
+        seen_generation: words.number("seen_generation").unwrap_or_default(),
     }
 }
 

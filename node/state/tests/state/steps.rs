@@ -252,6 +252,7 @@ impl World {
             rooms: rooms.map(|room| room.to_string()).collect(),
             token: token(act.number / 3),
             seen_index: (act.number % 5 < 2).then(|| self.model.index.saturating_sub(8)),
+            seen_generation: [0, 0, 1, 2][act.pick % 4],
         })
     }
 
