@@ -612,7 +612,9 @@ async fn start_groups(
             }
         }
     }
-    if let Err(e) = startup::initialize(config, identity, &groups).await {
+    let writing = || "the log to be written".to_owned();
+    let initialized = startup::initialize(config, identity, wal, &groups);
+    if let Err(e) = progress::with_progress(&local.peers.waits, writing, initialized).await {
         stop_groups(&groups, wal).await;
         return Err(e);
     }

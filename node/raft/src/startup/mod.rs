@@ -134,6 +134,7 @@ pub(crate) async fn open_log(config: &Config, identity: &Identity) -> Result<Wal
 pub(crate) async fn initialize(
     config: &Config,
     identity: &Identity,
+    wal: &Wal,
     groups: &[Arc<Group>],
 ) -> Result<(), StartError> {
     if identity.initialized {
@@ -170,10 +171,12 @@ pub(crate) async fn initialize(
         ..identity.clone()
     };
     let dir = config.data_dir.clone();
-    let stored = blocking(move || done.store(&dir).map_err(io::Error::other)).await;
     let failed = |source| StartError::DataDir {
         dir: config.data_dir.clone(),
         source,
     };
+    // After the next step, a directory without a log file counts as lost data.
+    wal.drained().await.map_err(failed)?;
+    let stored = blocking(move || done.store(&dir).map_err(io::Error::other)).await;
     stored.map_err(failed)
 }

@@ -141,16 +141,22 @@ impl Shared {
     /// Queues frames that belong to no group, and waits until they are durable.
     pub(super) fn put_durably(&self, put: impl FnOnce(&mut Tail)) -> io::Result<()> {
         let (done, wait) = std::sync::mpsc::sync_channel(1);
+        self.put(put, Box::new(move |result| drop(done.send(result))))?;
+        edge::receive(&wait).unwrap_or_else(|_| Err(closed()))
+    }
+
+    /// Queues frames that belong to no group. Calls `done` after all queued frames are durable.
+    fn put(&self, put: impl FnOnce(&mut Tail), done: OnDurable) -> io::Result<()> {
         {
             let mut tail = self.tail.lock();
             if tail.closed {
                 return Err(closed());
             }
             put(&mut tail);
-            tail.on_durable(Box::new(move |result| drop(done.send(result))));
+            tail.on_durable(done);
         }
         self.wake.notify_one();
-        edge::receive(&wait).unwrap_or_else(|_| Err(closed()))
+        Ok(())
     }
 }
 
@@ -196,6 +202,8 @@ impl WriterThread {
 
 impl Drop for WriterThread {
     fn drop(&mut self) {
+        // A start that is cancelled must not wait for disk space.
+        self.shared.fails_on_shortage.store(true, Ordering::Release);
         self.close();
     }
 }
@@ -286,6 +294,14 @@ impl Wal {
     /// The log is closed.
     pub(crate) fn sync(&self) -> io::Result<()> {
         self.shared.put_durably(|_| {})
+    }
+
+    /// Like [`Self::sync`], but waits without blocking a thread.
+    pub(crate) async fn drained(&self) -> io::Result<()> {
+        let (done, wait) = tokio::sync::oneshot::channel();
+        let done = Box::new(move |result| drop(done.send(result)));
+        self.shared.put(|_| {}, done)?;
+        wait.await.unwrap_or_else(|_| Err(closed()))
     }
 
     /// Whether this or an earlier startup found that durable entries are missing.

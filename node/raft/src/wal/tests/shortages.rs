@@ -173,6 +173,19 @@ fn a_node_that_ends_does_not_wait_for_room() {
 }
 
 #[test]
+fn a_cancelled_start_does_not_wait_for_disk_space() {
+    let disk = SimulatedDisk::default();
+    let wal = open_infallible(&disk);
+    wal.sync().unwrap();
+    disk.set_capacity(Some(used(&disk)));
+    let appended = wal.group(0).append(records(0, 1, 0..60), Box::new(drop));
+    appended.unwrap();
+    until("it waits", || wal.check_stall(Duration::from_millis(50)));
+    let dropping = std::thread::spawn(move || drop(wal));
+    until("the log is closed", || dropping.is_finished());
+}
+
+#[test]
 fn more_than_may_wait_for_a_disk_that_hangs_is_told_at_once() {
     let disk = SimulatedDisk::default();
     let wal = open_infallible(&disk);
