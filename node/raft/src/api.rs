@@ -29,7 +29,7 @@ pub trait StateMachine: Send + Sync + 'static {
         None
     }
     /// Whether the state may refer to entries that the log lacks, because a snapshot has replaced
-    /// it. The other voters keep their votes until this node has fetched the entries.
+    /// it. A running voter keeps its vote until half of the remaining voters lack none.
     fn lacks_entries(&self) -> bool {
         false
     }

@@ -253,7 +253,7 @@ impl LocalNode {
             log_ends: self.log_ends(),
             was_removed: leads && is_ours && !is_member && !barrier.is_closed(),
             may_be_empty: is_member && !votes,
-            is_complete: self.is_complete.load(Ordering::Relaxed),
+            is_complete: self.can_become_voter(),
             cluster: self.cluster(),
             addresses: self.advertised.clone(),
             members: members.map(|member| (member.id, member.address)).collect(),
@@ -262,6 +262,12 @@ impl LocalNode {
             cannot_store: groups.first().is_some_and(|it| !space::can_store(&it.wal)),
             lacks_events: self.lacks_events(),
         })
+    }
+
+    /// Whether this node has everything that a voter needs. A snapshot that was installed after the
+    /// application's last report outdates that report.
+    pub(super) fn can_become_voter(&self) -> bool {
+        self.is_complete.load(Ordering::Relaxed) && !self.lacks_events()
     }
 
     /// Whether this node still has to fetch the retained events of a snapshot.

@@ -29,6 +29,7 @@ pub(super) use reconcile::watch;
 pub(super) use removal::check_removed;
 use roomcast_base::edge::is_planted;
 use roomcast_core::ids::{GroupId, NodeId};
+use roomcast_core::limits::VOTER_SILENT_AFTER;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::api::ChangeError;
@@ -235,6 +236,16 @@ impl Consensus {
         }
     }
 
+    /// Waits until every entry that this node has received is on its disk. Returns `false` if the
+    /// log is closed, or if this node has no log.
+    #[doc(hidden)]
+    pub async fn store_received_entries(&self) -> bool {
+        match self.member_state() {
+            Some(state) => state.wal.drained().await.is_ok(),
+            None => false,
+        }
+    }
+
     /// Records whether this node has all retained events and holds its leases. A learner is
     /// promoted only then.
     pub fn set_complete(&self, is_complete: bool) {
@@ -336,11 +347,9 @@ async fn check_change(
     voters: &BTreeSet<NodeId>,
 ) -> Result<(), ChangeError> {
     let deadline = Instant::now() + BACKFILL_DEADLINE;
-    loop {
-        let index = check_quorum(local, group, voters).await?;
-        if !is_needed_for_events(local, group, voters, index).await {
-            return Ok(());
-        }
+    // One entry for all rounds, because a distant voter never stores a new entry first.
+    let index = check_quorum(local, group, voters).await?;
+    while is_needed_for_events(local, group, voters, index).await {
         if Instant::now() >= deadline {
             return Err(ChangeError::Refused {
                 group: group.id,
@@ -352,7 +361,9 @@ async fn check_change(
             });
         }
         sleep(BACKFILL_POLL).await;
+        check_quorum(local, group, voters).await?;
     }
+    Ok(())
 }
 
 /// Requires that a majority of these voters has healthy disks and stores an entry written now.
@@ -391,7 +402,7 @@ async fn check_quorum(
 
 /// Whether a voter that loses its vote may have the only copy of some retained events. It keeps
 /// its vote until every majority of the new voters has a node with all events. A voter that is down
-/// cannot supply them, and may leave at once. `index` is an entry that was just written.
+/// cannot supply them, and may leave. `index` is an entry that was written for this change.
 async fn is_needed_for_events(
     local: &LocalNode,
     group: &Group,
@@ -413,8 +424,11 @@ async fn is_needed_for_events(
     let own = (local.peers.node_id(), local.lacks_events());
     let lacks_events: BTreeMap<NodeId, bool> = responses.chain([own]).collect();
     let has_all = |id: &&NodeId| lacks_events.get(id) == Some(&false);
-    stored.iter().filter(has_all).count() * 2 < voters.len()
-        && leaving.iter().any(|id| lacks_events.contains_key(id))
+    // One failed query does not show that a voter is down.
+    let is_running = |id: &NodeId| {
+        lacks_events.contains_key(id) || local.peers.contacts.was_heard(*id, VOTER_SILENT_AFTER)
+    };
+    stored.iter().filter(has_all).count() * 2 < voters.len() && leaving.iter().any(is_running)
 }
 
 fn unsafe_change(group: &Group, voters: &BTreeSet<NodeId>, able: &BTreeSet<NodeId>) -> ChangeError {
@@ -546,6 +560,11 @@ pub(super) mod test {
         let mut voters = state.group(0).membership().voters;
         voters.remove(&node);
         check_change(&state.local, state.group(0), &voters).await
+    }
+
+    pub(crate) fn can_become_voter(at: &Consensus) -> bool {
+        let state = at.member_state().expect("the node is a member");
+        state.local.can_become_voter()
     }
 
     /// The leader of group 0 gives up its vote, as when it finishes its own removal.

@@ -2,7 +2,6 @@
 //! committed in every group. An operator who waits for readiness may then stop the next node.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use roomcast_core::ids::NodeId;
@@ -23,7 +22,7 @@ pub(super) async fn wait(local: &LocalNode) {
     loop {
         let mut complete = BTreeSet::new();
         // Of two learners that become complete together, at least one sees the other.
-        if local.is_complete.load(Ordering::Relaxed) {
+        if local.can_become_voter() {
             complete = complete_learners(local).await;
             complete.insert(own);
         }

@@ -242,8 +242,13 @@ impl Contacts {
 
     /// Whether `node` was heard recently enough to be an active leader.
     pub(crate) fn may_lead(&self, node: NodeId) -> bool {
+        self.was_heard(node, LEADER_SILENT_MAX)
+    }
+
+    /// Whether a message from `node` has arrived within this time.
+    pub(crate) fn was_heard(&self, node: NodeId, within: Duration) -> bool {
         let heard = self.get(node).heard;
-        heard.is_some_and(|heard| heard.elapsed() < LEADER_SILENT_MAX)
+        heard.is_some_and(|heard| heard.elapsed() < within)
     }
 
     fn get(&self, node: NodeId) -> Contact {

@@ -1,10 +1,12 @@
 //! Membership changes: group 0 decides, and the other groups follow.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+use roomcast_core::limits::VOTER_SILENT_AFTER;
 
 use super::{Cluster, GROUPS, LIMIT, NodeSpec, start, until};
 use crate::ChangeError;
-use crate::members::test::{check_removal, demote_leader, votes};
+use crate::members::test::{can_become_voter, check_removal, demote_leader, votes};
 use crate::peers::PeerAddress;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -197,7 +199,28 @@ async fn a_running_voter_stays_while_the_others_lack_retained_events() {
     assert_eq!(votes(&consensus), [[1, 2, 3], [1, 2, 3]]);
 
     // A voter that is down cannot supply the events.
+    let was_running = Instant::now();
+    cluster.propose(0, "before").await;
+    cluster.applied(0, 1).await;
     cluster.kill(leaving).await;
-    consensus.remove_node(id).await.unwrap();
+    let removal = async {
+        while consensus.remove_node(id).await.is_err() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(LIMIT, removal).await.unwrap();
+    let waited = was_running.elapsed();
+    assert!(waited > VOTER_SILENT_AFTER / 2, "down after {waited:?}");
+    cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_makes_a_complete_node_incomplete_at_once() {
+    let mut cluster = Cluster::running(1).await;
+    let node = cluster.node(0);
+    node.consensus.set_complete(true);
+    assert!(can_become_voter(&node.consensus));
+    *node.states[1].lacks_entries.lock() = true;
+    assert!(!can_become_voter(&node.consensus));
     cluster.kill_all().await;
 }

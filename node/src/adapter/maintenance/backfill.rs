@@ -22,6 +22,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// Runs until the node stops.
 pub(crate) async fn run(adapter: Arc<Adapter>) {
+    let mut is_complete = false;
     loop {
         let mut pause = CHECK_INTERVAL;
         for group in adapter.groups() {
@@ -48,12 +49,20 @@ pub(crate) async fn run(adapter: Arc<Adapter>) {
                 }
             }
         }
-        let mut groups = adapter.groups().iter();
-        let has_all = !groups.any(|group| group.replica.lacks_entries());
-        let is_complete = has_all && adapter.serves().is_ok();
+        // A node applies entries before they are on its disk. While a learner catches up, its disk
+        // can be so far behind that the node would stop serving right after its promotion.
+        let is_stored = is_complete
+            || (has_everything(&adapter) && adapter.consensus().store_received_entries().await);
+        is_complete = is_stored && has_everything(&adapter);
         adapter.consensus().set_complete(is_complete);
         tokio::time::sleep(pause).await;
     }
+}
+
+/// Whether this node has all retained events and holds its leases.
+fn has_everything(adapter: &Adapter) -> bool {
+    let mut groups = adapter.groups().iter();
+    groups.all(|group| !group.replica.lacks_entries()) && adapter.serves().is_ok()
 }
 
 /// Fetches a group's missing entries. Returns how many remain, or `None` if it is too early.

@@ -190,19 +190,26 @@ impl Adapter {
         let mut added = self.additions.by_address.lock().await;
         let term = self.consensus().status(0).term;
         added.retain(|_, (of_term, id)| *of_term == term && self.consensus().is_empty_learner(*id));
-        if let Some(&(_, id)) = added.get(&address).filter(|_| node_id == 0) {
-            self.consensus()
-                .add_learner(PeerAddress { id, address })
-                .await?;
-            return Ok(id);
-        }
-        if let Some(id) = self.running_at(&address).await {
-            if id == node_id {
-                return Ok(id);
-            }
-            let reason = format!("node {id} is already running at {address}");
-            return Err(MembersError::Refused(reason));
-        }
+        let id = match added.get(&address) {
+            Some(&(_, id)) if node_id == 0 => id,
+            _ => match self.running_at(&address).await {
+                Some(id) if id == node_id => return Ok(id),
+                Some(id) => {
+                    let reason = format!("node {id} is already running at {address}");
+                    return Err(MembersError::Refused(reason));
+                }
+                None => self.assign_new_id(node_id).await?,
+            },
+        };
+        added.insert(address.clone(), (term, id));
+        self.consensus()
+            .add_learner(PeerAddress { id, address })
+            .await?;
+        Ok(id)
+    }
+
+    /// Assigns an id that was never used. For 0, it assigns the next one.
+    async fn assign_new_id(&self, node_id: NodeId) -> Result<NodeId, MembersError> {
         let contacts = self.consensus().contacts();
         let given = self.groups()[0].view().given_node().node;
         let highest = contacts.iter().map(|member| member.id).max();
@@ -219,10 +226,6 @@ impl Adapter {
             wanted => wanted,
         };
         self.assign_id(id).await?;
-        added.insert(address.clone(), (term, id));
-        self.consensus()
-            .add_learner(PeerAddress { id, address })
-            .await?;
         Ok(id)
     }
 
