@@ -126,7 +126,14 @@ async fn restore_all(
         // A fault of the new disk makes the command fail. The operator then repeats it.
         let attempt = async || {
             let printed = restore(file, cluster.identity_flags(member)).await;
-            printed.map_err(|error| format!("roomcast restore fails: {error}"))
+            let printed = printed.map_err(|error| format!("roomcast restore fails: {error}"));
+            if printed
+                .as_ref()
+                .is_err_and(|error| error.contains("use another directory"))
+            {
+                member.disk.replace(Some(Disk::new()));
+            }
+            printed
         };
         output = run.until("recovery", attempt).await;
         // The machine may lose power at any time after the command has returned.
