@@ -346,9 +346,10 @@ async fn check_change(
     group: &Group,
     voters: &BTreeSet<NodeId>,
 ) -> Result<(), ChangeError> {
-    let deadline = Instant::now() + BACKFILL_DEADLINE;
     // One entry for all rounds, because a distant voter never stores a new entry first.
     let index = check_quorum(local, group, voters).await?;
+    // After the check, which a silent voter prolongs, so that there is time for a second round.
+    let deadline = Instant::now() + BACKFILL_DEADLINE;
     while is_needed_for_events(local, group, voters, index).await {
         if Instant::now() >= deadline {
             return Err(ChangeError::Refused {

@@ -30,6 +30,8 @@ pub(crate) async fn run(adapter: Arc<Adapter>) {
             if !group.replica.lacks_entries() {
                 continue;
             }
+            is_complete = false;
+            adapter.consensus().set_complete(false);
             match fill(adapter.consensus(), group).await {
                 Ok(Some(0)) => group.replica.set_backfilled(restores),
                 // The log's first index has not been moved past the snapshot yet.
