@@ -71,7 +71,7 @@ pub(super) struct ConnectParams {
     pub(super) allowed: Option<Allowed>,
     /// Identifies the client's token, so that it can be revoked.
     pub(super) token: Option<Token>,
-    /// For a durable subscriber, the last entry that this node had applied when the client arrived.
+    /// For a resume, the last entry that this node had applied when the client arrived.
     pub(super) seen_index: Option<u64>,
     /// The session of the client's `pid`, with its generation when the client arrived.
     pub(super) seen_session: Option<(SocketId, u64)>,
@@ -178,9 +178,9 @@ impl Connecting {
             handshake: &self.handshake,
         };
         let new_id = self.adapter.entropy().socket_id();
+        let seen_index = payload.previous.is_some().then(|| self.applied_index());
         let seen_session = self.previous_session(&payload);
         let id = seen_session.map_or(new_id, |(id, _)| id);
-        let seen_index = subscriber.is_some().then(|| self.applied_index());
         let (token, mut decision) = match self.admit(&request, id).await {
             Ok(admitted) => admitted,
             Err(Unadmitted::Rejected(rejection)) => {
@@ -342,11 +342,11 @@ impl Connecting {
         })
     }
 
-    /// Returns the generation of the client's durable subscriber, or 0 if it has none. Admission
-    /// can be slow, so the generation from before it is used if the client has presented its `pid`.
-    fn subscriber_generation(&self, params: &ConnectParams) -> u64 {
+    /// Returns the generation of the client's session, or 0 if this node knows none. Admission can
+    /// be slow, so the generation from before it is used if the client has presented its `pid`.
+    fn seen_generation(&self, params: &ConnectParams) -> u64 {
         let Some(subscriber) = &params.subscriber else {
-            return 0;
+            return params.seen_session.map_or(0, |(_, generation)| generation);
         };
         self.with_state(|state| {
             let identity = params.identity.as_deref();
@@ -370,9 +370,9 @@ impl Connecting {
             return Err(Failure::Unavailable.into());
         }
         if let Some(previous) = previous.filter(|_| params.recoverable) {
-            let generation = self.subscriber_generation(params);
+            let generation = self.seen_generation(params);
             let _resuming = self.connect_queue.resuming();
-            match self.resume(params, &previous, deadline).await? {
+            match self.resume(params, &previous, generation, deadline).await? {
                 Ok(attached) => {
                     metrics::resumes("recovered").increment(1);
                     return Ok(attached);
@@ -391,6 +391,7 @@ impl Connecting {
         &self,
         params: &ConnectParams,
         previous: &PreviousSession,
+        seen_generation: u64,
         deadline: Instant,
     ) -> Result<Result<AttachedSocket, ResumeRefusal>, Failure> {
         let subscriber = params.subscriber_name();
@@ -418,7 +419,8 @@ impl Connecting {
             identity: params.identity.clone(),
             offset,
             moved: false,
-            generation: 0,
+            generation: seen_generation,
+            seen_index: params.seen_index,
             subscriber,
             manual: params.manual,
             allowed: params.allowed.clone(),
@@ -434,6 +436,10 @@ impl Connecting {
         {
             (Attached::Socket { socket, recovered }, group) => Ok(Ok((socket, group, recovered))),
             (Attached::NotRecovered(reason), _) => Ok(Err(reason)),
+            (Attached::Refused(Refusal::Stale), _) => {
+                tracing::debug!("a resume would remove the rooms of a newer connection");
+                Err(Failure::Unavailable)
+            }
             (Attached::Refused(_), _) => Ok(Err(ResumeRefusal::Invalid)),
             (Attached::Failed(failure), _) => Err(failure),
         }

@@ -196,6 +196,7 @@ impl Connecting {
             })),
             moved: true,
             generation: moved.generation,
+            seen_index: None,
             subscriber: None,
             manual: false,
             allowed: None,

@@ -138,3 +138,48 @@ async fn a_resume_leaves_the_rooms_that_its_client_has_lost() {
     assert_eq!(rooms, expected);
     node.end().await;
 }
+
+#[tokio::test]
+async fn a_delayed_resume_does_not_remove_the_rooms_of_a_newer_connection() {
+    let node = Node::start(Namespaces::closed()).await;
+    let Ok((first, ..)) = connect(&node, &ann(1, ""), None).await else {
+        panic!("no connect");
+    };
+    let Ok((newer, group, true)) = connect(&node, &ann(2, ""), Some(&first)).await else {
+        panic!("no resume");
+    };
+    let join = Join {
+        socket: Some(socket_ref(&newer)),
+        rooms: vec!["granted".to_owned()],
+        by_server: false,
+    };
+    let joined = Operation::new(Arc::clone(&group), None, Kind::Join(join));
+    joined.await.unwrap();
+    let is_in_room = || {
+        group
+            .view()
+            .session_by_id(&first.id)
+            .unwrap()
+            .is_in("granted")
+    };
+    let without_rooms = |seen_index, seen_session| ConnectParams {
+        seen_index: Some(seen_index),
+        allowed: Some(Allowed::default()),
+        seen_session,
+        ..ann(1, "")
+    };
+
+    // A node that is far behind has not seen the session at all.
+    let now = group.view().position().index;
+    for (index, seen) in [(now, Some((first.id, first.generation))), (0, None)] {
+        let delayed = connect(&node, &without_rooms(index, seen), Some(&first)).await;
+        assert_eq!(outcome(&delayed), "unavailable");
+        assert!(is_in_room() && !newer.session.is_closed());
+    }
+
+    let current = without_rooms(now, Some((newer.id, newer.generation)));
+    let resumed = connect(&node, &current, Some(&first)).await;
+    assert_eq!(outcome(&resumed), "recovered");
+    assert!(!is_in_room());
+    node.end().await;
+}

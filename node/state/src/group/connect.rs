@@ -124,13 +124,17 @@ impl GroupState {
         else {
             return Ok(None);
         };
-        let is_newer = |seen| session.connected_at.index > seen;
-        let is_late = connect.seen_index.is_some_and(is_newer)
-            || ![0, session.generation].contains(&connect.seen_generation);
-        if is_late && self.feature_level >= LEVEL_OF_SAFE_RESUMES {
+        if self.is_late(session, connect.seen_index, connect.seen_generation) {
             return Err(Refusal::Stale);
         }
         Ok(Some(session.id))
+    }
+
+    /// Whether a session was created or resumed after the state that an operation's node had seen.
+    fn is_late(&self, session: &Session, seen_index: Option<u64>, seen_generation: u64) -> bool {
+        let was_created = seen_index.is_some_and(|seen| session.connected_at.index > seen);
+        let was_resumed = ![0, session.generation].contains(&seen_generation);
+        (was_created || was_resumed) && self.feature_level >= LEVEL_OF_SAFE_RESUMES
     }
 
     /// Returns the new session's subscriber name, if it is to be a durable subscriber.
@@ -303,20 +307,26 @@ impl GroupState {
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
         let token = self.check_token(resume.identity.as_deref(), resume.token.as_ref())?;
-        Ok(OpResult::Resume(
-            match self.decide_resume(ctx.position, resume) {
-                Ok((socket, start, restricted)) => {
-                    if let Some(restricted) = restricted {
-                        self.restrict(ctx.position, restricted, effects);
-                    }
-                    if !resume.moved {
-                        self.replace_token(&socket, token);
-                    }
-                    self.take_over(ctx, socket, start, resume, effects)
-                }
-                Err(reason) => Verdict::NotRecovered(reason),
-            },
-        ))
+        let (socket, start, restricted) = match self.decide_resume(ctx.position, resume) {
+            Ok(decision) => decision,
+            Err(reason) => return Ok(OpResult::Resume(Verdict::NotRecovered(reason))),
+        };
+        // A delayed move must not take the session back from a newer connection, and delayed
+        // permissions must not remove that connection's rooms. Any other resume loses nothing, and
+        // is accepted because its node may merely lag.
+        let session = &self.sessions[&socket];
+        let is_late = self.is_late(session, resume.seen_index, resume.generation);
+        if is_late && (resume.moved || restricted.is_some()) {
+            return Err(Refusal::Stale);
+        }
+        if let Some(restricted) = restricted {
+            self.restrict(ctx.position, restricted, effects);
+        }
+        if !resume.moved {
+            self.replace_token(&socket, token);
+        }
+        let verdict = self.take_over(ctx, socket, start, resume, effects);
+        Ok(OpResult::Resume(verdict))
     }
 
     /// Replaces a session's token with the one that its client resumed with.
@@ -361,11 +371,6 @@ impl GroupState {
         let session = self.find_resumable(resume)?;
         if session.identity.as_deref() != resume.identity.as_deref() {
             return Err(ResumeRefusal::OtherIdentity);
-        }
-        // A delayed move must not take the session back from a connection that has resumed it.
-        let is_late = resume.generation != 0 && resume.generation != session.generation;
-        if is_late && self.feature_level >= LEVEL_OF_SAFE_RESUMES {
-            return Err(ResumeRefusal::Unknown);
         }
         let start = self.replay_start(session, position, resume)?;
         let namespace = self

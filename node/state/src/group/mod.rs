@@ -66,8 +66,8 @@ pub const LEVEL_OF_GATEWAYS: u32 = 3;
 /// The feature level at which every node understands the backend messages of `Welcome.level` 1.
 pub const LEVEL_OF_BACKENDS: u32 = 4;
 
-/// The feature level at which a delayed move or connect cannot replace a newer session, and at
-/// which an event never counts as dropped for a subscriber that has it pinned.
+/// The feature level at which a delayed move, connect or resume cannot damage a newer session, and
+/// at which an event never counts as dropped for a subscriber that has it pinned.
 const LEVEL_OF_SAFE_RESUMES: u32 = 5;
 
 /// The maximum log time (146,000 years), chosen so that adding a window cannot overflow.

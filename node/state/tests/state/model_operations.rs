@@ -20,12 +20,13 @@ impl Model {
             Kind::Connect(connect) => self.connect(incarnation, at, connect),
             Kind::Resume(resume) => {
                 let checked = self.check_token(&resume.identity, &resume.token);
-                checked.map(|()| match self.resume(at, resume) {
+                checked.and_then(|()| match self.resume(at, resume) {
+                    Ok((id, _)) if self.is_stale(id, resume) => Err(Refusal::Stale),
                     Ok((id, start)) => {
                         let verdict = self.take_over(incarnation, at, (id, start), resume);
-                        OpResult::Resume(verdict)
+                        Ok(OpResult::Resume(verdict))
                     }
-                    Err(reason) => OpResult::Resume(Verdict::NotRecovered(reason)),
+                    Err(reason) => Ok(OpResult::Resume(Verdict::NotRecovered(reason))),
                 })
             }
             Kind::Revoke(revoke) => self.revoke(at, revoke),
@@ -363,9 +364,6 @@ impl Model {
         if session.identity != resume.identity {
             return Err(ResumeRefusal::OtherIdentity);
         }
-        if ![0, session.generation].contains(&resume.generation) {
-            return Err(ResumeRefusal::Unknown);
-        }
         let start = match &resume.offset {
             None => begin,
             Some(Offset::Unreadable(_)) => return Err(ResumeRefusal::Invalid),
@@ -420,6 +418,14 @@ impl Model {
             is_past || by_server || is_allowed(room)
         });
         session
+    }
+
+    /// Whether a late resume would move the session or erase a membership.
+    fn is_stale(&self, id: SocketId, resume: &command::Resume) -> bool {
+        let session = &self.sessions[&id];
+        let is_late = session.connect.index > resume.seen_index.unwrap_or(u64::MAX)
+            || ![0, session.generation].contains(&resume.generation);
+        is_late && (resume.moved || self.restricted(id, resume).intervals != session.intervals)
     }
 
     fn wanted(&self, resume: &command::Resume) -> Result<SocketId, ResumeRefusal> {

@@ -322,6 +322,7 @@ fn resume(words: &mut Words<'_>) -> command::Resume {
         },
         moved: words.value("moved") == Some("yes"),
         generation: words.number("generation").unwrap_or_default(),
+        seen_index: words.number("seen"),
         allowed: words.value("allowed").map(allowed),
         token: words.value("token").map(token),
     }

@@ -299,11 +299,12 @@ impl World {
             },
             offset,
             moved: act.number.is_multiple_of(5),
-            generation: if act.number % 10 == 5 {
+            generation: if act.number % 10 >= 5 {
                 act.pick as u64 % 3
             } else {
                 0
             },
+            seen_index: (act.number % 20 == 11).then(|| self.model.index.saturating_sub(8)),
             token: token(act.number / 5),
             allowed: (act.number % 5 == 1).then(|| command::Allowed {
                 rooms: act.rooms.iter().map(|&n| ROOMS[n % 4].to_owned()).collect(),
