@@ -26,6 +26,7 @@ pub(crate) const PROBES: &[(&str, Source)] = &[
     ("session not recovered after a restore", Call),
     ("removal rejected for lack of a quorum", Call),
     ("address reused", Call),
+    ("member added at the old address of a moved one", Call),
     ("two operators at once", Call),
     ("disk lost right after a replacement", Call),
     ("snapshot of a running node rolled back", Call),

@@ -9,7 +9,7 @@ use tokio::sync::RwLockWriteGuard;
 use tokio::time::sleep;
 
 use super::members::{start_new, try_remove};
-use super::{Claim, members, stop};
+use super::{Claim, PATIENCE, members, stop};
 use crate::api;
 use crate::cluster::{DiskCopy, Node};
 use crate::plan::Step;
@@ -17,9 +17,6 @@ use crate::run::Run;
 use crate::world::disk::Disk;
 use crate::world::process::End;
 use crate::world::{clock, fail, note, one_in, pick, reached};
-
-/// How long an operator waits for a cluster that can lose a disk.
-const PATIENCE: Duration = Duration::from_secs(15);
 
 /// Returns at an instant at which the manual promises that the cluster survives a lost disk: every
 /// member has been ready, no removal is under way, and `status` shows three voters. Returns the

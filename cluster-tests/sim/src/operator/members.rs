@@ -5,9 +5,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use super::{Claim, stop};
+use super::{Claim, PATIENCE, stop};
 use crate::api;
 use crate::cluster::Node;
 use crate::plan::{Step, Who};
@@ -50,11 +50,32 @@ pub(super) fn vacate(run: &Run, host: IpAddr) {
 }
 
 pub(super) async fn add(run: &Run) -> Option<()> {
-    (run.cluster.members().len() < MEMBERS_MAX).then_some(())?;
-    let node = start_new(run, free_host(run)).await;
+    let has_room = || (run.cluster.members().len() < MEMBERS_MAX).then_some(());
+    has_room()?;
+    let host = free_host(run);
+    if run.operator.moved_from.borrow().contains(&host) {
+        timeout(PATIENCE, until_unlisted(run, host)).await.ok()?;
+        has_room()?;
+        reached("member added at the old address of a moved one");
+    }
+    let node = start_new(run, host).await;
     run.until_ready(&node).await;
     note(format!("{} is ready", node.name));
     Some(())
+}
+
+/// Waits until the `status` of no member lists a peer at an address. Before that, the cluster
+/// cannot tell a new member at this address from a replacement.
+async fn until_unlisted(run: &Run, host: IpAddr) {
+    let address = format!("{host}:5000");
+    for member in run.cluster.members() {
+        while api::status(&member).await.is_none_or(|status| {
+            let mut others = status.nodes.iter().filter(|it| it.id != status.node_id);
+            status.groups.is_empty() || others.any(|it| it.address == address)
+        }) {
+            sleep(Duration::from_millis(20)).await;
+        }
+    }
 }
 
 /// Starts a new member with an empty disk.
@@ -175,7 +196,9 @@ pub(super) async fn move_node(run: &Run, step: &Step) -> Option<()> {
     note(format!("the operator stops {} to move it", node.name));
     let hold = stop(run, &node, End::Stopped).await;
     sleep(Duration::from_millis(step.for_ms / 4)).await;
-    vacate(run, node.host.replace(free_host(run)));
+    let old_host = node.host.replace(free_host(run));
+    run.operator.moved_from.borrow_mut().insert(old_host);
+    vacate(run, old_host);
     node.copy.take();
     node.knows_no_peers.set(false);
     note(format!("{} moves to {}", node.name, node.host.get()));

@@ -13,9 +13,12 @@ mod members;
 mod restore;
 mod routine;
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::ops::Deref;
 use std::rc::Rc;
+use std::time::Duration;
 
 use tokio::signal::unix::SignalKind;
 use tokio::sync::{Mutex, RwLock};
@@ -26,6 +29,9 @@ use crate::run::Run;
 use crate::world::process::End;
 use crate::world::{fired, reached};
 
+/// How long an operator waits for the condition that the manual sets for an operation.
+const PATIENCE: Duration = Duration::from_secs(15);
+
 #[derive(Default)]
 pub(crate) struct Operator {
     /// Operations on the whole cluster hold the write lock, and all others a read lock.
@@ -34,6 +40,8 @@ pub(crate) struct Operator {
     lost_disk: Mutex<()>,
     /// The number of removals that have not finished. No disk is destroyed meanwhile.
     removals: Cell<u32>,
+    /// The addresses that members have moved away from.
+    moved_from: RefCell<BTreeSet<IpAddr>>,
     at_work: Cell<u32>,
 }
 

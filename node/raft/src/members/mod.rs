@@ -111,19 +111,25 @@ impl Consensus {
         let state = self.member_state().ok_or_else(not_leader)?;
         let guard = state.group(0).change_lock.lock().await;
         let first = state.led_group_zero()?;
-        // Remove learners that were added at this address earlier but never learned their id.
         let membership = first.membership();
-        let stale = membership.nodes.iter().filter(|(id, address)| {
-            !membership.voters.contains(id) && **address == node.address && **id != node.id
-        });
-        let stale: BTreeSet<NodeId> = stale.map(|(id, _)| *id).collect();
+        let mut addresses = BTreeMap::from([(node.id, node.address.clone())]);
+        let mut stale = BTreeSet::new();
+        let others = membership.nodes.iter().filter(|(id, _)| **id != node.id);
+        for (&id, _) in others.filter(|(_, address)| **address == node.address) {
+            let current = state.local.peers.preferred_address(id);
+            if let Some(address) = current.filter(|it| *it != node.address) {
+                // Record the move now, or the new node would count as this member's replacement.
+                addresses.insert(id, address);
+            } else if !membership.voters.contains(&id) {
+                // This learner has lost its disk, or has never learned its id.
+                stale.insert(id);
+            }
+        }
         if !stale.is_empty() {
             first.remove_learners(stale).await?;
         }
         roomcast_base::metrics::members_changed("added").increment(1);
-        first
-            .set_addresses([(node.id, node.address)].into())
-            .await?;
+        first.set_addresses(addresses).await?;
         drop(guard);
         let has_it = |it: &Membership| it.is_settled && it.nodes.contains_key(&node.id);
         state.wait_until(|all| all.iter().all(has_it)).await

@@ -290,8 +290,14 @@ impl Peers {
     pub(crate) fn confirmed_address(&self, id: NodeId) -> Option<String> {
         let contact = self.contacts.get(id);
         let is_up = contact.failure.is_none() && contact.responded;
+        self.preferred_address(id).filter(|_| is_up)
+    }
+
+    /// Returns the address at which this node dials a member, if that is the member's first choice.
+    /// Any other address may be an alias.
+    pub(crate) fn preferred_address(&self, id: NodeId) -> Option<String> {
         let address = self.address(id)?;
-        (is_up && contact.advertises.first() == Some(&address)).then_some(address)
+        (self.contacts.get(id).advertises.first() == Some(&address)).then_some(address)
     }
 
     /// Returns this node's view of a member, for status output.
