@@ -582,6 +582,20 @@ pub(super) mod test {
         first.set_voters_unchecked(voters).await
     }
 
+    /// The leader of group 0 records a member's address.
+    pub(crate) async fn record_address(at: &Consensus, node: NodeId, address: &str) {
+        let first = at.member_state().expect("the node is a member").group(0);
+        let _guard = first.change_lock.lock().await;
+        let addresses = [(node, address.to_owned())].into();
+        first.set_addresses(addresses).await.expect("it leads");
+    }
+
+    /// The addresses in the membership of group 0.
+    pub(crate) fn recorded_addresses(at: &Consensus) -> BTreeMap<NodeId, String> {
+        let first = at.member_state().expect("the node is a member").group(0);
+        first.membership().nodes
+    }
+
     /// The voters of each group.
     pub(crate) fn votes(consensus: &Consensus) -> Vec<Vec<NodeId>> {
         let state = consensus.member_state().expect("the node is a member");

@@ -185,6 +185,16 @@ impl Contacts {
         }
     }
 
+    /// Records that the membership has a new address for a node. Another first choice that the node
+    /// advertised earlier is out of date, and must not get back into the membership.
+    pub(super) fn record_move(&self, node: NodeId, address: &str) {
+        if let Some(contact) = self.nodes.lock().get_mut(&node)
+            && contact.advertises.first().is_some_and(|it| it != address)
+        {
+            contact.advertises.clear();
+        }
+    }
+
     /// Uses only the configured addresses from now on. In tests, each node reaches the others
     /// through its own proxies, and hints would let it bypass a partition.
     #[cfg(test)]

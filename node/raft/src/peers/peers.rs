@@ -147,7 +147,10 @@ impl Peers {
 
     /// Records an address from the Raft membership.
     pub(crate) fn learn(&self, node: NodeId, address: &str) {
-        self.learned.lock().insert(node, address.to_owned());
+        let before = self.learned.lock().insert(node, address.to_owned());
+        if before.is_some_and(|before| before != address) {
+            self.contacts.record_move(node, address);
+        }
     }
 
     /// Sets the source of gateway addresses.

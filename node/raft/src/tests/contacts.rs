@@ -3,8 +3,10 @@
 use roomcast_core::ids::NodeId;
 use tokio::net::TcpListener;
 
-use super::{Cluster, Node, NodeSpec, start, until};
+use super::{Cluster, GROUPS, Node, NodeSpec, start, until};
 use crate::PeerContact;
+use crate::members::test::{record_address, recorded_addresses};
+use crate::peers::PeerAddress;
 
 fn contact(node: &Node, id: NodeId) -> PeerContact {
     let mut all = node.consensus.contacts().into_iter();
@@ -103,5 +105,34 @@ async fn an_address_is_believed_when_its_node_answers_there() {
     peers.contacts.record_advertised(3, vec![other, silent]);
     until("it is missed", || contact(node, 3).failure.is_some()).await;
     assert_eq!(contact(node, 3).address, old);
+    cluster.kill_all().await;
+}
+
+/// The leader has missed a member's move, and knows the new address only from the membership.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replacement_does_not_undo_a_recorded_move() {
+    let mut cluster = Cluster::running(3).await;
+    for group in 0..GROUPS {
+        cluster.transfer_leader(group, 0).await;
+    }
+    let leader = cluster.node(0).consensus.clone();
+    let peers = &leader.member_state().unwrap().local.peers;
+    let old_address = cluster.specs[2].address.clone();
+    cluster.kill(2).await;
+    peers.contacts.record_advertised(3, vec![old_address]);
+    until("node 3 is down", || peers.contact(3).failure.is_some()).await;
+
+    cluster.specs[2].move_away().await;
+    let address = cluster.specs[2].address.clone();
+    record_address(&leader, 3, &address).await;
+    until("the leader has read the membership", || {
+        peers.static_addresses(3).contains(&address)
+    })
+    .await;
+
+    let replacement = PeerAddress { id: 4, address };
+    leader.add_learner(replacement).await.unwrap();
+    let recorded = recorded_addresses(&leader);
+    assert_eq!(recorded[&3], recorded[&4]);
     cluster.kill_all().await;
 }
