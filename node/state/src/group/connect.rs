@@ -311,12 +311,12 @@ impl GroupState {
             Ok(decision) => decision,
             Err(reason) => return Ok(OpResult::Resume(Verdict::NotRecovered(reason))),
         };
-        // A delayed move must not take the session back from a newer connection, and delayed
-        // permissions must not remove that connection's rooms. Any other resume loses nothing, and
-        // is accepted because its node may merely lag.
+        // A delayed move must not take the session back from a newer connection. A delayed resume
+        // must not remove that connection's rooms or replace its token. Any other resume loses
+        // nothing, and is accepted because its node may merely lag.
         let session = &self.sessions[&socket];
         let is_late = self.is_late(session, resume.seen_index, resume.generation);
-        if is_late && (resume.moved || restricted.is_some()) {
+        if is_late && (resume.moved || restricted.is_some() || token != session.token) {
             return Err(Refusal::Stale);
         }
         if let Some(restricted) = restricted {

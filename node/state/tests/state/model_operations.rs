@@ -420,12 +420,13 @@ impl Model {
         session
     }
 
-    /// Whether a late resume would move the session or erase a membership.
+    /// Whether a late resume would move the session, erase a membership or replace the token.
     fn is_stale(&self, id: SocketId, resume: &command::Resume) -> bool {
         let session = &self.sessions[&id];
         let is_late = session.connect.index > resume.seen_index.unwrap_or(u64::MAX)
             || ![0, session.generation].contains(&resume.generation);
-        is_late && (resume.moved || self.restricted(id, resume).intervals != session.intervals)
+        let erases = self.restricted(id, resume).intervals != session.intervals;
+        is_late && (resume.moved || erases || resume.token != session.token)
     }
 
     fn wanted(&self, resume: &command::Resume) -> Result<SocketId, ResumeRefusal> {
