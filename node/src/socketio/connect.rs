@@ -437,7 +437,7 @@ impl Connecting {
             (Attached::Socket { socket, recovered }, group) => Ok(Ok((socket, group, recovered))),
             (Attached::NotRecovered(reason), _) => Ok(Err(reason)),
             (Attached::Refused(Refusal::Stale), _) => {
-                tracing::debug!("a resume would remove the rooms of a newer connection");
+                tracing::debug!("a late resume would change the rooms or the token of a session");
                 Err(Failure::Unavailable)
             }
             (Attached::Refused(_), _) => Ok(Err(ResumeRefusal::Invalid)),

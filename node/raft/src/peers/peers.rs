@@ -147,7 +147,9 @@ impl Peers {
 
     /// Records an address from the Raft membership.
     pub(crate) fn learn(&self, node: NodeId, address: &str) {
-        let before = self.learned.lock().insert(node, address.to_owned());
+        // The lock is held to the end, so that both changes become visible together.
+        let mut learned = self.learned.lock();
+        let before = learned.insert(node, address.to_owned());
         if before.is_some_and(|before| before != address) {
             self.contacts.record_move(node, address);
         }

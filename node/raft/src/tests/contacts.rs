@@ -112,15 +112,15 @@ async fn an_address_is_believed_when_its_node_answers_there() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replacement_does_not_undo_a_recorded_move() {
     let mut cluster = Cluster::running(3).await;
-    for group in 0..GROUPS {
-        cluster.transfer_leader(group, 0).await;
-    }
     let leader = cluster.node(0).consensus.clone();
     let peers = &leader.member_state().unwrap().local.peers;
     let old_address = cluster.specs[2].address.clone();
     cluster.kill(2).await;
     peers.contacts.record_advertised(3, vec![old_address]);
     until("node 3 is down", || peers.contact(3).failure.is_some()).await;
+    for group in 0..GROUPS {
+        cluster.transfer_leader(group, 0).await;
+    }
 
     cluster.specs[2].move_away().await;
     let address = cluster.specs[2].address.clone();
