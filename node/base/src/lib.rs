@@ -17,6 +17,7 @@
 //! - `shutdown`: cancellation and tracking of tasks.
 //! - `tls`: certificates and TLS for every port.
 //! - `traces`: OpenTelemetry traces of events.
+//! - `write_timeout`: the timeout for writes to a client that does not read.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -37,3 +38,4 @@ pub mod request;
 pub mod shutdown;
 pub mod tls;
 pub mod traces;
+pub mod write_timeout;

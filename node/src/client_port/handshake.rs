@@ -15,6 +15,7 @@ use hyper::body::Incoming;
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use roomcast_base::edge::TcpStream;
+use roomcast_base::write_timeout::WriteTimeout;
 use roomcast_core::limits;
 use roomcast_engine::WebSocketConnection;
 use roomcast_engine::moving::RemoteSession;
@@ -340,9 +341,9 @@ fn take_stream<S>(upgraded: Upgraded) -> Result<(S, Bytes), Upgraded>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let parts = upgraded.downcast::<TokioIo<TimedStream<S>>>()?;
+    let parts = upgraded.downcast::<TokioIo<TimedStream<WriteTimeout<S>>>>()?;
     // Copy the few bytes that followed the handshake. Otherwise the session would keep hyper's 8
     // KiB buffer for its whole life.
     let received = Bytes::copy_from_slice(&parts.read_buf);
-    Ok((parts.io.into_inner().into_inner(), received))
+    Ok((parts.io.into_inner().into_inner().into_inner(), received))
 }

@@ -21,6 +21,7 @@ use roomcast_base::edge::TcpListener;
 use roomcast_base::rates::Place;
 use roomcast_base::shutdown::Tasks;
 use roomcast_base::tls::MaybeTlsStream;
+use roomcast_base::write_timeout::WriteTimeout;
 use roomcast_core::limits;
 use roomcast_engine::{CloseReason, DrainPace, Engine, Owners, Refused};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -251,9 +252,9 @@ where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let tasks = shared.tasks.clone();
-    let idle_timeout = shared.http.idle_timeout;
+    let inactive_max = shared.http.idle_timeout + limits::HEADER_READ_TIMEOUT;
     let head_timer = HeadTimer::new();
-    let stream = TokioIo::new(head_timer.watch(stream));
+    let stream = TokioIo::new(head_timer.watch(WriteTimeout::new(stream, inactive_max)));
     let serving = head_timer.clone();
     let service = service_fn(move |request| {
         let (shared, head_timer) = (Arc::clone(&shared), serving.clone());
@@ -269,7 +270,7 @@ where
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(idle_timeout + limits::HEADER_READ_TIMEOUT)
+        .header_read_timeout(inactive_max)
         .max_headers(limits::HEADERS_READ_MAX)
         .max_buf_size(limits::HEAD_BYTES_READ_MAX)
         .serve_connection(stream, service)

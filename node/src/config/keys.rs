@@ -243,7 +243,7 @@ keys_table! {
          known to support it) or all";
     Engine "http-idle-timeout" "TIME" = "75s"
         "How long an idle HTTP connection stays open. Keep it longer than your load balancer's \
-         idle timeout";
+         idle timeout. A blocked response is aborted after this time plus 10 s";
     Engine "counted-addresses" "public|all" = "public"
         "Client IPs that the per-address limits apply to: public exempts private IPs, which may \
          belong to a load balancer; all exempts none";

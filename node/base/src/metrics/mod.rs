@@ -112,6 +112,8 @@ metrics_table! {
         "Packets whose JSON contained NaN or Infinity (as Python writes them), read as null";
     Counter connections_refused() "roomcast_connections_refused_total"
         "TCP connections rejected because the client port reached its connection limit";
+    Counter client_write_timeouts() "roomcast_client_write_timeouts_total"
+        "HTTP responses and tunnelled WebSockets that were aborted because a write stayed blocked";
     Counter limits_reached(limit) "roomcast_limits_reached_total"
         "Times a client was throttled or rejected by a limit, by the limit's configuration key";
     Gauge sessions_max() "roomcast_sessions_max"

@@ -113,6 +113,9 @@ pub const MOVE_DEADLINE: Duration = Duration::from_secs(8);
 pub const UPGRADE_QUEUE_MAX: usize = 4;
 /// How long one direction of a proxied WebSocket may stay open after the other has ended.
 pub const CARRY_END_DEADLINE: Duration = Duration::from_secs(5);
+/// How long a write to the client of a proxied WebSocket may be blocked. It exceeds the default
+/// ping interval plus the ping timeout.
+pub const TUNNEL_WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Bytes per message of a proxied WebSocket, and the buffer size at each end.
 pub const CARRY_CHUNK_BYTES: usize = 16 * 1024;
 /// The pause between responding to a probe and first releasing a pending GET. It leaves time for a

@@ -57,6 +57,20 @@ async fn a_head_that_trickles_is_cut_off_in_time() {
 }
 
 #[tokio::test]
+async fn an_unread_response_closes_its_connection() {
+    let (port, _) = port();
+    let request = "GET /large HTTP/1.1\r\nHost: a\r\nConnection: close\r\n";
+    let mut stream = connect(&port, request).await;
+    assert!(head(&mut stream).await.starts_with("HTTP/1.1 200 "));
+    tokio::time::pause();
+    // The timeout begins again whenever the kernel takes more bytes.
+    tokio::time::sleep(100 * limits::HTTP_IDLE_TIMEOUT).await;
+    tokio::time::resume();
+    assert!(rest_of(stream).await.len() < LARGE_BYTES);
+    expect_empty(port).await;
+}
+
+#[tokio::test]
 async fn a_body_that_trickles_ends_with_its_session() {
     steady_clock();
     let (port, _) = port_of(quick(), 10, 100);

@@ -37,6 +37,8 @@ use self::moving::{Leaves, Leaving};
 use super::{ClientPort, ClientPortParts, Cors, HttpSettings, Readiness, listener};
 use crate::testing::steady_clock;
 
+/// More than the kernel buffers for one connection.
+const LARGE_BYTES: usize = 64 * 1024 * 1024;
 const UPGRADE: &str = "Host: a\r\nConnection: keep-alive, Upgrade\r\nUpgrade: websocket\r\n\
     Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
 
@@ -174,12 +176,15 @@ fn port_speaking(
     (sessions_max, http_connections_max): (usize, usize),
     owners: Option<Arc<dyn Owners>>,
 ) -> ClientPort {
+    let pages = Router::new()
+        .route("/", get(async || "a page"))
+        .route("/large", get(async || vec![0_u8; LARGE_BYTES]));
     let parts = ClientPortParts {
         engine,
         readiness: upper,
         owners,
         http,
-        extra: Some(Router::new().route("/", get(async || "a page"))),
+        extra: Some(pages),
         sessions_max,
         http_connections_max,
     };

@@ -1,7 +1,9 @@
 //! The side of an upgrade that runs on the node that accepted the WebSocket.
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use roomcast_base::metrics;
+use roomcast_base::write_timeout::WriteTimeout;
 use roomcast_core::limits;
 use roomcast_engine::moving::{Carried, OwnerLost, RemoteSession, Taken};
 use roomcast_engine::{RequestError, Sid};
@@ -10,8 +12,8 @@ use roomcast_raft::Consensus;
 use roomcast_raft::peers::Class;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::timeout;
-use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::{Stream, StreamExt};
 use tonic::Streaming;
 
 use super::{from_wire, read_outcome, run_tunnel, send_bytes, write_bytes};
@@ -116,25 +118,57 @@ impl RemoteSession for Upgrade {
         let Self {
             steps, responses, ..
         } = *self;
-        let data = |bytes| request(upgrade_request::Step::Data(bytes));
-        let to_owner = async {
-            if client.received.is_empty() || steps.send(data(client.received)).await.is_ok() {
-                send_bytes(client.read, &steps, data).await;
-            }
-            drop(steps);
-        };
         let pieces = responses.map_while(|response| match response.ok()?.step? {
             upgrade_response::Step::Data(bytes) => Some(bytes),
             _ => None,
         });
-        let to_client = write_bytes(client.write, pieces);
-        run_tunnel(to_owner, to_client).await;
+        tunnel(client, steps, pieces).await;
     }
+}
+
+/// Passes bytes between a client and the owner of its session.
+async fn tunnel(
+    client: Carried,
+    steps: mpsc::Sender<UpgradeRequest>,
+    pieces: impl Stream<Item = Bytes> + Unpin,
+) {
+    let data = |bytes| request(upgrade_request::Step::Data(bytes));
+    let to_owner = async {
+        if client.received.is_empty() || steps.send(data(client.received)).await.is_ok() {
+            send_bytes(client.read, &steps, data).await;
+        }
+        drop(steps);
+    };
+    let write = WriteTimeout::new(client.write, limits::TUNNEL_WRITE_TIMEOUT);
+    run_tunnel(to_owner, write_bytes(write, pieces)).await;
 }
 
 fn request(step: upgrade_request::Step) -> UpgradeRequest {
     UpgradeRequest {
         step: Some(step),
         ..UpgradeRequest::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_tunnel_ends_if_its_client_does_not_read() {
+        let (stream, _client) = tokio::io::duplex(1);
+        let (read, write) = tokio::io::split(stream);
+        let client = Carried {
+            read: Box::new(read),
+            write: Box::new(write),
+            received: Bytes::new(),
+        };
+        let (steps, _owner) = mpsc::channel(1);
+        let pieces = tokio_stream::once(Bytes::from_static(b"unread"));
+        let ended = timeout(
+            2 * limits::TUNNEL_WRITE_TIMEOUT,
+            tunnel(client, steps, pieces),
+        );
+        assert!(ended.await.is_ok());
     }
 }
