@@ -18,6 +18,10 @@ use crate::world::disk::Disk;
 use crate::world::process::End;
 use crate::world::{clock, fail, note, one_in, pick, reached};
 
+/// No replacement begins later in a run. Each one copies all events, so a long series multiplies
+/// the length of the run, until the list of log files alone fills a simulated segment of 8 KiB.
+const LAST_REPLACEMENT: Duration = Duration::from_secs(120);
+
 /// Returns at an instant at which the manual promises that the cluster survives a lost disk: every
 /// member has been ready, no removal is under way, and `status` shows three voters. Returns the
 /// voters.
@@ -66,6 +70,7 @@ fn is_sole_founder(run: &Run, node: &Node) -> bool {
 
 pub(super) async fn replace(run: &Run, step: &Step, removes_wrong_node: bool) -> Option<()> {
     let _only_loss = run.operator.lost_disk.lock().await;
+    (clock::now() < LAST_REPLACEMENT).then_some(())?;
     let old = Claim::one(run, step.who, run.cluster.members()).await?;
     let calm = match is_sole_founder(run, &old) {
         true => Some(until_calm(run).await),
@@ -82,6 +87,7 @@ pub(super) async fn replace(run: &Run, step: &Step, removes_wrong_node: bool) ->
         && others.len() == 2
         && others.iter().all(|other| run.cluster.contains(other));
     if is_as_before
+        && clock::now() < LAST_REPLACEMENT
         && !run.operator.is_removing()
         && let Some(next) = pick(&others).filter(|next| !is_sole_founder(run, next) && one_in(2))
         && let Some(next) = Claim::new(next)
