@@ -27,6 +27,8 @@ thread_local! {
     static SUSPENDED: RefCell<BTreeMap<u64, (Id, Thread)>> = RefCell::default();
     static NEXT_NUMBER: Cell<u64> = const { Cell::new(0) };
     static RUNNING: Cell<Option<*const Suspend>> = const { Cell::new(None) };
+    /// Whether a task is blocked on a thread. Simulated time stands still meanwhile.
+    static IS_TASK_BLOCKED: Cell<bool> = const { Cell::new(false) };
     static SPARE_STACKS: RefCell<Vec<DefaultStack>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -70,9 +72,9 @@ fn resume(number: u64) -> Option<Pending<()>> {
     }
 }
 
-/// Whether the caller is a thread, and can therefore wait.
+/// Whether simulated time can pass while the caller waits.
 pub(super) fn can_wait() -> bool {
-    RUNNING.get().is_some()
+    RUNNING.get().is_some() && !IS_TASK_BLOCKED.get()
 }
 
 /// Suspends the calling thread until `event` happens. Returns false if the process has ended.
@@ -94,14 +96,16 @@ pub(super) fn block_on(event: Pending<()>) -> bool {
     let Some(runtime) = Handle::try_current().ok().filter(|_| !process::has_ended()) else {
         return false;
     };
+    IS_TASK_BLOCKED.set(true);
     of_runtime(runtime.id())
         .into_iter()
         .for_each(|number| drop(resume(number)));
+    IS_TASK_BLOCKED.set(false);
     true
 }
 
 pub(super) fn sleep(time: Duration) {
-    if can_wait() {
+    if RUNNING.get().is_some() {
         block_on(Box::pin(async move { tokio::time::sleep(time).await }));
     }
 }
