@@ -133,7 +133,9 @@ pub(super) async fn remove(run: &Run, who: Who) -> Option<()> {
     disk.is_leaving.set(true);
     let mut removed = None;
     let is_gone = async || {
-        if let Some(End::Stopped) = &*node.last_end.borrow() {
+        if let Some(End::Stopped) = &*node.last_end.borrow()
+            && node.process().is_none()
+        {
             return Ok(true);
         }
         if let Some(End::Refused(reason)) = &*node.last_end.borrow()
@@ -163,7 +165,6 @@ pub(super) async fn remove(run: &Run, who: Who) -> Option<()> {
         run.operator.removals.update(|count| count - 1);
         return None;
     }
-    // The supervisor may have restarted the node since.
     let _hold = stop(run, &node, End::Killed).await;
     run.cluster.retire(&node);
     remove_at(run, node.host.get()).await;
