@@ -7,6 +7,7 @@ import type { Guards } from "./request.js";
 
 export { createAdapter, type AdapterOptions } from "./cluster.js";
 export { Emitter } from "./emitter.js";
+export { RoomcastError } from "./errors.js";
 export type { NodesOptions } from "./nodes.js";
 export type { RoomcastOptions };
 

@@ -1,11 +1,12 @@
 import * as grpc from "@grpc/grpc-js";
 import { fromJSON } from "@grpc/proto-loader";
+import type { ErrorOptions } from "./errors.js";
 import type { ProtoGrpcType } from "./protocol/backend.js";
 import { descriptors } from "./protocol/descriptors.js";
 import type { ApiClient } from "./protocol/roomcast/v1/Api.js";
 import type { BackendClient } from "./protocol/roomcast/v1/Backend.js";
 
-export interface NodesOptions {
+export interface NodesOptions extends ErrorOptions {
   /** API addresses of nodes, at least one: `host:port`, with TLS `https://host:port`. */
   nodes: readonly string[];
   /** An API token, where the nodes want one. */

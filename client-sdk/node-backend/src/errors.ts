@@ -1,0 +1,25 @@
+/** An operation that was not carried out, usually because it exceeds a limit of the cluster. */
+export class RoomcastError extends Error {
+  override readonly name = "RoomcastError";
+
+  constructor(
+    /** A machine-readable reason, such as `too_large`. */
+    readonly code: string,
+    message: string,
+    /** The name of the event that was not sent, if the operation was an emit. */
+    readonly event?: string,
+  ) {
+    super(event === undefined ? `roomcast: ${message}` : `roomcast: the event ${JSON.stringify(event)} was not sent: ${message}`);
+  }
+}
+
+export interface ErrorOptions {
+  /** Receives each operation that was not carried out. By default, each one is a process warning. */
+  onError?: ((error: RoomcastError) => void) | undefined;
+}
+
+/** Reports a failed operation. Clients often control sizes and names, so an exception would let them end the process. */
+export function report({ onError }: ErrorOptions, error: RoomcastError): void {
+  if (onError) process.nextTick(onError, error);
+  else process.emitWarning(error);
+}
