@@ -2,7 +2,7 @@ import js from "@eslint/js";
 import { defineConfig } from "eslint/config";
 import typed from "typescript-eslint";
 
-const globals = ["Buffer", "URL", "console", "process", "setTimeout"];
+const globals = ["Buffer", "URL", "clearTimeout", "console", "process", "setTimeout"];
 
 export default defineConfig(
   { ignores: ["dist", "src/protocol", "**/.next"] },

@@ -1,0 +1,40 @@
+// The differences from Socket.IO that the tester allows. Each title is a bullet under "What is different" in the README.
+export const EVENT_BYTES_MAX = 1_000_000, ROOMS_MAX = 1999, ROOM_BYTES_MAX = 255, DATA_BYTES_MAX = 4096;
+
+const modelled = (title, how, scope) => ({ title, treatment: "modelled in the oracle", how, ...scope });
+const normalised = (title, how) => ({ title, treatment: "normalised", how });
+const notGenerated = (title, how) => ({ title, treatment: "not generated", how });
+
+/** Code that accounts for a difference names its key, as in `target.differs("roomNames")`. */
+export const differences = {
+  eventSize: modelled("A broadcast is limited to `event_bytes_max`.",
+    "The oracle reports the event and does not send it. The adapter may either deliver or report an event near or above the limit."),
+  roomCount: modelled("A socket can join at most 1,999 rooms.",
+    "The oracle rejects the whole join. `socketsJoin` stays below the limit, and a broadcast names at most 16,000 rooms."),
+  roomNames: modelled("Room names are strings of 1 to 255 bytes.",
+    "The oracle converts numbers to strings, and rejects empty, long and reserved names."),
+  ownRoom: modelled("A socket is always addressed by its ID.", "The oracle matches `to` and `except` against the ID as well as the rooms."),
+  fetchTime: notGenerated("`fetchSockets` takes a round trip.", "No other handler runs while a handler awaits."),
+  remoteHandshake: normalised("Sockets of other processes have no `handshake`.", "Only the handshakes of local sockets are recorded."),
+  dataSize: notGenerated("`socket.data` is stored as JSON of at most 4,096 bytes.", "Larger data needs one process and no recovery."),
+  recoveryMiddlewares: modelled("Middlewares also run when a client recovers its session.",
+    "The oracle has `skipMiddlewares: false`. During a recovery, middlewares neither emit nor use `socket.data`."),
+  recoveryOffset: notGenerated("Recovery works even if the client has received no event.", "Each client receives a barrier event first."),
+  recoverableSessions: modelled("`socketsJoin`, `socketsLeave` and `disconnectSockets` also affect recoverable sessions.",
+    "The oracle applies them to its stored sessions, unless they are `local`.", { adapterToo: true }),
+  directEmit: modelled("With recovery, `socket.emit` reaches only that socket.",
+    "The oracle addresses the socket. Middlewares do not call `socket.emit` with recovery, because Socket.IO drops such an event."),
+  perProcess: normalised("`io.sockets.sockets`, `adapter.rooms` and `onAnyOutgoing` cover only this process.",
+    "The maps are recorded only with one server. `onAnyOutgoing` records only the events that the socket's own server emitted."),
+  broadcastAcks: notGenerated("Acknowledgements from the sockets of other processes arrive together.",
+    "Either all clients acknowledge a broadcast or none does."),
+  volatile: notGenerated("Volatile broadcasts are not ordered against other events.", "Socket.IO drops volatile events depending on timing."),
+  conn: notGenerated("Each namespace of a client has its own `socket.conn`.",
+    "A client uses one namespace. Handlers use only `close()` and `transport.name`."),
+  guards: notGenerated("`allowRequest` and `io.engine.use` run for each connect to a namespace.", "Programs use neither."),
+  transportOptions: notGenerated("Transport options belong to the nodes.", "Servers have the default transport options."),
+  clientLimits: notGenerated("The nodes limit what clients send.", "Clients send small events with few arguments."),
+  auth: notGenerated("The nodes interpret `auth.subscriber`, `auth.recovery` and `auth.ack`.", "Clients use other keys."),
+  close: notGenerated("`io.close()` waits until the clients have left.", "Servers outlive the programs."),
+  crash: notGenerated("After a crash, `disconnect` handlers do not run.", "Servers outlive the programs."),
+};
