@@ -1,7 +1,18 @@
+import { MessageType } from "socket.io-adapter";
+import { naming, type Call } from "./cluster/caller.js";
+import { snapshot } from "./cluster/codec.js";
+import { DEFAULT_CHANNEL, type Message } from "./cluster/records.js";
+import { Relay } from "./cluster/relay.js";
+import { report, RoomcastError } from "./errors.js";
 import type { NodesOptions } from "./nodes.js";
-import { Outbox } from "./outbox.js";
+import { Outbox, type Outcome } from "./outbox.js";
+import { read } from "./own.js";
 import { isJoinable } from "./rooms.js";
-import { encode } from "./text.js";
+
+export interface EmitterOptions extends NodesOptions {
+  /** The `channel` of the application's adapter servers, or false if it has none. */
+  channel?: string | false | undefined;
+}
 
 type Names = string | string[];
 // eslint-disable-next-line @typescript-eslint/no-explicit-any -- as Socket.IO types events
@@ -9,31 +20,33 @@ type EventsMap = Record<string, any>;
 type Arguments<Listener> = Listener extends (...args: infer All) => unknown ? All : unknown[];
 
 /**
- * Emits to the clients from a program without sockets: a worker, a cron job. What it emits arrives in order and once.
- * Before the program ends, `await emitter.close()`.
+ * Emits to clients from a process without sockets, such as a worker. Events arrive once and in order, for the clients of both
+ * `useRoomcast` and `createAdapter`. Call `await emitter.close()` before the process exits.
  */
 export class Emitter<Events extends EventsMap = EventsMap> {
   private readonly outbox: Outbox;
-  private meant: { namespace: string; target: { rooms: string[]; except: string[] }; class: "LOGGED" | "VOLATILE" };
+  private readonly relay: Relay | undefined;
+  private scope: { namespace: string; target: { rooms: string[]; except: string[] }; class: "LOGGED" | "VOLATILE" };
 
-  constructor(options: NodesOptions, namespace = "/") {
+  constructor(private readonly options: EmitterOptions, namespace = "/") {
     this.outbox = new Outbox(options);
-    this.meant = { namespace, target: { rooms: [], except: [] }, class: "LOGGED" };
+    if (options.channel !== false) this.relay = new Relay(this.outbox, options.channel ?? DEFAULT_CHANNEL, options);
+    this.scope = { namespace: namespace || "/", target: { rooms: [], except: [] }, class: "LOGGED" };
   }
 
-  private with(change: Partial<typeof this.meant>): this {
+  private with(change: Partial<typeof this.scope>): this {
     const other = Object.create(this) as this;
-    other.meant = { ...this.meant, ...change };
+    other.scope = { ...this.scope, ...change };
     return other;
   }
 
-  /** The same for another namespace. */
+  /** Returns an emitter for another namespace. */
   of(namespace: string): this {
     return this.with({ namespace: namespace.startsWith("/") ? namespace : `/${namespace}` });
   }
 
   to(rooms: Names): this {
-    const { rooms: earlier, except } = this.meant.target;
+    const { rooms: earlier, except } = this.scope.target;
     return this.with({ target: { rooms: earlier.concat(rooms), except } });
   }
 
@@ -42,44 +55,66 @@ export class Emitter<Events extends EventsMap = EventsMap> {
   }
 
   except(others: Names): this {
-    const { rooms, except } = this.meant.target;
+    const { rooms, except } = this.scope.target;
     return this.with({ target: { rooms, except: except.concat(others) } });
   }
 
-  /** Not logged: a client that is away, or slow, misses it. */
+  /** A disconnected or slow client misses a volatile event. */
   get volatile(): this {
     return this.with({ class: "VOLATILE" });
   }
 
   emit<Name extends keyof Events & string>(name: Name, ...args: Arguments<Events[Name]>): true {
-    this.outbox.push({ publish: { ...this.meant, event: encode([name, ...args]) } });
+    const { namespace, target } = this.scope, event = snapshot([name, ...args]);
+    const done = (outcome: Outcome) => {
+      if (outcome instanceof RoomcastError) report(this.options, naming(outcome, name));
+    };
+    this.outbox.push({ publish: { ...this.scope, event }, done });
+    this.relay?.send(namespace, () => {
+      const flags = this.scope.class === "VOLATILE" ? { volatile: true } : {};
+      return { type: MessageType.BROADCAST, data: { packet: { type: 2, data: [name, ...read(event)] }, opts: { ...target, flags } } };
+    }, name);
     return true;
   }
 
-  socketsJoin(rooms: Names): void {
-    const { namespace, target } = this.meant;
-    const request = { namespace, target, rooms: [rooms].flat().filter(isJoinable) };
-    this.outbox.push({ run: ({ api, metadata }, done) => api.SocketsJoin(request, metadata, done) });
+  socketsJoin(names: Names): void {
+    const { namespace, target } = this.scope, rooms = [names].flat().filter(isJoinable);
+    this.operate(
+      ({ api, metadata }, options, done) => api.SocketsJoin({ namespace, target, rooms }, metadata, options, done),
+      { type: MessageType.SOCKETS_JOIN, data: { opts: target, rooms } },
+    );
   }
 
-  socketsLeave(rooms: Names): void {
-    const { namespace, target } = this.meant;
-    const request = { namespace, target, rooms: [rooms].flat().filter(isJoinable) };
-    this.outbox.push({ run: ({ api, metadata }, done) => api.SocketsLeave(request, metadata, done) });
+  socketsLeave(names: Names): void {
+    const { namespace, target } = this.scope, rooms = [names].flat().filter(isJoinable);
+    this.operate(
+      ({ api, metadata }, options, done) => api.SocketsLeave({ namespace, target, rooms }, metadata, options, done),
+      { type: MessageType.SOCKETS_LEAVE, data: { opts: target, rooms } },
+    );
   }
 
   disconnectSockets(close = false): void {
-    const { namespace, target } = this.meant;
-    const request = { namespace, target, close };
-    this.outbox.push({ run: ({ api, metadata }, done) => api.DisconnectSockets(request, metadata, done) });
+    const { namespace, target } = this.scope;
+    this.operate(
+      ({ api, metadata }, options, done) => api.DisconnectSockets({ namespace, target, close }, metadata, options, done),
+      { type: MessageType.DISCONNECT_SOCKETS, data: { opts: target, close } },
+    );
   }
 
-  /** Resolves when everything that was emitted is in the log. */
-  flush(): Promise<void> {
-    return this.outbox.flush();
+  /** Resolves when every operation so far is committed, or was reported as failed. */
+  async flush(): Promise<void> {
+    await this.relay?.flush();
+    await this.outbox.flush();
   }
 
-  close(): Promise<void> {
-    return this.outbox.close();
+  async close(): Promise<void> {
+    await this.flush();
+    this.outbox.caller.disconnect();
+  }
+
+  /** Applies an operation to the nodes' sockets and to those of adapter servers. */
+  private operate(call: Call<{ offset: string }>, message: Message): void {
+    this.outbox.push({ call, done: (outcome) => { if (outcome instanceof RoomcastError) report(this.options, outcome); } });
+    this.relay?.send(this.scope.namespace, () => message);
   }
 }

@@ -3,72 +3,98 @@ import { warn, type Node, type Nodes } from "./nodes.js";
 import type { Followed__Output } from "./protocol/roomcast/v1/Followed.js";
 
 const REDIAL_PAUSE_MS = 200;
+/** The watchdog counts ticks, so that a blocked event loop does not look like a hung node. */
+const TICK_MS = 500;
+/** A node sends a progress mark every 3 s. */
+const SILENT_TICKS_MAX = 9;
+/** How long a node may make no progress towards an offset that is known to be committed. */
+const LAGGING_TICKS_MAX = 4;
 
-/** Is `offset` at or behind the place of `other`? */
+export function isOffset(text: unknown): text is string {
+  return typeof text === "string" && /^[0-9a-z]{1,13}\.(0|[1-9a-z][0-9a-z]{0,9})\.(0|[1-9a-z][0-9a-z]{0,2})$/.test(text);
+}
+
+/** Whether `offset` is at or after the position of `other`. */
 export function reaches(offset: string, other: string): boolean {
   const [a, b] = [offset, other].map((text) => text.split(".").slice(1).map((part) => parseInt(part, 36)));
   const [index = 0, operation = 0] = a ?? [], [otherIndex = 0, otherOperation = 0] = b ?? [];
   return index > otherIndex || (index === otherIndex && operation >= otherOperation);
 }
 
-/** Do both offsets belong to one log? A restore starts another log, whose positions can be lower. */
+/** Whether both offsets belong to one log. A restore starts another log, whose positions can be lower. */
 export function sameLog(offset: string, other: string): boolean {
   return offset.split(".", 1)[0] === other.split(".", 1)[0];
 }
 
-/** Reads the events of a namespace in the log's order, each once, over all nodes that come and go. */
+/** Reads the events of a namespace once and in log order, and fails over between nodes. */
 export class Follower {
-  /** Resolves when nothing that is published from then on can be missed. */
-  readonly ready: Promise<void>;
   private node: Node | undefined;
   private stream: ClientReadableStream<Followed__Output> | undefined;
-  private timer: NodeJS.Timeout | undefined;
-  private closed = false;
-  private there: () => void = () => undefined;
+  private redial: NodeJS.Timeout | undefined;
+  private readonly watchdog = setInterval(() => { this.check(); }, TICK_MS);
+  private silentTicks = 0;
+  private laggingTicks = 0;
+  private committed: string | undefined;
 
   constructor(
     private readonly nodes: Nodes,
     private readonly namespace: string,
-    /** The offset behind which it goes on; empty: from now on. */
+    /** The offset after which reading continues. */
     private after: string,
-    private readonly heard: (event: Followed__Output) => void,
-    /** Something that came before is not kept any more. */
-    private readonly missed: () => void,
+    /** `gap` is true if events before this item have expired, or may have been discarded by a restore. */
+    private readonly onItem: (item: Followed__Output, gap: boolean) => void,
   ) {
-    this.ready = new Promise((resolve) => { this.there = resolve; });
     this.dial();
+  }
+
+  /** Notes that an offset is committed. This exposes a node that responds but is cut off from its peers. */
+  expect(offset: string): void {
+    this.committed = offset;
+  }
+
+  close(): void {
+    clearInterval(this.watchdog);
+    clearTimeout(this.redial);
+    this.hangUp();
   }
 
   private dial(): void {
     const node = this.node = this.nodes.dial();
-    const request = { namespace: this.namespace, after: this.after, events: true };
-    const stream = this.stream = node.api.Follow(request, node.metadata);
-    stream.on("data", (followed: Followed__Output) => {
-      if (this.closed) return;
-      if (followed.gap) this.missed();
-      if (followed.event) this.heard(followed);
-      this.after = followed.offset;
-      this.there();
+    const stream = this.stream = node.api.Follow({ namespace: this.namespace, after: this.after, events: true }, node.metadata);
+    stream.on("data", (item: Followed__Output) => {
+      if (this.stream !== stream) return;
+      const gap = Boolean(item.gap) || !sameLog(item.offset, this.after);
+      this.silentTicks = 0;
+      if (item.offset !== this.after) this.laggingTicks = 0;
+      this.after = item.offset;
+      this.onItem(item, gap);
     });
-    stream.on("error", (wrong: ServiceError) => {
-      if (this.closed) return;
-      if (wrong.code !== status.INVALID_ARGUMENT) {
-        warn(`roomcast: ${node.address}: ${wrong.message}`);
-        return;
-      }
-      this.close(); // A client has made its offset up.
-      this.missed();
+    stream.on("error", (error: ServiceError) => {
+      if (this.stream === stream) warn(`roomcast: reading from ${node.address} failed with ${status[error.code]} and is retried`);
     });
     stream.on("close", () => {
-      node.close();
-      if (!this.closed) this.timer = setTimeout(() => { this.dial(); }, REDIAL_PAUSE_MS);
+      if (this.stream === stream) this.failOver();
     });
   }
 
-  close(): void {
-    this.closed = true;
-    clearTimeout(this.timer);
-    this.stream?.cancel();
-    this.node?.close();
+  private check(): void {
+    if (!this.stream) return;
+    const { after, committed = after } = this;
+    if (!sameLog(after, committed) || !reaches(after, committed)) this.laggingTicks++;
+    if (++this.silentTicks > SILENT_TICKS_MAX || this.laggingTicks > LAGGING_TICKS_MAX) this.failOver();
+  }
+
+  private failOver(): void {
+    this.hangUp();
+    this.silentTicks = this.laggingTicks = 0;
+    this.committed = undefined;
+    this.redial = setTimeout(() => { this.dial(); }, REDIAL_PAUSE_MS);
+  }
+
+  private hangUp(): void {
+    const { stream, node } = this;
+    this.stream = this.node = undefined;
+    stream?.cancel();
+    node?.close();
   }
 }

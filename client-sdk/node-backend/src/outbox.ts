@@ -1,44 +1,41 @@
 import { randomBytes } from "node:crypto";
-import { setTimeout as sleep } from "node:timers/promises";
-import { status, type ServiceError } from "@grpc/grpc-js";
-import { Nodes, warn, type Node, type NodesOptions } from "./nodes.js";
+import { Caller, type Call } from "./cluster/caller.js";
+import { RoomcastError } from "./errors.js";
+import type { NodesOptions } from "./nodes.js";
+import type { PublishBatchResponse__Output } from "./protocol/roomcast/v1/PublishBatchResponse.js";
 import type { PublishRequest } from "./protocol/roomcast/v1/PublishRequest.js";
-import { BATCH_BYTES_MAX, eventBytes, fits, PASSING, within } from "./sending.js";
+import { BATCH_BYTES_MAX, eventBytes, PASSING } from "./sending.js";
 
-type Job = { publish: PublishRequest; published?: (offset: string) => void }
-  | { run: (node: Node, done: (error: ServiceError | null) => void) => void };
+/** The offset of a committed operation, or the reason why it failed permanently. */
+export type Outcome = string | RoomcastError;
+
+export interface Publish {
+  publish: PublishRequest;
+  done: (outcome: Outcome) => void;
+  /** Returns the jobs that take this job's place in the queue if its event is too large. */
+  replace?: (() => Publish[]) | undefined;
+}
+interface Operation { call: Call<{ offset: string }>; done: (outcome: Outcome) => void }
 
 const BATCH_MAX = 500;
-const RETRY_PAUSE_MS = 200;
-const DEADLINE_MS = 10_000;
-/** A later try may succeed, and is no second event: it has the same key. */
-const PASSING_STATUS = new Set([status.UNAVAILABLE, status.RESOURCE_EXHAUSTED, status.DEADLINE_EXCEEDED, status.UNKNOWN, status.CANCELLED]);
+/** A larger event ends its batch, so that no later event can overtake its replacement. */
+export const LARGE_BYTES = 256 * 1024;
+/** No node accepts a larger event, whatever its settings. */
+const EVENT_BYTES_MAX = 5 * 1024 * 1024;
 
-/** What emitters of one program share: a queue, which leaves in order and is never sent twice. */
+/** A queue of operations that are sent in order. Idempotency keys make the retries of logged events safe. */
 export class Outbox {
-  private readonly nodes: Nodes;
+  readonly caller: Caller;
   private readonly id = randomBytes(9).toString("base64url");
-  private number = 0;
-  private jobs: Job[] = [];
+  private keys = 0;
+  private readonly jobs: (Publish | Operation)[] = [];
   private running: Promise<void> | undefined;
-  private node: Node | undefined;
-  private stopped = false;
 
   constructor(options: NodesOptions) {
-    this.nodes = new Nodes(options);
+    this.caller = new Caller(options);
   }
 
-  /** The offset of an event, once it is in the log; empty for what can never get there. */
-  publish(publish: PublishRequest): Promise<string> {
-    return new Promise((published) => { this.push({ publish, published }); });
-  }
-
-  push(job: Job): void {
-    if ("publish" in job && !fits(job.publish.event)) {
-      job.published?.("");
-      return;
-    }
-    if ("publish" in job && job.publish.class === "LOGGED") job.publish.key = `${this.id}-${String(++this.number)}`;
+  push(job: Publish | Operation): void {
     this.jobs.push(job);
     this.running ??= Promise.resolve().then(() => this.run());
   }
@@ -47,69 +44,57 @@ export class Outbox {
     while (this.running) await this.running;
   }
 
-  /** What has not left by then is given up. */
-  async stop(ms: number): Promise<void> {
-    await within(ms, this.flush());
-    this.stopped = true;
-    await this.close();
-  }
-
-  async close(): Promise<void> {
-    await this.flush();
-    this.node?.close();
-    this.node = undefined;
-  }
-
   private async run(): Promise<void> {
-    while (this.jobs.length) {
-      const batch = this.jobs.splice(0, this.together());
-      while (!this.stopped && !await this.send(batch)) await sleep(RETRY_PAUSE_MS);
-      if (this.stopped) this.jobs = [];
+    for (let job; (job = this.jobs[0]);) {
+      if ("call" in job) {
+        this.jobs.shift();
+        const response = await this.caller.call(job.call);
+        job.done(response instanceof RoomcastError ? response : response.offset);
+      } else if (size(job) > EVENT_BYTES_MAX) {
+        this.jobs.shift();
+        this.fail(job, new RoomcastError("too_large", `its ${String(size(job))} bytes exceed the nodes' event_bytes_max`));
+      } else await this.send(this.takeBatch());
     }
     this.running = undefined;
   }
 
-  /** How many of the next jobs fit into one request. */
-  private together(): number {
-    let count = 0;
-    for (let bytes = 0; count < BATCH_MAX; count++) {
-      const job = this.jobs[count];
-      if (!job || !("publish" in job)) break;
-      bytes += eventBytes(job.publish.event);
-      if (count && bytes > BATCH_BYTES_MAX) break;
+  private takeBatch(): Publish[] {
+    const batch: Publish[] = [];
+    let total = 0;
+    for (const job of this.jobs) {
+      if ("call" in job) break;
+      const bytes = size(job);
+      total += bytes;
+      if (batch.length && total > BATCH_BYTES_MAX) break;
+      if (job.publish.class === "LOGGED") job.publish.key = `${this.id}-${String(++this.keys)}`;
+      if (batch.push(job) === BATCH_MAX || bytes > LARGE_BYTES) break;
     }
-    return Math.max(count, 1);
+    this.jobs.splice(0, batch.length);
+    return batch;
   }
 
-  /** False: it is to be tried again. What can never succeed is told once, and left out. */
-  private send(batch: Job[]): Promise<boolean> {
-    const node = this.node ??= this.nodes.dial();
-    return new Promise((resolve) => {
-      const done = (error: ServiceError | null) => {
-        const again = error !== null && PASSING_STATUS.has(error.code);
-        if (again) {
-          node.close();
-          this.node = undefined;
-        } else if (error) warn(`roomcast: refused: ${error.details}`);
-        resolve(!again);
-      };
-      const [first] = batch;
-      if (first && "run" in first) {
-        first.run(node, done);
-        return;
-      }
-      const publishes = batch.flatMap((job) => ("publish" in job ? [job.publish] : []));
-      node.api.PublishBatch({ publishes }, node.metadata, { deadline: Date.now() + DEADLINE_MS }, (error, response) => {
-        const failed = (response?.outcomes ?? []).flatMap(({ error: wrong }) => wrong ?? []);
-        if (failed.some(({ code }) => PASSING.has(code))) {
-          resolve(false); // Those that are published already keep their offsets.
-          return;
-        }
-        for (const { message } of failed) warn(`roomcast: refused: ${message}`);
-        done(error);
-        if (error && PASSING_STATUS.has(error.code)) return;
-        batch.forEach((job, i) => { if ("publish" in job) job.published?.(response?.outcomes[i]?.published?.offset ?? ""); });
+  private async send(batch: Publish[]): Promise<void> {
+    const response = await this.caller.call<PublishBatchResponse__Output>(({ api, metadata }, options, done) => {
+      api.PublishBatch({ publishes: batch.map(({ publish }) => publish) }, metadata, options, done);
+    }, ({ outcomes }) => {
+      batch = batch.filter((job, index) => {
+        const { error, published } = outcomes[index] ?? {};
+        if (!error) job.done(published?.offset ?? "");
+        else if (PASSING.has(error.code)) return true;
+        else this.fail(job, new RoomcastError(error.code, error.message));
+        return false;
       });
+      return !batch.length;
     });
+    if (response instanceof RoomcastError) for (const job of batch) job.done(response);
   }
+
+  private fail(job: Publish, error: RoomcastError): void {
+    if (error.code === "too_large" && job.replace && size(job) > LARGE_BYTES) this.jobs.unshift(...job.replace());
+    else job.done(error);
+  }
+}
+
+function size({ publish: { event, target } }: Publish): number {
+  return eventBytes(event) + Buffer.byteLength([event?.name, target?.rooms, target?.except].join());
 }

@@ -1,0 +1,80 @@
+import { MessageType } from "socket.io-adapter";
+import type { Channel } from "./channel.js";
+import { EMITTER_UID, PULSES_ROOM, recordOf, type ChannelRecord } from "./records.js";
+
+/** A slower round trip through the log means that the cluster had trouble, which may have silenced the peers too. */
+const STALL_MS = 1000;
+
+/**
+ * Tracks the other servers of the channel. A server sends one heartbeat for all its namespaces. Earlier releases have an id
+ * and a heartbeat per namespace, and get such heartbeats in return.
+ */
+export class Peers {
+  /** `nsp` is set for the peers of earlier releases. */
+  private readonly peers = new Map<string, { seenAt: number; nsp?: string | undefined }>();
+  private stalledAt = 0;
+  private pulsedAt = 0;
+  private pulsing = false;
+
+  constructor(
+    private readonly channel: Channel,
+    private readonly timeoutMs: number,
+    private readonly serves: (nsp: string) => boolean,
+    private readonly onGone: (uid: string) => void,
+  ) {
+    channel.on("pastPulse", ({ server = "", pulse }, at) => {
+      if (pulse === "closed") this.peers.delete(server);
+      else if (Date.now() - at < timeoutMs) this.peers.set(server, { seenAt: Math.min(at, Date.now()) });
+    });
+    channel.on("entry", ({ record }) => { this.receive(record); });
+  }
+
+  /** The servers that respond to requests in a namespace. */
+  of(namespace: string): string[] {
+    return [...this.peers].flatMap(([uid, { nsp = namespace }]) => (nsp === namespace ? [uid] : []));
+  }
+
+  seenAt(uid: string): number {
+    return this.peers.get(uid)?.seenAt ?? 0;
+  }
+
+  /** Sends a heartbeat if the last one has come back and is at least this old. */
+  pulseAfter(ms: number): void {
+    if (!this.pulsing && Date.now() - this.pulsedAt >= ms) void this.pulse("alive");
+  }
+
+  /** Sends a heartbeat. Silent peers expire only when it comes back, which proves that the log works. */
+  async pulse(pulse: NonNullable<ChannelRecord["pulse"]>): Promise<void> {
+    const sentAt = this.pulsedAt = Date.now();
+    this.pulsing = true;
+    for (const nsp of new Set([...this.peers.values()].flatMap((peer) => peer.nsp ?? []))) this.greet(nsp);
+    const echo = await new Promise((resolve) => {
+      this.channel.send({ nsp: "", pulse }, resolve, [PULSES_ROOM, `server:${this.channel.uid}`]);
+    });
+    this.pulsing = false;
+    if (!echo || Date.now() - sentAt > STALL_MS) this.stalledAt = Date.now();
+    for (const [uid, { seenAt }] of this.peers) if (sentAt - Math.max(seenAt, this.stalledAt) > this.timeoutMs) this.remove(uid);
+  }
+
+  private receive({ server, pulse, message, nsp }: ChannelRecord): void {
+    const uid = server ?? message?.uid, isLegacy = server === undefined;
+    if (uid === undefined || uid === EMITTER_UID || uid === this.channel.uid) return;
+    if (pulse === "closed" || (isLegacy && message?.type === MessageType.ADAPTER_CLOSE)) {
+      this.remove(uid);
+      return;
+    }
+    const isKnown = this.peers.has(uid);
+    if (isKnown || isLegacy || pulse) this.peers.set(uid, { seenAt: Date.now(), nsp: isLegacy ? nsp : undefined });
+    if (isLegacy && !isKnown) this.greet(nsp);
+    if (pulse === "hello" && this.serves("/")) void this.pulse("alive");
+  }
+
+  private greet(nsp: string): void {
+    if (this.serves(nsp)) this.channel.send(recordOf(nsp, this.channel.uid, { type: MessageType.HEARTBEAT }));
+  }
+
+  private remove(uid: string): void {
+    this.peers.delete(uid);
+    this.onGone(uid);
+  }
+}

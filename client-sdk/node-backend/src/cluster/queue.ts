@@ -1,0 +1,98 @@
+import type { Socket } from "socket.io";
+
+/** The parts of an Engine.IO socket that the queue uses. */
+interface Connection {
+  readyState: string;
+  write: (data: unknown, options?: object) => unknown;
+  close: (discard?: boolean) => void;
+}
+
+export interface Frames { frames: unknown[]; options: object | undefined }
+
+/** The place of a broadcast that has not come back from the log yet. */
+export interface Slot {
+  /** Unset while the broadcast is pending. Empty if it failed. */
+  content?: Frames;
+  /** What was written between this broadcast and the next one. Unset once it was sent. */
+  following: Frames[] | undefined;
+  next?: Slot;
+}
+
+const queues = new WeakMap<object, SendQueue>();
+
+/** Keeps program order on one connection: while a broadcast is pending, later writes and a graceful close wait for it. */
+export class SendQueue {
+  private first: Slot | undefined;
+  last: Slot | undefined;
+  private closeRequested = false;
+  private readonly write: Connection["write"];
+  private readonly close: Connection["close"];
+
+  static of({ conn }: Socket): SendQueue {
+    return queues.get(conn) ?? new SendQueue(conn);
+  }
+
+  private constructor(private readonly connection: Connection) {
+    queues.set(connection, this);
+    this.write = connection.write.bind(connection);
+    this.close = connection.close.bind(connection);
+    connection.write = (...args) => {
+      if (!this.last) return this.write(...args);
+      if (connection.readyState === "open") this.insert({ frames: [args[0]], options: args[1] }, this.last);
+      return connection;
+    };
+    connection.close = (discard) => {
+      if (discard || !this.last) this.close(discard);
+      else if (connection.readyState === "open") {
+        // As after a real close, Engine.IO now ignores packets in both directions.
+        connection.readyState = "closing";
+        this.closeRequested = true;
+      }
+    };
+  }
+
+  /** Reserves the next place, unless the connection is closing. */
+  reserve(): Slot | undefined {
+    if (this.connection.readyState !== "open") return undefined;
+    const slot: Slot = { following: [] };
+    if (this.last) this.last.next = slot;
+    this.first ??= slot;
+    return this.last = slot;
+  }
+
+  /** Fills a place, and sends everything up to the next pending broadcast. */
+  fill(slot: Slot, content: Frames): void {
+    slot.content = content;
+    for (let head; (head = this.first)?.content;) {
+      this.send(head.content);
+      for (const frames of head.following ?? []) this.send(frames);
+      this.first = head.next;
+      // A socket may refer to this slot for its lifetime.
+      Object.assign(head, { content: undefined, following: undefined, next: undefined });
+    }
+    if (this.first) return;
+    this.last = undefined;
+    if (!this.reopen()) return;
+    this.closeRequested = false;
+    this.close();
+  }
+
+  /** Sends ahead of the pending broadcasts, but not ahead of the slot `after` and the writes that follow that slot. */
+  insert(content: Frames, after: Slot | undefined): void {
+    if (after?.following) after.following.push(content);
+    else this.send(content);
+  }
+
+  private send({ frames, options }: Frames): void {
+    const reopened = this.reopen();
+    for (const frame of frames) this.write(frame, options);
+    if (reopened && this.connection.readyState === "open") this.connection.readyState = "closing";
+  }
+
+  /** Undoes the state of a postponed close. Returns false if no close is postponed. */
+  private reopen(): boolean {
+    const isPostponed = this.closeRequested && this.connection.readyState === "closing";
+    if (isPostponed) this.connection.readyState = "open";
+    return isPostponed;
+  }
+}

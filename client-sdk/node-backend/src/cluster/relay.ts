@@ -1,0 +1,66 @@
+import { report, RoomcastError, type ErrorOptions } from "../errors.js";
+import { warn } from "../nodes.js";
+import type { Outbox, Outcome } from "../outbox.js";
+import { naming } from "./caller.js";
+import { toJob } from "./codec.js";
+import { EMITTER_UID, PULSES_ROOM, recordOf, type Message } from "./records.js";
+
+const CHECK_PAUSE_MS = 250;
+
+/**
+ * Copies operations to the channel of the adapter servers. Until a server was seen there, the copies are held back. They are
+ * discarded if a later check still finds no server, so an application without adapters does not log its events twice.
+ */
+export class Relay {
+  private copying = false;
+  private held: (() => void)[] = [];
+  private checking = Promise.resolve();
+  private checkedAt = 0;
+  private timer: NodeJS.Timeout | undefined;
+
+  constructor(private readonly outbox: Outbox, private readonly channel: string, private readonly options: ErrorOptions) {}
+
+  send(nsp: string, message: () => Message, event?: string): void {
+    const done = (outcome: Outcome) => {
+      if (outcome instanceof RoomcastError) report(this.options, naming(outcome, event));
+    };
+    const copy = () => {
+      try {
+        this.outbox.push(toJob(this.channel, recordOf(nsp, EMITTER_UID, message()), done));
+      } catch (error) {
+        done(new RoomcastError("invalid", `its arguments cannot be serialised: ${String(error)}`));
+      }
+    };
+    if (this.copying) copy();
+    else {
+      this.held.push(copy);
+      this.timer ??= setTimeout(() => void this.flush(), Math.max(0, this.checkedAt + CHECK_PAUSE_MS - Date.now()));
+    }
+  }
+
+  /** Resolves when the copies so far are in the outbox or were discarded. */
+  flush(): Promise<void> {
+    clearTimeout(this.timer);
+    this.timer = undefined;
+    this.checkedAt = Date.now();
+    return this.checking = this.checking.then(async () => {
+      const { length } = this.held;
+      if (!length) return;
+      this.copying = await this.mayHaveServers();
+      if (this.copying) for (const copy of this.held) copy();
+      this.held = this.copying ? [] : this.held.slice(length);
+    });
+  }
+
+  private async mayHaveServers(): Promise<boolean> {
+    // The offset of an empty record ensures that a lagging node does not hide a server that has just started.
+    const now = await new Promise<Outcome>((done) => { this.outbox.push(toJob(this.channel, { nsp: "" }, done)); });
+    if (now instanceof RoomcastError) {
+      warn(`${now.message} (the emitter cannot reach adapter servers; set \`channel: false\` if there are none)`);
+      return false;
+    }
+    const page = await this.outbox.caller.history({ namespace: this.channel, room: PULSES_ROOM, last: 1 }, now);
+    // The read fails if the token lacks the scope `read`.
+    return page instanceof RoomcastError || page.events.length > 0;
+  }
+}

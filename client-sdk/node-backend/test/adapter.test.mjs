@@ -1,0 +1,191 @@
+// The adapter and the emitter on a healthy cluster.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { test } from "node:test";
+import { Emitter } from "../dist/esm/index.js";
+import { newChannel, recover, RECOVERY, server, visitor } from "./adapters.mjs";
+import { application, client, freePort, heard, nodes, program, sleep, until } from "./world.mjs";
+
+async function pair(t, serverOptions, channel = newChannel()) {
+  return [await server(t, { channel }, serverOptions), await server(t, { channel }, serverOptions)];
+}
+
+const endings = {
+  "disconnect()": (socket) => socket.disconnect(),
+  "disconnect(true)": (socket) => socket.disconnect(true),
+  "disconnectSockets()": (socket) => socket.nsp.disconnectSockets(),
+  "conn.close()": (socket) => socket.conn.close(),
+};
+for (const [name, end] of Object.entries(endings)) {
+  test(`a handler that ends with ${name} has the order of plain Socket.IO`, async (t) => {
+    const play = async (...options) => {
+      const { io, port } = await server(t, ...options), local = [];
+      io.on("connection", (socket) => socket.onAnyOutgoing((event) => local.push(event)).on("go", (ack) => {
+        const state = { count: 1 };
+        io.emit("broadcast", state);
+        state.count++;
+        socket.emit("direct", 0);
+        ack();
+        io.to("room").emit("too early", 0);
+        io.socketsJoin("room");
+        io.to("room").timeout(50).emit("with ack", 0, () => undefined);
+        io.local.emit("local", 0);
+        io.to("room").emit("last", 0);
+        end(socket);
+        local.push(socket.connected);
+        io.emit("too late", 0);
+      }));
+      const socket = await visitor(t, { port });
+      socket.emit("go", () => socket.names.push("ack"));
+      const [reason] = await once(socket, "disconnect");
+      return [socket.names, socket.values, reason, local];
+    };
+    for (const options of [{}, RECOVERY]) assert.deepEqual(await play({ channel: newChannel() }, options), await play(undefined, options));
+  });
+}
+
+test("acknowledgements come from all servers, or from one with `local`", async (t) => {
+  const both = await pair(t), [{ io }, other] = both;
+  for (const [i, one] of both.entries()) (await visitor(t, one)).on("who", (ack) => ack(i));
+  other.io.on("who", (ack) => ack("server"));
+  assert.deepEqual(await io.serverSideEmitWithAck("who"), ["server"]);
+  assert.deepEqual((await io.timeout(5000).emitWithAck("who")).sort(), [0, 1]);
+  assert.deepEqual(await io.local.timeout(5000).emitWithAck("who"), [0]);
+  assert.deepEqual(await io.of("/only-here").serverSideEmitWithAck("who"), []);
+  await assert.rejects(io.serverSideEmitWithAck("unhandled"), /timeout reached/);
+});
+
+test("an emitter reaches adapter and useRoomcast clients, in one of 3,000 namespaces", async (t) => {
+  const one = await server(t, {}), emitter = new Emitter({ nodes }).of("/tenant-2999");
+  for (let i = 0; i < 3000; i++) one.io.of(`/tenant-${i}`);
+  await application(t, (io) => { io.of("/tenant-2999"); });
+  const sockets = [await visitor(t, one, "/tenant-2999"), await client(t, "/tenant-2999")], got = sockets.map((socket) => heard(socket, "n"));
+  emitter.volatile.emit("n", 0);
+  await until(() => got.every(({ length }) => length), 5000);
+  emitter.socketsJoin("room");
+  for (let i = 1; i < 700; i++) emitter.to("room").emit("n", i);
+  emitter.socketsLeave("room");
+  emitter.to("room").emit("n", "left");
+  emitter.disconnectSockets();
+  await emitter.close();
+  await until(() => sockets.every(({ disconnected }) => disconnected));
+  for (const values of got) assert.deepEqual(values, [...Array(700).keys()]);
+});
+
+test("an emitter makes copies only once an adapter server exists", async (t) => {
+  const channel = newChannel(), emitter = new Emitter({ nodes, channel });
+  for (let i = 0; i < 100; i++) emitter.emit("early");
+  await emitter.flush();
+  const history = await globalThis.fetch(`http://${nodes[0]}/v1/history?namespace=${channel}&room=roomcast:socket:adapter-records`);
+  assert.ok((await history.json()).events.length <= 1);
+  const socket = await visitor(t, await server(t, { channel }));
+  emitter.emit("late");
+  await emitter.close();
+  await until(() => socket.names.length, 5000);
+  assert.deepEqual(socket.names, ["late"]);
+});
+
+test("a client that recovers gets emitter, local and large events, unless it was kicked meanwhile", async (t) => {
+  const channel = newChannel(), [one, two] = await pair(t, RECOVERY, channel), emitter = new Emitter({ nodes, channel });
+  const [ann, troll] = [await visitor(t, one), await visitor(t, one)], trollsId = troll.id;
+  one.io.emit("hello");
+  await until(() => ann.names.length && troll.names.length);
+  for (const socket of [ann, troll]) socket.io.engine.close();
+  await until(() => !one.io.sockets.sockets.size);
+  one.io.local.emit("local");
+  two.io.local.emit("elsewhere");
+  one.io.emit("large", "x".repeat(1_500_000));
+  await one.io.fetchSockets();
+  emitter.socketsJoin("room");
+  emitter.to("room").emit("worker");
+  emitter.in(trollsId).disconnectSockets();
+  await emitter.close();
+  const back = await recover(t, two, ann);
+  assert.deepEqual([back.recovered, back.names], [true, ["local", "large", "worker"]]);
+  assert.equal((await recover(t, two, troll)).recovered, false);
+});
+
+test("a client that recovers under traffic misses nothing during slow middlewares", async (t) => {
+  const both = await pair(t, { connectionStateRecovery: { skipMiddlewares: false } }), [one, two] = both;
+  two.io.use((_, next) => setTimeout(next, 200));
+  const [mover, witness] = [await visitor(t, one), await visitor(t, one)];
+  let count = 0, back;
+  const traffic = (async () => { for (; !back; await sleep(2)) both[count % 2].io.emit("n", count++); })();
+  await until(() => mover.values.length > 5);
+  mover.io.engine.close();
+  await until(() => mover.disconnected);
+  back = await recover(t, two, mover);
+  await traffic;
+  await until(() => witness.values.length === count && back.values.at(-1) === witness.values.at(-1), 5000);
+  assert.deepEqual([...mover.values, ...back.values], witness.values);
+});
+
+test("a session that moves to another server ends its lingering connection", async (t) => {
+  const [one, two] = await pair(t, RECOVERY), earlier = await visitor(t, one);
+  one.io.emit("hello");
+  await once(earlier, "hello");
+  const later = await recover(t, two, earlier);
+  await until(() => earlier.disconnected, 5000);
+  assert.deepEqual([later.recovered, (await one.io.fetchSockets()).length], [true, 1]);
+});
+
+test("large events arrive in order, and each event that cannot be sent is reported", async (t) => {
+  const both = await pair(t), [{ io, errors }] = both, sockets = [await visitor(t, both[0]), await visitor(t, both[1])];
+  const circular = {}, values = ["é".repeat(600_000), 1, Buffer.alloc(9_000_000, 7), Buffer.alloc(0), 2];
+  circular.self = circular;
+  io.emit("circular", circular);
+  io.emit("circular", circular);
+  for (const value of values) io.emit("n", value);
+  await until(() => sockets.every((socket) => socket.values.at(-1) === 2));
+  for (const socket of sockets) assert.ok(socket.values.map(String).join() === values.map(String).join());
+  const emitter = new Emitter({ nodes, channel: false, onError: (error) => errors.push(error) });
+  for (const size of [2e6, 9e6, 1]) emitter.emit(`size ${size}`, "x".repeat(size));
+  await emitter.close();
+  assert.deepEqual(errors.map(({ event }) => event), ["circular", "circular", "size 2000000", "size 9000000"]);
+});
+
+test("deep or binary values in a handshake or in `socket.data` do not break fetchSockets", async (t) => {
+  const [one, two] = await pair(t);
+  two.io.on("connection", (socket) => { socket.data = Array(11).fill(Buffer.from("a")); });
+  await visitor(t, one);
+  for (const depth of [150, 900]) await visitor(t, two, "/", { auth: { deep: JSON.parse("[".repeat(depth) + "]".repeat(depth)) } });
+  await until(async () => await one.io.sockets.adapter.serverCount() === 2);
+  const [, ...remote] = await one.io.timeout(5000).fetchSockets();
+  assert.deepEqual(remote.map(({ data, handshake }) => [data.length, "auth" in handshake]), [[11, true], [11, false]]);
+});
+
+test("requests outlast a killed server", async (t) => {
+  const channel = newChannel(), { io, port, errors } = await server(t, { channel, heartbeatTimeout: 7000 });
+  const killed = await program(t, "keeper.mjs", { PORT: await freePort(), CHANNEL: channel });
+  (await visitor(t, { port })).on("who", (ack) => ack(1));
+  await until(async () => await io.sockets.adapter.serverCount() === 2);
+  killed.kill("SIGKILL");
+  await once(killed, "exit");
+  const results = await Promise.all([io.fetchSockets(), io.serverSideEmitWithAck("who"), io.timeout(30_000).emitWithAck("who")]);
+  assert.deepEqual([results.map(({ length }) => length), errors], [[1, 0, 1], []]);
+});
+
+test("handlers can fetch sockets and emit during io.close()", async (t) => {
+  const [one, two] = await pair(t);
+  one.io.on("connection", (socket) => socket.on("disconnect", async () => {
+    await null;
+    one.io.emit("remaining", await one.io.fetchSockets().then(({ length }) => length, String));
+  }));
+  const [leaving, staying] = [await visitor(t, one), await visitor(t, two)];
+  await until(async () => await one.io.sockets.adapter.serverCount() === 2);
+  one.io.emit("closing", 0);
+  await one.io.close();
+  await until(() => staying.names.length === 2 && leaving.disconnected, 6000);
+  assert.deepEqual([leaving.values, staying.values], [[0], [0, 1]]);
+});
+
+test("a client of the channel's namespace does not receive the adapter's records", async (t) => {
+  const channel = newChannel(), one = await server(t, { channel });
+  const io = await application(t, (app) => { app.of(channel); });
+  const outsider = await client(t, channel), records = heard(outsider, "said"), socket = await visitor(t, one);
+  one.io.emit("private");
+  await once(socket, "private");
+  io.of(channel).emit("last");
+  await once(outsider, "last");
+  assert.deepEqual(records, []);
+});
