@@ -1,0 +1,120 @@
+// The adapter and the emitter on clusters that fail, forget or are restored. Needs ROOMCAST_BIN.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { test } from "node:test";
+import { Emitter } from "../dist/esm/index.js";
+import { proxy, recover, RECOVERY, server, visitor } from "./adapters.mjs";
+import { ownNodes } from "./own_nodes.mjs";
+import { application, freePort, program, sleep, until } from "./world.mjs";
+
+const SHORT_RETENTION = ["--retention", "5s", "--retention-min", "5s"];
+const RECONNECT = { reconnection: true, reconnectionDelay: 50, reconnectionDelayMax: 200 };
+
+/** Publishes an event, and waits until the retention has removed it. */
+async function outlastRetention([node]) {
+  const emitter = new Emitter({ nodes: [node], channel: false }, "/socket.io-adapter");
+  emitter.to("probe").emit("probe", {});
+  await emitter.close();
+  await until(async () => {
+    await sleep(200);
+    const response = await globalThis.fetch(`http://${node}/v1/history?namespace=/socket.io-adapter&room=probe`);
+    return !(await response.json()).events.length;
+  }, 30_000);
+}
+
+test("300 clients that heard nothing for longer than the retention survive their server", async (t) => {
+  const { nodes } = await ownNodes(1, SHORT_RETENTION), port = await freePort();
+  const killed = await program(t, "keeper.mjs", { PORT: port, ROOMCAST_NODES: nodes.join() });
+  const other = await server(t, { nodes }, RECOVERY);
+  const sockets = await Promise.all(Array.from({ length: 300 }, () => visitor(t, { port })));
+  other.io.emit("hello");
+  await until(() => sockets.every(({ names }) => names.length));
+  await outlastRetention(nodes);
+  killed.kill("SIGKILL");
+  await once(killed, "exit");
+  other.io.to("all").emit("missed");
+  for (const back of await Promise.all(sockets.map((socket) => recover(t, other, socket)))) {
+    assert.deepEqual([back.recovered, back.names], [true, ["missed"]]);
+  }
+});
+
+test("a gap in the log disconnects the clients, and they do not recover", async (t) => {
+  const { nodes } = await ownNodes(1, SHORT_RETENTION), link = await proxy(t, nodes[0]);
+  const [cut, other] = [await server(t, { nodes: [link.address] }, RECOVERY), await server(t, { nodes }, RECOVERY)];
+  const socket = await visitor(t, cut);
+  cut.io.emit("hello");
+  await once(socket, "hello");
+  link.block(true);
+  other.io.emit("lost");
+  await outlastRetention(nodes);
+  link.block(false);
+  await until(() => socket.disconnected, 10_000);
+  assert.equal((await recover(t, cut, socket)).recovered, false);
+  assert.deepEqual(cut.errors.map(({ code }) => code), ["gap"]);
+});
+
+test("hung and killed nodes lose no event and fail no request", async (t) => {
+  const cluster = await ownNodes(3), { nodes, processes } = cluster, emitter = new Emitter({ nodes });
+  const both = [await server(t, { nodes }), await server(t, { nodes })], [{ io, errors }] = both;
+  const sockets = [await visitor(t, both[0]), await visitor(t, both[1])], sent = [];
+  await until(async () => await io.sockets.adapter.serverCount() === 2);
+  const check = async () => {
+    for (let i = 0; i < 20; i++) io.emit("n", sent.push(sent.length + 1));
+    assert.equal((await io.fetchSockets()).length, 2);
+    for (let i = 0; i < 20; i++) emitter.emit("n", sent.push(sent.length + 1));
+    await until(() => sockets.every(({ values }) => values.length >= sent.length));
+  };
+  for (const node of processes) {
+    node.kill("SIGSTOP");
+    await check().finally(() => node.kill("SIGCONT"));
+  }
+  for (const i of nodes.keys()) {
+    await Promise.all([check(), cluster.kill(i)]);
+    await cluster.start(i);
+  }
+  await emitter.close();
+  assert.deepEqual([...sockets.map(({ values }) => values), errors], [sent, sent, []]);
+});
+
+test("adapter, emitter and useRoomcast continue after a restore, and no client recovers with a gap", async (t) => {
+  const cluster = await ownNodes(1), { nodes } = cluster, emitter = new Emitter({ nodes });
+  const one = await server(t, { nodes }, RECOVERY), app = await application(t, () => undefined, { nodes }, RECOVERY);
+  const sockets = [await visitor(t, one, "/", RECONNECT), await visitor(t, cluster, "/", RECONNECT)], away = await visitor(t, one);
+  const arrived = (name) => until(() => sockets.every(({ names }) => names.includes(name)));
+  const broadcast = (name) => {
+    for (const io of [one.io, app]) io.emit(name);
+    return arrived(name);
+  };
+  await Promise.all([broadcast("before"), once(away, "before")]);
+  away.io.engine.close();
+  emitter.to("nobody").emit("opens the connection");
+  await emitter.flush();
+  await cluster.backup();
+  await broadcast("discarded");
+  const ids = sockets.map(({ id }) => id);
+  await cluster.restore();
+  await until(() => sockets.every(({ connected, id }) => connected && !ids.includes(id)));
+  assert.deepEqual([...sockets, await recover(t, one, away)].map(({ recovered }) => Boolean(recovered)), [false, false, false]);
+
+  // The new session recovers, although its client still has an offset of the old log.
+  sockets[0].io.engine.close();
+  await broadcast("after");
+  assert.equal(sockets[0].recovered, true);
+  emitter.emit("worker");
+  await emitter.close();
+  await arrived("worker");
+  for (const { names } of sockets) assert.deepEqual(names, ["before", "discarded", "after", "worker"]);
+});
+
+test("the documented scopes suffice, and a rejected event blocks nothing", async (t) => {
+  const [worker, token] = ["a", "b"].map((letter) => letter.repeat(64));
+  const { nodes } = await ownNodes(1, ["--event-bytes-max", "10000"], `worker publish ${worker}\nserver publish,read ${token}\n`);
+  const one = await server(t, { nodes, token }), socket = await visitor(t, one), emitter = new Emitter({ nodes, token: worker });
+  emitter.emit("worker");
+  await emitter.close();
+  await until(() => socket.names.length, 5000);
+  for (const size of [20_000, 600_000]) one.io.emit("large", "x".repeat(size));
+  one.io.sockets.sockets.get(socket.id).emit("next");
+  await once(socket, "next");
+  assert.deepEqual([socket.names, one.errors.map(({ event }) => event)], [["worker", "next"], ["large", "large"]]);
+});
