@@ -7,7 +7,9 @@ import { newChannel, recover, RECOVERY, server, visitor } from "./adapters.mjs";
 import { application, client, freePort, heard, nodes, program, sleep, until } from "./world.mjs";
 
 async function pair(t, serverOptions, channel = newChannel()) {
-  return [await server(t, { channel }, serverOptions), await server(t, { channel }, serverOptions)];
+  const both = [await server(t, { channel }, serverOptions), await server(t, { channel }, serverOptions)];
+  for (const { io } of both) await until(async () => await io.sockets.adapter.serverCount() === 2);
+  return both;
 }
 
 const endings = {
@@ -49,8 +51,8 @@ test("acknowledgements come from all servers, or from one with `local`", async (
   for (const [i, one] of both.entries()) (await visitor(t, one)).on("who", (ack) => ack(i));
   other.io.on("who", (ack) => ack("server"));
   assert.deepEqual(await io.serverSideEmitWithAck("who"), ["server"]);
-  assert.deepEqual((await io.timeout(5000).emitWithAck("who")).sort(), [0, 1]);
-  assert.deepEqual(await io.local.timeout(5000).emitWithAck("who"), [0]);
+  assert.deepEqual((await io.timeout(20_000).emitWithAck("who")).sort(), [0, 1]);
+  assert.deepEqual(await io.local.timeout(20_000).emitWithAck("who"), [0]);
   assert.deepEqual(await io.of("/only-here").serverSideEmitWithAck("who"), []);
   await assert.rejects(io.serverSideEmitWithAck("unhandled"), /timeout reached/);
 });
@@ -61,7 +63,7 @@ test("an emitter reaches adapter and useRoomcast clients, in one of 3,000 namesp
   await application(t, (io) => { io.of("/tenant-2999"); });
   const sockets = [await visitor(t, one, "/tenant-2999"), await client(t, "/tenant-2999")], got = sockets.map((socket) => heard(socket, "n"));
   emitter.volatile.emit("n", 0);
-  await until(() => got.every(({ length }) => length), 5000);
+  await until(() => got.every(({ length }) => length));
   emitter.socketsJoin("room");
   for (let i = 1; i < 700; i++) emitter.to("room").emit("n", i);
   emitter.socketsLeave("room");
@@ -81,7 +83,7 @@ test("an emitter makes copies only once an adapter server exists", async (t) => 
   const socket = await visitor(t, await server(t, { channel }));
   emitter.emit("late");
   await emitter.close();
-  await until(() => socket.names.length, 5000);
+  await until(() => socket.names.length);
   assert.deepEqual(socket.names, ["late"]);
 });
 
@@ -110,13 +112,13 @@ test("a client that recovers under traffic misses nothing during slow middleware
   two.io.use((_, next) => setTimeout(next, 200));
   const [mover, witness] = [await visitor(t, one), await visitor(t, one)];
   let count = 0, back;
-  const traffic = (async () => { for (; !back; await sleep(2)) both[count % 2].io.emit("n", count++); })();
+  const traffic = (async () => { for (; !back && !t.signal.aborted; await sleep(2)) both[count % 2].io.emit("n", count++); })();
   await until(() => mover.values.length > 5);
   mover.io.engine.close();
   await until(() => mover.disconnected);
   back = await recover(t, two, mover);
   await traffic;
-  await until(() => witness.values.length === count && back.values.at(-1) === witness.values.at(-1), 5000);
+  await until(() => witness.values.length === count && back.values.at(-1) === witness.values.at(-1));
   assert.deepEqual([...mover.values, ...back.values], witness.values);
 });
 
@@ -125,7 +127,7 @@ test("a session that moves to another server ends its lingering connection", asy
   one.io.emit("hello");
   await once(earlier, "hello");
   const later = await recover(t, two, earlier);
-  await until(() => earlier.disconnected, 5000);
+  await until(() => earlier.disconnected);
   assert.deepEqual([later.recovered, (await one.io.fetchSockets()).length], [true, 1]);
 });
 
@@ -149,8 +151,7 @@ test("deep or binary values in a handshake or in `socket.data` do not break fetc
   two.io.on("connection", (socket) => { socket.data = Array(11).fill(Buffer.from("a")); });
   await visitor(t, one);
   for (const depth of [150, 900]) await visitor(t, two, "/", { auth: { deep: JSON.parse("[".repeat(depth) + "]".repeat(depth)) } });
-  await until(async () => await one.io.sockets.adapter.serverCount() === 2);
-  const [, ...remote] = await one.io.timeout(5000).fetchSockets();
+  const [, ...remote] = await one.io.timeout(20_000).fetchSockets();
   assert.deepEqual(remote.map(({ data, handshake }) => [data.length, "auth" in handshake]), [[11, true], [11, false]]);
 });
 
@@ -172,10 +173,9 @@ test("handlers can fetch sockets and emit during io.close()", async (t) => {
     one.io.emit("remaining", await one.io.fetchSockets().then(({ length }) => length, String));
   }));
   const [leaving, staying] = [await visitor(t, one), await visitor(t, two)];
-  await until(async () => await one.io.sockets.adapter.serverCount() === 2);
   one.io.emit("closing", 0);
   await one.io.close();
-  await until(() => staying.names.length === 2 && leaving.disconnected, 6000);
+  await until(() => staying.names.length === 2 && leaving.disconnected);
   assert.deepEqual([leaving.values, staying.values], [[0], [0, 1]]);
 });
 

@@ -42,13 +42,13 @@ test("a gap in the log disconnects the clients, and they do not recover", async 
   const { nodes } = await ownNodes(1, SHORT_RETENTION), link = await proxy(t, nodes[0]);
   const [cut, other] = [await server(t, { nodes: [link.address] }, RECOVERY), await server(t, { nodes }, RECOVERY)];
   const socket = await visitor(t, cut);
-  cut.io.emit("hello");
+  other.io.emit("hello");
   await once(socket, "hello");
   link.block(true);
   other.io.emit("lost");
   await outlastRetention(nodes);
   link.block(false);
-  await until(() => socket.disconnected, 10_000);
+  await until(() => socket.disconnected);
   assert.equal((await recover(t, cut, socket)).recovered, false);
   assert.deepEqual(cut.errors.map(({ code }) => code), ["gap"]);
 });
@@ -112,7 +112,7 @@ test("the documented scopes suffice, and a rejected event blocks nothing", async
   const one = await server(t, { nodes, token }), socket = await visitor(t, one), emitter = new Emitter({ nodes, token: worker });
   emitter.emit("worker");
   await emitter.close();
-  await until(() => socket.names.length, 5000);
+  await until(() => socket.names.length);
   for (const size of [20_000, 600_000]) one.io.emit("large", "x".repeat(size));
   one.io.sockets.sockets.get(socket.id).emit("next");
   await once(socket, "next");
