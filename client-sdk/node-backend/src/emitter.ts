@@ -8,6 +8,7 @@ import type { NodesOptions } from "./nodes.js";
 import { Outbox, type Outcome } from "./outbox.js";
 import { read } from "./own.js";
 import { isJoinable } from "./rooms.js";
+import { isEncodable } from "./sending.js";
 
 export interface EmitterOptions extends NodesOptions {
   /** The `channel` of the application's adapter servers, or false if it has none. */
@@ -66,6 +67,7 @@ export class Emitter<Events extends EventsMap = EventsMap> {
 
   emit<Name extends keyof Events & string>(name: Name, ...args: Arguments<Events[Name]>): true {
     const { namespace, target } = this.scope, event = snapshot([name, ...args]);
+    if (!this.checkNames([event.name], event.name)) return true;
     const done = (outcome: Outcome) => {
       if (outcome instanceof RoomcastError) report(this.options, naming(outcome, name));
     };
@@ -78,6 +80,7 @@ export class Emitter<Events extends EventsMap = EventsMap> {
   }
 
   socketsJoin(names: Names): void {
+    if (!this.checkNames(names)) return;
     const { namespace, target } = this.scope, rooms = [names].flat().filter(isJoinable);
     this.operate(
       ({ api, metadata }, options, done) => api.SocketsJoin({ namespace, target, rooms }, metadata, options, done),
@@ -86,6 +89,7 @@ export class Emitter<Events extends EventsMap = EventsMap> {
   }
 
   socketsLeave(names: Names): void {
+    if (!this.checkNames(names)) return;
     const { namespace, target } = this.scope, rooms = [names].flat().filter(isJoinable);
     this.operate(
       ({ api, metadata }, options, done) => api.SocketsLeave({ namespace, target, rooms }, metadata, options, done),
@@ -94,6 +98,7 @@ export class Emitter<Events extends EventsMap = EventsMap> {
   }
 
   disconnectSockets(close = false): void {
+    if (!this.checkNames([])) return;
     const { namespace, target } = this.scope;
     this.operate(
       ({ api, metadata }, options, done) => api.DisconnectSockets({ namespace, target, close }, metadata, options, done),
@@ -110,6 +115,13 @@ export class Emitter<Events extends EventsMap = EventsMap> {
   async close(): Promise<void> {
     await this.flush();
     this.outbox.caller.disconnect();
+  }
+
+  /** Reports an operation with a malformed name and returns false. Such a name would fail the other operations of its batch. */
+  private checkNames(names: Names, event?: string): boolean {
+    const { namespace, target } = this.scope, isValid = [namespace, target.rooms, target.except, names].flat().every(isEncodable);
+    if (!isValid) report(this.options, new RoomcastError("invalid", "namespace, room and event names must be well-formed Unicode", event));
+    return isValid;
   }
 
   /** Applies an operation to the nodes' sockets and to those of adapter servers. */

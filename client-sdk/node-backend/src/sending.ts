@@ -29,3 +29,12 @@ export async function within(ms: number, what: Promise<unknown>): Promise<boolea
   clearTimeout(timer);
   return came;
 }
+
+/** Whether a name can be a Protobuf string. An unpaired surrogate makes a node reject the whole request as undecodable. */
+export function isEncodable(name: unknown): boolean {
+  try {
+    return !/\p{Surrogate}/u.test(String(name));
+  } catch {
+    return false;
+  }
+}

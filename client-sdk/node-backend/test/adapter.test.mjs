@@ -189,3 +189,30 @@ test("a client of the channel's namespace does not receive the adapter's records
   await once(outsider, "last");
   assert.deepEqual(records, []);
 });
+
+test("a malformed session id does not block the recovery of other clients", async (t) => {
+  const one = await server(t, { channel: newChannel() }, RECOVERY), socket = await visitor(t, one);
+  one.io.emit("hello", "\ud800");
+  await until(() => socket.names.length);
+  socket.io.engine.close();
+  const pids = ["", "\0", "x".repeat(500_000), ...Array(8).fill("\ud800")];
+  await Promise.all(pids.map((pid) => visitor(t, one, "/", { auth: { pid, offset: socket._lastOffset } })));
+  assert.equal((await recover(t, one, socket)).recovered, true);
+});
+
+for (const malformed of ["\ud800", { toString: 1 }]) {
+  test(`the malformed name ${JSON.stringify(malformed)} affects no other event`, async (t) => {
+    const channel = newChannel(), one = await server(t, { channel }), errors = [];
+    const emitter = new Emitter({ nodes, channel, onError: (error) => errors.push(error.event) }, "/malformed");
+    await application(t, (io) => { io.of("/malformed"); });
+    one.io.of("/malformed").to("nobody").emit(malformed);
+    const got = [await visitor(t, one, "/malformed"), await client(t, "/malformed")].map((socket) => heard(socket, "n"));
+    emitter.emit("n", 1);
+    emitter.to(malformed).emit("lost");
+    emitter.in(malformed).disconnectSockets();
+    emitter.emit("n", 2);
+    await until(() => got.every((values) => values.join() === "1,2"));
+    await emitter.close();
+    assert.deepEqual(errors, ["lost", undefined]);
+  });
+}

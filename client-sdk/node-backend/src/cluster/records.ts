@@ -77,9 +77,14 @@ export function recordOf(nsp: string, uid: string, message: Message): ChannelRec
 
 /** The name of the application's event in a record. */
 export function eventName({ message, local }: ChannelRecord): string | undefined {
-  if (message?.type === MessageType.SERVER_SIDE_EMIT) return String(message.data.packet[0]);
+  if (message?.type === MessageType.SERVER_SIDE_EMIT) return nameOf(message.data.packet[0]);
   const broadcast = message?.type === MessageType.BROADCAST ? message.data : local;
-  return broadcast && String(broadcast.packet.data[0]);
+  return broadcast && nameOf(broadcast.packet.data[0]);
+}
+
+/** `String` throws for some objects that a client can send. */
+function nameOf(event: unknown): string {
+  return typeof event === "string" || typeof event === "number" ? String(event) : `[${typeof event}]`;
 }
 
 /** The id of the request in a record, if the sender waits for responses. */

@@ -2,6 +2,7 @@ import type { Namespace, Socket } from "socket.io";
 import type { Session } from "socket.io-adapter";
 import { RoomcastError } from "../errors.js";
 import { isOffset } from "../follower.js";
+import { isEncodable } from "../sending.js";
 import type { Hub } from "./hub.js";
 import type { ChannelRecord, Entry, SavedSession, Silence } from "./records.js";
 import { Recovery } from "./recovery.js";
@@ -34,7 +35,7 @@ export class Sessions {
   constructor(private readonly nsp: Namespace, private readonly hub: Hub) {}
 
   async restore(pid: string, offset: string): Promise<Session | undefined> {
-    if (!isOffset(offset)) return undefined;
+    if (!isOffset(offset) || !isEncodable(pid)) return undefined;
     await this.hub.starting;
     const journal = this.hub.journals.acquire();
     const recovery = await Recovery.load(this.hub, this.nsp, journal, pid, offset);
