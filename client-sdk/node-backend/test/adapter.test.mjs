@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
+import { io as connect } from "socket.io-client";
 import { Emitter } from "../dist/esm/index.js";
 import { newChannel, recover, RECOVERY, server, visitor } from "./adapters.mjs";
 import { application, client, freePort, heard, nodes, program, sleep, until } from "./world.mjs";
@@ -216,3 +217,38 @@ for (const malformed of ["\ud800", { toString: 1 }]) {
     assert.deepEqual(errors, ["lost", undefined]);
   });
 }
+
+test("a client that connects during io.close() does not recover with a gap", async (t) => {
+  const [one, two] = await pair(t, RECOVERY);
+  let admit, respond;
+  one.io.use((_, next) => { admit = next; });
+  two.io.on("hold", (ack) => { respond = ack; });
+  const socket = connect(`http://127.0.0.1:${one.port}`, { forceNew: true, transports: ["websocket"], reconnection: false });
+  const got = heard(socket, "n"), witnessed = heard(await visitor(t, two), "n");
+  // An open request prolongs the shutdown.
+  one.io.serverSideEmit("hold", () => undefined);
+  await until(() => admit && respond);
+  const closed = one.io.close();
+  admit();
+  for (const [i, { io }] of [two, one].entries()) {
+    await sleep(0);
+    io.emit("n", i);
+    await until(() => witnessed.length > i);
+  }
+  respond();
+  await closed;
+  await until(() => socket.io.engine.readyState === "closed");
+  assert.deepEqual([got, (await recover(t, two, socket)).recovered], [[], false]);
+});
+
+test("a client does not stay in a dynamic namespace that was removed during its recovery", async (t) => {
+  const [one, two] = await pair(t, { ...RECOVERY, cleanupEmptyChildNamespaces: true });
+  one.io.of(/^\/team$/);
+  const earlier = await visitor(t, one, "/team");
+  two.io.of("/team").emit("hello");
+  await once(earlier, "hello");
+  const auth = { pid: earlier._pid, offset: earlier._lastOffset };
+  const later = await visitor(t, one, "/team", { auth, reconnection: true, reconnectionDelay: 50 });
+  two.io.of("/team").emit("next");
+  await until(() => later.names.includes("next"));
+});

@@ -39,7 +39,10 @@ export class NamespaceAdapter extends Adapter implements Member {
       else next();
     });
     nsp.prependListener("connect", (socket: Socket) => {
-      if (nsp.adapter === this) this.delivery.connect(socket, this.sessions.connect(socket));
+      if (nsp.adapter !== this) return;
+      // A closed adapter receives no broadcasts, so the client must reconnect, and its session must not advance.
+      if (this.closed) process.nextTick(() => { this.sessions.drop(socket); });
+      else this.delivery.connect(socket, this.sessions.connect(socket));
     });
   }
 
