@@ -252,3 +252,22 @@ test("a client does not stay in a dynamic namespace that was removed during its 
   two.io.of("/team").emit("next");
   await until(() => later.names.includes("next"));
 });
+
+test("a recovering client does not escape an operation that is still on its way to the log", async (t) => {
+  const one = await server(t, { channel: newChannel() }, { connectionStateRecovery: { skipMiddlewares: false } }), { io } = one;
+  const [member, troll] = [await visitor(t, one), await visitor(t, one)], trollsId = troll.id;
+  io.socketsJoin("private");
+  io.emit("hello");
+  await until(() => member.names.length && troll.names.length);
+  io.use(({ id }, next) => {
+    if (id === trollsId) io.in(id).disconnectSockets();
+    else io.in(id).socketsLeave("private");
+    next();
+  });
+  const back = await recover(t, one, member);
+  const auth = { pid: troll._pid, offset: troll._lastOffset };
+  const kicked = connect(`http://127.0.0.1:${one.port}`, { forceNew: true, transports: ["websocket"], reconnection: false, auth });
+  await once(kicked, "connect");
+  const rooms = [...io.sockets.sockets.values()].map((socket) => [...socket.rooms]);
+  assert.deepEqual([back.recovered, rooms, (await recover(t, one, troll)).recovered], [true, [[back.id]], false]);
+});

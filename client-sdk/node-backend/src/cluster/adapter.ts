@@ -84,17 +84,17 @@ export class NamespaceAdapter extends Adapter implements Member {
   }
 
   override addSockets(options: BroadcastOptions, rooms: Room[]): void {
-    if (!options.flags?.local) this.send({ type: MessageType.SOCKETS_JOIN, data: { opts: toSelector(options), rooms } });
+    if (!options.flags?.local) this.announce({ type: MessageType.SOCKETS_JOIN, data: { opts: toSelector(options), rooms } });
     super.addSockets(options, rooms);
   }
 
   override delSockets(options: BroadcastOptions, rooms: Room[]): void {
-    if (!options.flags?.local) this.send({ type: MessageType.SOCKETS_LEAVE, data: { opts: toSelector(options), rooms } });
+    if (!options.flags?.local) this.announce({ type: MessageType.SOCKETS_LEAVE, data: { opts: toSelector(options), rooms } });
     super.delSockets(options, rooms);
   }
 
   override disconnectSockets(options: BroadcastOptions, close: boolean): void {
-    if (!options.flags?.local) this.send({ type: MessageType.DISCONNECT_SOCKETS, data: { opts: toSelector(options), close } });
+    if (!options.flags?.local) this.announce({ type: MessageType.DISCONNECT_SOCKETS, data: { opts: toSelector(options), close } });
     super.disconnectSockets(options, close);
   }
 
@@ -220,6 +220,10 @@ export class NamespaceAdapter extends Adapter implements Member {
   private request(id: string, message: Message): void {
     const echo: Echo = (entry) => { if (!entry) this.hub.requests.end(id); };
     if (!this.hub.channel.send(this.record(message), echo)) process.nextTick(echo);
+  }
+
+  private announce(message: Message): void {
+    this.sessions.announce(this.record(message));
   }
 
   private send(message: Message): boolean {

@@ -4,7 +4,7 @@ import { MessageType, type Room } from "socket.io-adapter";
 import { reaches, sameLog } from "../follower.js";
 import type { Hub } from "./hub.js";
 import type { Journal } from "./journal.js";
-import { isReplayed, selects, type Entry, type SavedSession } from "./records.js";
+import { isReplayed, selects, type ChannelRecord, type Entry, type Message, type SavedSession } from "./records.js";
 
 /** How long the server of a session that still looks connected is given to report that the session has ended. */
 const ENDING_MS = 1000;
@@ -64,9 +64,9 @@ export class Recovery {
 
   /**
    * Returns the events that the client has missed since the last call, and applies joins and leaves to `rooms`. Returns a reason
-   * instead if the session cannot continue.
+   * instead if the session cannot continue. `pending` are operations that are not in the log yet.
    */
-  replay(rooms: Set<Room>): unknown[][] | "gap" | "ended" {
+  replay(rooms: Set<Room>, pending: Iterable<ChannelRecord> = []): unknown[][] | "gap" | "ended" {
     const entries = this.journal.after(this.replayed), missed: unknown[][] = [];
     if (!entries) return "gap";
     this.replayed = this.hub.channel.position;
@@ -79,12 +79,9 @@ export class Recovery {
         if (!isReplayed(broadcast) || !selects(broadcast.opts, rooms) || reaches(this.from, offset)) continue;
         missed.push([...broadcast.packet.data, offset]);
         this.last = offset;
-      } else if (message?.data && "opts" in message.data && selects(message.data.opts, rooms) && !this.wasApplied(entry)) {
-        if (message.type === MessageType.DISCONNECT_SOCKETS) return "ended";
-        if (message.type === MessageType.SOCKETS_JOIN) for (const room of message.data.rooms) rooms.add(room);
-        if (message.type === MessageType.SOCKETS_LEAVE) for (const room of message.data.rooms) rooms.delete(room);
-      }
+      } else if (!this.wasApplied(entry) && !apply(message, rooms)) return "ended";
     }
+    for (const { ended, message } of pending) if (ended === this.saved.sid || !apply(message, rooms)) return "ended";
     return missed;
   }
 
@@ -92,4 +89,12 @@ export class Recovery {
   private wasApplied({ record, offset }: Entry): boolean {
     return reaches(record.server === this.saved.uid ? this.savedAt : this.through, offset);
   }
+}
+
+/** Applies a join or a leave to the rooms of a session. Returns false if the message disconnects the session. */
+function apply(message: Message | undefined, rooms: Set<Room>): boolean {
+  if (!message?.data || !("opts" in message.data) || !selects(message.data.opts, rooms)) return true;
+  if (message.type === MessageType.SOCKETS_JOIN) for (const room of message.data.rooms) rooms.add(room);
+  if (message.type === MessageType.SOCKETS_LEAVE) for (const room of message.data.rooms) rooms.delete(room);
+  return message.type !== MessageType.DISCONNECT_SOCKETS;
 }

@@ -31,6 +31,8 @@ export class Sessions {
   private readonly live = new Map<string, Live>();
   private readonly arriving = new Map<string, Recovery>();
   private readonly unsaved = new Set<Live>();
+  /** This server's joins, leaves and disconnects that have not come back from the log yet. */
+  private readonly pending = new Set<ChannelRecord>();
 
   constructor(private readonly nsp: Namespace, private readonly hub: Hub) {}
 
@@ -56,7 +58,7 @@ export class Sessions {
     const { pid } = socket as unknown as { pid?: string }, { position } = this.hub.channel;
     if (!pid) return [];
     const recovery = this.arriving.get(socket.id), rooms = new Set(socket.rooms);
-    const missed = socket.recovered ? recovery?.replay(rooms) ?? "gap" : [];
+    const missed = socket.recovered ? recovery?.replay(rooms, this.pending) ?? "gap" : [];
     this.stopArriving(socket.id);
     if (missed === "gap") {
       process.nextTick(() => { this.drop(socket); });
@@ -78,6 +80,11 @@ export class Sessions {
     for (const room of socket.rooms) if (!rooms.has(room)) void socket.leave(room);
     void socket.join([...rooms]); // This also saves the session.
     return missed;
+  }
+
+  /** Logs an operation that was applied to the connected sockets, and that must also apply to recovering ones. */
+  announce(record: ChannelRecord, rooms?: string[]): void {
+    if (this.hub.channel.send(record, () => this.pending.delete(record), rooms)) this.pending.add(record);
   }
 
   /** Notes an event for a client. The event may never arrive, so a long silence before it is remembered. */
@@ -125,7 +132,7 @@ export class Sessions {
       if (live.socket.connected) this.changed(id);
       else {
         this.live.delete(id);
-        this.hub.channel.send({ nsp: this.nsp.name, ended: id }, undefined, [`session:${live.pid}`]);
+        this.announce({ nsp: this.nsp.name, ended: id }, [`session:${live.pid}`]);
       }
     });
   }
