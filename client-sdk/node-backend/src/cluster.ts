@@ -1,11 +1,12 @@
 import type { Namespace, Server } from "socket.io";
 import type { Adapter, ClusterAdapterOptions } from "socket.io-adapter";
 import { NamespaceAdapter } from "./cluster/adapter.js";
+import type { BacklogOptions } from "./cluster/backlog.js";
 import { Hub } from "./cluster/hub.js";
 import { DEFAULT_CHANNEL } from "./cluster/records.js";
 import type { NodesOptions } from "./nodes.js";
 
-export interface AdapterOptions extends NodesOptions, ClusterAdapterOptions {
+export interface AdapterOptions extends NodesOptions, BacklogOptions, ClusterAdapterOptions {
   /** The Roomcast namespace through which the servers of one application communicate. */
   channel?: string | undefined;
 }

@@ -1,4 +1,5 @@
 import { MessageType } from "socket.io-adapter";
+import { Backlog, type BacklogOptions } from "./cluster/backlog.js";
 import { naming, type Call } from "./cluster/caller.js";
 import { snapshot } from "./cluster/codec.js";
 import { DEFAULT_CHANNEL, type Message } from "./cluster/records.js";
@@ -8,9 +9,9 @@ import type { NodesOptions } from "./nodes.js";
 import { Outbox, type Outcome } from "./outbox.js";
 import { read } from "./own.js";
 import { isJoinable } from "./rooms.js";
-import { isEncodable } from "./sending.js";
+import { eventBytes, isEncodable } from "./sending.js";
 
-export interface EmitterOptions extends NodesOptions {
+export interface EmitterOptions extends NodesOptions, BacklogOptions {
   /** The `channel` of the application's adapter servers, or false if it has none. */
   channel?: string | false | undefined;
 }
@@ -26,11 +27,13 @@ type Arguments<Listener> = Listener extends (...args: infer All) => unknown ? Al
  */
 export class Emitter<Events extends EventsMap = EventsMap> {
   private readonly outbox: Outbox;
+  private readonly backlog: Backlog;
   private readonly relay: Relay | undefined;
   private scope: { namespace: string; target: { rooms: string[]; except: string[] }; class: "LOGGED" | "VOLATILE" };
 
   constructor(private readonly options: EmitterOptions, namespace = "/") {
     this.outbox = new Outbox(options);
+    this.backlog = new Backlog(options, this.outbox.caller);
     if (options.channel !== false) this.relay = new Relay(this.outbox, options.channel ?? DEFAULT_CHANNEL, options);
     this.scope = { namespace: namespace || "/", target: { rooms: [], except: [] }, class: "LOGGED" };
   }
@@ -67,8 +70,10 @@ export class Emitter<Events extends EventsMap = EventsMap> {
 
   emit<Name extends keyof Events & string>(name: Name, ...args: Arguments<Events[Name]>): true {
     const { namespace, target } = this.scope, event = snapshot([name, ...args]);
-    if (!this.checkNames([event.name], event.name)) return true;
+    if (!this.checkNames([event.name], event.name) || !this.backlog.admit({ event: event.name })) return true;
+    const release = this.backlog.add(eventBytes(event));
     const done = (outcome: Outcome) => {
+      release();
       if (outcome instanceof RoomcastError) report(this.options, naming(outcome, name));
     };
     this.outbox.push({ publish: { ...this.scope, event }, done });

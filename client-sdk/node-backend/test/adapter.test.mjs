@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { io as connect } from "socket.io-client";
 import { Emitter } from "../dist/esm/index.js";
-import { newChannel, recover, RECOVERY, server, visitor } from "./adapters.mjs";
+import { newChannel, proxy, recover, RECOVERY, server, visitor } from "./adapters.mjs";
 import { application, client, freePort, heard, nodes, program, sleep, until } from "./world.mjs";
 
 async function pair(t, serverOptions, channel = newChannel()) {
@@ -270,4 +270,34 @@ test("a recovering client does not escape an operation that is still on its way 
   await once(kicked, "connect");
   const rooms = [...io.sockets.sockets.values()].map((socket) => [...socket.rooms]);
   assert.deepEqual([back.recovered, rooms, (await recover(t, one, troll)).recovered], [true, [[back.id]], false]);
+});
+
+for (const sender of ["adapter", "emitter"]) {
+  test(`queueBytesMax limits the ${sender}'s events during an outage, but no burst and no kick`, async (t) => {
+    const link = await proxy(t, nodes[0]), channel = newChannel(), errors = [], sent = [];
+    const options = { nodes: [link.address], channel, queueBytesMax: 50_000, onError: (error) => errors.push(error) };
+    const receiver = await server(t, { channel }), socket = await visitor(t, receiver, receiver.io.of("/outage").name);
+    const root = sender === "adapter" ? (await server(t, options)).io : new Emitter(options), io = root.of("/outage");
+    const emit = () => io.emit(sent[sent.length] = `event ${sent.length}`, "x".repeat(5000));
+    for (let i = 0; i < 100; i++) emit();
+    await until(() => socket.names.length === 100);
+    link.block(true);
+    await until(() => emit() && errors.length).finally(() => {
+      io.disconnectSockets();
+      link.block(false);
+    });
+    await until(() => socket.disconnected);
+    await root.close();
+    assert.deepEqual([...socket.names, ...errors.map(({ event }) => event)], sent);
+    assert.equal(errors[0].code, "queue_full");
+  });
+}
+
+test("queueBytesMax closes a connection whose packets pile up after a pending broadcast", async (t) => {
+  const link = await proxy(t, nodes[0]), one = await server(t, { nodes: [link.address], channel: newChannel(), queueBytesMax: 50_000 });
+  const socket = await visitor(t, one), [own] = one.io.sockets.sockets.values();
+  link.block(true);
+  one.io.emit("pending");
+  await until(() => own.emit("direct", "x".repeat(5000)) && socket.disconnected).finally(() => link.block(false));
+  assert.deepEqual([socket.names, one.errors.map(({ code }) => code)], [[], ["queue_full"]]);
 });

@@ -20,9 +20,15 @@ export class Caller {
   private readonly nodes: Nodes;
   private node: Node | undefined;
   private stopped = false;
+  private readonly retried = new Set<unknown>();
 
   constructor(options: NodesOptions) {
     this.nodes = new Nodes(options);
+  }
+
+  /** Whether a call in progress has failed at least once. */
+  get retrying(): boolean {
+    return this.retried.size > 0;
   }
 
   /** Returns the first response that `accept` agrees to, or a permanent failure. */
@@ -32,6 +38,7 @@ export class Caller {
       const [error, response] = await new Promise<[ServiceError | null, Response | undefined]>((resolve) => {
         call(node, { deadline: Date.now() + ms }, (failure, value) => { resolve([failure, value]); });
       });
+      this.retried.delete(call);
       if (response && accept(response)) return response;
       if (error) {
         const code = String(error.metadata.get("roomcast-code")[0] ?? "rejected");
@@ -41,8 +48,10 @@ export class Caller {
         if (this.node === node) warn(`roomcast: a call to ${node.address} failed with ${status[error.code]} and is retried`);
       }
       if (this.node === node) this.disconnect();
+      this.retried.add(call);
       await sleep(RETRY_PAUSE_MS);
     }
+    this.retried.delete(call);
     return new RoomcastError("closed", "the server was closed before a node confirmed the operation");
   }
 

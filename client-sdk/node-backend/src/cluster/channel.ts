@@ -6,6 +6,8 @@ import { Follower } from "../follower.js";
 import { Nodes, warn, type NodesOptions } from "../nodes.js";
 import { Outbox, type Outcome, type Publish } from "../outbox.js";
 import type { Followed__Output } from "../protocol/roomcast/v1/Followed.js";
+import { eventBytes } from "../sending.js";
+import { Backlog, type BacklogOptions } from "./backlog.js";
 import { naming } from "./caller.js";
 import { decode, Decoder, toJob } from "./codec.js";
 import { eventName, PULSES_ROOM, type ChannelRecord, type Entry } from "./records.js";
@@ -28,6 +30,7 @@ const REJECTED_PAUSE_MS = 1000;
 export class Channel extends EventEmitter<Events> {
   readonly uid = randomBytes(8).toString("hex");
   readonly nodes: Nodes;
+  readonly backlog: Backlog;
   /** Resolves when no record that is published from then on can be missed. */
   readonly ready: Promise<void>;
   /** The offset up to which records were applied. */
@@ -40,15 +43,16 @@ export class Channel extends EventEmitter<Events> {
   private follower: Follower | undefined;
   /** Records wait here until their echo cannot be missed. */
   private early: Publish[] | undefined = [];
-  private readonly echoes = new Map<number, Echo | undefined>();
+  private readonly echoes = new Map<number, Echo>();
   private marks = 0;
   private nextSync: Promise<boolean> | undefined;
 
-  constructor(private readonly options: NodesOptions, readonly namespace: string) {
+  constructor(private readonly options: NodesOptions & BacklogOptions, readonly namespace: string) {
     super();
     this.setMaxListeners(0);
     this.nodes = new Nodes(options);
     this.outbox = new Outbox(options);
+    this.backlog = new Backlog(options, this.outbox.caller);
     this.ready = this.start();
   }
 
@@ -57,9 +61,11 @@ export class Channel extends EventEmitter<Events> {
     return !this.echoes.size;
   }
 
-  /** Publishes a record and reports a failure. Returns false, and never calls `echo`, if the record cannot be serialised. */
+  /** Publishes a record and reports a failure. Returns false, and never calls `echo`, if the record cannot be serialised or queued. */
   send(record: ChannelRecord, echo?: Echo, rooms?: string[]): boolean {
     const mark = ++this.marks, name = eventName(record);
+    // Only events are limited, because a lost logout or kick would leave a session alive.
+    if (name !== undefined && !this.backlog.admit({ event: name })) return false;
     const done = (outcome: Outcome) => {
       if (typeof outcome === "string") {
         this.follower?.expect(outcome);
@@ -73,12 +79,16 @@ export class Channel extends EventEmitter<Events> {
       // Sessions are read as the last event of a room, so they cannot travel in parts.
       if (record.saved) job.replace = undefined;
       (this.early ?? this.outbox).push(job);
+      const release = this.backlog.add(eventBytes(job.publish.event));
+      this.echoes.set(mark, (entry) => {
+        release();
+        echo?.(entry);
+      });
     } catch (error) {
       const what = name === undefined ? "`socket.data`, a handshake or an acknowledgement" : "its arguments";
       this.report(new RoomcastError("invalid", `${what} cannot be serialised: ${String(error)}`, name));
       return false;
     }
-    this.echoes.set(mark, echo);
     return true;
   }
 

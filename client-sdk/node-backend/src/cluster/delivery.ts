@@ -40,7 +40,7 @@ export class Delivery {
 
   /** Sends a recovered socket the events that it missed during the middlewares, and the pending broadcasts. */
   connect(socket: Socket, missed: unknown[][]): void {
-    const queue = SendQueue.of(socket);
+    const queue = this.queueOf(socket);
     this.connectAfter.set(socket, queue.last);
     if (!socket.recovered) return;
     for (const data of missed) queue.insert(this.encode({ type: 2, data }), queue.last);
@@ -57,14 +57,14 @@ export class Delivery {
     });
   }
 
-  /** Sends an own broadcast through the log. Returns undefined if it cannot be serialised. */
+  /** Sends an own broadcast through the log. Returns undefined if it cannot be serialised or queued. */
   logged(record: ChannelRecord, broadcast: Broadcast, ack?: Ack): number | undefined {
     const pending: Pending = { broadcast, slots: new Map() };
     if (!this.channel.send(record, (entry) => { this.complete(pending, entry); })) return undefined;
     this.pending.add(pending);
     // `onAnyOutgoing` listeners expect an offset. The real one is not known yet.
     const packet = this.stamp(broadcast, this.channel.position);
-    return this.each({ packet, opts: broadcast.opts }, ack, (socket) => pending.slots.set(socket, SendQueue.of(socket).reserve()));
+    return this.each({ packet, opts: broadcast.opts }, ack, (socket) => pending.slots.set(socket, this.queueOf(socket).reserve()));
   }
 
   /** Sends the broadcast of another server or of an emitter. */
@@ -73,7 +73,7 @@ export class Delivery {
     let frames: Frames | undefined;
     return this.each({ packet, opts }, ack, (socket) => {
       if (hasOffset) this.onSent(socket, offset);
-      SendQueue.of(socket).insert(frames ??= this.encode(packet, opts.flags?.compress), this.connectAfter.get(socket));
+      this.queueOf(socket).insert(frames ??= this.encode(packet, opts.flags?.compress), this.connectAfter.get(socket));
     });
   }
 
@@ -87,7 +87,7 @@ export class Delivery {
     const hasOffset = logged && this.hasOffset(logged);
     for (const [socket, slot] of pending.slots) {
       if (hasOffset) this.onSent(socket, offset);
-      if (slot) SendQueue.of(socket).fill(slot, frames);
+      if (slot) this.queueOf(socket).fill(slot, frames);
     }
   }
 
@@ -100,6 +100,10 @@ export class Delivery {
       socket.notifyOutgoingListeners(packet);
     }
     return sockets.length;
+  }
+
+  private queueOf(socket: Socket): SendQueue {
+    return SendQueue.of(socket, this.channel.backlog);
   }
 
   private stamp(broadcast: Broadcast, offset: string): Packet {

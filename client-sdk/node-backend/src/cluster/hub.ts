@@ -2,13 +2,14 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { RoomcastError } from "../errors.js";
 import type { NodesOptions } from "../nodes.js";
 import { within } from "../sending.js";
+import type { BacklogOptions } from "./backlog.js";
 import { Channel } from "./channel.js";
 import { Journals } from "./journal.js";
 import { Peers } from "./peers.js";
 import { PULSES_ROOM, requestIn, type Entry } from "./records.js";
 import { Requests } from "./requests.js";
 
-export interface Settings extends NodesOptions { channel: string; heartbeatInterval: number; heartbeatTimeout: number }
+export interface Settings extends NodesOptions, BacklogOptions { channel: string; heartbeatInterval: number; heartbeatTimeout: number }
 
 /** The adapter of one namespace. */
 export interface Member {

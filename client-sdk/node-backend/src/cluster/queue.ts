@@ -1,4 +1,5 @@
 import type { Socket } from "socket.io";
+import type { Backlog } from "./backlog.js";
 
 /** The parts of an Engine.IO socket that the queue uses. */
 interface Connection {
@@ -16,6 +17,8 @@ export interface Slot {
   /** What was written between this broadcast and the next one. Unset once it was sent. */
   following: Frames[] | undefined;
   next?: Slot;
+  /** Removes the slot and the writes that follow it from the backlog. */
+  releases: (() => void)[];
 }
 
 const queues = new WeakMap<object, SendQueue>();
@@ -25,20 +28,21 @@ export class SendQueue {
   private first: Slot | undefined;
   last: Slot | undefined;
   private closeRequested = false;
+  private overflowed = false;
   private readonly write: Connection["write"];
   private readonly close: Connection["close"];
 
-  static of({ conn }: Socket): SendQueue {
-    return queues.get(conn) ?? new SendQueue(conn);
+  static of({ conn }: Socket, backlog: Backlog): SendQueue {
+    return queues.get(conn) ?? new SendQueue(conn, backlog);
   }
 
-  private constructor(private readonly connection: Connection) {
+  private constructor(private readonly connection: Connection, private readonly backlog: Backlog) {
     queues.set(connection, this);
     this.write = connection.write.bind(connection);
     this.close = connection.close.bind(connection);
     connection.write = (...args) => {
       if (!this.last) return this.write(...args);
-      if (connection.readyState === "open") this.insert({ frames: [args[0]], options: args[1] }, this.last);
+      if (connection.readyState === "open") this.hold(this.last, ...args);
       return connection;
     };
     connection.close = (discard) => {
@@ -54,7 +58,7 @@ export class SendQueue {
   /** Reserves the next place, unless the connection is closing. */
   reserve(): Slot | undefined {
     if (this.connection.readyState !== "open") return undefined;
-    const slot: Slot = { following: [] };
+    const slot: Slot = { following: [], releases: [this.backlog.add(0)] };
     if (this.last) this.last.next = slot;
     this.first ??= slot;
     return this.last = slot;
@@ -66,6 +70,7 @@ export class SendQueue {
     for (let head; (head = this.first)?.content;) {
       this.send(head.content);
       for (const frames of head.following ?? []) this.send(frames);
+      for (const release of head.releases.splice(0)) release();
       this.first = head.next;
       // A socket may refer to this slot for its lifetime.
       Object.assign(head, { content: undefined, following: undefined, next: undefined });
@@ -83,7 +88,23 @@ export class SendQueue {
     else this.send(content);
   }
 
+  /** Queues a write after a slot. A full backlog closes the connection, because a single frame cannot be left out. */
+  private hold(slot: Slot, frame: unknown, options?: object): void {
+    if (this.overflowed) return;
+    if (this.backlog.admit({ consequence: "a client's connection was closed" })) {
+      slot.releases.push(this.backlog.add(typeof frame === "string" ? frame.length : (frame as Partial<Buffer>).byteLength ?? 0));
+      this.insert({ frames: [frame], options }, slot);
+      return;
+    }
+    this.overflowed = true;
+    process.nextTick(() => {
+      this.reopen();
+      this.close(true);
+    });
+  }
+
   private send({ frames, options }: Frames): void {
+    if (this.overflowed) return;
     const reopened = this.reopen();
     for (const frame of frames) this.write(frame, options);
     if (reopened && this.connection.readyState === "open") this.connection.readyState = "closing";
