@@ -113,6 +113,7 @@ async fn serve(node: SocketAddr, window: u32, record: &Mutex<Record>) -> Result<
             ..Registration::default()
         }],
         window,
+        ..Hello::default()
     };
     say(&said, from_backend::Message::Hello(hello)).await?;
     let mut heard: Streaming<ToBackend> = client
@@ -150,6 +151,10 @@ fn answers(
 ) -> Vec<from_backend::Message> {
     let done = |outcome| from_backend::Message::Done(Done { call, outcome });
     match message {
+        to_backend::Message::Route(_)
+        | to_backend::Message::Reports(_)
+        | to_backend::Message::Limits(_)
+        | to_backend::Message::Abandoned(_) => unreachable!("this backend uses no channels"),
         to_backend::Message::Welcome(welcome) => {
             record.lock().welcomes.push(welcome.node_id);
             Vec::new()

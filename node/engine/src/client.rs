@@ -88,6 +88,18 @@ impl ClientKind {
         Self::ALL.get(number).copied().unwrap_or_default()
     }
 
+    /// Whether the client is the JavaScript library.
+    pub(crate) const fn is_javascript(self) -> bool {
+        matches!(
+            self,
+            Self::ScriptPolling
+                | Self::ScriptPollingDigits
+                | Self::Browser
+                | Self::ReactNative
+                | Self::Node
+        )
+    }
+
     /// Whether events for this client carry offsets.
     #[must_use]
     pub const fn uses_offsets(self) -> bool {

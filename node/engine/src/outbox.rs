@@ -247,6 +247,11 @@ impl Outbox {
         takes && !state.closed
     }
 
+    /// Whether the carrier is a WebSocket connection.
+    pub(crate) fn is_websocket(&self) -> bool {
+        self.state.lock().output == Output::Connection
+    }
+
     /// Records the current carrier, for [`Outbox::is_writable`].
     pub(crate) fn set_output(&self, output: Output) {
         self.state.lock().output = output;

@@ -14,6 +14,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use roomcast_core::limits;
 use tokio::sync::{Notify, oneshot};
+use tokio::time::timeout;
 
 use super::batch_writer;
 use super::client::ClientKind;
@@ -203,6 +204,35 @@ impl SessionHandle {
         let is_new = !self.0.draining.swap(true, Relaxed);
         self.0.outbox.wake_task();
         is_new
+    }
+
+    /// Makes the client reconnect, and keeps reading from it until it has left.
+    ///
+    /// A client loses what it sends between the server's close and the moment at which it notices
+    /// that. The JavaScript client is therefore made to close first: it gets a second OPEN packet,
+    /// whose heartbeat deadline has already passed. Other clients are drained.
+    #[doc(hidden)]
+    pub async fn request_reconnect(&self) {
+        if self.client().is_javascript() {
+            let (sid, max_payload) = (self.sid().reveal(), limits::MAX_PAYLOAD_BYTES);
+            let heartbeat = r#""pingInterval":0,"pingTimeout":0"#;
+            let open = format!(
+                r#"0{{"sid":"{sid}","upgrades":[],{heartbeat},"maxPayload":{max_payload}}}"#
+            );
+            if self.try_push(&Frames::text(open.into())).is_ok() {
+                timeout(limits::RECONNECT_DEADLINE, self.closed())
+                    .await
+                    .ok();
+            }
+        }
+        self.request_drain();
+    }
+
+    /// Whether the session uses WebSocket rather than long-polling.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_websocket(&self) -> bool {
+        self.0.outbox.is_websocket()
     }
 
     pub(crate) fn is_draining(&self) -> bool {

@@ -201,6 +201,11 @@ impl Group {
         self.progress.position()
     }
 
+    /// Waits until everything up to `position` has been fanned out.
+    pub(crate) async fn wait_for_fanout(&self, position: Position) {
+        self.progress.reached(position).await;
+    }
+
     /// Submits an operation to the proposer. It fails immediately without a lease. A publish also
     /// fails immediately if the leader's disk is full.
     pub(crate) fn submit(&self, kind: Kind, completion: Completion) {

@@ -25,7 +25,9 @@ pub(crate) mod testing;
 pub use adapter::{Adapter, Start};
 pub(crate) use delivery::encoded::offset;
 pub use delivery::socket::LocalSocket;
-pub(crate) use delivery::socket::{DisconnectListener, Frozen, PendingAck};
+pub(crate) use delivery::socket::{
+    ChangedChannels, DisconnectListener, Frozen, PACKET_REQUEST, PendingAck,
+};
 pub(crate) use delivery::unlogged::{Stamped, UnloggedClass};
 pub use group::Group;
 pub(crate) use log::completion::{Attach, Attached, Completion, Opening};

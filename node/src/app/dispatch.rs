@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
+use crate::adapter::Answer;
 use crate::backend::{BackendHandler, Backends, Routed};
 use crate::socketio::{
     Ack, ConnectRequest, Decision, Event, ExpiredSession, Handler, Io, Known, Namespaces, Opener,
@@ -42,6 +43,7 @@ impl Handler for Dispatcher {
         if let Routed::ToBuiltin(()) = locked.on_connect(socket).await {
             self.builtin.on_connect(socket).await;
         }
+        locked.rebind().await;
     }
 
     async fn on_renewed(&self, socket: &Socket) {
@@ -59,6 +61,13 @@ impl Handler for Dispatcher {
             self.builtin.on_event(socket, event, ack).await;
         }
         // A backend may have connected or disconnected while the socket was locked.
+        locked.rebind().await;
+    }
+
+    async fn on_channel_ack(&self, socket: &Socket, id: u64, ack: Answer) {
+        let tracked = self.backends.track(socket);
+        let mut locked = self.backends.lock(&tracked).await;
+        locked.on_channel_ack(socket, id, ack).await;
         locked.rebind().await;
     }
 

@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use parking_lot::Mutex;
-use prost::Message as _;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
 use roomcast_proto::peer::{AnnouncedBackend, BackendsList, BackendsSeen};
@@ -59,7 +58,7 @@ impl Announcement {
     pub(super) fn replace(&self, read: impl FnOnce() -> Vec<Arc<Backend>>) -> u64 {
         let announced = |backend: &Arc<Backend>| AnnouncedBackend {
             id: backend.id.clone(),
-            hello: backend.description.to_hello().encode_to_vec().into(),
+            hello: backend.description().encoded.clone(),
         };
         let mut version = 0;
         self.list.send_modify(|list| {

@@ -34,6 +34,7 @@ pub(super) fn send(
         from: sender.id.clone(),
         event: request.event,
         wants_answer: request.with_ack,
+        key: request.key,
     };
     let others = hub.registry.serving(io.namespace()).into_iter();
     let others =

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::StreamExt;
 use parking_lot::Mutex;
@@ -13,10 +14,11 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::acks::DeferredAcks;
 use super::call::{CallError, call_backend};
+use super::channels::{self, OpenChannel};
 use super::convert;
 use super::executor::Executor;
 use super::hub::Hub;
-use super::registry::Binding;
+use super::registry::{Backend, Binding};
 use crate::config::Policy;
 use crate::socketio::{ServedBy, Socket, Unadmitted};
 
@@ -81,6 +83,8 @@ impl TrackedSocket {
 pub(super) struct BindingState {
     /// The backend that received `Connected` for the socket. It may have disconnected since.
     pub(super) binding: Option<Binding>,
+    /// The socket's channel to that backend, if the backend uses channels.
+    channel: Option<OpenChannel>,
     /// A backend or the built-in handler has been notified of the socket.
     pub(super) notified: bool,
     /// The socket's disconnect has been reported, or need not be.
@@ -90,9 +94,13 @@ pub(super) struct BindingState {
 impl BindingState {
     /// Whether the socket is bound to a connected backend.
     fn is_bound(&self) -> bool {
-        self.binding
-            .as_ref()
-            .is_some_and(|binding| !binding.backend.is_gone())
+        self.binding.as_ref().is_some_and(|binding| {
+            let is_open = self
+                .channel
+                .as_ref()
+                .is_some_and(|channel| !channel.is_broken());
+            !binding.backend.is_gone() && (is_open || binding.backend.channels.is_none())
+        })
     }
 
     /// Whether the socket's last backend wants failed events left unacknowledged.
@@ -132,13 +140,27 @@ impl LockedSocket<'_> {
         if let (true, Some(binding)) = (self.state.is_bound(), &self.state.binding) {
             return Ok(binding.clone());
         }
+        let mut last = self
+            .state
+            .binding
+            .as_ref()
+            .map(|binding| Arc::clone(&binding.backend));
         loop {
+            if let Some(last) = &last {
+                Box::pin(wait_for_return(hub, last, socket.namespace())).await;
+            }
             let by: Option<ServedBy> = socket.extensions().get();
             let binding = hub
                 .registry
                 .for_socket(socket.namespace(), socket.local.id, by.as_ref());
             let binding = binding.ok_or(BindError::NotServed)?;
-            let connected = to_backend::Message::Connected(connected(socket, &binding, by, known));
+            last = Some(Arc::clone(&binding.backend));
+            let mut connected = connected(socket, &binding, by, known);
+            // Dropping the old guard later would remove the new entry, which can have the same key.
+            self.state.channel = None;
+            let channel;
+            (channel, connected.channel) = channels::open(hub, &binding.backend, socket).unzip();
+            let connected = to_backend::Message::Connected(connected);
             let executor = Executor::for_socket(hub, socket.clone(), &binding.backend);
             // Boxed, so that it does not enlarge the future of every event.
             match Box::pin(call_backend(hub, &binding.backend, connected, &executor)).await {
@@ -148,6 +170,9 @@ impl LockedSocket<'_> {
                         tracing::debug!(socket_id, code, "a backend rejected a connected socket");
                         // The backend receives `Disconnected` as for any other socket.
                         socket.disconnect(false);
+                    }
+                    Some(done::Outcome::Reconnect(_)) if channel.is_some() => {
+                        tokio::spawn(socket.clone().reconnect_when_idle());
                     }
                     Some(done::Outcome::Reconnect(_)) => {
                         socket.close_for_retry();
@@ -171,17 +196,18 @@ impl LockedSocket<'_> {
                 metrics::backend_rebinds().increment(1);
             }
             socket.extensions().insert(ServedBy {
-                backend: binding.backend.id.as_str().into(),
+                backend: Arc::clone(&binding.backend.key),
                 admitted: None,
             });
             self.state.binding = Some(binding.clone());
+            self.state.channel = channel;
             self.state.notified = true;
             return Ok(binding);
         }
     }
 
     /// Keeps the backend of a connection that moved from another node. That backend knows the
-    /// socket.
+    /// socket. If it uses channels, it still receives `Connected`, with the new route.
     pub(super) fn keep_binding(&mut self) {
         let (hub, tracked) = (self.hub, self.tracked);
         let socket = &tracked.socket;
@@ -192,25 +218,43 @@ impl LockedSocket<'_> {
         self.state.notified = true;
         let (namespace, id) = (socket.namespace(), socket.local.id);
         let binding = hub.registry.for_socket(namespace, id, Some(&by));
-        self.state.binding = binding.filter(|binding| *binding.backend.id == *by.backend);
+        self.state.binding = binding.filter(|binding| *binding.backend.key == *by.backend);
     }
 
     /// Like [`Self::bind`], but waits for a backend if the namespace's fallback policy says so.
+    ///
+    /// The client of a channel gets no error that would make it retry. Its packets therefore wait
+    /// longer, and its transport is closed if they cannot be passed on.
     pub(super) async fn bind_or_wait(&mut self) -> Result<Binding, BindError> {
         let (hub, tracked) = (self.hub, self.tracked);
-        let namespace = tracked.socket.namespace();
+        let (socket, namespace) = (&tracked.socket, tracked.socket.namespace());
         loop {
             let bound = self.bind().await;
-            if !matches!(bound, Err(BindError::NotServed)) || hub.policy(namespace) != Policy::Wait
-            {
-                return bound;
+            let Err(error) = &bound else { return bound };
+            let has_channel = socket.local.channel().is_some();
+            let (policy, extra) = match (error, has_channel) {
+                (BindError::Overloaded, true) => continue,
+                (BindError::NotServed, true) => (
+                    hub.config.policy(namespace).unwrap_or(Policy::Wait),
+                    limits::BACKEND_END_DEADLINE,
+                ),
+                (BindError::NotServed, false) => (hub.policy(namespace), Duration::ZERO),
+                _ => return bound,
+            };
+            if policy == Policy::Wait {
+                let is_served = || hub.registry.serves(namespace);
+                let deadline = hub.wait_deadline(namespace) + extra;
+                if Box::pin(wait_for_backend(hub, namespace, deadline, is_served))
+                    .await
+                    .is_ok()
+                {
+                    continue;
+                }
             }
-            let is_served = || hub.registry.serves(namespace);
-            let deadline = hub.wait_deadline(namespace);
-            let waited = Box::pin(wait_for_backend(hub, namespace, deadline, is_served));
-            if waited.await.is_err() {
-                return bound;
+            if has_channel && policy != Policy::Builtin {
+                socket.close_for_retry();
             }
+            return bound;
         }
     }
 
@@ -277,6 +321,17 @@ pub(super) async fn wait_for_backend(
         .map_err(|_| Unadmitted::Later)
 }
 
+/// Waits a short time for the process of a broken stream to open another stream.
+async fn wait_for_return(hub: &Hub, backend: &Backend, namespace: &str) {
+    let Some(deadline) = backend.return_deadline() else {
+        return;
+    };
+    let mut changes = hub.registry.changes();
+    while hub.registry.by_key(&backend.key, namespace).is_none()
+        && matches!(timeout_at(deadline, changes.changed()).await, Ok(Ok(())))
+    {}
+}
+
 /// Waits for a backend to disconnect after it has returned a call unread. Returns `false` if it is
 /// still connected after the call timeout.
 pub(super) async fn wait_until_gone(hub: &Hub, binding: &Binding) -> bool {
@@ -286,7 +341,7 @@ pub(super) async fn wait_until_gone(hub: &Hub, binding: &Binding) -> bool {
 
 /// Builds the `Connected` message for a socket.
 fn connected(socket: &Socket, binding: &Binding, by: Option<ServedBy>, known: bool) -> Connected {
-    let by = by.filter(|by| *by.backend == *binding.backend.id);
+    let by = by.filter(|by| *by.backend == *binding.backend.key);
     let admitted = by.and_then(|by| by.admitted);
     Connected {
         socket: Some(convert::remote_socket(socket)),
@@ -297,5 +352,6 @@ fn connected(socket: &Socket, binding: &Binding, by: Option<ServedBy>, known: bo
         auth: convert::auth(socket.auth()),
         admitted: admitted.map_or_else(String::new, |id| id.to_string()),
         connection: socket.local.generation,
+        channel: None,
     }
 }

@@ -115,7 +115,7 @@ async fn exchange(
     let call_stream = match &backend.transport {
         Transport::Local(stream) => CallStream::Local(Arc::clone(stream)),
         Transport::Remote(tunnel) => {
-            let stream = tunnel.stream(&hub.adapter, backend.gone());
+            let stream = tunnel.stream(hub, backend);
             CallStream::Remote(stream.await?)
         }
     };
@@ -209,6 +209,6 @@ fn kind(message: &to_backend::Message) -> &'static str {
         to_backend::Message::Disconnected(_) => "disconnected",
         to_backend::Message::Expired(_) => "expired",
         to_backend::Message::BackendEvent(_) => "backend_event",
-        to_backend::Message::Welcome(_) | to_backend::Message::Result(_) => "other",
+        _ => "other",
     }
 }

@@ -218,7 +218,8 @@ impl CallTable {
         }
     }
 
-    async fn until(&self, condition: impl Fn() -> bool) {
+    /// Waits until `condition` holds, checking it whenever a call or the stream ends.
+    pub(super) async fn until(&self, condition: impl Fn() -> bool) {
         loop {
             let closed = self.closed.notified();
             tokio::pin!(closed);

@@ -4,7 +4,7 @@ use roomcast_core::limits;
 use roomcast_engine::{Handshake, header_text};
 use roomcast_proto::api::{self, EmitWithAckResponse, PublishResponse, handshake::Pair, result};
 use roomcast_proto::offset::Offset;
-use roomcast_proto::socketio::plain;
+use roomcast_proto::socketio::{args, plain};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -90,6 +90,29 @@ fn json(text: &str) -> Option<Option<Value>> {
         "" => Some(None),
         text => plain::read(text.as_bytes()).ok().map(Some),
     }
+}
+
+/// Validates an event whose name may be a JSON number.
+pub(super) fn payload(
+    event: Option<api::Event>,
+    is_numeric: bool,
+) -> Result<messages::Payload, Refusal> {
+    let number = event
+        .as_ref()
+        .filter(|_| is_numeric)
+        .map(|event| event.name.clone());
+    let mut payload = messages::payload(event)?;
+    if let Some(number) = number {
+        let invalid = || Refusal::invalid("the event's name is not a number");
+        number
+            .parse::<serde_json::Number>()
+            .map_err(|_| invalid())?;
+        let parts = args::split(&payload.json);
+        let mut parts = parts.map_err(|error| Refusal::invalid(error.to_string()))?;
+        parts[0] = number.into();
+        payload.json = args::join(&parts);
+    }
+    Ok(payload)
 }
 
 /// Converts the result of a logged operation.

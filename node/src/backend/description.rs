@@ -1,10 +1,14 @@
 //! Validates the `Hello` in which a backend declares its namespaces.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use bytes::Bytes;
+use prost::Message as _;
 use roomcast_core::limits;
 use roomcast_proto::api::{Hello, Registration};
 
+use super::pattern_map::PatternMap;
 use crate::config::{Fit, NamespacePattern};
 use crate::socketio::{Event, Socket};
 
@@ -12,15 +16,22 @@ use crate::socketio::{Event, Socket};
 #[derive(Debug)]
 pub(super) struct Description {
     pub(super) name: String,
-    pub(super) registrations: Vec<Registered>,
+    pub(super) registrations: PatternMap<Arc<Registered>>,
+    /// The name of the backend's process, if the backend uses channels.
+    pub(super) instance: Option<String>,
+    /// Orders the streams of one process.
+    pub(super) attempt: u32,
+    /// The backend keeps its sockets, but gets no new ones.
+    pub(super) is_draining: bool,
+    /// The encoded `Hello`, for other nodes.
+    pub(super) encoded: Bytes,
     /// The effective limit on concurrent calls.
     pub(super) window: u32,
 }
 
-/// One namespace or pattern that a backend serves, with its options.
+/// The options with which a backend serves a namespace.
 #[derive(Debug)]
 pub(super) struct Registered {
-    pub(super) pattern: NamespacePattern,
     /// The event names that the backend handles. Empty means all.
     pub(super) events: BTreeSet<String>,
     pub(super) admits: bool,
@@ -42,8 +53,6 @@ pub(super) struct Registered {
 impl Registered {
     fn read(registration: Registration) -> Result<Self, String> {
         let name = registration.namespace;
-        let pattern = NamespacePattern::parse(&name)
-            .map_err(|error| format!("namespace {name:?} {error}"))?;
         let (events, reserved) = (registration.events, registration.reserved_rooms);
         let is_long = |name: &String| name.len() > limits::BACKEND_NAME_BYTES_MAX;
         for (names, what) in [(&events, "events"), (&reserved, "reserved rooms")] {
@@ -54,7 +63,6 @@ impl Registered {
             }
         }
         Ok(Self {
-            pattern,
             events: events.into_iter().collect(),
             admits: registration.admits,
             guarded: registration.guarded,
@@ -98,8 +106,8 @@ impl Description {
     /// # Errors
     /// A description of the problem, for the backend's author.
     pub(super) fn read(hello: Hello) -> Result<Self, String> {
-        if hello.name.len() > limits::BACKEND_NAME_BYTES_MAX {
-            return Err("the backend's name is too long".to_owned());
+        if hello.name.len().max(hello.instance.len()) > limits::BACKEND_NAME_BYTES_MAX {
+            return Err("the backend's name or instance is too long".to_owned());
         }
         let count = hello.namespaces.len();
         if !(1..=limits::BACKEND_REGISTRATIONS_MAX).contains(&count) {
@@ -108,10 +116,32 @@ impl Description {
                 "the Hello has {count} namespaces; expected: 1 to {max}"
             ));
         }
-        let registrations = hello.namespaces.into_iter().map(Registered::read);
+        let more = hello.namespaces.iter().map(|it| it.more_namespaces.len());
+        let (count, max) = (count + more.sum::<usize>(), limits::BACKEND_NAMESPACES_MAX);
+        if count > max {
+            return Err(format!(
+                "the backend serves {count} namespaces; expected: at most {max}"
+            ));
+        }
+        let encoded = hello.encode_to_vec().into();
+        let mut registrations = PatternMap::default();
+        for mut registration in hello.namespaces {
+            let mut names = std::mem::take(&mut registration.more_namespaces);
+            names.push(registration.namespace.clone());
+            let registered = Arc::new(Registered::read(registration)?);
+            for name in names {
+                let pattern = NamespacePattern::parse(&name)
+                    .map_err(|error| format!("namespace {name:?} {error}"))?;
+                registrations.insert(pattern, Arc::clone(&registered));
+            }
+        }
         Ok(Self {
             name: hello.name,
-            registrations: registrations.collect::<Result<_, _>>()?,
+            registrations,
+            instance: Some(hello.instance).filter(|name| !name.is_empty()),
+            attempt: hello.attempt,
+            is_draining: hello.draining,
+            encoded,
             window: match hello.window {
                 0 => limits::BACKEND_WINDOW,
                 requested => requested.min(limits::BACKEND_WINDOW_MAX),
@@ -122,47 +152,18 @@ impl Description {
     /// Returns the registered names and patterns.
     pub(super) fn namespaces(&self) -> Vec<String> {
         let registrations = self.registrations.iter();
-        let names = registrations.map(|registered| registered.pattern.as_str().to_owned());
+        let names = registrations.map(|(pattern, _)| pattern.as_str().to_owned());
         names.collect()
     }
 
-    /// Encodes the description for other nodes.
-    pub(super) fn to_hello(&self) -> Hello {
-        let registrations = self.registrations.iter().map(|registered| Registration {
-            namespace: registered.pattern.as_str().to_owned(),
-            events: registered.events.iter().cloned().collect(),
-            admits: registered.admits,
-            guarded: registered.guarded,
-            disconnects: registered.disconnects,
-            builtin: registered.builtin,
-            presence: registered.presence,
-            silent: registered.silent,
-            hears: registered.hears,
-            reserved_rooms: registered.reserved.clone(),
-        });
-        Hello {
-            name: self.name.clone(),
-            namespaces: registrations.collect(),
-            window: self.window,
-        }
-    }
-
-    /// Whether a registration has exactly this pattern and satisfies `is_wanted`.
-    pub(super) fn registers(
-        &self,
-        pattern: &NamespacePattern,
-        is_wanted: impl Fn(&Registered) -> bool,
-    ) -> bool {
-        let mut registrations = self.registrations.iter();
-        registrations.any(|registered| registered.pattern == *pattern && is_wanted(registered))
-    }
-
-    /// Returns the specificity and index of the registration that matches `namespace` best.
-    pub(super) fn best_match(&self, namespace: &str) -> Option<(Fit, usize)> {
-        let best_match = self.registrations.iter().zip(0..);
-        let best_match = best_match
-            .filter_map(|(registered, index)| Some((registered.pattern.fit(namespace)?, index)));
-        best_match.max_by_key(|(fit, _)| *fit)
+    /// Returns the registration that matches `namespace` best, with its specificity.
+    pub(super) fn best_match<'a>(
+        &'a self,
+        namespace: &'a str,
+    ) -> Option<(Fit, &'a Arc<Registered>)> {
+        self.registrations
+            .matching(namespace)
+            .max_by_key(|(fit, _)| *fit)
     }
 }
 
@@ -182,10 +183,11 @@ mod tests {
                 })
                 .collect(),
             window: 9999,
+            ..Hello::default()
         };
         let right = Description::read(hello(&["/a"])).unwrap();
         assert_eq!(right.window, limits::BACKEND_WINDOW_MAX);
-        assert_eq!(Description::read(right.to_hello()).unwrap().name, "n");
+        assert_eq!(Hello::decode(right.encoded).unwrap().name, "n");
         for (names, words) in [
             (&[][..], "0 namespaces"),
             (&["chat"][..], "does not start with a slash"),

@@ -43,7 +43,7 @@ async fn follow(hub: Arc<Hub>, node: NodeId) {
     }
 }
 
-async fn sync_backends(hub: &Hub, node: NodeId) -> Result<(), Status> {
+async fn sync_backends(hub: &Arc<Hub>, node: NodeId) -> Result<(), Status> {
     let (seen, versions) = mpsc::channel(1);
     let mut lists = hub.adapter.follow_backends(node, versions).await?;
     while let Some(list) = lists.message().await? {
@@ -57,28 +57,24 @@ async fn sync_backends(hub: &Hub, node: NodeId) -> Result<(), Status> {
 }
 
 /// Replaces the backends of `node` with those in `list`.
-fn replace(hub: &Hub, node: NodeId, list: BackendsList) {
+fn replace(hub: &Arc<Hub>, node: NodeId, list: BackendsList) {
     let listed: HashSet<&String> = list.backends.iter().map(|backend| &backend.id).collect();
     hub.registry
         .remove(|backend| backend.node == node && !listed.contains(&backend.id));
-    let known: HashSet<String> = hub
-        .registry
-        .at(node)
-        .iter()
-        .map(|backend| backend.id.clone())
-        .collect();
+    let known = hub.registry.at(node);
     for announced in list.backends {
-        if known.contains(&announced.id) {
+        let known = known.iter().find(|backend| backend.id == announced.id);
+        if known.is_some_and(|known| known.description().encoded == announced.hello) {
             continue;
         }
         let described = Hello::decode(announced.hello).map_err(|error| error.to_string());
-        match described.and_then(Description::read) {
-            Ok(description) => {
+        match (described.and_then(Description::read), known) {
+            (Ok(description), Some(known)) => hub.registry.update(known, description),
+            (Ok(description), None) => {
                 let transport = Transport::Remote(Tunnel::new(node, announced.id.clone()));
-                hub.registry
-                    .add(Backend::new(announced.id, node, description, transport));
+                hub.add(Backend::new(announced.id, node, description, transport));
             }
-            Err(wrong) => {
+            (Err(wrong), _) => {
                 tracing::warn!(node, wrong, "ignoring an invalid backend of another node")
             }
         }

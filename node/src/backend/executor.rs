@@ -2,19 +2,25 @@
 //! result is sent to the backend as soon as it is known.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::Poll;
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use prost::Message as _;
+use roomcast_core::limits;
 use roomcast_proto::api::operation::{Ask, Emit, What};
-use roomcast_proto::api::{self, PublishResponse, Result as Outcome, Target, from_backend, result};
+use roomcast_proto::api::{
+    self, PublishResponse, Result as Outcome, Target, from_backend, result, to_backend,
+};
 use serde_json::value::RawValue;
 use tokio::sync::Semaphore;
 
 use super::backend_events;
 use super::convert;
 use super::hub::Hub;
-use super::registry::{Backend, Transport};
+use super::registry::Backend;
 use crate::api::messages::{self, Payload};
 use crate::socketio::{self, Broadcast, Code, Io, Refusal, Socket};
 
@@ -88,10 +94,7 @@ impl Executor {
             )),
         };
         let outcome: BoxFuture<'static, result::Outcome> = match started {
-            Ok(Started::Logged(logged)) => {
-                let result = logged.start_or_reject();
-                async move { convert::published(result.await) }.boxed()
-            }
+            Ok(Started::Logged(logged)) => self.submit(*logged),
             Ok(Started::AwaitingAcks(acks)) => acks,
             Ok(Started::Done) => {
                 let done = result::Outcome::Done(PublishResponse::default());
@@ -104,6 +107,30 @@ impl Executor {
         };
         self.report_when_done(number, outcome, Arc::clone(permits))
             .await;
+    }
+
+    /// Submits a logged operation. For a backend with channels, a temporary failure also fails the
+    /// operations after it, which would otherwise overtake its retry.
+    fn submit(&self, logged: socketio::Operation) -> BoxFuture<'static, result::Outcome> {
+        let backend = Arc::clone(&self.backend);
+        let is_ordered = backend.channels.is_some() && matches!(self.origin, Origin::Server(_));
+        if is_ordered && backend.awaits_retry.load(Ordering::Relaxed) {
+            let refusal = Refusal::new(Code::Unavailable, "an earlier operation awaits its retry");
+            return std::future::ready(convert::published(Err(refusal))).boxed();
+        }
+        let result = logged.start_or_reject().map(move |result| {
+            let code = result.as_ref().err().map(|refusal| refusal.code);
+            if is_ordered
+                && matches!(
+                    code,
+                    Some(Code::Unavailable | Code::Overloaded | Code::UnknownOutcome)
+                )
+            {
+                backend.awaits_retry.store(true, Ordering::Relaxed);
+            }
+            convert::published(result)
+        });
+        result.boxed()
     }
 
     /// Reports an outcome: immediately if it is ready, and otherwise from a task.
@@ -159,6 +186,15 @@ impl Executor {
                 let sockets = self.at(disconnect.namespace, disconnect.target)?;
                 sockets.disconnect_sockets(disconnect.close)
             }
+            What::Packet(packet) if self.backend.channels.is_some() => {
+                let socket = self.io(String::new())?.to(&packet.socket);
+                socket.emit_packet(packet.encode_to_vec().into())
+            }
+            What::Packet(_) | What::Register(_) => {
+                return Err(Refusal::invalid(
+                    "this operation requires level 2 and no call",
+                ));
+            }
             What::SetData(set) => self.set_data(set)?,
             What::Acknowledge(acknowledge) => {
                 let handled = messages::offset("offset", &acknowledge.offset)?;
@@ -187,15 +223,20 @@ impl Executor {
 
     fn emit(&self, emit: Emit) -> Result<Started, Refusal> {
         let class = messages::class(emit.class)?;
-        let Payload { json, attachments } = messages::payload(emit.event)?;
+        let Payload { json, attachments } = convert::payload(emit.event, emit.numeric_name)?;
         let broadcast = self.to(emit.target)?.key(emit.key);
         let logged = broadcast.emit_as(class, json, attachments)?;
         Ok(logged.map_or(Started::Done, |logged| Started::Logged(Box::new(logged))))
     }
 
     fn emit_with_ack(&self, request: Ask) -> Result<Started, Refusal> {
-        let Payload { json, attachments } = messages::payload(request.event)?;
-        let timeout = messages::timeout(request.timeout_ms)?;
+        let Payload { json, attachments } = convert::payload(request.event, request.numeric_name)?;
+        let timeout = match (&self.backend.channels, request.timeout_ms) {
+            (Some(_), ms @ 1..) => {
+                Duration::from_millis(ms.into()).min(limits::BACKEND_ACK_WAIT_MAX)
+            }
+            (_, ms) => messages::timeout(ms)?,
+        };
         let acks = self.to(request.target)?.timeout(timeout);
         let acks = acks.emit_with_ack_raw(json, attachments);
         Ok(Started::AwaitingAcks(acks.map(convert::answered).boxed()))
@@ -206,8 +247,8 @@ impl Executor {
     fn to(&self, target: Option<Target>) -> Result<Broadcast, Refusal> {
         match (&self.origin, target) {
             (Origin::Socket(socket), None) => Ok(socket.own()),
-            (Origin::Socket(socket), target) => Ok(socket.publish(messages::target(target)?)),
-            (Origin::Server(io), target) => Ok(io.publish(messages::target(target)?)),
+            (Origin::Socket(socket), target) => Ok(socket.publish(self.target(target)?)),
+            (Origin::Server(io), target) => Ok(io.publish(self.target(target)?)),
         }
     }
 
@@ -215,9 +256,21 @@ impl Executor {
     fn at(&self, namespace: String, target: Option<Target>) -> Result<Broadcast, Refusal> {
         match &self.origin {
             Origin::Socket(socket) if namespace.is_empty() || namespace == socket.namespace() => {
-                Ok(socket.publish(messages::target(target)?))
+                Ok(socket.publish(self.target(target)?))
             }
-            _ => Ok(self.io(namespace)?.publish(messages::target(target)?)),
+            _ => Ok(self.io(namespace)?.publish(self.target(target)?)),
+        }
+    }
+
+    /// Validates a target. A backend with channels may name more rooms.
+    fn target(&self, target: Option<Target>) -> Result<socketio::Target, Refusal> {
+        match (&self.backend.channels, target) {
+            (Some(_), Some(Target { rooms, except }))
+                if rooms.len() + except.len() <= roomcast_state::SERVER_TARGETS_MAX =>
+            {
+                Ok(socketio::Target { rooms, except })
+            }
+            (_, target) => messages::target(target),
         }
     }
 
@@ -251,8 +304,17 @@ async fn report(backend: &Backend, number: u64, outcome: result::Outcome) {
         number,
         outcome: Some(outcome),
     };
-    match &backend.transport {
-        Transport::Local(stream) => stream.outcome(outcome).await,
-        Transport::Remote(tunnel) => tunnel.outcome(outcome).await,
-    }
+    backend
+        .transport
+        .notify(to_backend::Message::Result(outcome))
+        .await;
+}
+
+/// Sends the outcome of an operation that has no offset.
+pub(super) async fn report_done(backend: &Backend, number: u64, done: Result<(), Refusal>) {
+    let outcome = match done {
+        Ok(()) => result::Outcome::Done(PublishResponse::default()),
+        Err(refusal) => result::Outcome::Error(messages::error_of(&refusal)),
+    };
+    report(backend, number, outcome).await;
 }

@@ -5,11 +5,12 @@
 
 use std::sync::Arc;
 
+use futures_util::future::OptionFuture;
 use roomcast_base::logging::LogThrottle;
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
-use roomcast_engine::CloseReason;
-use roomcast_proto::api::{Admit, Disconnected, Expired, SocketEvent};
+use roomcast_engine::{CloseReason, SessionHandle};
+use roomcast_proto::api::{self, Admit, Disconnected, Expired, SocketEvent};
 use roomcast_proto::api::{admission, done, from_backend, to_backend};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -20,13 +21,13 @@ use super::call::{CallError, DeferredAck, call_backend, call_deferrable};
 use super::convert;
 use super::executor::Executor;
 use super::hub::Hub;
-use super::registry::{Binding, NotServed};
+use super::registry::{Backend, Binding, NotServed};
 use crate::api::messages;
 use crate::config::Policy;
 use crate::pubsub::rooms_named;
 use crate::socketio::{
-    Ack, Code, ConnectRequest, Decision, Event, ExpiredSession, Io, Known, Refusal, Rejection,
-    ServedBy, Socket, Unadmitted,
+    Ack, CONNECTING, ChannelOptions, Code, ConnectRequest, Decision, Event, ExpiredSession, Io,
+    Known, Refusal, Rejection, ServedBy, Socket, Unadmitted, has_numeric_name,
 };
 
 /// The maximum number of backends that are tried, one after another, for an expired session.
@@ -111,26 +112,27 @@ impl BackendHandler {
                     }
                 },
             };
-            let io = Io::new(Arc::clone(&hub.adapter), namespace.into());
-            let executor = Executor::for_server(hub, io, &admitting.backend);
-            let admit = to_backend::Message::Admit(Admit {
-                namespace: namespace.to_owned(),
-                auth: convert::auth(request.auth),
-                handshake: Some(convert::handshake(request.handshake)),
-                claims: known.claims.map_or_else(String::new, convert::claims),
-                socket: socket.to_string(),
-            });
-            match Box::pin(call_backend(hub, &admitting.backend, admit, &executor)).await {
+            match Box::pin(ask_to_admit(
+                hub,
+                &admitting.backend,
+                request,
+                known,
+                socket,
+            ))
+            .await
+            {
                 Ok(from_backend::Message::Admission(reply)) => {
                     if let Some(admission::Decision::Unread(_)) = reply.decision {
                         wait_until_gone(hub, &admitting).await;
                         continue;
                     }
+                    let channel = channel_options(&admitting, &reply);
                     let admission = convert::decision(reply);
                     return Ok(Some(Decision {
+                        channel,
                         admission: admission.ok_or_else(|| invalid_admission(&admitting))??,
                         served_by: Some(ServedBy {
-                            backend: admitting.backend.id.as_str().into(),
+                            backend: Arc::clone(&admitting.backend.key),
                             admitted: Some(socket),
                         }),
                         ..Decision::default()
@@ -152,6 +154,11 @@ impl BackendHandler {
         let Some(tracked) = self.0.sockets.take(socket) else {
             return Routed::Handled;
         };
+        if socket.local.recoverable && socket.local.channel().is_some() {
+            // The backend cannot exclude this socket from its next broadcast, because the session
+            // may resume. The broadcast would wait for the socket's acknowledgement.
+            socket.wait_until_away().await;
+        }
         let continues = socket.continues_elsewhere(reason).await;
         let mut locked = self.lock(&tracked).await;
         let routed = locked.on_disconnect(socket, reason, continues).await;
@@ -231,6 +238,10 @@ impl LockedSocket<'_> {
             let registered = binding.registered();
             if registered.leaves_acknowledgement(socket, event) {
                 socket.take_acknowledgement(event, ack);
+            } else if registered.wants(&event.name) && binding.backend.channels.is_some() {
+                if !Box::pin(self.forward_event(binding, socket, event, ack.as_ref())).await {
+                    continue;
+                }
             } else if registered.wants(&event.name) {
                 // Boxed, so that it does not enlarge the futures of the built-in handler's events.
                 match Box::pin(self.send_event(&binding, socket, event, ack.is_some())).await {
@@ -315,6 +326,10 @@ impl LockedSocket<'_> {
             .binding
             .clone()
             .filter(|binding| !binding.backend.is_gone())?;
+        if binding.backend.channels.is_some() {
+            // Such a backend ignores the end of an earlier connection.
+            return Some(binding);
+        }
         let (namespace, id) = (socket.namespace(), socket.local.id);
         let next = self.hub.registry.for_socket(namespace, id, None)?;
         (next.backend.id != binding.backend.id).then_some(binding)
@@ -354,6 +369,8 @@ impl LockedSocket<'_> {
             socket: socket.id().to_owned(),
             event: Some(messages::handled_event_of(event.clone())),
             wants_answer,
+            numeric_name: has_numeric_name(),
+            ..SocketEvent::default()
         });
         let executor = Executor::for_socket(self.hub, socket.clone(), &binding.backend);
         let (reply, deferred) =
@@ -374,7 +391,50 @@ impl LockedSocket<'_> {
     }
 }
 
-fn is_unread(reply: &from_backend::Message) -> bool {
+/// Calls a backend with `Admit`. A backend with channels is notified if the client leaves meanwhile,
+/// and the call then ends as after a timeout.
+async fn ask_to_admit(
+    hub: &Arc<Hub>,
+    backend: &Arc<Backend>,
+    request: &ConnectRequest<'_>,
+    known: &Known<'_>,
+    socket: SocketId,
+) -> Result<from_backend::Message, CallError> {
+    let io = Io::new(Arc::clone(&hub.adapter), request.namespace.into());
+    let executor = Executor::for_server(hub, io, backend);
+    let session = CONNECTING.try_with(SessionHandle::clone).ok();
+    let id = hub.adapter.entropy().bits64() as u32;
+    let admit = to_backend::Message::Admit(Admit {
+        namespace: request.namespace.to_owned(),
+        auth: convert::auth(request.auth),
+        handshake: Some(convert::handshake(request.handshake)),
+        claims: known.claims.map_or_else(String::new, convert::claims),
+        socket: socket.to_string(),
+        websocket: session.as_ref().is_some_and(SessionHandle::is_websocket),
+        id,
+    });
+    let watched = session.as_ref().filter(|_| backend.channels.is_some());
+    tokio::select! {
+        biased;
+        Some(_) = OptionFuture::from(watched.map(SessionHandle::closed)) => {
+            backend.transport.notify(to_backend::Message::Abandoned(id)).await;
+            Err(CallError::TimedOut)
+        }
+        reply = call_backend(hub, backend, admit, &executor) => reply,
+    }
+}
+
+fn channel_options(binding: &Binding, reply: &api::Admission) -> Option<ChannelOptions> {
+    binding.backend.channels.as_ref()?;
+    let Some(admission::Decision::Accept(accept)) = &reply.decision else {
+        return None;
+    };
+    Some(ChannelOptions {
+        room_prefix: accept.room_prefix.clone(),
+    })
+}
+
+pub(super) fn is_unread(reply: &from_backend::Message) -> bool {
     let from_backend::Message::Done(done) = reply else {
         return false;
     };
@@ -386,7 +446,7 @@ fn invalid_admission(binding: &Binding) -> Unadmitted {
     let backend = &binding.backend;
     tracing::warn!(
         backend = backend.id,
-        name = backend.description.name,
+        name = backend.description().name,
         "a backend's admission is missing, or its data is too long or not valid JSON"
     );
     Unadmitted::Later

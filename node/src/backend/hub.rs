@@ -9,16 +9,18 @@ use roomcast_base::metrics;
 use roomcast_base::shutdown::Tasks;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
+use roomcast_proto::api::Route;
 use roomcast_proto::api::backend_server::BackendServer;
 use tokio::time::{Instant, timeout};
 
 use super::active_namespaces::{self, ActiveNamespaces};
 use super::announce::Announcement;
 use super::binding::{SocketTable, rebind_on_changes};
-use super::discovery;
+use super::description::Description;
 use super::handler::BackendHandler;
 use super::registry::{Backend, Registry, Transport};
 use super::service::Service;
+use super::{channels, discovery};
 use crate::adapter::{Adapter, BackendPeers};
 use crate::api::messages::BackendReport;
 use crate::config::{BackendConfig, Policy};
@@ -56,6 +58,8 @@ pub(crate) type Listed = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 pub(super) struct Hub {
     pub(super) adapter: Arc<Adapter>,
     pub(super) config: BackendConfig,
+    /// The route by which backends reach this node's sockets.
+    pub(super) route: Route,
     policy: Policy,
     started: Instant,
     start_grace: Duration,
@@ -132,21 +136,52 @@ impl Hub {
         self.draining.load(Ordering::Acquire)
     }
 
-    /// Registers a local backend, and returns the version of the list that contains it. Returns
-    /// `None` if this node has too many backends.
-    pub(super) fn register(&self, backend: Arc<Backend>) -> Option<u64> {
-        if self.registry.at(self.node()).len() >= limits::BACKENDS_MAX {
-            return None;
-        }
+    /// Registers a local backend, and returns the version of the list that contains it.
+    pub(super) fn register(self: &Arc<Self>, backend: Arc<Backend>) -> Result<u64, String> {
+        self.check_space(&backend.id, &backend.description())?;
+        self.add(backend);
+        Ok(self.announce())
+    }
+
+    /// Like [`Self::register`], for new registrations of a connected backend.
+    pub(super) fn update(
+        &self,
+        backend: &Backend,
+        description: Description,
+    ) -> Result<u64, String> {
+        self.check_space(&backend.id, &description)?;
+        self.registry.update(backend, description);
+        Ok(self.announce())
+    }
+
+    fn check_space(&self, id: &str, description: &Description) -> Result<(), String> {
+        let mut others = self.registry.at(self.node());
+        others.retain(|other| other.id != id);
+        let bytes = others.iter().map(|other| other.description().encoded.len());
+        let limit = if others.len() >= limits::BACKENDS_MAX {
+            format!("{} backends", limits::BACKENDS_MAX)
+        } else if bytes.sum::<usize>() + description.encoded.len() > limits::BACKEND_LIST_BYTES_MAX
+        {
+            format!("{} bytes of registrations", limits::BACKEND_LIST_BYTES_MAX)
+        } else {
+            return Ok(());
+        };
+        metrics::limits_reached("backends").increment(1);
+        Err(format!(
+            "this node has reached its limit of {limit}; connect to another node"
+        ))
+    }
+
+    /// Adds a backend of any node to the registry, and opens this node's route to it.
+    pub(super) fn add(self: &Arc<Self>, backend: Arc<Backend>) {
+        channels::start(self, &backend);
         self.registry.add(backend);
-        Some(self.announce())
     }
 
     /// Unregisters a local backend.
     pub(super) fn leave(&self, id: &str) {
-        if self.registry.remove(|backend| backend.id == id) > 0 {
-            self.announce();
-        }
+        self.registry.remove(|backend| backend.id == id);
+        self.announce();
     }
 
     fn announce(&self) -> u64 {
@@ -178,6 +213,11 @@ impl Backends {
         is_listed: Listed,
     ) -> Self {
         let hub = Arc::new(Hub {
+            route: Route {
+                id: adapter.entropy().bits64() as u32,
+                node_id: adapter.consensus().node_id(),
+                up: true,
+            },
             adapter,
             config: settings.config,
             policy: settings.policy,
@@ -213,9 +253,9 @@ impl Backends {
         let backends = self.0.registry.all().into_iter();
         let report = |backend: Arc<Backend>| BackendReport {
             id: backend.id.clone(),
-            name: backend.description.name.clone(),
+            name: backend.description().name.clone(),
             node: backend.node,
-            namespaces: backend.description.namespaces(),
+            namespaces: backend.description().namespaces(),
             open_calls: match &backend.transport {
                 Transport::Local(stream) => stream.open_calls(),
                 Transport::Remote(_) => backend.open.load(Ordering::Relaxed),

@@ -3,6 +3,7 @@
 //! - `hub`: the shared state, the fallback policy and the public handles.
 //! - `service`: the gRPC service to which backends connect.
 //! - `description`: validates a backend's `Hello`.
+//! - `pattern_map`: looks up namespaces among many names and few patterns.
 //! - `registry`: the cluster's backends, and the choice of one for a socket.
 //! - `announce`: publishes this node's backends to the other nodes.
 //! - `discovery`: subscribes to the other nodes' backends.
@@ -10,6 +11,9 @@
 //! - `handler`: turns Socket.IO handler calls into calls to a backend.
 //! - `binding`: binds sockets to backends.
 //! - `acks`: acknowledges a client's event with a backend's reply.
+//! - `channels`: the channels between one backend and this node's sockets.
+//! - `forward`: passes a client's packets through its channel.
+//! - `routes`: carries a local backend's packets to the sockets' nodes.
 //! - `call`: makes one call to a backend.
 //! - `executor`: runs a backend's operations.
 //! - `backend_events`: events between the backends of a namespace.
@@ -30,14 +34,18 @@ mod backend_events;
 mod binding;
 mod call;
 mod call_table;
+mod channels;
 mod convert;
 mod description;
 mod discovery;
 mod executor;
+mod forward;
 mod handler;
 mod hub;
+mod pattern_map;
 mod peer_service;
 mod registry;
+mod routes;
 mod service;
 mod stream;
 mod tunnel;

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
-use roomcast_proto::api::{FromBackend, ToBackend, to_backend};
+use roomcast_proto::api::{FromBackend, Route, ToBackend, to_backend};
 use roomcast_proto::peer::{
     BackendLost, BackendRequest, BackendResponse, BackendsSeen, backend_request, backend_response,
 };
@@ -148,6 +148,7 @@ async fn take(
     mut steps: BoxStream<'static, Result<BackendRequest, Status>>,
 ) {
     let stream = Arc::clone(&calls.stream);
+    let mut route = None;
     let mut over = pin!(async {
         stream.ended().await;
         sleep(limits::BACKEND_DRAIN_DEADLINE).await;
@@ -165,8 +166,12 @@ async fn take(
                     break;
                 };
                 match message {
-                    Some(to_backend::Message::Result(outcome)) => {
-                        calls.stream.outcome(outcome).await;
+                    Some(message) if call == 0 => {
+                        if let to_backend::Message::Route(opened) = &message {
+                            stream.routes.insert(opened.id, replies.clone());
+                            route = Some(*opened);
+                        }
+                        stream.notify(message).await;
                     }
                     Some(message) => {
                         calls.open.lock().insert(call, None);
@@ -186,4 +191,9 @@ async fn take(
         }
     }
     calls.close_all();
+    if let Some(route) = route.filter(|route| stream.routes.remove(route.id, &replies)) {
+        stream
+            .notify(to_backend::Message::Route(Route { up: false, ..route }))
+            .await;
+    }
 }

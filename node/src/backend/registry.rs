@@ -1,21 +1,24 @@
 //! The cluster's backends as known to this node, and the choice of a backend for each socket.
 
-use std::collections::{BTreeSet, VecDeque};
-use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::RwLock;
 use roomcast_core::ids::{NodeId, SocketId};
 use roomcast_core::limits;
+use roomcast_proto::api::to_backend;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use xxhash_rust::xxh3::Xxh3;
 
+use super::channels::Channels;
 use super::description::{Description, Registered};
+use super::pattern_map::PatternMap;
 use super::stream::BackendStream;
 use super::tunnel::Tunnel;
-use crate::config::{Fit, NamespacePattern};
+use crate::config::Fit;
 use crate::socketio::ServedBy;
 
 /// A connected backend.
@@ -24,7 +27,15 @@ pub(super) struct Backend {
     pub(super) id: String,
     /// The node to which the backend is connected.
     pub(super) node: NodeId,
-    pub(super) description: Description,
+    /// The name to which sockets are bound: that of the process if it has one, or else `id`.
+    pub(super) key: Arc<str>,
+    description: RwLock<Arc<Description>>,
+    /// The channels to this node's sockets, if the backend uses channels.
+    pub(super) channels: Option<Arc<Channels>>,
+    /// Set from a temporary failure of a logged operation until the backend's retry.
+    pub(super) awaits_retry: AtomicBool,
+    /// When the backend was unregistered.
+    gone_at: OnceLock<Instant>,
     pub(super) transport: Transport,
     /// One permit per open call from this node. The stream's own window counts the calls of all
     /// nodes.
@@ -48,6 +59,16 @@ pub(super) enum Transport {
     Remote(Tunnel),
 }
 
+impl Transport {
+    /// Sends a message that is not a call. It is lost if the stream or the tunnel has ended.
+    pub(super) async fn notify(&self, message: to_backend::Message) {
+        match self {
+            Self::Local(stream) => stream.notify(message).await,
+            Self::Remote(tunnel) => tunnel.notify(message).await,
+        }
+    }
+}
+
 impl Backend {
     pub(super) fn new(
         id: String,
@@ -56,6 +77,10 @@ impl Backend {
         transport: Transport,
     ) -> Arc<Self> {
         Arc::new(Self {
+            key: description.instance.as_deref().unwrap_or(&id).into(),
+            channels: description.instance.is_some().then(Arc::default),
+            awaits_retry: AtomicBool::new(false),
+            gone_at: OnceLock::new(),
             id,
             node,
             window: Arc::new(Semaphore::new(description.window as usize)),
@@ -63,9 +88,20 @@ impl Backend {
             ack_emits: Arc::new(Semaphore::new(limits::BACKEND_OPERATIONS_MAX)),
             open: AtomicUsize::new(0),
             gone: CancellationToken::new(),
-            description,
+            description: RwLock::new(Arc::new(description)),
             transport,
         })
+    }
+
+    pub(super) fn description(&self) -> Arc<Description> {
+        Arc::clone(&self.description.read())
+    }
+
+    /// Returns the time until which the process of a broken stream may return to its sockets.
+    pub(super) fn return_deadline(&self) -> Option<Instant> {
+        let may_return = self.channels.is_some() && !self.description().is_draining;
+        let gone_at = self.gone_at.get().filter(|_| may_return)?;
+        Some(*gone_at + limits::BACKEND_RETURN_GRACE)
     }
 
     /// Returns a token that is cancelled when the backend is unregistered.
@@ -83,12 +119,24 @@ impl Backend {
 #[derive(Debug, Clone)]
 pub(super) struct Binding {
     pub(super) backend: Arc<Backend>,
-    index: usize,
+    registered: Arc<Registered>,
+    fit: Fit,
 }
 
 impl Binding {
     pub(super) fn registered(&self) -> &Registered {
-        &self.backend.description.registrations[self.index]
+        &self.registered
+    }
+
+    /// Returns `None` if the backend does not serve the namespace.
+    fn of(backend: &Arc<Backend>, namespace: &str) -> Option<Self> {
+        let description = backend.description();
+        let (fit, registered) = description.best_match(namespace)?;
+        Some(Self {
+            backend: Arc::clone(backend),
+            registered: Arc::clone(registered),
+            fit,
+        })
     }
 }
 
@@ -103,14 +151,13 @@ pub(super) struct Registry {
 #[derive(Debug, Default)]
 struct Inner {
     backends: Vec<Arc<Backend>>,
-    /// The patterns served since this node started, oldest first.
-    seen: VecDeque<Seen>,
+    /// The patterns served since this node started.
+    seen: PatternMap<Seen>,
 }
 
 /// A pattern that was served since this node started.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Seen {
-    pattern: NamespacePattern,
     /// The names of the backends whose latest registration admits clients. A name stays while its
     /// backend is disconnected, so that no client bypasses admission.
     admitting: BTreeSet<String>,
@@ -119,62 +166,72 @@ struct Seen {
 }
 
 impl Inner {
-    /// Records a registration. A backend stops counting as admitting only if it has a name and no
-    /// connected backend with that name still admits.
-    fn remember(&mut self, name: &str, registered: &Registered) {
-        let pattern = &registered.pattern;
-        let mut described = self.backends.iter().map(|backend| &backend.description);
-        let others_admit = described
-            .any(|other| other.name == name && other.registers(pattern, |theirs| theirs.admits));
-        let mut seen = self.seen.iter_mut();
-        let known = seen.find(|seen| seen.pattern == registered.pattern);
-        let seen = match known {
-            Some(known) => known,
-            None => {
-                self.evict_if_full();
-                self.seen.push_back(Seen {
-                    pattern: registered.pattern.clone(),
-                    admitting: BTreeSet::new(),
-                    lost: None,
-                });
-                self.seen.back_mut().expect("an entry was just pushed")
+    fn descriptions(&self) -> Vec<Arc<Description>> {
+        self.backends
+            .iter()
+            .map(|backend| backend.description())
+            .collect()
+    }
+
+    /// Records a connected backend's registrations. A backend stops counting as admitting only if it
+    /// has a name and no connected backend with that name still admits.
+    fn remember(&mut self, description: &Description) {
+        let (name, connected) = (&description.name, self.descriptions());
+        for (pattern, registered) in description.registrations.iter() {
+            if self.seen.get(pattern).is_none() {
+                self.seen.insert(pattern.clone(), Seen::default());
             }
-        };
-        if registered.admits {
-            seen.admitting.insert(name.to_owned());
-        } else if !name.is_empty() && !others_admit {
-            seen.admitting.remove(name);
+            let seen = self.seen.get_mut(pattern).expect("the entry exists");
+            let admits = |other: &Arc<Description>| {
+                other.name == *name && other.registrations.get(pattern).is_some_and(|it| it.admits)
+            };
+            if registered.admits {
+                seen.admitting.insert(name.clone());
+            } else if !name.is_empty() && !connected.iter().any(admits) {
+                seen.admitting.remove(name);
+            }
+            while seen.admitting.len() > limits::BACKENDS_MAX {
+                seen.admitting.pop_last();
+            }
         }
-        while seen.admitting.len() > limits::BACKENDS_MAX {
-            seen.admitting.pop_last();
+        if self.seen.iter().len() > limits::BACKEND_PATTERNS_REMEMBERED_MAX {
+            self.evict(&connected);
         }
     }
 
-    /// Makes room in a full list. Prefers the oldest pattern that no backend serves or admits for.
-    fn evict_if_full(&mut self) {
-        if self.seen.len() < limits::BACKEND_PATTERNS_REMEMBERED_MAX {
-            return;
-        }
-        let is_needed = |seen: &Seen| {
-            let mut described = self.backends.iter().map(|backend| &backend.description);
-            !seen.admitting.is_empty() || described.any(|of| of.registers(&seen.pattern, |_| true))
+    /// Limits the patterns that no backend serves. Those without admission go first, oldest first.
+    fn evict(&mut self, connected: &[Arc<Description>]) {
+        let is_served = |pattern| {
+            connected
+                .iter()
+                .any(|it| it.registrations.get(pattern).is_some())
         };
-        let oldest = self.seen.iter().position(|seen| !is_needed(seen));
-        self.seen.remove(oldest.unwrap_or_default());
+        let unserved = self.seen.iter().filter(|(pattern, _)| !is_served(pattern));
+        let unserved = unserved
+            .map(|(pattern, seen)| (!seen.admitting.is_empty(), seen.lost, pattern.clone()));
+        let mut unserved: Vec<_> = unserved.collect();
+        unserved.sort_unstable();
+        for (.., pattern) in unserved
+            .iter()
+            .rev()
+            .skip(limits::BACKEND_PATTERNS_REMEMBERED_MAX)
+        {
+            self.seen.remove(pattern);
+        }
     }
 
     fn lose(&mut self, backend: &Backend) {
-        for seen in &mut self.seen {
-            if backend.description.registers(&seen.pattern, |_| true) {
-                seen.lost = Some(Instant::now());
+        let now = Instant::now();
+        for (pattern, _) in backend.description().registrations.iter() {
+            if let Some(seen) = self.seen.get_mut(pattern) {
+                seen.lost = Some(now);
             }
         }
     }
 
     /// Returns the remembered patterns that match `namespace`, with their specificity.
     fn seen<'a>(&'a self, namespace: &'a str) -> impl Iterator<Item = (Fit, &'a Seen)> {
-        let seen = self.seen.iter();
-        seen.filter_map(|seen| Some((seen.pattern.fit(namespace)?, seen)))
+        self.seen.matching(namespace)
     }
 }
 
@@ -203,20 +260,49 @@ impl Registry {
         all
     }
 
+    /// Registers a backend. Of several streams of one process, only the latest stays.
     pub(super) fn add(&self, backend: Arc<Backend>) {
-        let mut inner = self.inner.write();
-        for registered in &backend.description.registrations {
-            inner.remember(&backend.description.name, registered);
-        }
+        let (key, description) = (Arc::clone(&backend.key), backend.description());
         tracing::info!(
             backend = backend.id,
             node = backend.node,
-            name = backend.description.name,
+            name = description.name,
             "backend registered"
         );
+        let mut inner = self.inner.write();
         inner.backends.push(backend);
+        inner.remember(&description);
+        let mut streams = inner.backends.clone();
+        drop(inner);
+        streams.retain(|other| other.key == key);
+        streams.sort_by_key(|other| other.description().attempt);
+        for replaced in streams.iter().rev().skip(1) {
+            self.remove(|other| other.id == replaced.id);
+            if let Transport::Local(stream) = &replaced.transport {
+                stream.end();
+            }
+        }
+        self.changed();
+    }
+
+    /// Replaces a backend's registrations.
+    pub(super) fn update(&self, backend: &Backend, description: Description) {
+        let mut inner = self.inner.write();
+        let description = Arc::new(description);
+        *backend.description.write() = Arc::clone(&description);
+        inner.remember(&description);
+        if description.is_draining {
+            inner.lose(backend);
+        }
         drop(inner);
         self.changed();
+    }
+
+    /// Returns the backend with this key, even if it is draining.
+    pub(super) fn by_key(&self, key: &str, namespace: &str) -> Option<Binding> {
+        let inner = self.inner.read();
+        let backend = inner.backends.iter().find(|backend| *backend.key == *key)?;
+        Binding::of(backend, namespace)
     }
 
     /// Unregisters the backends that match, and returns their number.
@@ -227,12 +313,13 @@ impl Registry {
             .partition::<Vec<_>, _>(|backend| matches(backend));
         inner.backends = remaining;
         for backend in &gone {
+            backend.gone_at.get_or_init(Instant::now);
             backend.gone.cancel();
             inner.lose(backend);
             tracing::info!(
                 backend = backend.id,
                 node = backend.node,
-                name = backend.description.name,
+                name = backend.description().name,
                 "backend unregistered"
             );
         }
@@ -257,32 +344,27 @@ impl Registry {
         self.inner.read().seen(namespace).next().is_some()
     }
 
-    /// Whether any backend serves this namespace now.
+    /// Whether any backend accepts new sockets of this namespace now.
     pub(super) fn serves(&self, namespace: &str) -> bool {
-        let inner = self.inner.read();
-        let mut descriptions = inner.backends.iter().map(|backend| &backend.description);
-        descriptions.any(|description| description.best_match(namespace).is_some())
+        !self.accepting(namespace).is_empty()
     }
 
     /// Returns the backends with the most specific registration that matches `namespace`.
     pub(super) fn serving(&self, namespace: &str) -> Vec<Binding> {
         let inner = self.inner.read();
-        let mut best = None;
-        let mut serving = Vec::new();
-        for backend in &inner.backends {
-            let Some((fit, index)) = backend.description.best_match(namespace) else {
-                continue;
-            };
-            if best.is_some_and(|best| fit < best) {
-                continue;
-            }
-            if best.is_none_or(|best| fit > best) {
-                best = Some(fit);
-                serving.clear();
-            }
-            let backend = Arc::clone(backend);
-            serving.push(Binding { backend, index });
-        }
+        let backends = inner.backends.iter();
+        let mut serving: Vec<_> = backends
+            .filter_map(|backend| Binding::of(backend, namespace))
+            .collect();
+        let best = serving.iter().map(|binding| binding.fit).max();
+        serving.retain(|binding| Some(binding.fit) == best);
+        serving
+    }
+
+    /// Like [`Self::serving`], without the backends that are draining.
+    fn accepting(&self, namespace: &str) -> Vec<Binding> {
+        let mut serving = self.serving(namespace);
+        serving.retain(|binding| !binding.backend.description().is_draining);
         serving
     }
 
@@ -299,12 +381,11 @@ impl Registry {
         let all_admit = || serving.iter().all(|binding| binding.registered().admits);
         let served_by = served_by.filter(|by| by.admitted.is_none() || all_admit());
         let bound = served_by.and_then(|by| {
-            let mut serving = serving.iter();
-            serving
-                .find(|binding| *binding.backend.id == *by.backend)
-                .cloned()
+            let bound = self.by_key(&by.backend, namespace)?;
+            let is_best = serving.first().is_some_and(|best| best.fit == bound.fit);
+            (is_best || bound.backend.channels.is_some()).then_some(bound)
         });
-        bound.or_else(|| rendezvous(serving, socket))
+        bound.or_else(|| rendezvous(self.accepting(namespace), socket))
     }
 
     /// Chooses the backend that decides about a connect, skipping the `busy` ones. If all backends
@@ -316,9 +397,8 @@ impl Registry {
         socket: SocketId,
         busy: &[String],
     ) -> Result<Option<Binding>, NotServed> {
-        let serving = self.serving(namespace);
-        let pattern = serving.first().map(|binding| &binding.registered().pattern);
-        let fit = pattern.ok_or(NotServed)?.closeness();
+        let serving = self.accepting(namespace);
+        let fit = serving.first().ok_or(NotServed)?.fit;
         let is_guarded = serving.iter().any(|binding| binding.registered().guarded);
         let may =
             |binding: &Binding| binding.registered().admits && !busy.contains(&binding.backend.id);
@@ -337,7 +417,8 @@ impl Registry {
         seen.any(|(fit, seen)| Some(fit) >= least && !seen.admitting.is_empty())
     }
 
-    fn changed(&self) {
+    /// Makes sockets check their bindings.
+    pub(super) fn changed(&self) {
         self.changes.send_modify(|count| *count += 1);
     }
 }
@@ -348,7 +429,7 @@ fn rendezvous(backends: impl IntoIterator<Item = Binding>, socket: SocketId) -> 
     let weight = |binding: &Binding| {
         let mut hash = Xxh3::new();
         hash.update(&socket.0);
-        hash.update(binding.backend.id.as_bytes());
+        hash.update(binding.backend.key.as_bytes());
         hash.digest()
     };
     backends.into_iter().max_by_key(weight)

@@ -2,23 +2,26 @@
 //! and replies until either side ends it.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use async_trait::async_trait;
 use roomcast_core::limits;
 use roomcast_proto::api::backend_server::Backend as BackendService;
-use roomcast_proto::api::{FromBackend, Operation, ToBackend, Welcome, from_backend, to_backend};
-use roomcast_state::LEVEL_OF_BACKENDS;
-use tokio::time::timeout;
+use roomcast_proto::api::{
+    FromBackend, Hello, Limits, Operation, ToBackend, Welcome, from_backend, operation, to_backend,
+};
+use roomcast_state::{GroupState, LEVEL_OF_BACKENDS, LEVEL_OF_CHANNELS};
+use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::description::Description;
-use super::executor::{Executor, reject_closed};
+use super::executor::{Executor, reject_closed, report_done};
 use super::hub::{BackendDoor, Hub};
 use super::registry::{Backend, Transport};
 use super::stream::{BackendStream, Sent};
 use super::tunnel::call_of;
 use crate::api::messages;
-use crate::socketio::Io;
+use crate::socketio::{Io, Refusal};
 
 #[derive(Debug)]
 pub(super) struct Service(pub(super) BackendDoor);
@@ -42,7 +45,7 @@ impl BackendService for Service {
 }
 
 async fn run(hub: Arc<Hub>, stream: Arc<BackendStream>, mut incoming: Streaming<FromBackend>) {
-    let served = match hello(&mut incoming).await {
+    let served = match hello(&hub, &mut incoming).await {
         Ok(description) => serve(&hub, &stream, description, incoming).await,
         Err(status) => Err(status),
     };
@@ -55,15 +58,23 @@ async fn run(hub: Arc<Hub>, stream: Arc<BackendStream>, mut incoming: Streaming<
     }
 }
 
-async fn hello(incoming: &mut Streaming<FromBackend>) -> Result<Description, Status> {
+async fn hello(hub: &Hub, incoming: &mut Streaming<FromBackend>) -> Result<Description, Status> {
     let first = timeout(limits::BACKEND_HELLO_DEADLINE, incoming.message()).await;
     let first =
         first.map_err(|_| Status::deadline_exceeded("the backend sent no Hello in time"))??;
-    let Some(from_backend::Message::Hello(hello)) = first.and_then(|first| first.message) else {
+    let Some(from_backend::Message::Hello(mut hello)) = first.and_then(|first| first.message)
+    else {
         return Err(Status::invalid_argument(
             "the first message must be a Hello",
         ));
     };
+    if hello.instance.is_empty() || !has_level(hub, LEVEL_OF_CHANNELS) {
+        // All nodes must read the registration alike, including those of an earlier version.
+        (hello.instance, hello.draining) = (String::new(), false);
+        for registration in &mut hello.namespaces {
+            registration.more_namespaces.clear();
+        }
+    }
     Description::read(hello).map_err(Status::invalid_argument)
 }
 
@@ -78,12 +89,8 @@ async fn serve(
     let transport = Transport::Local(Arc::clone(stream));
     let backend = Backend::new(id, hub.node(), description, transport);
     let version = hub.register(Arc::clone(&backend));
-    let version = version.ok_or_else(|| {
-        let max = limits::BACKENDS_MAX;
-        Status::resource_exhausted(format!(
-            "this node has reached its limit of {max} backends; connect to another node"
-        ))
-    })?;
+    let version = version.map_err(Status::resource_exhausted)?;
+    let limits = limits(hub);
     hub.announcement.wait_until_acked(version).await;
     let welcome = ToBackend {
         call: 0,
@@ -91,22 +98,50 @@ async fn serve(
             backend_id: backend.id.clone(),
             node_id: hub.node(),
             window,
-            level: level(hub),
+            level: u32::from(has_level(hub, LEVEL_OF_BACKENDS))
+                + u32::from(backend.channels.is_some()),
+            limits: Some(limits),
         })),
     };
     stream.send(Ok(welcome)).await;
     stream.open_window(window);
+    if backend.channels.is_some() {
+        tokio::spawn(send_limits(Arc::clone(hub), Arc::clone(&backend), limits));
+    }
     let ended = listen(hub, stream, &backend, incoming).await;
     hub.leave(&backend.id);
     ended
 }
 
-/// Returns the level of `backend.proto` that all nodes support, because calls come from all of
-/// them. See `Welcome.level` there.
-fn level(hub: &Hub) -> u32 {
+/// Whether all nodes support a feature level. Calls come from all of them.
+fn has_level(hub: &Hub, level: u32) -> bool {
     let mut groups = hub.adapter.groups().iter();
-    let all_know = groups.all(|group| group.view().feature_level() >= LEVEL_OF_BACKENDS);
-    all_know.into()
+    groups.all(|group| group.with_state(GroupState::feature_level) >= level)
+}
+
+fn limits(hub: &Hub) -> Limits {
+    hub.adapter.groups()[0].with_state(|state| {
+        let settings = state.settings();
+        Limits {
+            event_bytes_max: settings.event_bytes_max,
+            rooms_per_socket_max: settings.rooms_per_socket_max,
+            room_name_bytes_max: settings.room_name_bytes_max,
+            resume_window_ms: settings.resume_window_ms,
+        }
+    })
+}
+
+/// Sends the limits whenever they change, until the backend is unregistered.
+async fn send_limits(hub: Arc<Hub>, backend: Arc<Backend>, mut sent: Limits) {
+    while !backend.is_gone() {
+        sleep(limits::BACKEND_MEMBERS_EVERY).await;
+        if std::mem::replace(&mut sent, limits(&hub)) != sent {
+            backend
+                .transport
+                .notify(to_backend::Message::Limits(sent))
+                .await;
+        }
+    }
 }
 
 /// Handles the backend's messages until its stream ends.
@@ -133,7 +168,17 @@ async fn listen(
                 hub.leave(&backend.id);
                 tokio::spawn(finish(Arc::clone(hub), Arc::clone(stream)));
             }
+            Some(from_backend::Message::Packets(sent)) => match &backend.channels {
+                Some(channels) if sent.route == hub.route.id => {
+                    channels.deliver(sent.packets).await
+                }
+                Some(_) => stream.routes.send(sent).await,
+                None => return Err(Status::invalid_argument("packets require level 2")),
+            },
             Some(from_backend::Message::Operations(batch)) => {
+                if batch.retry {
+                    backend.awaits_retry.store(false, Ordering::Relaxed);
+                }
                 for operation in batch.operations {
                     let operation = from_backend::Message::Operation(operation);
                     handle_message(hub, stream, backend, operation).await?;
@@ -176,12 +221,47 @@ async fn operate(
     backend: &Arc<Backend>,
     mut operation: Operation,
 ) -> Result<(), Status> {
+    if backend.channels.is_some()
+        && let Some(operation::What::Register(hello)) = operation.what
+    {
+        let registered = register(hub, backend, hello).await;
+        report_done(
+            backend,
+            operation.number,
+            registered.map_err(Refusal::invalid),
+        )
+        .await;
+        return Ok(());
+    }
     let namespace = std::mem::take(&mut operation.namespace);
-    let namespace = messages::namespace(namespace);
-    let namespace = namespace.map_err(|refusal| messages::refusal_status(&refusal))?;
+    let namespace = match messages::namespace(namespace) {
+        Ok(namespace) => namespace,
+        // Such a backend would repeat the operation on its next stream.
+        Err(refusal) if backend.channels.is_some() => {
+            report_done(backend, operation.number, Err(refusal)).await;
+            return Ok(());
+        }
+        Err(refusal) => return Err(messages::refusal_status(&refusal)),
+    };
     let io = Io::new(Arc::clone(&hub.adapter), namespace.into());
     let executor = Executor::for_server(hub, io, backend);
     executor.run(operation).await;
+    Ok(())
+}
+
+/// Replaces a backend's registrations, and waits until the other nodes know them.
+async fn register(hub: &Hub, backend: &Backend, hello: Hello) -> Result<(), String> {
+    let before = backend.description();
+    let description = Description::read(Hello {
+        name: before.name.clone(),
+        window: before.window,
+        instance: backend.key.to_string(),
+        attempt: before.attempt,
+        ..hello
+    })?;
+    hub.announcement
+        .wait_until_acked(hub.update(backend, description)?)
+        .await;
     Ok(())
 }
 

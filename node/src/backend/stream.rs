@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures_util::stream::{BoxStream, StreamExt};
 use roomcast_core::limits;
-use roomcast_proto::api::{Result as Outcome, ToBackend, from_backend, to_backend};
+use roomcast_proto::api::{ToBackend, from_backend, to_backend};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::call_table::{CallTable, OpenError, Replies, Reply, ReplyKind, must_always_send};
+use super::routes::Routes;
 
 /// The messages that are sent to a backend.
 pub(super) type Sent = BoxStream<'static, Result<ToBackend, Status>>;
@@ -22,6 +23,7 @@ pub(super) type Sent = BoxStream<'static, Result<ToBackend, Status>>;
 pub(super) struct BackendStream {
     out: mpsc::Sender<Result<ToBackend, Status>>,
     calls: Arc<CallTable>,
+    pub(super) routes: Routes,
     /// One permit per open call. Closed when no new calls are accepted.
     window: Arc<Semaphore>,
     /// Cancelled when the stream ends.
@@ -34,6 +36,7 @@ impl BackendStream {
         let (out, sent) = mpsc::channel(limits::BACKEND_QUEUE_MAX);
         let stream = Arc::new(Self {
             out,
+            routes: Routes::default(),
             calls: Arc::new(CallTable::default()),
             window: Arc::new(Semaphore::new(0)),
             ended: CancellationToken::new(),
@@ -90,11 +93,11 @@ impl BackendStream {
         self.calls.close(number);
     }
 
-    /// Sends the outcome of an operation.
-    pub(super) async fn outcome(&self, outcome: Outcome) {
+    /// Sends a message that is not a call.
+    pub(super) async fn notify(&self, message: to_backend::Message) {
         let message = ToBackend {
             call: 0,
-            message: Some(to_backend::Message::Result(outcome)),
+            message: Some(message),
         };
         self.send(Ok(message)).await;
     }

@@ -11,16 +11,17 @@ use futures_util::StreamExt;
 use prost::Message as _;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
-use roomcast_proto::api::{FromBackend, Result as Outcome, ToBackend, from_backend, to_backend};
+use roomcast_proto::api::{FromBackend, ToBackend, from_backend, to_backend};
 use roomcast_proto::peer::{BackendRequest, BackendResponse, backend_request, backend_response};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
-use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
 use super::call_table::{CallTable, OpenError, Replies, Reply, ReplyKind, must_always_send};
-use crate::adapter::Adapter;
+use super::channels::Channels;
+use super::hub::Hub;
+use super::registry::Backend;
 
 /// A queued request to the other node.
 #[derive(Debug)]
@@ -72,14 +73,14 @@ impl Tunnel {
     /// Returns the stream, opening it if necessary.
     pub(super) async fn stream(
         &self,
-        adapter: &Adapter,
-        gone: &CancellationToken,
+        hub: &Hub,
+        backend: &Backend,
     ) -> Result<Arc<OpenTunnel>, OpenError> {
         let mut open = self.open.lock().await;
         if let Some(known) = open.as_ref().filter(|known| !known.calls.has_ended()) {
             return Ok(Arc::clone(known));
         }
-        let reached = OpenTunnel::connect(adapter, self.node, &self.backend_id, gone.clone());
+        let reached = OpenTunnel::connect(hub, self, backend);
         match timeout(limits::BACKEND_REACH_DEADLINE, reached).await {
             Ok(Ok(tunnel)) => {
                 *open = Some(Arc::clone(&tunnel));
@@ -93,29 +94,34 @@ impl Tunnel {
         }
     }
 
-    /// Sends the outcome of an operation. It is lost if the operation's stream has ended.
-    pub(super) async fn outcome(&self, outcome: Outcome) {
+    /// Sends a message that is not a call. It is lost if the stream has ended.
+    pub(super) async fn notify(&self, message: to_backend::Message) {
         let open = self.open.lock().await.clone();
         if let Some(open) = open {
-            let message = ToBackend {
-                call: 0,
-                message: Some(to_backend::Message::Result(outcome)),
-            };
-            let step = backend_request::Step::Message(message.encode_to_vec().into());
-            if open.steps.send(Step::without_call(step)).await.is_err() {
-                tracing::debug!("dropping an operation's outcome: the backend has disconnected");
-            }
+            open.notify(message).await;
         }
     }
 }
 
 impl OpenTunnel {
-    async fn connect(
-        adapter: &Adapter,
-        node: NodeId,
-        backend: &str,
-        gone: CancellationToken,
-    ) -> Result<Arc<Self>, Status> {
+    async fn notify(&self, message: to_backend::Message) {
+        let message = ToBackend {
+            call: 0,
+            message: Some(message),
+        };
+        let step = backend_request::Step::Message(message.encode_to_vec().into());
+        if self.steps.send(Step::without_call(step)).await.is_err() {
+            tracing::debug!("dropping a message: the backend has disconnected");
+        }
+    }
+
+    /// Waits until the stream has ended.
+    pub(super) async fn ended(&self) {
+        self.calls.until(|| self.calls.has_ended()).await;
+    }
+
+    async fn connect(hub: &Hub, to: &Tunnel, backend: &Backend) -> Result<Arc<Self>, Status> {
+        let gone = backend.gone().clone();
         let (steps, taken) = mpsc::channel::<Step>(limits::BACKEND_QUEUE_MAX);
         let calls = Arc::new(CallTable::default());
         let written = Arc::clone(&calls);
@@ -131,10 +137,19 @@ impl OpenTunnel {
             gone.cancelled().await;
             open.settled().await;
         }));
-        let answers = adapter.reach_backend(node, backend.to_owned(), taken);
+        let answers = hub
+            .adapter
+            .reach_backend(to.node, to.backend_id.clone(), taken);
         let answers = answers.await?;
         let tunnel = Arc::new(Self { steps, calls });
-        tokio::spawn(read(answers, Arc::clone(&tunnel.calls)));
+        tokio::spawn(read(
+            answers,
+            Arc::clone(&tunnel.calls),
+            backend.channels.clone(),
+        ));
+        if backend.channels.is_some() {
+            tunnel.notify(to_backend::Message::Route(hub.route)).await;
+        }
         Ok(tunnel)
     }
 
@@ -177,7 +192,11 @@ impl OpenTunnel {
 }
 
 /// Passes replies to their callers until the stream ends. Calls that are still open are then lost.
-async fn read(mut answers: Streaming<BackendResponse>, calls: Arc<CallTable>) {
+async fn read(
+    mut answers: Streaming<BackendResponse>,
+    calls: Arc<CallTable>,
+    channels: Option<Arc<Channels>>,
+) {
     loop {
         let step = match answers.message().await {
             Ok(Some(response)) => response.step,
@@ -190,6 +209,12 @@ async fn read(mut answers: Streaming<BackendResponse>, calls: Arc<CallTable>) {
         let Some((number, what)) = step.and_then(reply) else {
             continue;
         };
+        if let ReplyKind::Message(from_backend::Message::Packets(sent)) = what {
+            if let Some(channels) = &channels {
+                channels.deliver(sent.packets).await;
+            }
+            continue;
+        }
         let waiting = match &what {
             ReplyKind::Message(message) => calls.waiting(number, message),
             ReplyKind::Overloaded | ReplyKind::Lost { .. } => calls.close(number),
@@ -225,6 +250,7 @@ pub(super) fn call_of(message: &from_backend::Message) -> Option<u64> {
         from_backend::Message::Done(done) => Some(done.call),
         from_backend::Message::Operation(operation) => Some(operation.call),
         from_backend::Message::LateAnswer(ack) => Some(ack.call),
+        from_backend::Message::Packets(_) => Some(0),
         from_backend::Message::Hello(_)
         | from_backend::Message::Goodbye(_)
         | from_backend::Message::Operations(_) => None,
@@ -240,7 +266,8 @@ pub(super) fn renumbered(mut message: from_backend::Message, call: u64) -> from_
         from_backend::Message::LateAnswer(ack) => ack.call = call,
         from_backend::Message::Hello(_)
         | from_backend::Message::Goodbye(_)
-        | from_backend::Message::Operations(_) => {}
+        | from_backend::Message::Operations(_)
+        | from_backend::Message::Packets(_) => {}
     }
     message
 }

@@ -172,7 +172,7 @@ keys_table! {
         "Maximum number of idempotency keys per namespace. The oldest key is evicted first";
     Cluster "event-bytes-max" "BYTES" = "1MB"
         "Maximum size of an event, including binary attachments; at most 4MB";
-    Cluster "rooms-per-socket-max" "N" = "1000"
+    Cluster "rooms-per-socket-max" "N" = "2000"
         "Maximum number of rooms that a socket can be in";
     Cluster "room-name-bytes-max" "N" = "255"
         "Maximum length of a room name, in bytes";

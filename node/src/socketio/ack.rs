@@ -34,6 +34,11 @@ impl Ack {
         }
     }
 
+    /// Returns the client's ID for the acknowledgement.
+    pub(crate) fn id(&self) -> u64 {
+        self.id
+    }
+
     /// Sends the acknowledgement. A tuple becomes several arguments of the client's callback, and
     /// any other value becomes one.
     ///

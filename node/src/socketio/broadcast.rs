@@ -16,7 +16,7 @@ use super::arguments;
 use super::handler::Event;
 use super::operation::{Operation, OperationError};
 use super::target::{Origin, Rooms, Target};
-use crate::adapter::{Answers, UnloggedClass, socket_ref};
+use crate::adapter::{Answers, PACKET_REQUEST, UnloggedClass, socket_ref};
 
 /// The delivery class of an event, chosen by its sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -204,6 +204,12 @@ impl Broadcast {
         Ok(Answers { answers, missing })
     }
 
+    /// Sends an encoded packet of a backend's channel through the log.
+    pub(crate) fn emit_packet(self, packet: Bytes) -> Operation {
+        let event = Bytes::from_static(br#"["packet"]"#);
+        self.publish(event, vec![packet], Some(PACKET_REQUEST))
+    }
+
     fn publish(self, event: Bytes, attachments: Vec<Bytes>, request: Option<u64>) -> Operation {
         let Origin {
             group,
@@ -214,7 +220,8 @@ impl Broadcast {
         if let Err(error) = check(&event, &attachments, group.event_bytes_max()) {
             return Operation::rejected(group, error);
         }
-        roomcast_base::metrics::events_published().increment(1);
+        roomcast_base::metrics::events_published()
+            .increment(u64::from(request != Some(PACKET_REQUEST)));
         let publish = Publish {
             socket: socket.as_deref().map(socket_ref),
             namespace: namespace.to_string(),

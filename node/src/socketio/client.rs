@@ -283,13 +283,18 @@ impl Client {
                     }
                     Err(_) => return Err(violation()),
                 };
-                args.remove(0);
+                let is_numeric = !args.remove(0).starts_with(b"\"");
                 let event = Event {
                     name,
                     args,
                     attachments,
                 };
-                slot.dispatch(Incoming::Event { event, ack: id }).await;
+                slot.dispatch(Incoming::Event {
+                    event,
+                    ack: id,
+                    is_numeric,
+                })
+                .await;
                 Ok(())
             }
             Packet::Ack {
@@ -298,16 +303,8 @@ impl Client {
                 data,
                 ..
             } => {
-                // The client controls the ID, so only an ID that it was sent counts, and only once.
-                // The acknowledgement may arrive after the client has left the namespace.
-                let slot = self.slots.get(namespace.as_str());
-                if let Some(socket) = slot.and_then(|slot| slot.socket())
-                    && let Some(request) = socket.local.take_ack_request(id)
-                {
-                    let answer = Answer { data, attachments };
-                    let adapter = &self.clients.adapter;
-                    adapter.route_ack(request, socket.local.id, answer);
-                }
+                self.acknowledged(namespace.as_str(), id, Answer { data, attachments })
+                    .await;
                 Ok(())
             }
             Packet::Disconnect { namespace } => {
@@ -320,6 +317,24 @@ impl Client {
                 Ok(())
             }
             Packet::ConnectError { .. } => Err(violation()),
+        }
+    }
+
+    /// Passes on a client's acknowledgement, which may arrive after it has left the namespace. The
+    /// client controls the ID, so only an ID that it was sent counts, and only once. A backend checks
+    /// the IDs of its channel itself.
+    async fn acknowledged(&self, namespace: &str, id: u64, ack: Answer) {
+        let Some(slot) = self.slots.get(namespace) else {
+            return;
+        };
+        let Some(Socket { local, .. }) = slot.socket() else {
+            // A socket that is moving here may have a channel.
+            return slot.dispatch(Incoming::ChannelAck { id, ack }).await;
+        };
+        if let Some(request) = local.take_ack_request(id) {
+            self.clients.adapter.route_ack(request, local.id, ack);
+        } else if local.channel().is_some() {
+            slot.dispatch(Incoming::ChannelAck { id, ack }).await;
         }
     }
 

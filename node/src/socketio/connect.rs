@@ -31,7 +31,8 @@ use super::connect_payload::{ConnectPayload, PreviousSession, Subscriber};
 use super::connect_queue::ConnectQueue;
 use super::extensions::ConnectionState;
 use super::handler::{
-    Admission, ConnectRequest, Decision, Known, Recovery, Rejection, SharedHandler, Unadmitted,
+    Admission, CONNECTING, ChannelOptions, ConnectRequest, Decision, Known, Recovery, Rejection,
+    SharedHandler, Unadmitted,
 };
 use super::slot::Slot;
 use super::socket::Socket;
@@ -66,6 +67,8 @@ pub(super) struct ConnectParams {
     pub(super) manual: bool,
     /// The rooms that a new session starts in.
     pub(super) rooms: Vec<String>,
+    /// Set if a backend with channels has admitted the client.
+    pub(super) channel: Option<ChannelOptions>,
     /// The rooms that the client may be in, or `None` for any. A resume leaves the other rooms that
     /// the client had joined.
     pub(super) allowed: Option<Allowed>,
@@ -92,6 +95,7 @@ impl ConnectParams {
             subscriber,
             manual,
             rooms: decision.rooms,
+            channel: decision.channel,
             allowed: decision.may_stay.map(|rooms| Allowed {
                 rooms: rooms.names,
                 prefixes: rooms.beginnings,
@@ -100,6 +104,14 @@ impl ConnectParams {
             seen_index: None,
             seen_session: None,
         }
+    }
+
+    /// Returns the rooms that a new session with this ID starts in.
+    fn first_rooms(&self, id: SocketId) -> Vec<String> {
+        let prefix = self.channel.as_ref().map(|channel| &channel.room_prefix);
+        let prefix = prefix.filter(|prefix| !prefix.is_empty());
+        let own = prefix.map(|prefix| format!("{prefix}{id}"));
+        self.rooms.iter().cloned().chain(own).collect()
     }
 
     /// Returns the name of the durable subscriber, unless the client asks to end it.
@@ -292,7 +304,8 @@ impl Connecting {
             claims,
             socket: Some(id),
         };
-        let decided = catch_panic("admit", self.handler.decide_with(request, known)).await;
+        let deciding = catch_panic("admit", self.handler.decide_with(request, known));
+        let decided = CONNECTING.scope(self.session.clone(), deciding).await;
         let mut decision = decided.unwrap_or_else(|| Err(Rejection::internal().into()))?;
         if let Some(claims) = claims {
             let Admission { identity, data, .. } = &mut decision.admission;
@@ -428,6 +441,7 @@ impl Connecting {
         };
         let opening = Opening::Connect {
             resume_rejection: None,
+            is_gated: params.channel.is_some(),
         };
         let attach = |reply| self.attach_request(params, pid, None, opening.clone(), reply);
         match self
@@ -462,7 +476,7 @@ impl Connecting {
             identity: params.identity.clone(),
             data: params.data.clone(),
             recoverable: params.recoverable,
-            rooms: params.rooms.clone(),
+            rooms: params.first_rooms(id),
             subscriber: params.subscriber.as_ref().map(|of| of.name.clone()),
             manual: params.manual,
             end_subscriber: params.subscriber.as_ref().is_some_and(|of| of.end),
@@ -473,6 +487,7 @@ impl Connecting {
         let kind = Kind::Connect(connect);
         let opening = Opening::Connect {
             resume_rejection: rejection,
+            is_gated: params.channel.is_some(),
         };
         let attach = |reply| self.attach_request(params, pid, Some(id), opening.clone(), reply);
         match self.submit_until(deadline, &kind, attach).await {

@@ -10,7 +10,7 @@ use roomcast_base::denials;
 use crate::adapter::LocalSocket;
 
 /// The number of bytes of an event name that are stored.
-const NAME_BYTES: usize = 47;
+const NAME_BYTES: usize = 46;
 
 /// A socket and the name of the event that it sent.
 #[derive(Debug, Clone)]
@@ -18,6 +18,8 @@ pub(super) struct EventContext {
     socket: Arc<LocalSocket>,
     name: [u8; NAME_BYTES],
     name_bytes: u8,
+    /// Whether the client sent the name as a JSON number.
+    pub(super) is_numeric: bool,
 }
 
 tokio::task_local! {
@@ -36,6 +38,7 @@ impl EventContext {
             socket: Arc::clone(socket),
             name,
             name_bytes: length as u8,
+            is_numeric: false,
         }
     }
 }
@@ -51,6 +54,11 @@ pub(super) fn scope<F: Future>(
 /// Returns the event that this task is handling.
 pub(super) fn current() -> Option<EventContext> {
     CURRENT.try_with(EventContext::clone).ok()
+}
+
+/// Whether the name of the event that this task is handling is a JSON number.
+pub(crate) fn has_numeric_name() -> bool {
+    CURRENT.try_with(|event| event.is_numeric).unwrap_or(false)
 }
 
 /// Runs a closure with `context` as the current event, in a task that is not handling one.

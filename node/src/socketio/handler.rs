@@ -107,6 +107,10 @@ pub trait Handler: Send + Sync + 'static {
     /// acknowledgement.
     async fn on_event(&self, socket: &Socket, event: Event, ack: Option<Ack>);
 
+    /// Handles the client's acknowledgement of a packet from a backend's channel.
+    #[doc(hidden)]
+    async fn on_channel_ack(&self, _socket: &Socket, _id: u64, _ack: crate::adapter::Answer) {}
+
     /// Called when the socket's transport has closed or the socket was disconnected. `reason` is
     /// one of Socket.IO's disconnect reasons.
     async fn on_disconnect(&self, socket: &Socket, reason: &str);
@@ -139,6 +143,9 @@ tokio::task_local! {
     static IN_DEFAULT_ADMIT: (&'static str, usize);
     /// Carries [`Unadmitted::Later`] through [`Handler::admit`], whose result cannot express it.
     static IS_TEMPORARY: Cell<bool>;
+    /// The connection of the client that is being admitted. The released [`ConnectRequest`]
+    /// cannot gain a field.
+    pub(crate) static CONNECTING: roomcast_engine::SessionHandle;
 }
 
 /// A session that ended while its client was disconnected.
@@ -192,6 +199,15 @@ pub struct Decision {
     pub may_stay: Option<RoomSet>,
     /// The backend that made the decision.
     pub(crate) served_by: Option<ServedBy>,
+    /// Set if that backend uses channels.
+    pub(crate) channel: Option<ChannelOptions>,
+}
+
+/// How the socket of a backend with channels starts.
+#[derive(Debug, Clone)]
+pub(crate) struct ChannelOptions {
+    /// Unless it is empty, a new session starts in the room with this prefix and its ID.
+    pub(crate) room_prefix: String,
 }
 
 /// The backend that a socket is bound to. It is stored with the connection, and moves with it to

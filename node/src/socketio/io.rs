@@ -106,7 +106,7 @@ impl Io {
         self.everyone().emit_event(name, event)
     }
 
-    pub(super) fn group(&self) -> &Arc<Group> {
+    pub(crate) fn group(&self) -> &Arc<Group> {
         self.adapter.group_of(&self.namespace)
     }
 

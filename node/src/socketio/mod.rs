@@ -76,15 +76,16 @@ pub(crate) use broadcast::Class;
 pub use broadcast::{Broadcast, Unlogged};
 #[doc(hidden)]
 pub use client::{Clients, Door};
+pub(crate) use event_context::has_numeric_name;
 pub use extensions::Extensions;
 pub use follow::{Follow, FollowOptions, Followed, What};
 #[doc(hidden)]
 pub use gate::Gate;
-pub(crate) use handler::ServedBy;
 pub use handler::{
     Admission, ConnectRequest, Decision, Event, ExpiredSession, Handler, Known, Recovery,
     Rejection, RoomSet, SharedHandler, Unadmitted,
 };
+pub(crate) use handler::{CONNECTING, ChannelOptions, ServedBy};
 pub use io::Io;
 pub use namespace::{
     Call, Connect, ConnectHandler, ConnectNext, DisconnectHandler, EventHandler, EventNext,

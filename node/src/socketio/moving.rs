@@ -162,7 +162,7 @@ impl Connecting {
         let connection = ConnectionState::of(&std::mem::take(&mut socket.auth), token);
         if !socket.backend.is_empty() {
             connection.extensions.insert(ServedBy {
-                backend: std::mem::take(&mut socket.backend).into(),
+                backend: socket.backend.as_str().into(),
                 admitted: None,
             });
         }
@@ -209,6 +209,7 @@ impl Connecting {
             subscriber: None,
             manual: false,
             rooms: Vec::new(),
+            channel: None,
             allowed: None,
             token: None,
             seen_index: None,
@@ -223,6 +224,7 @@ impl Connecting {
         });
         let opening = Opening::Moved {
             pending_acks: pending_acks.collect(),
+            channel: moved.channel.map(|channel| (moved.backend.into(), channel)),
         };
         let attach = |reply| self.attach_request(&params, pid, None, opening.clone(), reply);
         let deadline = Instant::now() + limits::OPERATION_DEADLINE;
@@ -257,6 +259,7 @@ fn moved_socket(socket: &Socket, frozen: Frozen) -> MovedSocket {
             .as_deref()
             .map(token_to_wire),
         backend: served_by.map_or_else(String::new, |by| by.backend.to_string()),
+        channel: local.channel(),
     }
 }
 
@@ -327,6 +330,15 @@ impl Socket {
             tokio::time::sleep(limits::MOVE_WATCH_STEP).await;
         }
         self.is_superseded()
+    }
+
+    /// Waits, with a timeout, until the replicated state has this socket's disconnect.
+    pub(crate) async fn wait_until_away(&self) {
+        let mut applied = self.group.applied();
+        let away = async { while self.is_undecided() && applied.changed().await.is_ok() {} };
+        tokio::time::timeout(limits::READ_WAIT_DEADLINE, away)
+            .await
+            .ok();
     }
 
     /// Whether the replicated state still has the socket connected here.

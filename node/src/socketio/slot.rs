@@ -22,7 +22,7 @@ use super::catch_panic::catch_panic;
 use super::event_context::{self, EventContext};
 use super::handler::{Event, SharedHandler};
 use super::socket::Socket;
-use crate::adapter::{DisconnectListener, Disconnection};
+use crate::adapter::{Answer, DisconnectListener, Disconnection};
 
 /// The disconnect reason when the server disconnects a socket.
 const KICKED: &str = "server namespace disconnect";
@@ -30,8 +30,19 @@ const KICKED: &str = "server namespace disconnect";
 /// An event or a disconnect that waits for the socket's handler.
 #[derive(Debug)]
 pub(crate) enum Incoming {
-    Event { event: Event, ack: Option<u64> },
-    Disconnected { reason: &'static str },
+    Event {
+        event: Event,
+        ack: Option<u64>,
+        is_numeric: bool,
+    },
+    /// The acknowledgement of a packet from a backend's channel.
+    ChannelAck {
+        id: u64,
+        ack: Answer,
+    },
+    Disconnected {
+        reason: &'static str,
+    },
 }
 
 impl Incoming {
@@ -41,6 +52,9 @@ impl Incoming {
             Self::Event { event, .. } => {
                 let parts = event.args.iter().chain(&event.attachments);
                 event.name.len() + parts.map(Bytes::len).sum::<usize>()
+            }
+            Self::ChannelAck { ack, .. } => {
+                ack.data.len() + ack.attachments.iter().map(Bytes::len).sum::<usize>()
             }
             Self::Disconnected { .. } => 0,
         }
@@ -154,6 +168,7 @@ impl Slot {
             // The handler's setup, such as joining rooms, may be incomplete.
             self.disconnect();
         }
+        socket.local.open_gate();
         self.drain(socket).await;
     }
 
@@ -224,6 +239,7 @@ impl Slot {
     pub(crate) fn disconnect(self: &Arc<Self>) {
         let reason = KICKED;
         if let Some(socket) = self.socket() {
+            socket.local.open_gate();
             let messages = socket.local.parser.disconnect(socket.namespace());
             socket.local.send_now(&Frames::of(messages));
             self.end(Disconnection::ByServer { reason }, reason);
@@ -284,9 +300,14 @@ fn stop(socket: &Socket, how: &Disconnection) {
 
 async fn handle(handler: &SharedHandler, socket: &Socket, incoming: Incoming) {
     match incoming {
-        Incoming::Event { event, ack } => {
+        Incoming::Event {
+            event,
+            ack,
+            is_numeric,
+        } => {
             let ack = ack.map(|id| Ack::new(Arc::clone(&socket.local), id));
-            let context = EventContext::new(&socket.local, &event.name);
+            let mut context = EventContext::new(&socket.local, &event.name);
+            context.is_numeric = is_numeric;
             if socket.is_renewed_by(&event) {
                 // Boxed, so that this rare and large future does not enlarge that of every event.
                 let renewing = Box::pin(socket.renew(handler, &event, ack));
@@ -296,6 +317,7 @@ async fn handle(handler: &SharedHandler, socket: &Socket, incoming: Incoming) {
                 panicked("event", event_context::scope(context, handling)).await;
             }
         }
+        Incoming::ChannelAck { id, ack } => handler.on_channel_ack(socket, id, ack).await,
         Incoming::Disconnected { reason } => {
             panicked("disconnect", handler.on_disconnect(socket, reason)).await;
         }

@@ -353,19 +353,33 @@ impl Socket {
         offset(self.group.epoch(), self.local.delivered())
     }
 
-    /// Waits, with a timeout, until this node has fanned out the log up to `offset`.
+    /// Whether this node has fanned out the log up to `offset`, or has another log.
+    pub(crate) fn has_fanned_out(&self, offset: Offset) -> bool {
+        self.group.fanned_out() >= Position::new(offset.index, offset.op)
+            || offset.epoch != self.group.epoch()
+    }
+
+    /// Waits, with a timeout, until [`Self::has_fanned_out`] holds.
     pub(crate) async fn wait_for_fanout(&self, offset: Offset) {
-        let position = Position::new(offset.index, offset.op);
-        let is_same_log = offset.epoch == self.group.epoch();
-        let passed = async {
-            while is_same_log && self.group.fanned_out() < position {
-                sleep(limits::ORDER_STEP).await;
+        let passed = self
+            .group
+            .wait_for_fanout(Position::new(offset.index, offset.op));
+        if !self.has_fanned_out(offset)
+            && timeout(limits::READ_WAIT_DEADLINE, passed).await.is_err()
+        {
+            tracing::debug!(%offset, "timed out waiting for the offset that a packet must follow");
+        }
+    }
+
+    /// Makes the client reconnect after the events that it has sent so far were handled.
+    pub(crate) async fn reconnect_when_idle(self) {
+        let idle = async {
+            while self.slot.upgrade().is_some_and(|slot| !slot.is_idle()) {
+                sleep(limits::PARTING_STEP).await;
             }
         };
-        if timeout(limits::READ_WAIT_DEADLINE, passed).await.is_err() {
-            tracing::debug!(%offset,
-                "timed out waiting for the offset that an acknowledgement must follow");
-        }
+        timeout(limits::CHANNEL_FLUSH_DEADLINE, idle).await.ok();
+        self.local.reconnect_after_backlog().await;
     }
 
     /// Ends this socket's session permanently, so that it cannot be recovered. The client may

@@ -153,6 +153,7 @@ async fn questions_and_operations_of_the_server_are_answered_by_number() {
     client.send(r#"42/a,["go"]"#).await;
     let (call, _) = program.event().await;
     let ask = What::Ask(Ask {
+        numeric_name: false,
         target: None,
         event: Some(event("how?", "")),
         timeout_ms: 10_000,

@@ -106,6 +106,7 @@ async fn nobody_gets_in_while_the_program_that_admits_is_away() {
             ..Registration::default()
         }],
         window: 0,
+        ..Hello::default()
     };
     let barkeeper = Program::dial(node.server.api_addr(), hello).await;
     drop(admitting);
@@ -154,6 +155,7 @@ async fn events_that_no_backend_wants_are_the_built_in_handlers_or_unknown() {
         name: "picky".to_owned(),
         namespaces: vec![registration("/lab-1"), registration("/other")],
         window: 0,
+        ..Hello::default()
     };
     let mut program = Program::dial(node.server.api_addr(), hello).await;
     let mut client = node.client().await;

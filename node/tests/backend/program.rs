@@ -35,6 +35,7 @@ impl Program {
             name: "test".to_owned(),
             namespaces: namespaces.iter().map(registration).collect(),
             window: 0,
+            ..Hello::default()
         }
     }
 
@@ -142,6 +143,7 @@ impl Program {
 
     pub(crate) async fn accept(&self, call: u64, identity: &str) {
         let accept = Accept {
+            room_prefix: String::new(),
             identity: Some(identity.to_owned()),
             data: r#"{"hat":"red"}"#.to_owned(),
             recovery: 0,
@@ -246,6 +248,7 @@ pub(crate) fn emit(room: Option<&str>, name: &str, args: &str) -> What {
         except: Vec::new(),
     };
     What::Emit(Emit {
+        numeric_name: false,
         target: room.map(target),
         event: Some(event(name, args)),
         class: 0,

@@ -19,6 +19,7 @@ async fn backends_of_a_namespace_tell_each_other_and_answer() {
     let mut asking = programs.remove(0);
     for (number, with_ack) in [(1, false), (2, true)] {
         let what = What::Tell(Tell {
+            key: String::new(),
             event: Some(event("how?", "[1]")),
             with_ack,
             timeout_ms: 10_000,
@@ -68,7 +69,10 @@ async fn many_operations_in_one_message_are_done_in_their_order() {
     };
     let operations = (1..=50).map(operation).collect();
     program
-        .say(from_backend::Message::Operations(Operations { operations }))
+        .say(from_backend::Message::Operations(Operations {
+            retry: false,
+            operations,
+        }))
         .await;
     for number in 1..=50 {
         let text = client.text().await;

@@ -502,6 +502,34 @@ pub const BACKEND_MEMBERS_EVERY: Duration = Duration::from_secs(1);
 pub const BACKEND_DRAIN_DEADLINE: Duration = Duration::from_secs(5);
 /// Sockets that are rebound concurrently after a backend has disconnected.
 pub const BACKEND_REBINDS_MAX: usize = 64;
+/// Names and patterns that one backend with channels may serve. A longer list is rejected.
+pub const BACKEND_NAMESPACES_MAX: usize = 65_536;
+/// Bytes of the registrations of all backends on one node, which are announced in one message. A
+/// registration that exceeds this is rejected.
+pub const BACKEND_LIST_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// How long the sockets of a broken stream wait for their process before another one gets them.
+pub const BACKEND_RETURN_GRACE: Duration = Duration::from_secs(2);
+/// The longest wait of a backend with channels for the acknowledgements of a broadcast.
+pub const BACKEND_ACK_WAIT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+/// How long changes of channels are collected for one report.
+pub const CHANNEL_REPORT_DELAY: Duration = Duration::from_millis(10);
+/// How long packets wait for a congested tunnel. They are then dropped, and the backend repeats
+/// them.
+pub const CHANNEL_ROUTE_DEADLINE: Duration = Duration::from_millis(250);
+/// Packets that wait in memory for one slow client. At the limit, its transport is closed.
+pub const CHANNEL_PACKETS_HELD_MAX: usize = 256 * 1024;
+/// Bytes of these packets, and of a single packet.
+pub const CHANNEL_BYTES_HELD_MAX: usize = 64 * 1024 * 1024;
+/// Bytes of these packets for all clients of a node. The client that exceeds it is disconnected.
+pub const CHANNEL_BYTES_HELD_PER_NODE_MAX: usize = 256 * 1024 * 1024;
+/// Logged events that wait in memory between these packets. Further ones are read from the log.
+pub const CHANNEL_EVENTS_HELD_MAX: usize = 8192;
+/// Bytes of these events.
+pub const CHANNEL_EVENT_BYTES_HELD_MAX: usize = 4 * 1024 * 1024;
+/// How long a backend's disconnect waits for the client to read the packets before it.
+pub const CHANNEL_FLUSH_DEADLINE: Duration = Duration::from_secs(10);
+/// How long a client that was asked to reconnect may stay. Its connection is then drained.
+pub const RECONNECT_DEADLINE: Duration = Duration::from_secs(2);
 
 const _: () = assert!(
     API_STREAM_WINDOW_BYTES / BACKEND_FRAME_BYTES_MIN * (256 - BACKEND_FRAME_BYTES_MIN)

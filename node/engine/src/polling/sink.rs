@@ -184,11 +184,18 @@ impl FrameSink for PollingSink {
             // Send CLOSE in its own payload, after the last events. A client that receives both
             // together delivers those events and then recovers from an offset before them.
             _ => {
+                let is_late = reason == CloseReason::Violation
+                    && futures_util::poll!(std::pin::pin!(self.ready())).is_pending();
                 self.ready().await;
                 if let Some(websocket) = &mut self.websocket {
                     return websocket.close(reason, client).await;
                 }
-                self.end_with(Ok(CLOSE));
+                // The Node.js server puts NOOP first if the GET arrives after the violation.
+                self.end_with(Ok(if is_late {
+                    Bytes::from_static(b"6\x1e1")
+                } else {
+                    CLOSE
+                }));
             }
         }
         Ok(())
@@ -206,10 +213,7 @@ impl FrameSink for PollingSink {
     }
 }
 
-/// Whether the client violated the protocol, in which case it gets no time to fetch more packets.
+/// Whether the client violated Engine.IO, in which case it gets no time to fetch more packets.
 const fn is_protocol_violation(reason: CloseReason) -> bool {
-    matches!(
-        reason,
-        CloseReason::ParseError | CloseReason::Violation | CloseReason::TooLarge
-    )
+    matches!(reason, CloseReason::ParseError | CloseReason::TooLarge)
 }

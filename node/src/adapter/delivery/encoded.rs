@@ -13,7 +13,7 @@ use roomcast_state::Event;
 #[derive(Debug)]
 pub(crate) struct Encoded<'a> {
     event: &'a Event,
-    epoch: u64,
+    pub(super) epoch: u64,
     parser: Parser,
     stamped: Option<Arc<Frames>>,
     plain: Option<Arc<Frames>>,

@@ -17,14 +17,14 @@ use roomcast_core::ids::{GroupId, Incarnation, Position, SocketId};
 use roomcast_engine::{CloseReason, WriteScope};
 use roomcast_proto::socketio::Parser;
 use roomcast_state::{Effect, Event, OpResult};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::coop::consume_budget;
 
 use super::encoded::{Encoded, offset};
 use super::index::Index;
 use super::recent_requests::RecentRequests;
 use super::replica::{Applied, Replica};
-use super::socket::{CatchUps, LocalSocket};
+use super::socket::{CatchUps, LocalSocket, PACKET_REQUEST};
 use super::unlogged::{Stamped, UnloggedClass};
 use crate::adapter::log::completion::{Completion, Failure, Outcome};
 use crate::adapter::log::lease::Lease;
@@ -67,12 +67,31 @@ pub(crate) trait SocketHooks: CatchUps {
 
 /// The fan-out's position, shared with the catch-up tasks.
 #[derive(Debug, Default)]
-pub(crate) struct Progress(Mutex<Position>);
+pub(crate) struct Progress {
+    position: Mutex<Position>,
+    advanced: Notify,
+}
 
 impl Progress {
     /// Everything up to here has been fanned out.
     pub(crate) fn position(&self) -> Position {
-        *self.0.lock()
+        *self.position.lock()
+    }
+
+    /// Waits until everything up to `position` has been fanned out.
+    pub(crate) async fn reached(&self, position: Position) {
+        loop {
+            let advanced = self.advanced.notified();
+            if self.position() >= position {
+                return;
+            }
+            advanced.await;
+        }
+    }
+
+    fn set(&self, position: Position) {
+        *self.position.lock() = position;
+        self.advanced.notify_waiters();
     }
 }
 
@@ -176,7 +195,7 @@ impl<S: SocketHooks> Fanout<S> {
                 }
                 self.latency.end();
                 self.arriving.clear();
-                *self.progress.0.lock() = Position::new(index, u32::MAX);
+                self.progress.set(Position::new(index, u32::MAX));
             }
             Applied::Restored => {
                 // The snapshot skipped events and the outcomes of pending operations. End this
@@ -192,7 +211,7 @@ impl<S: SocketHooks> Fanout<S> {
                     sockets().iter().any(|it| !it.is_live())
                 );
                 self.end_incarnation(incarnation, Failure::UnknownOutcome, CloseReason::NoQuorum);
-                *self.progress.0.lock() = self.replica.view().position();
+                self.progress.set(self.replica.view().position());
             }
         }
     }
@@ -349,6 +368,10 @@ impl<S: SocketHooks> Fanout<S> {
 /// Delivers a logged event to a socket. An ack request gets the socket's next ack id.
 fn deliver_to(socket: &Arc<LocalSocket>, event: &Event, encoded: &mut Encoded<'_>) -> bool {
     let request = event.request.as_ref().map(|request| request.number);
+    if request == Some(PACKET_REQUEST) {
+        socket.accept_logged(event, encoded.epoch);
+        return false;
+    }
     socket.deliver(event.position, request, |ack_id| match ack_id {
         Some(ack_id) => encoded.ack_request(ack_id),
         None => encoded.frames(socket.recoverable),

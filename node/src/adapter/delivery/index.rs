@@ -94,6 +94,7 @@ impl Index {
         let Some(namespace) = self.namespaces.get_mut(&entry.socket.namespace) else {
             return;
         };
+        entry.socket.rooms_changed();
         for room in rooms {
             if *room == entry.socket.id_text || entry.rooms.contains(room) {
                 continue;
@@ -108,6 +109,7 @@ impl Index {
         let Some(entry) = self.sockets.get_mut(&id) else {
             return;
         };
+        entry.socket.rooms_changed();
         entry.rooms.retain(|room| !rooms.contains(room));
         if let Some(namespace) = self.namespaces.get_mut(&entry.socket.namespace) {
             for room in rooms {

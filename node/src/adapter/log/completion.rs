@@ -8,6 +8,7 @@ use std::sync::Arc;
 use roomcast_core::ids::{Pid, SocketId};
 use roomcast_engine::SessionHandle;
 use roomcast_proto::offset::Offset;
+use roomcast_proto::peer::MovedChannel;
 use roomcast_state::{Refusal, ResumeRefusal};
 use tokio::sync::oneshot;
 
@@ -95,11 +96,15 @@ pub(crate) enum Opening {
     Connect {
         /// Why the resume was rejected.
         resume_rejection: Option<ResumeRefusal>,
+        /// Whether CONNECT waits until the socket's backend knows the socket.
+        is_gated: bool,
     },
     /// The connection moved here. The client already received CONNECT from the previous node.
     Moved {
         /// The ack requests that the client has not acknowledged, oldest first.
         pending_acks: Vec<PendingAck>,
+        /// The socket's channel, with the instance name of its backend.
+        channel: Option<(Arc<str>, MovedChannel)>,
     },
 }
 

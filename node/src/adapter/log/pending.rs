@@ -177,6 +177,7 @@ mod tests {
             pid: Pid([1; 16]),
             id: None,
             opening: Opening::Connect {
+                is_gated: false,
                 resume_rejection: None,
             },
             reply,

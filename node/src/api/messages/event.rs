@@ -73,7 +73,7 @@ pub(crate) fn handled_event_of(event: Event) -> api::Event {
 }
 
 /// Converts already validated JSON to text for an API client.
-pub(super) fn text(json: &Bytes) -> String {
+pub(crate) fn text(json: &Bytes) -> String {
     plain::without_undefined(&String::from_utf8_lossy(json)).into_owned()
 }
 

@@ -1,6 +1,8 @@
 //! Paginated reads from this node's replica.
 
+use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
+use roomcast_proto::api::fetch_sockets_response::Location;
 use roomcast_proto::api::{
     FetchSocketsRequest, FetchSocketsResponse, HistoryRequest, HistoryResponse, MembersRequest,
     MembersResponse, RoomsRequest, RoomsResponse, history_request::From, history_response::Logged,
@@ -27,7 +29,16 @@ impl Operations {
         let limit = messages::limit(request.limit, limits::SOCKETS_PAGE_MAX)?;
         let sockets = io.publish(target);
         let (sockets, next) = sockets.search_page(&request.search, after, limit);
+        let view = io.group().view();
+        let locations = sockets.iter().map(|socket| {
+            let session = SocketId::parse(&socket.id).and_then(|id| view.session_by_id(&id));
+            session.map_or_else(Location::default, |session| Location {
+                node_id: view.node_of(session).unwrap_or_default(),
+                connection: session.generation,
+            })
+        });
         Ok(FetchSocketsResponse {
+            locations: locations.collect(),
             sockets: sockets.into_iter().map(messages::remote_socket).collect(),
             next: next.map_or_else(String::new, |id| id.to_string()),
         })

@@ -17,6 +17,7 @@ fn backend(id: &str, namespaces: &[&str]) -> Arc<Backend> {
         name: id.to_owned(),
         namespaces: namespaces.iter().map(registration).collect(),
         window: 0,
+        ..Hello::default()
     };
     let description = Description::read(hello).unwrap();
     let transport = Transport::Remote(Tunnel::new(1, id.to_owned()));
@@ -147,6 +148,7 @@ fn whoever_wants_to_decide_about_connects_does() {
         name: "admits".to_owned(),
         namespaces: vec![registration],
         window: 0,
+        ..Hello::default()
     };
     let transport = Transport::Remote(Tunnel::new(1, "anew".to_owned()));
     let description = Description::read(hello).unwrap();

@@ -36,6 +36,7 @@ impl Handler for Quiet {
 fn ann(issued_s: u64, id: &str) -> ConnectParams {
     let id = id.to_owned();
     ConnectParams {
+        channel: None,
         seen_index: None,
         seen_session: None,
         identity: Some("ann".to_owned()),

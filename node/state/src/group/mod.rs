@@ -70,6 +70,13 @@ pub const LEVEL_OF_BACKENDS: u32 = 4;
 /// at which an event never counts as dropped for a subscriber that has it pinned.
 const LEVEL_OF_SAFE_RESUMES: u32 = 5;
 
+/// The feature level for backends' channels, and for the server's long lists of target rooms.
+pub const LEVEL_OF_CHANNELS: u32 = 5;
+
+/// The most target and excluded rooms that the server may name from [`LEVEL_OF_CHANNELS`] on. Part
+/// of the format.
+pub const SERVER_TARGETS_MAX: usize = 16_384;
+
 /// The maximum log time (146,000 years), chosen so that adding a window cannot overflow.
 const LOG_TIME_MAX_US: u64 = 1 << 62;
 

@@ -9,7 +9,7 @@ use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command;
 
 use super::sessions::{Ending, bytes16};
-use super::{GroupState, LEVEL_OF_RIGHTS, OpContext};
+use super::{GroupState, LEVEL_OF_CHANNELS, LEVEL_OF_RIGHTS, OpContext, SERVER_TARGETS_MAX};
 use crate::effect::{AckRequest, Effect, Event, OpResult, Refusal};
 use crate::idempotency::{KeyName, KeyRecord, KeyScope, body_digest};
 use crate::namespace::{EventMeta, Namespace};
@@ -292,10 +292,21 @@ impl GroupState {
         self.check_names(&publish.except)?;
         let key_bytes = publish.key.as_ref().map_or(0, String::len);
         let names = publish.rooms.len() + publish.except.len();
-        if key_bytes > KEY_BYTES_MAX || names > TARGETS_MAX {
+        let names_max = match publish.socket {
+            Some(_) => TARGETS_MAX,
+            None => self.server_targets_max(),
+        };
+        if key_bytes > KEY_BYTES_MAX || names > names_max {
             return Err(Refusal::Limit);
         }
         Ok(())
+    }
+
+    fn server_targets_max(&self) -> usize {
+        match self.feature_level >= LEVEL_OF_CHANNELS {
+            true => SERVER_TARGETS_MAX,
+            false => TARGETS_MAX,
+        }
     }
 
     /// Checks that the publisher is the server or an owned socket of the namespace, and returns the
@@ -429,7 +440,7 @@ impl GroupState {
         }
         for names in [&selector.rooms[..], &selector.except, rooms] {
             self.check_names(names)?;
-            if names.len() > TARGETS_MAX {
+            if names.len() > self.server_targets_max() {
                 return Err(Refusal::Limit);
             }
         }

@@ -82,12 +82,25 @@ impl<S: SocketHooks> Fanout<S> {
         rooms: Vec<Arc<str>>,
         start: Option<Position>,
     ) {
+        let is_gated = matches!(attach.opening, Opening::Connect { is_gated: true, .. });
         match &attach.opening {
-            Opening::Connect { resume_rejection } => {
+            Opening::Connect {
+                resume_rejection, ..
+            } => {
                 let resume = (start, *resume_rejection);
-                socket.send_now(&connect_frames(&socket, resume, self.replica.epoch()));
+                let connect = connect_frames(&socket, resume, self.replica.epoch());
+                match is_gated {
+                    true => socket.gate(connect),
+                    false => socket.send_now(&connect),
+                }
             }
-            Opening::Moved { pending_acks } => {
+            Opening::Moved {
+                pending_acks,
+                channel,
+            } => {
+                if let Some((instance, counters)) = channel {
+                    socket.adopt_channel(Arc::clone(instance), *counters);
+                }
                 socket.forget_receipt();
                 socket.adopt_ack_requests(pending_acks);
                 for event in self.recent_requests.after(socket.delivered(), socket.id) {
@@ -108,7 +121,7 @@ impl<S: SocketHooks> Fanout<S> {
             self.sockets.abandoned(&socket);
             return;
         }
-        if let Some(start) = start {
+        if let (Some(start), false) = (start, is_gated) {
             self.sockets.catch_up(socket, start);
         }
     }

@@ -85,6 +85,7 @@ fn connecting_as(
         pid: Pid([n; 16]),
         id: Some(id(n)),
         opening: Opening::Connect {
+            is_gated: false,
             resume_rejection: None,
         },
         reply,

@@ -10,6 +10,9 @@ use super::local::LocalSocket;
 /// Clients in Java, C++, .NET and Rust read an ack id as a signed 32-bit integer.
 const ACK_ID_MAX: u32 = i32::MAX as u32;
 
+/// On a socket with a channel, this bit is set in the node's ack ids and clear in the backend's.
+const NODE_ID_BIT: u32 = 1 << 30;
+
 /// Each log entry reserves this many bits of ack ids.
 const ENTRY_IDS_BITS: u32 = 8;
 
@@ -28,6 +31,8 @@ pub(super) struct OpenAckRequests {
     /// Oldest first. At the limit, the oldest request is dropped and counts as unacknowledged.
     open: VecDeque<PendingAck>,
     next_ack_id: u32,
+    /// The bits that are set in every id.
+    id_bits: u32,
     /// The log position of the last ack request given to this socket.
     pub(super) last: Position,
 }
@@ -37,13 +42,14 @@ impl OpenAckRequests {
         Self {
             open: VecDeque::new(),
             next_ack_id: 0,
+            id_bits: 0,
             last: Position::ZERO,
         }
     }
 
     /// Records an ack request and returns its ack id.
     pub(super) fn register(&mut self, position: Position, request: u64) -> u32 {
-        let id = self.next_ack_id;
+        let id = self.next_ack_id | self.id_bits;
         self.next_ack_id = (id + 1) & ACK_ID_MAX;
         self.last = position;
         self.push(PendingAck {
@@ -51,6 +57,11 @@ impl OpenAckRequests {
             request,
         });
         id
+    }
+
+    /// Leaves the lower half of the ids to the socket's backend.
+    pub(super) fn share_ids(&mut self) {
+        self.id_bits = NODE_ID_BIT;
     }
 
     fn push(&mut self, pending: PendingAck) {

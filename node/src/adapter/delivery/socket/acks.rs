@@ -136,7 +136,7 @@ impl LocalSocket {
         if let Mode::CatchingUp(backlog) = &mut delivery.mode
             && self.reserve(&mut delivery.quota, &frames)
         {
-            backlog.early.push(position, frames);
+            backlog.early.push(position, frames, None);
         }
     }
 

@@ -9,6 +9,7 @@ use roomcast_engine::Frames;
 
 use super::ack_requests::{OpenAckRequests, PendingAck};
 use super::acks::Operations;
+use super::channel::Channel;
 use super::quota::Quota;
 use super::receipt::Receipt;
 use super::reorder_buffer::ReorderBuffer;
@@ -49,6 +50,8 @@ pub(super) struct Delivery {
     pub(super) operations: Operations,
     /// Limits the ack requests and acknowledgements in `operations` and in the [`Backlog`].
     pub(super) quota: Quota,
+    /// The channel of the socket's backend, if that backend uses channels.
+    pub(super) channel: Option<Box<Channel>>,
 }
 
 /// Which task puts events into a socket's outbox.
@@ -96,6 +99,7 @@ impl Delivery {
             acks_due: 0,
             operations: Operations::default(),
             quota: HELD,
+            channel: None,
         }
     }
 
@@ -115,7 +119,11 @@ impl Delivery {
             Mode::CatchingUp(_) => self.ack_requests.last <= self.delivered,
             Mode::Live | Mode::Closed => true,
         };
-        self.operations.are_completed() && self.acks_due == 0 && self.quota.is_unused() && is_passed
+        self.operations.are_completed()
+            && self.acks_due == 0
+            && self.quota.is_unused()
+            && is_passed
+            && self.channel.as_deref().is_none_or(Channel::is_quiet)
     }
 
     /// Stops delivery and drops all buffered frames.

@@ -5,8 +5,12 @@
 use std::fmt;
 use std::sync::{Arc, Weak};
 
-use roomcast_engine::Frames;
+use roomcast_core::ids::Position;
+use roomcast_core::limits;
+use roomcast_engine::{CloseReason, Frames, PushError};
+use tokio::time::timeout;
 
+use super::delivery::{Backlog, Mode};
 use super::local::LocalSocket;
 
 /// Receives a socket's server-side disconnect. Implemented by the Socket.IO layer.
@@ -45,16 +49,78 @@ impl LocalSocket {
 
     /// Disconnects the socket. DISCONNECT is the last packet that its client receives.
     pub(crate) fn kick(self: &Arc<Self>, close: bool) {
-        self.send_now(&Frames::of(self.parser.disconnect(&self.namespace)));
-        self.stop();
+        self.open_gate();
+        let disconnect = Frames::of(self.parser.disconnect(&self.namespace));
+        match self.stop_with_backlog(&disconnect) {
+            Some(backlog) => drop(tokio::spawn(Arc::clone(self).flush(backlog, close))),
+            None => {
+                self.send_now(&disconnect);
+                self.stop();
+                self.notify_kicked(close);
+            }
+        }
+    }
+
+    /// Stops a socket with a channel whose client has yet to receive frames, and returns them. They
+    /// end with `last`.
+    fn stop_with_backlog(&self, last: &Arc<Frames>) -> Option<Box<Backlog>> {
+        let delivery = &mut *self.delivery.lock();
+        delivery.channel.as_ref()?;
+        if delivery.is_live() && self.session.try_push(last) == Err(PushError::Full) {
+            delivery.mode = Mode::catching_up(delivery.delivered);
+        }
+        let mode = std::mem::replace(&mut delivery.mode, Mode::Closed);
+        delivery.close();
+        self.stopped.notify_waiters();
+        let Mode::CatchingUp(mut backlog) = mode else {
+            return None;
+        };
+        backlog.early.push(Position::MAX, Arc::clone(last), None);
+        Some(backlog)
+    }
+
+    /// Sends the backlog at the client's pace. The client's events are ignored meanwhile.
+    async fn flush(self: Arc<Self>, mut backlog: Box<Backlog>, close: bool) {
+        let listener = self.notify_kicked(false);
+        let flushed = async {
+            for frames in &backlog.acks {
+                self.push_when_possible(frames).await;
+            }
+            while let Some(early) = backlog.early.front() {
+                self.push_when_possible(&early.frames).await;
+                backlog.early.pop();
+            }
+        };
+        if timeout(limits::CHANNEL_FLUSH_DEADLINE, flushed)
+            .await
+            .is_err()
+        {
+            self.session.close(CloseReason::SlowConsumer);
+        } else if close {
+            match listener {
+                Some(listener) => listener.kicked(true),
+                None => self.session.close(CloseReason::ServerClosed),
+            }
+        }
+    }
+
+    async fn push_when_possible(&self, frames: &Arc<Frames>) {
+        while self.session.try_push(frames) == Err(PushError::Full)
+            && self.session.space(frames.len()).await.is_ok()
+        {}
+    }
+
+    /// Notifies the listener, and returns it.
+    fn notify_kicked(&self, close: bool) -> Option<Arc<dyn DisconnectListener>> {
         let before = {
             let mut disconnect = self.disconnect.lock();
             std::mem::replace(&mut *disconnect, DisconnectState::Kicked { close })
         };
-        if let DisconnectState::Watched(listener) = before
-            && let Some(listener) = listener.upgrade()
-        {
-            listener.kicked(close);
-        }
+        let DisconnectState::Watched(listener) = before else {
+            return None;
+        };
+        let listener = listener.upgrade()?;
+        Arc::clone(&listener).kicked(close);
+        Some(listener)
     }
 }

@@ -186,6 +186,7 @@ impl LocalSocket {
         let start = delivery.delivered.max(self.catch_ups.fanned_out());
         delivery.delivered = start;
         delivery.mode = Mode::catching_up(start);
+        delivery.hold_events_between_packets();
         self.catch_ups.catch_up(Arc::clone(self), start);
     }
 

@@ -7,6 +7,8 @@
 //! - `reorder_buffer`: frames that wait for the replay.
 //! - `acks`: acknowledgements to the client.
 //! - `ack_requests`: events that the client has yet to acknowledge.
+//! - `channel`: the state of a backend's channel to the socket.
+//! - `packets`: delivers the packets of that channel.
 //! - `disconnect`: server-side disconnects.
 //! - `receipt`: which events have reached the client.
 //!
@@ -31,6 +33,9 @@ mod reorder_buffer;
 mod ack_requests;
 mod acks;
 
+mod channel;
+mod packets;
+
 mod disconnect;
 pub(in crate::adapter) mod receipt;
 
@@ -38,8 +43,10 @@ pub(in crate::adapter) mod receipt;
 mod tests;
 
 pub(crate) use ack_requests::PendingAck;
+pub(crate) use channel::ChangedChannels;
 pub(crate) use delivery::Frozen;
 pub(crate) use disconnect::DisconnectListener;
 pub use local::LocalSocket;
 pub(crate) use local::{CatchUps, SocketInfo};
+pub(crate) use packets::PACKET_REQUEST;
 pub(crate) use replay::{Advanced, Interrupted};

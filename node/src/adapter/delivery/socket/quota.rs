@@ -34,6 +34,11 @@ impl Quota {
         true
     }
 
+    /// Replaces the limits, and keeps the usage.
+    pub(super) fn resize(&mut self, frames_max: usize, bytes_max: usize) {
+        (self.frames_max, self.bytes_max) = (frames_max, bytes_max);
+    }
+
     /// Releases the space of one message.
     pub(super) fn release(&mut self, frames: &Frames) {
         self.frames -= 1;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use roomcast_core::ids::Position;
 use roomcast_engine::Frames;
+use tokio::sync::SemaphorePermit;
 
 use super::quota::Quota;
 
@@ -17,6 +18,8 @@ pub(super) struct BufferedFrames {
     pub(super) frames: Arc<Frames>,
     /// True for events; false for ack requests and acknowledgements, which replays omit.
     pub(super) is_replayable: bool,
+    /// For a channel's packet, its share of the node's memory limit.
+    _memory: Option<SemaphorePermit<'static>>,
 }
 
 /// Frames that are ahead of the replay, in log order.
@@ -63,16 +66,23 @@ impl ReorderBuffer {
             position,
             frames,
             is_replayable: true,
+            _memory: None,
         });
         true
     }
 
-    /// Buffers an ack request or an acknowledgement. The caller enforces their limit.
-    pub(super) fn push(&mut self, position: Position, frames: Arc<Frames>) {
+    /// Buffers an ack request, an acknowledgement or a packet. The caller enforces their limit.
+    pub(super) fn push(
+        &mut self,
+        position: Position,
+        frames: Arc<Frames>,
+        memory: Option<SemaphorePermit<'static>>,
+    ) {
         self.queue.push_back(BufferedFrames {
             position,
             frames,
             is_replayable: false,
+            _memory: memory,
         });
     }
 

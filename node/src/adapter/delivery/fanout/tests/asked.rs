@@ -21,6 +21,7 @@ fn a_socket_that_moved_here_is_asked_what_it_was_asked_on_its_way() {
     let (session, mut attached) = connecting_as(&fanout, 1, |attach| {
         let (id, request) = (7, 90);
         attach.opening = Opening::Moved {
+            channel: None,
             pending_acks: vec![PendingAck { id, request }],
         };
     });

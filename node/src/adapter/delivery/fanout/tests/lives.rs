@@ -139,6 +139,7 @@ impl World {
             pid,
             id,
             opening: Opening::Connect {
+                is_gated: false,
                 resume_rejection: None,
             },
             reply,

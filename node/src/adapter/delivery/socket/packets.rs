@@ -1,0 +1,167 @@
+//! Delivers the packets of a backend's channel to the client, once and in order.
+//!
+//! A packet can arrive directly, through the Raft log, or both. The first copy counts.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message as _;
+use roomcast_base::metrics;
+use roomcast_core::ids::Position;
+use roomcast_core::limits;
+use roomcast_engine::{CloseReason, Frames, PushError};
+use roomcast_proto::api::Packet;
+use roomcast_proto::api::packet::Kind;
+use roomcast_proto::offset::Offset;
+use roomcast_proto::socketio::{Outgoing, args};
+use roomcast_state::Event;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep};
+
+use super::delivery::{Delivery, Mode};
+use super::local::LocalSocket;
+use crate::adapter::delivery::encoded::offset;
+
+/// The request number of a logged event whose attachment is a packet. No node has the ID 0, so no
+/// real request has this number.
+pub(crate) const PACKET_REQUEST: u64 = 0;
+
+/// The approximate memory of a buffered packet, in addition to its bytes.
+const OVERHEAD_BYTES: usize = 192;
+
+/// One permit per byte of the packets that wait for this node's slow clients.
+static HELD_BYTES: Semaphore = Semaphore::const_new(limits::CHANNEL_BYTES_HELD_PER_NODE_MAX);
+
+impl LocalSocket {
+    /// Accepts the packet that a logged event carries, if it is addressed to this socket.
+    pub(crate) fn accept_logged(self: &Arc<Self>, event: &Event, epoch: u64) {
+        let packet = event.attachments.first().cloned().map(Packet::decode);
+        if let Some(Ok(packet)) = packet
+            && packet.socket == *self.id_text
+        {
+            self.accept(packet, event.position, epoch);
+        }
+    }
+
+    /// Accepts a packet if it is the channel's next one. The client receives it after the events
+    /// before `position`, and before later ones.
+    pub(crate) fn accept(self: &Arc<Self>, mut packet: Packet, position: Position, epoch: u64) {
+        self.open_gate();
+        let delivery = &mut *self.delivery.lock();
+        let (Mode::Live | Mode::CatchingUp(_), Some(channel)) =
+            (&delivery.mode, &mut delivery.channel)
+        else {
+            return;
+        };
+        // A duplicate is reported too, because the backend may have missed the last report.
+        channel.changed(self.id);
+        let counters = &mut channel.counters;
+        if packet.channel != counters.id || packet.sequence != counters.accepted.wrapping_add(1) {
+            return;
+        }
+        counters.accepted = packet.sequence;
+        let kind = packet.kind();
+        if kind == Kind::Fragment || !channel.fragments.is_empty() {
+            if channel.fragments.len() + packet.data.len() > limits::CHANNEL_BYTES_HELD_MAX {
+                return self.close_at_limit();
+            }
+            channel.fragments.extend_from_slice(&packet.data);
+            if kind == Kind::Fragment {
+                return;
+            }
+            packet.data = std::mem::take(&mut channel.fragments).freeze();
+        }
+        channel.acks_due = channel
+            .acks_due
+            .saturating_sub(usize::from(kind == Kind::Ack));
+        match kind {
+            Kind::Close if delivery.is_live() => {
+                self.session.close(CloseReason::ServerClosed);
+            }
+            Kind::Close => drop(tokio::spawn(Arc::clone(self).close_after_backlog())),
+            Kind::Reconnect => drop(tokio::spawn(Arc::clone(self).reconnect_after_backlog())),
+            Kind::VolatileEvent if !delivery.is_live() || !self.session.is_writable() => {
+                metrics::volatile_dropped().increment(1);
+            }
+            _ => match self.encode(packet, offset(epoch, delivery.delivered)) {
+                Some(frames) => self.push_or_hold(delivery, position, frames),
+                None => {
+                    tracing::warn!(socket = %self.id, "closing a connection: its backend sent an invalid packet");
+                    self.session.close(CloseReason::ServerClosed);
+                }
+            },
+        }
+    }
+
+    /// Encodes an event or an acknowledgement. Returns `None` if it is malformed.
+    fn encode(&self, mut packet: Packet, delivered: Offset) -> Option<Arc<Frames>> {
+        let mut attachments: Vec<Bytes> = Vec::new();
+        for length in packet.attachment_lengths.iter().rev() {
+            let start = packet.data.len().checked_sub(*length as usize)?;
+            attachments.push(packet.data.split_off(start));
+        }
+        attachments.reverse();
+        if packet.kind() == Kind::Ack {
+            let data = args::check_array(&packet.data, usize::MAX).ok()?;
+            return Some(Frames::of(self.parser.ack(
+                &self.namespace,
+                packet.ack_id?,
+                &data,
+                &attachments,
+            )));
+        }
+        // A recovering client would take a string in the last argument for an offset.
+        let has_stamp = self.recoverable && packet.ack_id.is_none();
+        Some(Frames::of(self.parser.event(&Outgoing {
+            namespace: &self.namespace,
+            data: &args::check_event(&packet.data, usize::MAX).ok()?,
+            offset: has_stamp.then(|| delivered.to_string()).as_deref(),
+            id: packet.ack_id,
+            attachments: &attachments,
+        })))
+    }
+
+    fn push_or_hold(
+        self: &Arc<Self>,
+        delivery: &mut Delivery,
+        position: Position,
+        frames: Arc<Frames>,
+    ) {
+        if delivery.is_live() {
+            if self.session.try_push(&frames) != Err(PushError::Full) {
+                return;
+            }
+            self.fall_behind(delivery);
+        }
+        let bytes = u32::try_from(frames.len() + OVERHEAD_BYTES).unwrap_or(u32::MAX);
+        match (&mut delivery.mode, HELD_BYTES.try_acquire_many(bytes)) {
+            (Mode::CatchingUp(backlog), Ok(memory)) if delivery.quota.try_acquire(&frames) => {
+                backlog.early.push(position, frames, Some(memory));
+            }
+            _ => self.close_at_limit(),
+        }
+    }
+
+    fn close_at_limit(&self) {
+        metrics::limits_reached("channel_bytes_held").increment(1);
+        self.session.close(CloseReason::SlowConsumer);
+    }
+
+    async fn close_after_backlog(self: Arc<Self>) {
+        self.wait_until_live().await;
+        self.session.close(CloseReason::ServerClosed);
+    }
+
+    /// Makes the client reconnect after its pending frames.
+    pub(crate) async fn reconnect_after_backlog(self: Arc<Self>) {
+        self.wait_until_live().await;
+        self.session.request_reconnect().await;
+    }
+
+    async fn wait_until_live(&self) {
+        let deadline = Instant::now() + limits::CHANNEL_FLUSH_DEADLINE;
+        while !self.is_live() && !self.is_stopped() && Instant::now() < deadline {
+            sleep(limits::PARTING_STEP).await;
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! Carries a local backend's packets to the nodes that hold their sockets.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+use roomcast_base::metrics;
+use roomcast_core::limits;
+use roomcast_proto::api::{Packets, from_backend};
+
+use super::call_table::{Replies, Reply, ReplyKind};
+
+/// The other nodes' tunnels to one backend, by route ID.
+#[derive(Debug, Default)]
+pub(super) struct Routes(Mutex<HashMap<u32, Arc<Route>>>);
+
+#[derive(Debug)]
+struct Route {
+    replies: Replies,
+    /// Set while the node does not read, so that it delays the other nodes' packets only once.
+    is_stalled: AtomicBool,
+}
+
+impl Routes {
+    pub(super) fn insert(&self, id: u32, replies: Replies) {
+        let is_stalled = AtomicBool::new(false);
+        self.0.lock().insert(
+            id,
+            Arc::new(Route {
+                replies,
+                is_stalled,
+            }),
+        );
+    }
+
+    /// Removes a tunnel. Returns false if a newer tunnel has replaced it.
+    pub(super) fn remove(&self, id: u32, replies: &Replies) -> bool {
+        let mut routes = self.0.lock();
+        routes
+            .get(&id)
+            .is_some_and(|route| route.replies.same_channel(replies))
+            && routes.remove(&id).is_some()
+    }
+
+    /// Sends packets, or drops them. The backend repeats every packet that is not confirmed.
+    pub(super) async fn send(&self, packets: Packets) {
+        let Some(route) = self.0.lock().get(&packets.route).cloned() else {
+            return;
+        };
+        let what = ReplyKind::Message(from_backend::Message::Packets(packets));
+        let reply = Reply { call: 0, what };
+        let is_dropped = match route.is_stalled.load(Ordering::Relaxed) {
+            true => route.replies.try_send(reply).is_err(),
+            false => route
+                .replies
+                .send_timeout(reply, limits::CHANNEL_ROUTE_DEADLINE)
+                .await
+                .is_err(),
+        };
+        route.is_stalled.store(is_dropped, Ordering::Relaxed);
+        if is_dropped {
+            metrics::limits_reached("channel_route").increment(1);
+        }
+    }
+}
