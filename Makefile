@@ -69,7 +69,8 @@ endef
 
 .PHONY: help run example quick build test check generate lint verify fix deny unit cluster interop rust-client balancers chart e2e-k8s \
 	guard page page-backend page-console page-polling page-stream picture bench peers flood restarts soak fuzz fuzz-inputs api-fuzz autobahn npm \
-	sim sim-planted sim-check sim-program example-stream examples docs bench-programs release test-programs first-version
+	sim sim-planted sim-check sim-program example-stream examples docs bench-programs release test-programs first-version \
+	differential bench-node release-node
 
 include .ci/release.mk
 
@@ -293,6 +294,15 @@ release:
 peers: $(PEER_NODE)/node_modules
 	@.ci/need "redis-server --version" redis-server
 	$(CARGO) build --release --locked --manifest-path $(PEER_RUST)/Cargo.toml --target-dir $(PEER_RUST)/target
+
+differential: release-node $(NODE_BACKEND)/dist/ready ## Compare @roomcast/backend with Socket.IO in PROGRAMS random applications, from SEED
+	cd $(NODE_BACKEND) && ROOMCAST_BIN=$(RELEASE_BIN) node test/differential.test.mjs
+
+bench-node: release-node $(NODE_BACKEND)/dist/ready ## Measure the latency and CPU time of @roomcast/backend beside plain Socket.IO
+	cd $(NODE_BACKEND) && ROOMCAST_BIN=$(RELEASE_BIN) node test/benchmark.mjs
+
+release-node:
+	$(CARGO) build --release -p roomcast --bin roomcast
 
 flood: release ## Measure how abusive clients affect the others; LIMITS=off disables rate limits
 	ROOMCAST_BIN=$(RELEASE_BIN) $(TARGET)/release/flood

@@ -1,12 +1,14 @@
 import type { Namespace, Server } from "socket.io";
 import type { Adapter, ClusterAdapterOptions } from "socket.io-adapter";
+import { bridged, type BridgeOptions } from "./bridge.js";
 import { NamespaceAdapter } from "./cluster/adapter.js";
 import type { BacklogOptions } from "./cluster/backlog.js";
 import { Hub } from "./cluster/hub.js";
 import { DEFAULT_CHANNEL } from "./cluster/records.js";
+import { Emitter } from "./emitter.js";
 import type { NodesOptions } from "./nodes.js";
 
-export interface AdapterOptions extends NodesOptions, BacklogOptions, ClusterAdapterOptions {
+export interface AdapterOptions extends NodesOptions, BacklogOptions, BridgeOptions, ClusterAdapterOptions {
   /** The Roomcast namespace through which the servers of one application communicate. */
   channel?: string | undefined;
 }
@@ -24,9 +26,10 @@ export function createAdapter(options: AdapterOptions): typeof Adapter {
     hubs.set(server, hub);
     return hub;
   };
-  return class extends NamespaceAdapter {
+  const adapter = class extends NamespaceAdapter {
     constructor(nsp: Namespace) {
       super(nsp, hubOf(nsp.server));
     }
   };
+  return options.bridge ? bridged(adapter, new Emitter({ ...options, channel: false })) : adapter;
 }

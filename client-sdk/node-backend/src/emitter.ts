@@ -26,6 +26,8 @@ type Arguments<Listener> = Listener extends (...args: infer All) => unknown ? Al
  * `useRoomcast` and `createAdapter`. Call `await emitter.close()` before the process exits.
  */
 export class Emitter<Events extends EventsMap = EventsMap> {
+  /** False if only the clients of adapter servers are addressed. */
+  protected readonly reachesNodes: boolean = true;
   private readonly outbox: Outbox;
   private readonly backlog: Backlog;
   private readonly relay: Relay | undefined;
@@ -76,7 +78,7 @@ export class Emitter<Events extends EventsMap = EventsMap> {
       release();
       if (outcome instanceof RoomcastError) report(this.options, naming(outcome, name));
     };
-    this.outbox.push({ publish: { ...this.scope, event }, done });
+    if (this.reachesNodes) this.outbox.push({ publish: { ...this.scope, event }, done });
     this.relay?.send(namespace, () => {
       const flags = this.scope.class === "VOLATILE" ? { volatile: true } : {};
       return { type: MessageType.BROADCAST, data: { packet: { type: 2, data: [name, ...read(event)] }, opts: { ...target, flags } } };
@@ -131,7 +133,7 @@ export class Emitter<Events extends EventsMap = EventsMap> {
 
   /** Applies an operation to the nodes' sockets and to those of adapter servers. */
   private operate(call: Call<{ offset: string }>, message: Message): void {
-    this.outbox.push({ call, done: (outcome) => { if (outcome instanceof RoomcastError) report(this.options, outcome); } });
+    if (this.reachesNodes) this.outbox.push({ call, done: (outcome) => { if (outcome instanceof RoomcastError) report(this.options, outcome); } });
     this.relay?.send(this.scope.namespace, () => message);
   }
 }

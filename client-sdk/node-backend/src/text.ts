@@ -1,7 +1,7 @@
 // The text of Socket.IO's packets, as far as an engine has to look at it: the head and the event's name. The rest
 // passes unread between the application's parser and the node.
 import { Encoder, PacketType } from "socket.io-parser";
-import type { Event, Event__Output } from "./protocol/roomcast/v1/Event.js";
+import type { Event__Output } from "./protocol/roomcast/v1/Event.js";
 
 export const CONNECT = 0, DISCONNECT = 1, EVENT = 2, ACK = 3, CONNECT_ERROR = 4;
 const BINARY_EVENT = 5, BINARY_ACK = 6;
@@ -14,6 +14,16 @@ export interface Packet {
   /** How many binary messages follow, and those that are there. */
   expected: number;
   attachments: Buffer[];
+}
+
+export interface NamedEvent extends Event__Output {
+  /** Set if the name is a JSON number. */
+  numericName?: true;
+}
+
+/** Copies a binary argument, which the application may change before it is sent. */
+export function copyBytes(data: ArrayBuffer | ArrayBufferView): Buffer {
+  return Buffer.from(ArrayBuffer.isView(data) ? new Uint8Array(data.buffer, data.byteOffset, data.byteLength) : new Uint8Array(data));
 }
 
 /** Reads what the default parser has written: `51-/chat,7["name",…]`. */
@@ -41,7 +51,7 @@ export function readPacket(text: string): Packet {
 }
 
 /** The event in an EVENT packet's data, `["name",…]`. */
-export function toEvent({ data, attachments }: Pick<Packet, "data" | "attachments">): Event {
+export function toEvent({ data, attachments }: Pick<Packet, "data" | "attachments">): NamedEvent {
   let end = 1;
   if (data[end] === '"') {
     for (end++; data[end] !== '"'; end++) if (data[end] === "\\") end++;
@@ -50,8 +60,9 @@ export function toEvent({ data, attachments }: Pick<Packet, "data" | "attachment
     while (data[end] !== "," && data[end] !== "]") end++;
   }
   const rest = data.slice(end);
-  const name = String(JSON.parse(data.slice(1, end)));
-  return { name, args: rest === "]" ? "" : `[${rest.slice(1)}`, attachments };
+  const name: unknown = JSON.parse(data.slice(1, end));
+  const event = { name: String(name), args: rest === "]" ? "" : `[${rest.slice(1)}`, attachments };
+  return typeof name === "number" ? { ...event, numericName: true } : event;
 }
 
 /** A packet as the default parser reads it, one engine message each. */
@@ -64,14 +75,15 @@ export function writePacket(
 }
 
 /** The data of an EVENT packet. */
-export function fromEvent({ name, args }: Pick<Event__Output, "name" | "args">): string {
-  return args === "" || args === "[]" ? `[${JSON.stringify(name)}]` : `[${JSON.stringify(name)},${args.slice(1)}`;
+export function fromEvent({ name, args }: Pick<Event__Output, "name" | "args">, isNumeric = false): string {
+  const first = isNumeric ? name : JSON.stringify(name);
+  return args === "" || args === "[]" ? `[${first}]` : `[${first},${args.slice(1)}`;
 }
 
 const encoder = new Encoder();
 
 /** An event's name and arguments, as the default parser writes them. */
-export function encode(data: unknown[]): Event {
+export function encode(data: unknown[]): NamedEvent {
   const [text, ...attachments] = encoder.encode({ type: PacketType.EVENT, nsp: "/", data }) as [string, ...Buffer[]];
-  return toEvent({ data: readPacket(text).data, attachments });
+  return toEvent({ data: readPacket(text).data, attachments: attachments.map(copyBytes) });
 }

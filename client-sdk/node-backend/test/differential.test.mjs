@@ -15,6 +15,13 @@ import { test } from "node:test";
 import { differences } from "./differential/differences.mjs";
 import { search } from "./differential/search.mjs";
 import { select, targets } from "./differential/targets.mjs";
+import { nodes, ports } from "./world.mjs";
+
+if (!nodes.length) {
+  const cluster = await (await import("./own_nodes.mjs")).ownNodes(3);
+  nodes.push(...cluster.nodes);
+  ports.push(...cluster.clients.map((address) => `http://${address}`));
+}
 
 const { TARGET, REPLAY } = process.env;
 const number = (name, fallback) => Number(process.env[name] ?? fallback);

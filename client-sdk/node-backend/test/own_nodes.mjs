@@ -45,7 +45,7 @@ export async function ownNodes(count, flags = [], tokens = undefined) {
   const each = (action) => Promise.all(nodes.map((_, i) => action(i)));
   await each(start);
   return {
-    nodes, processes, start, kill, port: clients[0].split(":")[1],
+    nodes, clients, processes, start, kill, port: clients[0].split(":")[1],
     backup: () => run("backup", "--api", nodes[0], "--to", backup),
     async restore() {
       await each(kill);

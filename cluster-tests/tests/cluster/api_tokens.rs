@@ -87,6 +87,7 @@ async fn serve(
             ..Registration::default()
         }],
         window: 0,
+        ..Hello::default()
     };
     let hello = from_backend::Message::Hello(hello);
     let message = Some(hello);

@@ -6,49 +6,102 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::process::{released_binary, roomcast_binary};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
 /// The deadline of each test file.
-const LIMIT: Duration = Duration::from_secs(180);
+const LIMIT: Duration = Duration::from_secs(400);
 
 /// A cluster whose clients wait for an application.
-async fn cluster() -> Cluster {
-    let spec = ClusterSpec::new(3).flag("--backend-policies", "/*=wait");
-    Cluster::start(&spec).await.unwrap()
+fn spec() -> ClusterSpec {
+    ClusterSpec::new(3).flag("--backend-policies", "/*=wait")
 }
 
-/// Runs a file of the package's tests on this cluster.
-fn node(cluster: &Cluster, flags: &[&str], file: &str) -> Command {
+/// Prepares to run a file of the package's tests. Without a cluster, the file starts its own nodes.
+fn node(cluster: Option<&Cluster>, file: &str) -> Command {
     let package = Path::new(env!("CARGO_MANIFEST_DIR")).join("../client-sdk/node-backend");
     assert!(
         package.join("dist/ready").exists(),
         "the package is not built: `make interop`"
     );
-    let apis: Vec<_> = cluster.apis().iter().map(ToString::to_string).collect();
-    let clients = cluster.clients();
-    let clients: Vec<_> = clients
-        .iter()
-        .map(|addr| format!("http://{addr}"))
-        .collect();
     let mut node = Command::new("node");
-    node.args(flags)
-        .arg(Path::new("test").join(file))
+    node.arg(Path::new("test").join(file))
         .current_dir(package)
-        .env("ROOMCAST_NODES", apis.join(","))
-        .env("ROOMCAST_CLIENTS", clients.join(","))
+        .env("ROOMCAST_BIN", roomcast_binary().unwrap())
         .stdin(Stdio::null())
         .kill_on_drop(true);
+    if let Some(cluster) = cluster {
+        let apis: Vec<_> = cluster.apis().iter().map(ToString::to_string).collect();
+        let clients = cluster.clients().into_iter();
+        let clients: Vec<_> = clients.map(|addr| format!("http://{addr}")).collect();
+        node.env("ROOMCAST_NODES", apis.join(","))
+            .env("ROOMCAST_CLIENTS", clients.join(","));
+    }
     node
 }
 
+async fn succeed(node: &mut Command) {
+    let output = timeout(LIMIT, node.output()).await.unwrap().unwrap();
+    let text = [output.stdout, output.stderr].concat();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&text)
+    );
+}
+
+async fn pass_on(spec: &ClusterSpec, files: &[&str]) {
+    let cluster = Cluster::start(spec).await.unwrap();
+    for file in files {
+        succeed(&mut node(Some(&cluster), file)).await;
+    }
+}
+
 async fn pass(file: &str) {
-    let cluster = cluster().await;
-    let running = node(&cluster, &["--test", "--test-reporter=spec"], file).output();
-    let said = timeout(LIMIT, running).await.unwrap().unwrap();
-    let text = String::from_utf8_lossy(&said.stdout);
-    assert!(said.status.success(), "{text}");
+    pass_on(&spec(), &[file]).await;
+}
+
+#[tokio::test]
+async fn random_applications_behave_as_on_socket_io() {
+    pass_on(&spec().gateways(1), &["differential.test.mjs"]).await;
+}
+
+#[tokio::test]
+async fn channels_survive_broken_streams_and_dead_nodes() {
+    succeed(&mut node(None, "channels.test.mjs")).await;
+}
+
+#[tokio::test]
+async fn deploys_and_crashes_lose_no_client_event() {
+    pass("deploys.test.mjs").await;
+}
+
+#[tokio::test]
+async fn no_limit_and_no_option_is_silent() {
+    pass("limits.test.mjs").await;
+}
+
+#[tokio::test]
+async fn the_adapter_keeps_program_order_and_reaches_the_other_parts() {
+    pass_on(&spec(), &["adapter.test.mjs", "bridge.test.mjs"]).await;
+}
+
+#[tokio::test]
+async fn the_adapter_survives_failures_and_a_restore() {
+    succeed(&mut node(None, "adapter_faults.test.mjs")).await;
+}
+
+#[tokio::test]
+async fn the_package_works_on_released_nodes() {
+    let binary = Some(released_binary().unwrap());
+    let files = [
+        "application.test.mjs",
+        "emitter.test.mjs",
+        "bridge.test.mjs",
+    ];
+    pass_on(&ClusterSpec { binary, ..spec() }, &files).await;
 }
 
 #[tokio::test]
@@ -83,8 +136,8 @@ async fn the_examples_run() {
 
 #[tokio::test]
 async fn the_application_survives_a_killed_node() {
-    let mut cluster = cluster().await;
-    let mut running = node(&cluster, &[], "dying_node.test.mjs")
+    let mut cluster = Cluster::start(&spec()).await.unwrap();
+    let mut running = node(Some(&cluster), "dying_node.test.mjs")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()

@@ -18,7 +18,7 @@ const DEPTH_MAX = 500;
 
 /** Encodes an event. Binary arguments are copied, because the caller may reuse them before the event is sent. */
 export function snapshot(data: unknown[]): Event__Output {
-  const { name = "", args = "", attachments = [] } = encode(data);
+  const { name, args, attachments } = encode(data);
   const copies = (attachments as (ArrayBufferView | ArrayBuffer)[]).map((binary) => Buffer.from(
     ArrayBuffer.isView(binary) ? new Uint8Array(binary.buffer, binary.byteOffset, binary.byteLength) : new Uint8Array(binary)));
   return { name, args, attachments: copies };

@@ -51,7 +51,7 @@ function handleDisconnect(run, socket, client) {
   for (const hook of ["disconnecting", "disconnect"]) {
     socket.on(hook, (reason) => {
       const id = `${hook} ${client.index}.${client.attempt}`;
-      run.record(run.unordered ? id : "handlers", id, reasonOf(reason), run.rooms(socket.rooms));
+      run.record(run.unordered ? id : "handlers", id, reasonOf(reason), run.rooms(socket.rooms, socket.id));
       // Socket.IO selects missed events by a session's last rooms, and not by its rooms at the time of each event.
       const ops = client.plan[hook]?.filter(({ op }) => !run.target.recovery || (op !== "join" && op !== "leave"));
       client.recoverable = run.target.recovery && !reason.includes("namespace disconnect");
@@ -66,7 +66,7 @@ export function serve(run, socket) {
   client.recoverable = false;
   run.active = socket.nsp;
   run.name(client, socket.id);
-  run.record("handlers", id, run.nameOf(socket.id), { recovered: socket.recovered }, run.rooms(socket.rooms), run.data(socket));
+  run.record("handlers", id, run.nameOf(socket.id), { recovered: socket.recovered }, run.rooms(socket.rooms, socket.id), run.data(socket));
   observe(run, socket, client.index);
   handleDisconnect(run, socket, client);
   socket.on("barrier", (ack) => ack());

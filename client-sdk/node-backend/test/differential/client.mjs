@@ -50,7 +50,7 @@ export class Client {
     });
     socket.on("connect", () => {
       this.outcome = "connected";
-      this.record("", "connect", { recovered: socket.recovered, sameId: socket.id === this.previousId });
+      this.record(this.run.target.differs("connectFirst") ? " connects" : "", "connect", { recovered: socket.recovered, sameId: socket.id === this.previousId });
       this.previousId = socket.id;
     });
     socket.on("connect_error", (error) => {

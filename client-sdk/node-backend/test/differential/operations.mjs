@@ -28,7 +28,8 @@ function roomsOf(run, rooms = [], many = 0) {
 function audience({ run, socket }, { fromSocket, to, except, local, manyRooms }) {
   let operator = (fromSocket ? socket : socket.nsp).to(roomsOf(run, to, manyRooms)).except(roomsOf(run, except));
   // With several servers, a disconnected session is not local to any of them.
-  if (local && (run.target.servers === 1 || !run.clients.some(({ recoverable }) => recoverable))) operator = operator.local;
+  const includesSessions = run.target.servers === 1 && !run.target.differs("localSessions");
+  if (local && (includesSessions || !run.clients.some(({ recoverable }) => recoverable))) operator = operator.local;
   if (run.deployment.kind === "plain") operator.flags.server = socket.home;
   return operator;
 }
@@ -71,8 +72,9 @@ const OPERATIONS = {
   },
   inspect({ run, socket, id }) {
     const transport = run.clients[indexOf(socket)].plan.transport === "upgrade" ? "either" : socket.conn.transport.name;
-    run.record("handlers", id, socket.connected, run.rooms(socket.rooms), run.data(socket), transport);
-    if (run.target.servers === 1) run.record("handlers", id, run.rooms(socket.nsp.sockets.keys()), run.rooms(socket.adapter.rooms.keys()));
+    run.record("handlers", id, socket.connected, run.rooms(socket.rooms, socket.id), run.data(socket), transport);
+    const ids = [...socket.nsp.sockets.keys()];
+    if (run.target.servers === 1) run.record("handlers", id, run.rooms(ids), run.rooms(socket.adapter.rooms.keys(), ...ids));
   },
   pause: (_, { kind }) => ({ microtask: () => Promise.resolve(), immediate: setImmediate, timer: () => setTimeout(2) })[kind](),
   ask(context, op) {
@@ -106,7 +108,7 @@ const OPERATIONS = {
     const { run, socket, id } = context;
     const found = (await audience(context, op).fetchSockets()).map((each) => {
       const hasHandshake = each.home === socket.home || !run.target.differs("remoteHandshake");
-      return [run.nameOf(each.id), run.rooms(each.rooms), run.data(each), hasHandshake && indexOf(each)];
+      return [run.nameOf(each.id), run.rooms(each.rooms, each.id), run.data(each), hasHandshake && indexOf(each)];
     });
     run.record("handlers", id, run.target.servers > 1 ? found.sort() : found);
   },

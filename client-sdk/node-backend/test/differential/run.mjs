@@ -42,7 +42,14 @@ export class Run {
   }
 
   nameOf(id) { return this.#names.get(id) ?? id; }
-  rooms(rooms) { return [...rooms].map((room) => describe(this.nameOf(room)).replaceAll("\"", "'")).sort(); }
+
+  /** `ids` are the IDs of the rooms' owners. The log always lists those rooms, and so do other processes and recovered sockets. */
+  rooms(rooms, ...ids) {
+    const { target } = this, listsIds = target.differs("ownRoom") && (target.recovery || target.servers > 1);
+    const names = [...new Set([...rooms, ...listsIds ? ids : []])].map((room) => (target.differs("roomNames") ? String(room) : room));
+    return names.map((room) => describe(this.nameOf(room)).replaceAll("\"", "'")).sort();
+  }
+
   data(socket) { return Object.entries(socket.data).sort(); }
 
   /** Returns a fact that needs a view of all sockets. The oracle plays each step first and computes the fact. */

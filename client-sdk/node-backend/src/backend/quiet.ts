@@ -7,14 +7,15 @@ type Drops = "nothing" | "events" | "everything";
  * over, `disconnect` for one that outlives this process.
  */
 const scope = new AsyncLocalStorage<{ drops: Drops }>();
+const QUIET_MS = 1000;
 let used = false;
 
-/** Runs something whose operations are dropped, for `ms` also those behind its awaits. */
-export function quietly<T>(drops: Drops, ms: number, run: () => T): T {
+/** Runs something whose operations are dropped, for one second also those after its awaits. */
+export function quietly<T>(drops: Drops, run: () => T): T {
   used = true;
   const store = { drops };
   // A timer that it starts is not to be mute for ever.
-  setTimeout(() => { store.drops = "nothing"; }, ms).unref();
+  setTimeout(() => { store.drops = "nothing"; }, QUIET_MS).unref();
   return scope.run(store, run);
 }
 

@@ -1,9 +1,10 @@
 import { request as ask, type IncomingMessage, type ServerResponse } from "node:http";
 import { connect } from "node:net";
 import type { Duplex } from "node:stream";
+import type { GuardedEngine } from "./guards.js";
 
 /** An engine that listens at the application's own HTTP server. */
-export interface ListeningEngine {
+export interface ListeningEngine extends GuardedEngine {
   handleRequest: (request: IncomingMessage, response: ServerResponse) => void;
   handleUpgrade: (request: IncomingMessage, socket: Duplex, head: Buffer) => void;
 }
@@ -20,9 +21,16 @@ export class Passage {
     const to = clients === undefined ? undefined : new URL(clients);
     this.host = to?.hostname ?? "";
     this.port = Number(to?.port ?? 80) || 80;
+    const handle = engine.handleRequest.bind(engine), [cors] = engine.opts?.cors ? engine.middlewares ?? [] : [];
     engine.handleRequest = (request, response) => {
-      if (to) this.pass(request, response);
-      else response.writeHead(503, { "content-type": "text/plain" }).end(NOWHERE);
+      if (!to) response.writeHead(503, { "content-type": "text/plain" }).end(NOWHERE);
+      // Without a query this is not a client's request, and Engine.IO rejects it.
+      else if (!request.url?.includes("?")) handle(request, response);
+      else if (!cors) this.pass(request, response, false);
+      else cors(request, response, (error) => {
+        if (error) response.writeHead(400).end();
+        else this.pass(request, response, true);
+      });
     };
     engine.handleUpgrade = (request, socket, head) => {
       if (to) this.upgrade(request, socket, head);
@@ -35,11 +43,13 @@ export class Passage {
     for (const one of this.open) one.destroy();
   }
 
-  private pass(request: IncomingMessage, response: ServerResponse): void {
+  /** With `hasCors`, the server's own CORS headers replace those of the node. */
+  private pass(request: IncomingMessage, response: ServerResponse, hasCors: boolean): void {
     const { method, url } = request;
     const to = { host: this.host, port: this.port, method, path: url, headers: headersOf(request) };
     const passed = ask(to, (answer) => {
-      response.writeHead(answer.statusCode ?? 502, answer.rawHeaders);
+      const headers = Object.entries(answer.headers).filter(([name]) => !hasCors || !name.startsWith("access-control-"));
+      response.writeHead(answer.statusCode ?? 502, Object.fromEntries(headers));
       answer.pipe(response);
     });
     this.open.add(response);

@@ -1,4 +1,7 @@
 import type { Socket } from "socket.io";
+import { warn } from "../nodes.js";
+
+const DATA_BYTES_MAX = 4096;
 
 /** Marks the object that the middlewares were given. `{ ...socket.data }` copies the mark, and JSON ignores it. */
 const GIVEN = Symbol("roomcast");
@@ -41,4 +44,17 @@ export class DataChanges {
       if (!(key in data) && !this.deleted.has(key)) Reflect.set(data, key, value);
     }
   }
+}
+
+/** Returns `socket.data` as JSON: empty if there is none, and undefined if it cannot be stored. */
+export function dataOf(socket: Socket): string | undefined {
+  try {
+    const data = JSON.stringify(socket.data ?? {});
+    if (data === "{}") return "";
+    if (Buffer.byteLength(data) <= DATA_BYTES_MAX) return data;
+    warn(`roomcast: \`socket.data\` is not stored: it has more than ${String(DATA_BYTES_MAX)} bytes`);
+  } catch (error) {
+    warn(`roomcast: \`socket.data\` is not stored: ${String(error)}`);
+  }
+  return undefined;
 }

@@ -1,0 +1,226 @@
+import type { Namespace, Socket } from "socket.io";
+import { Adapter, type BroadcastOptions, type Room } from "socket.io-adapter";
+import { RoomcastError } from "../errors.js";
+import { ownSockets, read } from "../own.js";
+import type { Target } from "../protocol/roomcast/v1/Target.js";
+import { privateRoom } from "../rooms.js";
+import { PASSING } from "../sending.js";
+import { encode } from "../text.js";
+import type { Application } from "./application.js";
+import { chunks } from "./batches.js";
+import { ACK_WAIT_MS } from "./calls.js";
+import { ACK_IDS, Connection } from "./connection.js";
+import { changeRooms, invalidity, joinable, NAMES_MAX, spellings } from "./membership.js";
+import { JOINED, LEFT } from "./processes.js";
+import { isDropped } from "./quiet.js";
+import { remoteSockets } from "./remote.js";
+import type { Uplink } from "./uplink.js";
+
+interface Packet { type: number; data: unknown[] }
+type Selection = Required<Target>;
+
+/** The most target and excluded rooms of one operation at protocol level 2, and their total length. */
+const TARGETS_MAX = 16_384, TARGET_BYTES_MAX = 1_500_000;
+/** The acknowledgements of other processes' sockets arrive together, this long before the caller's timeout at the latest. */
+const ACKS_EARLY_MS = 500;
+
+/** Turns a namespace's broadcasts and room changes into operations. The inherited maps hold this process's sockets. */
+export class BackendAdapter extends Adapter {
+  declare readonly nsp: Namespace;
+  private readonly uplink: Uplink;
+
+  constructor(nsp: Namespace, private readonly application: Application) {
+    super(nsp);
+    this.uplink = application.uplink;
+    this.uplink.namespaces.serve(nsp.name);
+    application.admissions.guard(nsp);
+    // The inherited methods select sockets with the private method `apply`.
+    Object.assign(this, { apply: (options: BroadcastOptions, each: (socket: Socket) => void) => { this.selected(options).forEach(each); } });
+    // An adopted client may still acknowledge an event of its previous process.
+    if (application.adopts) nsp._ids = Math.floor(Math.random() * ACK_IDS);
+  }
+
+  override close(): void {
+    this.uplink.operations.afterCommit(() => {
+      if (!this.nsp.server._nsps.get(this.nsp.name)?.sockets.size) this.uplink.operations.offsets.delete(this.nsp.name);
+    });
+  }
+
+  private connection(id: string): Connection | undefined {
+    const found = this.application.admissions.entering.get(id) ?? this.application.connections.get(id);
+    return found?.socket?.nsp === this.nsp ? found : undefined;
+  }
+
+  override addAll(id: string, rooms: Set<Room>): Promise<void> {
+    const connection = this.connection(id);
+    if (connection) connection.membership.join([...rooms]);
+    else void super.addAll(id, rooms);
+    return Promise.resolve();
+  }
+
+  override del(id: string, room: Room): Promise<void> {
+    const connection = this.connection(id);
+    if (connection) connection.membership.leave([room]);
+    else void super.del(id, room);
+    return Promise.resolve();
+  }
+
+  override delAll(id: string): void {
+    const connection = this.connection(id);
+    if (connection?.isConnected) connection.membership.leave([...this.sids.get(id) ?? []]);
+    super.delAll(id);
+  }
+
+  /** The sockets of this process that a broadcast selects. As in the log, an ID always names its socket. */
+  private selected({ rooms, except = new Set() }: BroadcastOptions): Socket[] {
+    const members = ownSockets(this, { rooms: new Set([...rooms].flatMap(spellings)) }), { sockets } = this.nsp;
+    const named = [...rooms].flatMap((id) => sockets.get(id) ?? []);
+    const excluded = new Set([...except].flatMap(spellings).flatMap((room) => [room, ...this.rooms.get(room) ?? []]));
+    return (named.length ? [...new Set([...members, ...named])] : members).filter(({ id }) => !excluded.has(id));
+  }
+
+  private own(options: BroadcastOptions): Connection[] {
+    return this.selected(options).map(({ conn }) => conn as unknown).filter((conn) => conn instanceof Connection);
+  }
+
+  /** Returns undefined if no socket can be in any of the rooms. */
+  private select({ rooms, except = new Set() }: BroadcastOptions): Selection | undefined {
+    const valid = (names: Set<Room>) => [...names].map(String).filter((name) => !invalidity(name, this.uplink));
+    const selection = { rooms: valid(rooms), except: valid(except) };
+    return rooms.size && !selection.rooms.length ? undefined : selection;
+  }
+
+  /** Returns the targets of an operation: one, or none if it selects nothing or names too many rooms. */
+  private targets(options: BroadcastOptions, event?: string): Selection[] {
+    const selection = this.select(options);
+    if (!selection) return [];
+    const { rooms, except } = selection, max = this.uplink.hasChannels ? TARGETS_MAX : NAMES_MAX;
+    const bytes = rooms.concat(except).reduce((sum, name) => sum + Buffer.byteLength(name), 0);
+    if (rooms.length + except.length <= max && bytes <= TARGET_BYTES_MAX) return [selection];
+    // At protocol level 1, a socket in several parts gets an event once for each.
+    if (!this.uplink.hasChannels && except.length < max) return chunks(rooms, max - except.length).map((some) => ({ rooms: some, except }));
+    const message = `a broadcast can name at most ${String(max)} rooms with ${String(TARGET_BYTES_MAX)} bytes in total`;
+    this.uplink.report(new RoomcastError("too_large", message, event));
+    return [];
+  }
+
+  /** Excludes sockets from a target. Returns false if it has no space for them. */
+  private exclude(target: Selection, sockets: string[]): boolean {
+    const fits = this.uplink.hasChannels && target.rooms.length + target.except.length + sockets.length <= TARGETS_MAX;
+    if (fits) target.except = target.except.concat(sockets.map(privateRoom));
+    return fits;
+  }
+
+  /** Calls the listeners that Socket.IO calls when it writes a broadcast to a socket. */
+  private notifyOutgoing(own: Connection[], packet: Packet, { flags = {} }: BroadcastOptions): void {
+    const inherited = this as unknown as { _encode: (packet: object, options: object) => unknown[] };
+    const options = { compress: flags.compress !== false, volatile: flags.volatile };
+    let messages: unknown[] | undefined;
+    for (const connection of own) {
+      for (const listener of connection.socket?.listenersAnyOutgoing().slice() ?? []) listener.apply(connection.socket, packet.data);
+      if (!connection.listenerCount("packetCreate")) continue;
+      messages ??= inherited._encode({ ...packet, nsp: this.nsp.name }, options);
+      for (const data of messages) connection.emit("packetCreate", { type: "message", data, options });
+    }
+  }
+
+  override broadcast(packet: Packet, options: BroadcastOptions): void {
+    if (options.flags?.local) {
+      super.broadcast(packet, options);
+      return;
+    }
+    const event = encode(packet.data), own = this.own(options), isVolatile = options.flags?.volatile ?? false;
+    if (isDropped(true) || !this.uplink.accepts(event)) return;
+    this.notifyOutgoing(own, packet, options);
+    const busy = isVolatile ? own.filter(({ transport }) => !transport.writable).map(({ sid }) => sid) : [];
+    for (const connection of own) {
+      connection.markWritten();
+      if (!isVolatile) connection.channel?.logUnconfirmed();
+    }
+    for (const target of this.targets(options, event.name)) {
+      this.exclude(target, busy);
+      this.uplink.publish(this.nsp.name, target, event, isVolatile);
+    }
+  }
+
+  /** Asks this process's sockets through their channels, and all others through the log. */
+  override broadcastWithAck(
+    packet: Packet, options: BroadcastOptions, counted: (clients: number) => void, acknowledged: (...ack: unknown[]) => void,
+  ): void {
+    if (options.flags?.local || !this.select(options)) {
+      super.broadcastWithAck(packet, options, counted, acknowledged);
+      return;
+    }
+    const event = encode(packet.data), own = this.own(options), targets = this.targets(options, event.name), [first] = targets;
+    if (!first || isDropped(true) || !this.uplink.accepts(event)) return; // The caller's timeout expires.
+    let count = 0;
+    const isSplit = this.exclude(first, own.map(({ sid }) => sid));
+    if (isSplit) super.broadcastWithAck(packet, options, (clients) => { count = clients; }, acknowledged);
+    else this.notifyOutgoing(own, packet, options);
+    this.exclude(first, this.application.connections.justEnded());
+    const timeout = Math.min(options.flags?.timeout ?? 0, this.uplink.hasChannels ? 2 ** 31 : ACK_WAIT_MS);
+    const timeoutMs = Math.max(1, Math.floor(timeout - Math.min(timeout / 5, ACKS_EARLY_MS)));
+    const namespace = this.nsp.name, { numericName } = event;
+    void Promise.all(targets.map(async (target) => {
+      const { answers, error } = await this.uplink.operations.request({ namespace, ask: { target, event, numericName, timeoutMs } }, "once");
+      if (error && error.code !== "lost" && !PASSING.has(error.code)) this.uplink.report(new RoomcastError(error.code, error.message, event.name));
+      if (answers) count += answers.answers.length + answers.missing.length;
+      else if (!isSplit || (await remoteSockets(this.application, namespace, target)).length) throw new Error(error?.message);
+      for (const answer of answers?.answers ?? []) acknowledged(read(answer)[0]);
+    })).then(() => { counted(count); }, () => undefined); // Acknowledgements may be lost, so the caller's timeout expires.
+  }
+
+  override async fetchSockets(options: BroadcastOptions): Promise<unknown[]> {
+    const own = this.selected(options), target = this.select(options);
+    if (options.flags?.local || !target) return own;
+    const ids = new Set(own.map(({ id }) => id));
+    return [...own, ...(await remoteSockets(this.application, this.nsp.name, target)).filter(({ id }) => !ids.has(id))];
+  }
+
+  override async sockets(rooms: Set<Room>): Promise<Set<string>> {
+    const found = await this.fetchSockets({ rooms }) as { id: string }[];
+    return new Set(found.map(({ id }) => id));
+  }
+
+  override addSockets(options: BroadcastOptions, rooms: Room[]): void {
+    if (options.flags?.local) super.addSockets(options, rooms);
+    else this.change(options, true, joinable(rooms, this.uplink, this.uplink.report));
+  }
+
+  override delSockets(options: BroadcastOptions, rooms: Room[]): void {
+    if (options.flags?.local) super.delSockets(options, rooms);
+    else this.change(options, false, rooms.filter((room: unknown) => !invalidity(String(room), this.uplink)));
+  }
+
+  private change(options: BroadcastOptions, isJoin: boolean, rooms: unknown[]): void {
+    const own = this.own(options).map(({ membership }) => membership), { name } = this.nsp;
+    for (const target of rooms.length ? this.targets(options) : []) {
+      // The log rejects a leave that takes a socket out of the room of its own ID.
+      const ids = isJoin ? [] : rooms.map(String).filter((room) => /^[\w-]{21}[AQgw]$/.test(room));
+      // The rooms that select the sockets are left last.
+      const steps = [...ids.map((id) => [id]), rooms.filter((room) => !ids.includes(room as string))];
+      const selects = (step: unknown[]) => Number(step.some((room) => target.rooms.includes(String(room))));
+      for (const step of steps.sort((a, b) => selects(a) - selects(b))) {
+        const except = target.except.concat(ids.filter((id) => id === step[0]).map(privateRoom));
+        changeRooms(this.uplink, name, { rooms: target.rooms, except }, own, isJoin, step);
+      }
+      this.application.processes.send(name, [isJoin ? JOINED : LEFT, target, rooms.map(String)]);
+    }
+  }
+
+  override disconnectSockets(options: BroadcastOptions, close: boolean): void {
+    const own = this.own(options);
+    for (const target of options.flags?.local || isDropped(false) ? [] : this.targets(options)) {
+      // As in Socket.IO, this process's sockets end one by one, and get what the handlers of the earlier ones emit.
+      if (!this.exclude(target, own.map(({ sid }) => sid))) for (const { channel } of own) channel?.logUnconfirmed();
+      this.uplink.operations.submit({ namespace: this.nsp.name, disconnectSockets: { target, close } }, "ordered", ({ error }) => {
+        if (error) this.uplink.report(new RoomcastError(error.code, `disconnectSockets has failed: ${error.message}`));
+      });
+    }
+    super.disconnectSockets(options, close);
+  }
+
+  override serverSideEmit(packet: unknown[]): void {
+    this.application.processes.send(this.nsp.name, packet);
+  }
+}

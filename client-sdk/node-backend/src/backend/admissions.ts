@@ -1,0 +1,229 @@
+import type { Namespace, Socket } from "socket.io";
+import { Adapter } from "socket.io-adapter";
+import { RoomcastError } from "../errors.js";
+import type { Admit__Output } from "../protocol/roomcast/v1/Admit.js";
+import type { Connected__Output as Connected } from "../protocol/roomcast/v1/Connected.js";
+import type { Done } from "../protocol/roomcast/v1/Done.js";
+import type { Handshake__Output } from "../protocol/roomcast/v1/Handshake.js";
+import { PRIVATE_PREFIX, privateRoom } from "../rooms.js";
+import { CONNECT, encode, EVENT } from "../text.js";
+import type { Application } from "./application.js";
+import { Connection, type Decision } from "./connection.js";
+import { DataChanges, dataOf } from "./data.js";
+import type { Call, Link } from "./link.js";
+import { isDropped, quietly } from "./quiet.js";
+import { requestOf } from "./request.js";
+
+/** The numbers of `Admission.Recovery`. */
+const RECOVERY = { OFF: 2, ALWAYS: 3 } as const;
+
+type Run = (socket: Socket, next: (error?: Error) => void) => void;
+
+/** A socket of a process that has died. */
+interface Orphan {
+  connected: Connected;
+  link: Link;
+  /** Set once this process has started to take the socket over. Resolves to whether its middlewares agree. */
+  adoption?: Promise<boolean>;
+}
+
+/** Takes a client through the middlewares to the `connection` handlers. */
+export class Admissions {
+  /** The sockets between their first middleware and their `connection` handlers, by ID. */
+  readonly entering = new Map<string, Connection>();
+  /** Without `adopt`, an orphan's client reconnects. The socket is taken over only if events are waiting. */
+  readonly orphans = new Map<string, Orphan>();
+  /** The clients in the middlewares, by `Admit.id`. */
+  readonly undecided = new Map<number, Connection>();
+  private readonly accepted = new Map<string, Connection>();
+
+  constructor(private readonly application: Application) {}
+
+  /** Makes a namespace wait, after its middlewares, until the node has connected the socket. */
+  guard(nsp: Namespace): void {
+    const { run } = Object.getPrototypeOf(nsp) as { run: Run };
+    const guarded: Run = (socket, next) => {
+      const connection: unknown = socket.conn;
+      if (!(connection instanceof Connection)) return;
+      this.prepare(connection, socket);
+      run.call(nsp, socket, (error) => {
+        connection.changes?.finish();
+        const reject = () => {
+          this.forget(connection);
+          // Socket.IO cleans up by ID, and an earlier connection of the session may still be there.
+          if (nsp.sockets.has(socket.id)) rename(socket, connection.id);
+          next(error);
+        };
+        if (error || connection.readyState !== "open") reject();
+        else {
+          connection.pass = next;
+          connection.once("close", () => { if (!connection.placedAt) reject(); });
+          connection.decide?.({ data: dataOf(socket) ?? "" });
+        }
+      });
+    };
+    Object.assign(nsp, { run: guarded });
+  }
+
+  private prepare(connection: Connection, socket: Socket): void {
+    connection.socket = socket;
+    rename(socket, connection.sid);
+    this.entering.set(connection.sid, connection);
+    if (this.application.recovers || this.orphans.has(connection.sid)) connection.changes = new DataChanges(socket);
+    if (!this.application.recovers) return;
+    socket.once("disconnect", () => socket.offAnyOutgoing());
+    // With recovery, an event for a socket whose connection has closed is kept for its session.
+    const { client } = socket, write = client._packet.bind(client);
+    client._packet = (packet, options) => {
+      const { type, id, data } = packet as { type: number; id?: number; data: unknown[] };
+      const isKept = connection.isRecoverable && connection.placedAt && type === EVENT && id === undefined && !options?.volatile;
+      if (connection.readyState === "open") write(packet, options);
+      else if (isKept && !isDropped(true)) connection.publish(encode(data), false);
+    };
+  }
+
+  private forget(connection: Connection): void {
+    for (const map of [this.entering, this.accepted]) if (map.get(connection.sid) === connection) map.delete(connection.sid);
+  }
+
+  private create(link: Link, namespace: string, sid: string, handshake: Handshake__Output | null, isWebSocket?: boolean): Connection {
+    const connection = new Connection(this.application, link, namespace, sid, requestOf(handshake, this.application.io.path(), isWebSocket));
+    connection.isRecoverable = this.application.recovers;
+    return connection.once("close", () => { this.forget(connection); });
+  }
+
+  /** Runs the guards of the engine and the middlewares of the namespace. */
+  private async decide(connection: Connection, auth: string): Promise<Decision> {
+    const { guards, engine } = this.application, message = await guards.check(connection.request);
+    if (connection.readyState !== "open") return { message: "closed", about: "" };
+    const decision = message === undefined ? await new Promise<Decision>((resolve) => {
+      connection.decide = resolve;
+      connection.once("close", () => { resolve({ message: "closed", about: "" }); });
+      engine.add(connection);
+      connection.receive(CONNECT, auth);
+    }) : { message, about: "" };
+    connection.decide = undefined;
+    if ("message" in decision) setImmediate(() => { connection.closed("transport close"); });
+    return decision;
+  }
+
+  admit({ number: call, reply, link }: Call, { namespace, socket, handshake, websocket, auth, id }: Admit__Output): void {
+    const { uplink, connections, recovers } = this.application;
+    const start = async () => {
+      const connection = this.create(link, namespace, socket, handshake, uplink.hasChannels ? websocket : undefined);
+      this.undecided.set(id, connection);
+      const decision = await this.decide(connection, auth);
+      this.undecided.delete(id);
+      if ("data" in decision) {
+        this.accepted.get(socket)?.closed("transport close");
+        this.accepted.set(socket, connection);
+        const accept = { ...decision, recovery: recovers ? RECOVERY.ALWAYS : RECOVERY.OFF, roomPrefix: PRIVATE_PREFIX };
+        // The client must not receive what was broadcast before it connected.
+        uplink.operations.afterCommit(() => { reply({ admission: { call, accept } }); });
+      } else reply({ admission: { call, reject: { message: decision.message, data: decision.about } } });
+    };
+    const startUnlessClosing = () => {
+      if (this.application.isHandingOver(link)) reply({ admission: { call, unread: {} } });
+      else void start();
+    };
+    if (connections.get(socket)) startUnlessClosing();
+    else uplink.routes.whenCertain(startUnlessClosing);
+  }
+
+  /** Handles a socket that a node has bound to this process, and returns the call's outcome. */
+  async connected(call: Call, connected: Connected): Promise<Done> {
+    const { link } = call;
+    const { connections, adopts } = this.application, { known, channel, connection: generation } = connected;
+    const sid = connected.socket?.id ?? "";
+    if (channel && connected.recovered && !known && !connections.hasEnded(sid, generation - 1)) {
+      await this.application.processes.predecessorEnded(connected.namespace, sid, generation);
+    }
+    const earlier = connections.get(sid);
+    const isSame = earlier?.channel && channel ? earlier.channel.id === channel.report?.channel : known;
+    // The session has resumed here already. The last events of its previous connection go to the new one.
+    if (earlier && generation < earlier.generation) return {};
+    if (earlier && isSame) {
+      [earlier.generation, earlier.link] = [generation, link];
+      earlier.bind(channel);
+      connections.confirm(earlier);
+      return {};
+    }
+    if (this.application.isHandingOver(link)) return { unread: {} };
+    const orphan = this.orphans.get(sid);
+    if (orphan?.adoption && known) return await this.adopt(sid) ? this.connected(call, connected) : { reconnect: {} };
+    const isAddressable = connected.socket?.rooms.includes(privateRoom(sid)) === true || await this.joinPrivateRoom(call, connected, sid);
+    if (!isAddressable) return { reconnect: {} };
+    const admitted = this.accepted.get(connected.admitted);
+    this.accepted.delete(connected.admitted);
+    if (admitted || !known) {
+      this.orphans.delete(sid);
+      return await this.enter(admitted, link, connected) ? {} : { reconnect: {} };
+    }
+    if (earlier) quietly("everything", () => { connections.remove(earlier, "transport close"); });
+    this.orphans.set(sid, { connected, link });
+    if (adopts && await this.adopt(sid)) return {};
+    if (!channel) this.orphans.delete(sid);
+    return { reconnect: {} };
+  }
+
+  /** Puts a socket into its private room, if its admission has not. Resolves to false if that fails. */
+  private async joinPrivateRoom({ number: call, reply, link }: Call, { namespace, recovered, known }: Connected, sid: string): Promise<boolean> {
+    const { uplink } = this.application, rooms = [privateRoom(sid)];
+    if (!recovered && !known) {
+      // The application has not seen the ID of a new socket yet, so the room with that name has no other member.
+      uplink.operations.submit({ namespace, socketsJoin: { target: { rooms: [sid] }, rooms } }, "ordered");
+    } else if (link === uplink.link) return Boolean((await uplink.operations.request({ call, join: { rooms } }, "once")).done);
+    else reply({ operation: { call, join: { rooms } } });
+    return true;
+  }
+
+  /** Takes an orphan over. `event` is reported as lost if the middlewares reject the socket. */
+  async adopt(sid: string, event?: string): Promise<boolean> {
+    const orphan = this.orphans.get(sid);
+    const isAdopted = orphan !== undefined && await (orphan.adoption ??= this.enter(undefined, orphan.link, orphan.connected));
+    if (isAdopted) this.orphans.delete(sid);
+    else if (event !== undefined && !this.application.connections.get(sid)) {
+      const message = `a client's event ${JSON.stringify(event)} is not handled: the middlewares rejected its socket after its process had died`;
+      this.application.uplink.report(new RoomcastError("forbidden", message));
+    }
+    return isAdopted;
+  }
+
+  /** Runs the `connection` handlers, and first the middlewares unless the socket was admitted here. */
+  private async enter(admitted: Connection | undefined, link: Link, connected: Connected): Promise<boolean> {
+    const { connections, recovers, adopts } = this.application, { namespace, known, channel } = connected;
+    const { id: sid = "", data = "", rooms = [] } = connected.socket ?? {};
+    const connection = admitted ?? this.create(link, namespace, sid, connected.handshake, channel?.report?.websocket);
+    if (!admitted && "message" in await this.decide(connection, connected.auth)) return false;
+    const { socket, pass } = connection, earlier = connections.get(sid);
+    if (!socket || !pass || connection.readyState !== "open" || (earlier && earlier.generation > connected.connection)) {
+      connection.closed("transport close");
+      return false;
+    }
+    this.forget(connection);
+    // The client has returned before its node noticed that it had left.
+    connections.end(earlier, "transport close");
+    rename(socket, sid);
+    [connection.sid, connection.generation, connection.link] = [sid, connected.connection, link];
+    connections.add(connection);
+    connection.bind(channel);
+    Object.assign(socket, { recovered: connected.recovered || (known && (recovers || adopts)) });
+    if ((connected.recovered || known) && data) connection.changes?.restore(data);
+    const start = () => {
+      connection.place(rooms, data);
+      pass();
+    };
+    if (known) quietly("events", start);
+    else start();
+    return true;
+  }
+}
+
+/** Gives a socket another ID. Socket.IO has made one up, and lists the socket under it. */
+function rename(socket: Socket, id: string): void {
+  if (socket.id === id) return;
+  const waiting = (socket.nsp as unknown as { _preConnectSockets?: Map<string, Socket> })._preConnectSockets;
+  if (waiting?.delete(socket.id)) waiting.set(id, socket);
+  if (!socket.nsp.sockets.has(socket.id)) Adapter.prototype.delAll.call(socket.nsp.adapter, socket.id);
+  (socket as { id: string }).id = id;
+}

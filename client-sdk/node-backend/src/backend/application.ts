@@ -1,0 +1,131 @@
+import type { Server } from "socket.io";
+import type { Disconnected__Output } from "../protocol/roomcast/v1/Disconnected.js";
+import type { SocketEvent__Output } from "../protocol/roomcast/v1/SocketEvent.js";
+import { Admissions } from "./admissions.js";
+import type { Connection } from "./connection.js";
+import { Connections } from "./connections.js";
+import { Engine } from "./engine.js";
+import { Guards } from "./guards.js";
+import type { Call, Link } from "./link.js";
+import { warnOfLimits, type RoomcastOptions } from "./options.js";
+import { ENDED, Processes } from "./processes.js";
+import { shutDown } from "./shutdown.js";
+import { Uplink } from "./uplink.js";
+
+const SWEEP_MS = 15_000;
+
+/** A Socket.IO server whose clients are connected to Roomcast. */
+export class Application {
+  readonly engine = new Engine(() => { if (!this.closing) void this.close(() => Promise.resolve()); });
+  readonly guards: Guards;
+  readonly uplink: Uplink;
+  readonly connections = new Connections(this);
+  readonly admissions = new Admissions(this);
+  readonly processes = new Processes(this);
+  readonly recovers: boolean;
+  readonly adopts: boolean;
+  /** The number of reads from the cluster that are in progress. */
+  reads = 0;
+  /** Whether the sockets that remain go to another process. */
+  hasStopped = false;
+  /** The connections that were active in this turn of the event loop. */
+  private readonly touched = new Set<Connection>();
+  private sweeping: NodeJS.Timeout | undefined;
+  private closing: Promise<void> | undefined;
+
+  constructor(readonly io: Server, options: RoomcastOptions) {
+    // The nodes recover sessions. Socket.IO's own recovery would send `socket.emit` to the room named after the socket.
+    const { connectionStateRecovery, ...opts } = io._opts;
+    [this.recovers, this.adopts] = [Boolean(connectionStateRecovery), options.adopt ?? false];
+    this.uplink = new Uplink(options, {
+      called: (call) => { this.called(call); },
+      reported: (report) => this.connections.get(report.socket)?.update(report),
+      welcomed: (link) => {
+        warnOfLimits(this.uplink, connectionStateRecovery?.maxDisconnectionDuration, this.guards.bytesMax);
+        this.sweeping ??= setInterval(() => { void this.connections.sweep(); }, SWEEP_MS).unref();
+        this.connections.doubt(link);
+      },
+      abandoned: (id) => this.admissions.undecided.get(id)?.closed("transport close"),
+      routeDied: (route) => { this.routeDied(route); },
+      beforeWrite: () => { this.finishTurn(); },
+    });
+    Object.assign(io, { opts });
+    this.guards = new Guards(io, this.engine);
+    for (const pattern of options.namespaces ?? []) this.uplink.namespaces.serve(pattern);
+  }
+
+  /** Whether a stream's calls are returned unread, so that another process gets them. */
+  isHandingOver(link: Link): boolean {
+    return this.closing !== undefined && (this.hasStopped || this.adopts || link.welcome?.level === 1);
+  }
+
+  close(closeServer: () => Promise<void>): Promise<void> {
+    if (this.closing) return this.closing.then(closeServer);
+    return this.closing = shutDown(this, closeServer).finally(() => {
+      clearInterval(this.sweeping);
+      this.sweeping = undefined;
+    });
+  }
+
+  /** Serves clients again after `close`. */
+  reopen(): void {
+    const { closing } = this;
+    void closing?.then(() => {
+      if (this.closing !== closing) return;
+      [this.closing, this.hasStopped] = [undefined, false];
+      this.uplink.reopen();
+    });
+  }
+
+  touch(connection: Connection): void {
+    this.touched.add(connection);
+    this.uplink.link.schedule();
+  }
+
+  private finishTurn(): void {
+    for (const connection of this.touched) {
+      connection.transport.writable = true;
+      if (connection.isConnected) connection.storeData("background");
+    }
+    this.touched.clear();
+  }
+
+  private called(call: Call): void {
+    const { admit, connected, event, disconnected, expired, backendEvent } = call.message;
+    if (event) this.event(call, event);
+    else if (admit) this.admissions.admit(call, admit);
+    else if (connected) void this.admissions.connected(call, connected).then((done) => { call.reply({ done: { ...done, call: call.number } }); });
+    else if (backendEvent) this.processes.receive(call, backendEvent);
+    else {
+      call.reply({ done: { call: call.number } });
+      if (disconnected) this.disconnected(disconnected);
+      // A node tells one process of an expired session, which may belong to another process.
+      else if (expired && this.connections.get(expired.socket)) this.connections.end(this.connections.get(expired.socket), "ping timeout");
+      else if (expired) this.processes.send(expired.namespace, [ENDED, expired.socket]);
+    }
+  }
+
+  private event(call: Call, event: SocketEvent__Output, mayAdopt = true): void {
+    const connection = this.connections.get(event.socket);
+    const isRepeated = event.report?.channel === connection?.channel?.id && event.sequence <= (connection?.channel?.handled ?? -1);
+    if (this.isHandingOver(call.link) && !event.isAck && !isRepeated) call.reply({ done: { call: call.number, unread: {} } });
+    else if (connection) connection.handle(call, event);
+    else if (mayAdopt && !event.isAck && this.admissions.orphans.has(event.socket)) {
+      void this.admissions.adopt(event.socket, event.event?.name).then(() => setImmediate(() => { this.event(call, event, false); }));
+    } else call.reply({ done: { call: call.number } });
+  }
+
+  private disconnected({ socket, reason, connection: generation }: Disconnected__Output): void {
+    const { orphans } = this.admissions, connection = this.connections.get(socket);
+    if (generation >= (orphans.get(socket)?.connected.connection ?? 0)) orphans.delete(socket);
+    if (!connection || generation < connection.generation) return;
+    const wasReleased = this.closing !== undefined && reason.startsWith("transport");
+    this.connections.end(connection, wasReleased ? "server shutting down" : reason);
+  }
+
+  private routeDied(route: number): void {
+    const { orphans } = this.admissions;
+    for (const [id, { connected }] of orphans) if (connected.channel?.route === route) orphans.delete(id);
+    for (const connection of this.connections.all()) if (connection.channel?.route === route) this.connections.end(connection, "transport close");
+  }
+}

@@ -1,0 +1,265 @@
+import { randomUUID } from "node:crypto";
+import { EventEmitter } from "node:events";
+import type { Socket } from "socket.io";
+import { RoomcastError } from "../errors.js";
+import type { Channel__Output } from "../protocol/roomcast/v1/Channel.js";
+import type { Report__Output } from "../protocol/roomcast/v1/Report.js";
+import type { SocketEvent__Output } from "../protocol/roomcast/v1/SocketEvent.js";
+import type { Target } from "../protocol/roomcast/v1/Target.js";
+import { privateRoom } from "../rooms.js";
+import { eventBytes } from "../sending.js";
+import {
+  ACK, CONNECT_ERROR, copyBytes, DISCONNECT, EVENT, fromEvent, readPacket, toEvent, writePacket, type NamedEvent, type Packet,
+} from "../text.js";
+import type { Application } from "./application.js";
+import { CallAcks } from "./calls.js";
+import { Channel, Kind, PACKET_BYTES_MAX } from "./channel.js";
+import { dataOf, type DataChanges } from "./data.js";
+import type { Call, Link } from "./link.js";
+import { Membership } from "./membership.js";
+import { isDropped } from "./quiet.js";
+import type { HandshakeRequest } from "./request.js";
+
+interface WriteOptions {
+  volatile?: boolean;
+  timeout?: number;
+}
+
+/** What the application's middlewares have decided about a client. */
+export type Decision = { data: string } | { message: string; about: string };
+
+/** The acknowledgement ID of an event from an earlier connection of the session. Its acknowledgement is dropped. */
+const STALE_ID = Number.MAX_SAFE_INTEGER;
+/** A channel's acknowledgement IDs stay below 2^30. The namespace's counter starts again at this value. */
+export const ACK_IDS = 2 ** 29;
+
+/** The Engine.IO socket that Socket.IO sees. Each namespace of a client has its own. */
+export class Connection extends EventEmitter {
+  readonly id = randomUUID();
+  readonly protocol = 4;
+  readonly remoteAddress: string;
+  /** As in Engine.IO, a transport is not writable between a write and the next turn of the event loop. */
+  readonly transport: { name: string; writable: boolean };
+  readyState = "open";
+  upgraded = false;
+  /** The application's socket, from its first middleware on. */
+  socket: Socket | undefined;
+  /** What the middlewares did to `socket.data`. */
+  changes: DataChanges | undefined;
+  readonly membership: Membership;
+  /** Receives the decision of the middlewares. */
+  decide: ((decision: Decision) => void) | undefined;
+  /** Runs the `connection` handlers, after the middlewares have admitted the client. */
+  pass: (() => void) | undefined;
+  /** Absent at protocol level 1. */
+  channel: Channel | undefined;
+  /** The value of `Connected.connection`. */
+  generation = 0;
+  isRecoverable = false;
+  /** Whether the application has ended the socket. The node may not know that yet. */
+  isEnding = false;
+  /** When the socket was connected; 0 before that. */
+  placedAt = 0;
+  /** The number of the client's events that the application has not acknowledged. */
+  acksDue = 0;
+  private callAcks: CallAcks | undefined;
+  private kick: { target: Target; close: boolean } | undefined;
+  private partial: Packet | undefined;
+  /** The events that middlewares have emitted. */
+  private readonly early: [Packet, WriteOptions][] = [];
+  private storedData = "";
+
+  constructor(
+    private readonly application: Application, public link: Link, readonly namespace: string, public sid: string,
+    readonly request: HandshakeRequest,
+  ) {
+    super();
+    this.remoteAddress = request.socket.remoteAddress ?? "";
+    this.transport = { name: request._query.transport ?? "polling", writable: true };
+    this.membership = new Membership(application.uplink, this);
+  }
+
+  /** Selects this socket and no other. */
+  get target(): Target {
+    return { rooms: [privateRoom(this.sid)] };
+  }
+
+  get isConnected(): boolean {
+    return this.placedAt !== 0 && !this.isEnding;
+  }
+
+  /** Reports a failed operation of this socket. */
+  readonly fail = (error: RoomcastError): void => {
+    this.application.uplink.report(error);
+    process.nextTick(() => { if (this.socket?.listenerCount("error")) this.socket._onerror(error); });
+  };
+
+  /** Opens the socket's channel, or continues it on a new stream or route. */
+  bind(described: Channel__Output | null): void {
+    if (this.channel?.id !== described?.report?.channel) {
+      this.channel?.close();
+      this.channel = undefined;
+    }
+    if (!described?.report) return;
+    const { route, report } = described;
+    this.channel ??= new Channel(this.application.uplink, this.namespace, this.sid, report.channel, route, report.accepted);
+    [this.channel.route, this.isRecoverable] = [route, described.recoverable];
+    this.update(report);
+    this.channel.resend();
+  }
+
+  update(report: Report__Output): void {
+    if (report.channel !== this.channel?.id) return;
+    this.channel.confirm(report.accepted);
+    if (report.roomsOffset && this.isConnected) this.membership.update(report.rooms, report.roomsOffset);
+    if (report.websocket && this.transport.name !== "websocket") {
+      [this.transport.name, this.upgraded] = ["websocket", true];
+      this.emit("upgrade", this.transport);
+    }
+  }
+
+  /** Marks the socket as connected, and carries out what its middlewares did. */
+  place(rooms: string[], storedData: string): void {
+    [this.placedAt, this.storedData, this.decide] = [Date.now(), storedData, undefined];
+    for (const [packet, options] of this.early.splice(0)) this.send(packet, options);
+    this.membership.begin(rooms);
+    this.application.touch(this);
+  }
+
+  /** Passes a packet of the client to Socket.IO. */
+  receive(type: number, json: string, attachments: Buffer[] = [], id?: number): void {
+    for (const data of writePacket(type, this.namespace, json, attachments, id)) {
+      if (this.readyState !== "open") return;
+      this.emit("packet", { type: "message", data });
+      this.emit("data", data);
+      this.emit("message", data);
+    }
+  }
+
+  /** Handles an event or an acknowledgement of the client. The reply is written after the handlers have returned. */
+  handle(call: Call, { event, report, sequence, isAck, ackId, wantsAnswer, numericName }: SocketEvent__Output): void {
+    call.reply({ done: { call: call.number, later: wantsAnswer && !report ? {} : null } });
+    const channel = report?.channel === this.channel?.id ? this.channel : undefined;
+    if (report) this.update(report);
+    if (channel) {
+      if (sequence <= channel.handled) return;
+      channel.handled = sequence;
+    }
+    if (!event || this.isEnding) return;
+    this.application.touch(this);
+    if (this.application.guards.isTooLarge(event)) this.close("transport error");
+    else if (!isAck) {
+      let id: number | undefined;
+      if (wantsAnswer) id = channel ? ackId : report || this.channel ? STALE_ID : this.acks().expect(call);
+      if (wantsAnswer) this.acksDue++;
+      this.receive(EVENT, fromEvent(event, numericName), event.attachments, id);
+    } else if (channel) this.receive(ACK, event.args || "[]", event.attachments, ackId);
+  }
+
+  /** Receives what Socket.IO writes to its client. */
+  write(data: string | ArrayBuffer | ArrayBufferView, options: WriteOptions = {}): this {
+    if (this.readyState !== "open") return this;
+    this.emit("packetCreate", { type: "message", data, options });
+    if (typeof data === "string") this.partial = readPacket(data);
+    else this.partial?.attachments.push(copyBytes(data));
+    const packet = this.partial;
+    if (packet && packet.attachments.length === packet.expected) {
+      this.partial = undefined;
+      this.markWritten();
+      this.send(packet, options);
+    }
+    return this;
+  }
+
+  markWritten(): void {
+    this.transport.writable = false;
+    this.application.touch(this);
+  }
+
+  private send(packet: Packet, options: WriteOptions): void {
+    if (packet.type === CONNECT_ERROR) {
+      const { message = "", data } = JSON.parse(packet.data) as { message?: unknown; data?: unknown };
+      this.decide?.({ message: String(message), about: data === undefined ? "" : JSON.stringify(data) });
+    } else if (!this.placedAt) this.early.push([packet, options]);
+    else if (this.isEnding || isDropped(packet.type === EVENT)) return;
+    else if (packet.type === EVENT) this.sendEvent(packet, options);
+    else if (packet.type === ACK) this.sendAck(packet);
+    else if (packet.type === DISCONNECT) this.disconnect(false);
+  }
+
+  private sendEvent(packet: Packet, { volatile = false, timeout }: WriteOptions): void {
+    const wantsAck = packet.id !== undefined;
+    if (this.socket && (packet.id ?? 0) >= ACK_IDS) this.socket.nsp._ids = 0;
+    if (this.channel && (wantsAck || volatile || !this.isRecoverable)) this.push(volatile ? Kind.VOLATILE_EVENT : Kind.EVENT, packet);
+    else if (wantsAck) this.acks().ask(packet, timeout);
+    else this.publish(toEvent(packet), volatile);
+  }
+
+  private sendAck(packet: Packet): void {
+    this.acksDue--;
+    if (packet.id === STALE_ID) return;
+    // The client may act on the acknowledgement at another process.
+    this.storeData("ordered");
+    if (this.channel) this.push(Kind.ACK, packet);
+    else this.acks().acknowledge(packet);
+  }
+
+  private push(kind: Parameters<Channel["push"]>[0], packet: Packet): void {
+    const { data, attachments, id } = packet;
+    if (eventBytes({ args: data, attachments }) <= PACKET_BYTES_MAX) this.channel?.push(kind, data, attachments, id);
+    else if (kind === Kind.ACK) this.fail(new RoomcastError("too_large", "an acknowledgement of more than 64 MiB was not sent"));
+    else this.fail(new RoomcastError("too_large", "it has more than 64 MiB", toEvent(packet).name));
+  }
+
+  /** Sends an event through the log, from which a recovering client gets it. */
+  publish(event: NamedEvent, isVolatile: boolean): void {
+    const { uplink } = this.application;
+    if (!uplink.accepts(event, this.fail)) return;
+    this.channel?.logUnconfirmed();
+    uplink.publish(this.namespace, this.target, event, isVolatile, this.fail);
+  }
+
+  private acks(): CallAcks {
+    return this.callAcks ??= new CallAcks(this.application.uplink, this);
+  }
+
+  /** Stores `socket.data` if it has changed. It is a plain object, so this compares it. */
+  storeData(mode: "ordered" | "background"): void {
+    const data = this.placedAt && this.socket ? dataOf(this.socket) : undefined;
+    if (data === undefined || data === this.storedData) return;
+    this.storedData = data;
+    this.application.uplink.operations.submit({ namespace: this.namespace, setData: { socket: this.sid, data } }, mode);
+  }
+
+  private disconnect(close: boolean): void {
+    this.isEnding = true;
+    this.channel?.logUnconfirmed();
+    this.kick = { target: this.target, close };
+    this.application.uplink.operations.submit({ namespace: this.namespace, disconnectSockets: this.kick }, "ordered");
+  }
+
+  /** Closes the client's connection. Engine.IO's own argument, `discard`, has no effect. */
+  close(reason?: unknown): void {
+    if (this.readyState !== "open") return;
+    this.readyState = "closing";
+    if (this.kick) this.kick.close = true; // `disconnect(true)` has just queued it.
+    else if (this.decide) this.decide({ message: "closed", about: "" });
+    else if (this.isConnected && !isDropped(false)) {
+      this.storeData("ordered");
+      if (!this.channel) this.disconnect(true);
+      this.application.connections.closing.add(this);
+      this.channel?.push(Kind.CLOSE);
+      this.channel?.logUnconfirmed();
+    }
+    this.isEnding = true;
+    process.nextTick(() => { this.closed(typeof reason === "string" ? reason : "forced close"); });
+  }
+
+  /** Ends the connection in this process only. */
+  closed(reason: string): void {
+    if (this.readyState === "closed") return;
+    [this.readyState, this.isEnding] = ["closed", true];
+    this.emit("close", reason);
+    if (this.isRecoverable && !this.kick && !isDropped(false)) this.storeData("background");
+  }
+}

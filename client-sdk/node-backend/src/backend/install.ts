@@ -1,0 +1,95 @@
+import type { EventEmitter } from "node:events";
+import type { Namespace, Server } from "socket.io";
+import { AdapterEmitter, bridged } from "../bridge.js";
+import { warn } from "../nodes.js";
+import { BackendAdapter } from "./adapter.js";
+import { Application } from "./application.js";
+import { Engine } from "./engine.js";
+import { Passage, type ListeningEngine } from "./forward.js";
+import type { GuardedEngine } from "./guards.js";
+import { checkServer, type RoomcastOptions } from "./options.js";
+import { patternOf } from "./pattern.js";
+import { isDropped } from "./quiet.js";
+
+export interface Roomcast {
+  /** Resolves after the nodes have started to route the clients of all namespaces so far to this process. */
+  ready: () => Promise<void>;
+  /** Resolves after the joins, leaves and broadcasts so far are committed, so that other services see them. */
+  flush: () => Promise<void>;
+}
+
+/** Lets the clients of a Socket.IO server connect to Roomcast, while its handlers run in this process. */
+export function useRoomcast(io: Server, options: RoomcastOptions): Roomcast {
+  checkServer(io, options);
+  if ((io.engine as unknown) instanceof Engine) throw new Error("useRoomcast: this server uses Roomcast already");
+  const application = new Application(io, options);
+  // The nodes limit the time for a connect. This timer only removes a client that they never connect.
+  io.connectTimeout(45_000);
+  replaceEngine(application, options.clients);
+  servePatterns(application);
+  replaceAdapter(application, options);
+  return { ready: () => application.uplink.ready(), flush: () => application.uplink.committed() };
+}
+
+function servePatterns({ io, uplink: { namespaces } }: Application): void {
+  const parents = io as unknown as Record<"parentNsps" | "parentNamespacesFromRegExp", Map<unknown, unknown> | undefined>;
+  const expressions = [...parents.parentNamespacesFromRegExp?.keys() ?? []], of = io.of.bind(io);
+  if ((parents.parentNsps?.size ?? 0) > expressions.length) namespaces.serve("/*");
+  for (const expression of expressions) namespaces.serve(patternOf(expression));
+  io.of = ((name: Parameters<typeof of>[0], listener: Parameters<typeof of>[1]) => {
+    if (typeof name === "function" || name instanceof RegExp) namespaces.serve(patternOf(name));
+    return of(name, listener);
+  }) as typeof io.of;
+}
+
+function replaceAdapter(application: Application, options: RoomcastOptions): void {
+  const { io } = application, before = [...io._nsps.values()].map((nsp) => [nsp, nsp.adapter] as const);
+  const own = class extends BackendAdapter {
+    constructor(nsp: Namespace) {
+      super(nsp, application);
+    }
+  };
+  const adapter = options.bridge ? bridged(own, new AdapterEmitter(options), isDropped) : own;
+  const warnOfAdapter = () => { warn("roomcast: `io.adapter` has no effect, because useRoomcast provides the adapter"); };
+  if (!["Adapter", "SessionAwareAdapter"].includes(io.adapter()?.name ?? "")) warnOfAdapter();
+  io.adapter(adapter);
+  for (const [nsp, replaced] of before) {
+    copyListeners(replaced, nsp.adapter);
+    void replaced.close();
+  }
+  io.adapter = ((other?: unknown) => {
+    if (other) warnOfAdapter();
+    return other ? io : adapter;
+  }) as typeof io.adapter;
+}
+
+function replaceEngine(application: Application, clients: string | undefined): void {
+  const { io } = application, bind = io.bind.bind(io), close = io.close.bind(io), passages: Passage[] = [];
+  // An engine that listens itself would keep its clients in this process.
+  io.bind = (engine) => {
+    passages.push(new Passage(engine as ListeningEngine, clients));
+    application.guards.add(engine as GuardedEngine);
+    application.reopen();
+    return io;
+  };
+  const listening = io.engine as typeof io.engine | undefined;
+  if (listening) {
+    io.bind(listening);
+    // Its listeners include Socket.IO's own. The clients that it has already must reconnect.
+    copyListeners(listening, application.engine);
+    Object.assign(io, { engine: application.engine });
+    listening.close();
+  } else bind(application.engine);
+  io.close = async (callback) => {
+    let failure: Error | undefined;
+    await application.close(async () => {
+      for (const passage of passages.splice(0)) passage.close();
+      failure = await new Promise((resolve) => { void close(resolve); });
+    });
+    callback?.(failure);
+  };
+}
+
+function copyListeners(from: EventEmitter, to: EventEmitter): void {
+  for (const name of from.eventNames()) for (const listener of from.rawListeners(name)) to.on(name, listener as () => void);
+}

@@ -1,0 +1,134 @@
+import { Adapter } from "socket.io-adapter";
+import { RoomcastError } from "../errors.js";
+import { reaches } from "../follower.js";
+import type { Target } from "../protocol/roomcast/v1/Target.js";
+import { PRIVATE_PREFIX, visible } from "../rooms.js";
+import { chunks } from "./batches.js";
+import type { Connection } from "./connection.js";
+import { isDropped } from "./quiet.js";
+import type { Uplink } from "./uplink.js";
+
+/** The most room names in one join, leave or request. */
+export const NAMES_MAX = 1000;
+
+/** Returns why no socket can be in a room, if there is a reason. */
+export function invalidity(room: string, { limits: { roomNameBytesMax } }: Uplink): string | undefined {
+  if (!room || /\p{Surrogate}/u.test(room)) return "its name is empty or not valid Unicode";
+  if (room.startsWith(PRIVATE_PREFIX)) return `names that begin with "${PRIVATE_PREFIX}" are reserved`;
+  return Buffer.byteLength(room) > roomNameBytesMax ? `room_name_bytes_max is ${String(roomNameBytesMax)}` : undefined;
+}
+
+/** Returns the rooms that can be joined, and reports the others. */
+export function joinable(rooms: readonly unknown[], uplink: Uplink, fail: (error: RoomcastError) => void): unknown[] {
+  return rooms.filter((room) => {
+    const reason = invalidity(String(room), uplink);
+    if (reason) fail(new RoomcastError("invalid", `the room ${JSON.stringify(String(room).slice(0, 80))} was not joined: ${reason}`));
+    return !reason;
+  });
+}
+
+/** A join or leave that this process has submitted. */
+interface Change {
+  /** Its offset, after it is committed. */
+  offset?: string;
+}
+
+/** Joins or leaves rooms in the log, and at once for the matching sockets of this process. */
+export function changeRooms(
+  uplink: Uplink, namespace: string, target: Target, own: Membership[], isJoin: boolean, all: readonly unknown[], fail = uplink.report,
+): void {
+  for (const some of chunks(all, NAMES_MAX)) {
+    const change: Change = {}, request = { target, rooms: some.map(String) };
+    if (!isDropped(false)) {
+      uplink.operations.submit({ namespace, [isJoin ? "socketsJoin" : "socketsLeave"]: request }, "ordered", ({ done, error }) => {
+        change.offset = done?.offset;
+        if (!error) return;
+        for (const membership of own) membership.undo(change, isJoin);
+        const rooms = JSON.stringify(request.rooms).slice(0, 80);
+        fail(new RoomcastError(error.code, `the rooms ${rooms} were not ${isJoin ? "joined" : "left"}: ${error.message}`));
+      });
+    }
+    for (const membership of own) membership.apply(some, isJoin, change);
+  }
+}
+
+/** Keeps `socket.rooms` equal to the socket's rooms in the log, plus this process's changes that are on their way. */
+export class Membership {
+  /** The changes that the node's last report may not include, by room. */
+  private readonly changes = new Map<string, Change>();
+  /** The rooms that middlewares have joined (true) or left. */
+  private readonly early = new Map<unknown, boolean>();
+  private reported = "";
+
+  constructor(private readonly uplink: Uplink, private readonly connection: Connection) {}
+
+  private get rooms(): Set<unknown> {
+    return this.connection.socket?.rooms ?? new Set();
+  }
+
+  join(wanted: unknown[]): void {
+    const { fail, sid } = this.connection, { roomsPerSocketMax } = this.uplink.limits, current = this.rooms;
+    const rooms = joinable(wanted, this.uplink, fail), added = rooms.filter((room) => room !== sid && !current.has(room)).length;
+    // The private room counts towards the limit, and the room of the socket's ID does not.
+    if (!added || current.size + Number(!current.has(sid)) + added <= roomsPerSocketMax) this.change(rooms, true);
+    else fail(new RoomcastError("invalid", `${String(added)} rooms were not joined: rooms_per_socket_max is ${String(roomsPerSocketMax)}`));
+  }
+
+  leave(rooms: unknown[]): void {
+    this.change(rooms.filter((room) => !invalidity(String(room), this.uplink)), false);
+  }
+
+  private change(rooms: unknown[], isJoin: boolean): void {
+    const { sid, namespace, target, fail, placedAt, isConnected } = this.connection;
+    const others = rooms.filter((room) => room !== sid);
+    if (!placedAt) for (const room of others) this.early.set(room, isJoin);
+    if (isConnected) changeRooms(this.uplink, namespace, target, [this], isJoin, others, fail);
+    this.apply(isConnected ? rooms.filter((room) => room === sid) : rooms, isJoin);
+  }
+
+  /** Adds the rooms of a recovered session, and submits the changes of the middlewares. */
+  begin(rooms: string[]): void {
+    const restored = visible(rooms).filter((room) => room !== this.connection.sid);
+    if (restored.length) this.apply([this.connection.sid, ...restored], true);
+    for (const isJoin of [true, false]) this.change([...this.early.keys()].filter((room) => this.early.get(room) === isJoin), isJoin);
+    this.early.clear();
+  }
+
+  /** Changes `socket.rooms` only. */
+  apply(rooms: readonly unknown[], isJoin: boolean, change?: Change): void {
+    const { socket, channel } = this.connection;
+    if (!socket) return;
+    for (const room of rooms) {
+      // Without a channel, no report removes old entries.
+      if (!channel && this.changes.size > 2 * NAMES_MAX) this.changes.clear();
+      const known = spellings(room).filter((name) => this.rooms.has(name));
+      if (change && (isJoin || known.length)) this.changes.set(String(room), change);
+      if (!isJoin) for (const name of known) void Adapter.prototype.del.call(socket.nsp.adapter, socket.id, name);
+      else if (!known.length) void Adapter.prototype.addAll.call(socket.nsp.adapter, socket.id, new Set(spellings(room).slice(0, 1)));
+    }
+  }
+
+  undo(change: Change, wasJoin: boolean): void {
+    const rooms = [...this.changes.keys()].filter((room) => this.changes.get(room) === change);
+    for (const room of rooms) this.changes.delete(room);
+    if (this.connection.isConnected) this.apply(rooms, !wasJoin);
+  }
+
+  /** Takes over the changes that other processes and services have made. */
+  update(rooms: string[], offset: string): void {
+    if (this.reported && !reaches(offset, this.reported)) return;
+    this.reported = offset;
+    for (const [room, change] of this.changes) if (change.offset && reaches(offset, change.offset)) this.changes.delete(room);
+    const isCurrent = (room: string) => room !== this.connection.sid && !this.changes.has(room);
+    const logged = new Set(visible(rooms)), local = new Set([...this.rooms].map(String));
+    this.apply([...local].filter((room) => !logged.has(room) && isCurrent(room)), false);
+    this.apply([...logged].filter((room) => !local.has(room) && isCurrent(room)), true);
+  }
+}
+
+/** The keys under which the adapter may list a room. Applications also name rooms by numbers, which the log stores as text. */
+export function spellings(room: unknown): string[] {
+  const text = String(room), number = Number(text);
+  if (String(number) !== text) return [text];
+  return (typeof room === "number" ? [number, text] : [text, number]) as string[];
+}

@@ -1,0 +1,95 @@
+// The options of `useRoomcast`, and the checks of the server's own options.
+import { existsSync, readFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { join } from "node:path";
+import type { Server, ServerOptions } from "socket.io";
+import type { BridgeOptions } from "../bridge.js";
+import { warn, type NodesOptions } from "../nodes.js";
+import type { Uplink } from "./uplink.js";
+
+export interface RoomcastOptions extends NodesOptions, BridgeOptions {
+  /** With `bridge`: the `channel` of the adapter servers. */
+  channel?: string | undefined;
+  /** The name that operators see in the nodes' status, logs and metrics. Keep it the same across restarts. */
+  name?: string | undefined;
+  /**
+   * Whether sockets stay connected after their process has exited. Use it only if the application keeps all of a socket's
+   * state in `socket.data`. By default, the clients reconnect.
+   */
+  adopt?: boolean | undefined;
+  /** The nodes' client address, such as `http://127.0.0.1:3000`. The application's HTTP server then proxies clients to it. */
+  clients?: string | undefined;
+  /** Namespace patterns to serve in addition to those of `io.of`, such as `/game-*`. */
+  namespaces?: readonly string[] | undefined;
+}
+
+const OWN_OPTIONS = new Set(["nodes", "token", "ca", "onError", "name", "adopt", "clients", "namespaces", "bridge", "channel"]);
+
+/** The server options without effect, each with Socket.IO's default and the nodes' setting that replaces it. */
+const IGNORED: Record<string, [unknown, string?]> = {
+  adapter: [undefined],
+  addTrailingSlash: [true, "path_slash"],
+  allowEIO3: [false],
+  allowUpgrades: [true],
+  connectTimeout: [45_000, "connect_timeout"],
+  cookie: [false],
+  httpCompression: [{ threshold: 1024 }, "http_compression"],
+  initialPacket: [undefined],
+  path: ["/socket.io", "path"],
+  perMessageDeflate: [false],
+  pingInterval: [25_000, "ping_interval_ms"],
+  pingTimeout: [20_000, "ping_timeout_ms"],
+  transports: [["polling", "websocket"]],
+  upgradeTimeout: [10_000],
+};
+
+/** Throws if the package cannot work with this server. */
+export function checkServer(io: Server, options: RoomcastOptions): void {
+  const version = versionOf(io), [major, minor = 0] = version?.split(".").map(Number) ?? [];
+  // A bundled server has no package.json. `_opts` exists since 4.6.
+  if (!("_opts" in Object(io)) || (version !== undefined && (major !== 4 || minor < 6))) {
+    const found = version === undefined ? "an older version, or not a Server" : `socket.io ${version}`;
+    throw new Error(`useRoomcast: expected a Server of socket.io 4.7 or a later 4.x, but this is ${found}`);
+  }
+  if (major === 4 && minor === 6) warn(`roomcast: socket.io ${String(version)} is not supported; expected: 4.7 or later`);
+  const encode = io.encoder.encode.bind(io.encoder) as (packet: object) => unknown[];
+  if (encode({ type: 2, nsp: "/", data: ["a"] })[0] !== '2["a"]') {
+    throw new Error("useRoomcast: remove the server's option `parser`, and use the nodes' setting `parser` instead");
+  }
+  for (const name of Object.keys(options)) if (!OWN_OPTIONS.has(name)) warn(`roomcast: useRoomcast has no option \`${name}\``);
+}
+
+/** Finds the version of the copy of socket.io that created a server. A framework may bring its own. */
+function versionOf(io: object): string | undefined {
+  for (const [file, module] of Object.entries(createRequire(process.execPath).cache)) {
+    if (!/socket\.io[^/\\]*[/\\](dist|lib)[/\\]index\.js$/.test(file)) continue;
+    const exported = module?.exports as { Server?: unknown } | undefined, server = exported?.Server ?? exported;
+    const manifest = join(file, "../../package.json");
+    if (typeof server !== "function" || !server.prototype || !(io instanceof server) || !existsSync(manifest)) continue;
+    return (JSON.parse(readFileSync(manifest, "utf8")) as { version?: string }).version;
+  }
+  return undefined;
+}
+
+export function warnOfOptions(options: Partial<ServerOptions>): void {
+  for (const [name, [standard, setting]] of Object.entries(IGNORED)) {
+    const value: unknown = Reflect.get(options, name);
+    if (value === undefined || (typeof value !== "function" && JSON.stringify(value) === JSON.stringify(standard))) continue;
+    warn(`roomcast: the server option \`${name}\` has no effect${setting ? `; use the nodes' setting \`${setting}\`` : ""}`);
+  }
+  if (options.cors) warn("roomcast: the server option `cors` sets no headers on the nodes; use their setting `cors_origins` too");
+}
+
+/** Warns of what the cluster does not provide. */
+export function warnOfLimits({ hasChannels, limits }: Uplink, maxDisconnectionDuration = 0, maxHttpBufferSize = 0): void {
+  if (!hasChannels) {
+    warn("roomcast: the cluster is below feature level 5, so acknowledgements can be reordered and a deploy can lose events");
+    return;
+  }
+  if (maxDisconnectionDuration && maxDisconnectionDuration !== limits.resumeWindowMs) {
+    warn(`roomcast: \`maxDisconnectionDuration\` has no effect; the nodes' setting \`resume_window\` is ${String(limits.resumeWindowMs)} ms`);
+  }
+  if (maxHttpBufferSize > limits.eventBytesMax) {
+    warn(`roomcast: \`maxHttpBufferSize\` exceeds the nodes' setting \`event_bytes_max\`, which is ${String(limits.eventBytesMax)}`);
+  }
+}

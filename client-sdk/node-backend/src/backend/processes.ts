@@ -1,0 +1,109 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import { RoomcastError } from "../errors.js";
+import { ownSockets, read } from "../own.js";
+import type { BackendEvent__Output } from "../protocol/roomcast/v1/BackendEvent.js";
+import type { _roomcast_v1_Done_Answer as Answer } from "../protocol/roomcast/v1/Done.js";
+import type { Target } from "../protocol/roomcast/v1/Target.js";
+import { eventBytes, within } from "../sending.js";
+import { encode, type NamedEvent } from "../text.js";
+import type { Application } from "./application.js";
+import { ExpiringMap } from "./expiring.js";
+import type { Call } from "./link.js";
+import type { Result } from "./operations.js";
+import { isDropped } from "./quiet.js";
+
+/** The events that keep sockets without a channel up to date. */
+export const JOINED = "roomcast:joined", LEFT = "roomcast:left", ENDED = "roomcast:ended";
+/** Asks the process of a recovered session's previous socket to acknowledge after that socket has ended. */
+const RESUMED = "roomcast:resumed", PREDECESSOR_MS = 2000;
+/** The acknowledgement of a process that does not have the namespace. */
+const ABSENT = { args: "" };
+const TIMEOUT_MS = 10_000, RETRY_PAUSE_MS = 200;
+/** The largest event or acknowledgement that fits into a message of the stream. */
+const BYTES_MAX = 7 * 1024 * 1024;
+
+type Callback = (error: Error | null, acks: unknown[]) => void;
+
+/** Events between the processes of an application: `serverSideEmit`. */
+export class Processes {
+  /** The acknowledgements of recent events by key. A sender repeats an event after its node has died. */
+  private readonly handled = new ExpiringMap<Promise<Answer | undefined>>(2 * TIMEOUT_MS);
+
+  constructor(private readonly application: Application) {}
+
+  /** The last element of `packet` may be a callback. */
+  send(namespace: string, packet: unknown[]): void {
+    const callback = typeof packet.at(-1) === "function" ? packet.pop() as Callback : undefined;
+    const event = encode(packet), { uplink } = this.application;
+    if (isDropped(false)) {
+      callback?.(null, []);
+      return;
+    }
+    void this.deliver(namespace, event, callback !== undefined).then(({ answers, error }) => {
+      const missing = answers?.missing.length, acks = answers?.answers.filter(({ args }) => args !== ABSENT.args) ?? [];
+      const failure = error && new RoomcastError(error.code, error.message, event.name);
+      const timeout = missing ? new Error(`timeout reached: missing ${String(missing)} responses`) : null;
+      if (callback) callback(error?.code === "closed" ? null : failure ?? timeout, acks.map((ack) => read(ack)[0]));
+      else if (failure) uplink.report(failure);
+    });
+  }
+
+  /** Waits, for a limited time, until a session's earlier socket has handled its last events and has ended, in any process. */
+  async predecessorEnded(namespace: string, id: string, generation: number): Promise<void> {
+    const { uplink, connections } = this.application;
+    const tell = { event: encode([RESUMED, id, generation]), withAck: true, timeoutMs: PREDECESSOR_MS };
+    await within(PREDECESSOR_MS, connections.get(id) ? this.ended(id, generation) : uplink.operations.request({ namespace, tell }, "once"));
+  }
+
+  private async ended(id: string, before: number): Promise<void> {
+    const { uplink, connections } = this.application, connection = connections.get(id);
+    if (!connection || connection.generation >= before || connection.readyState === "closed") return;
+    // The session has resumed, so there is no need to wait for a node that is in doubt.
+    if (!uplink.routes.isUp(connection.channel?.route)) connections.end(connection, "transport close");
+    else await new Promise((resolve) => connection.once("close", resolve));
+    await uplink.committed();
+  }
+
+  private async deliver(namespace: string, event: NamedEvent, withAck: boolean): Promise<Omit<Result, "number">> {
+    if (eventBytes(event) > BYTES_MAX) return { error: { code: "too_large", message: "it has more than 7 MiB" } };
+    const { uplink } = this.application, key = uplink.key();
+    for (const deadline = Date.now() + TIMEOUT_MS; ;) {
+      const result = await uplink.operations.request({ namespace, tell: { event, withAck, key, timeoutMs: TIMEOUT_MS } }, "once");
+      const isInDoubt = result.error?.code === "lost" || Boolean(result.answers?.missing.length);
+      const mayRepeat = result.error?.code === "overloaded" || (isInDoubt && uplink.hasChannels);
+      if (!mayRepeat || Date.now() + RETRY_PAUSE_MS >= deadline) return result;
+      await sleep(RETRY_PAUSE_MS);
+    }
+  }
+
+  receive({ number: call, reply }: Call, received: BackendEvent__Output): void {
+    const acknowledged = this.handled.get(received.key) ?? new Promise((resolve) => {
+      process.nextTick(() => { this.handle(received, resolve); });
+    });
+    if (received.key) this.handled.set(received.key, acknowledged);
+    void acknowledged.then((answer) => { reply({ done: { call, answer } }); });
+  }
+
+  private handle({ namespace, from, event, wantsAnswer }: BackendEvent__Output, done: (ack?: Answer) => void): void {
+    const { io, uplink, connections } = this.application, nsp = uplink.isOwn(from) ? undefined : io._nsps.get(namespace);
+    if (!wantsAnswer || !nsp) done(ABSENT);
+    if (!nsp || !event) return;
+    const args = read(event);
+    if (event.name === RESUMED) void this.ended(String(args[0]), Number(args[1])).then(() => { done(ABSENT); });
+    else if (event.name === ENDED) connections.end(connections.get(String(args[0])), "ping timeout");
+    else if (event.name === JOINED || event.name === LEFT) {
+      const [{ rooms, except }, changed] = args as [Target, string[]];
+      for (const { id } of ownSockets(nsp.adapter, { rooms: new Set(rooms), except: new Set(except) })) {
+        const connection = connections.get(id);
+        if (!connection?.channel) connection?.membership.apply(changed, event.name === JOINED);
+      }
+    } else {
+      const acknowledge = (value: unknown) => {
+        const ack = encode(["", value]), fits = eventBytes(ack) <= BYTES_MAX;
+        if (!fits) uplink.report(new RoomcastError("too_large", `the acknowledgement of ${JSON.stringify(event.name)} has more than 7 MiB`));
+        done(fits ? ack : undefined);
+      };
+      nsp._onServerSideEmit([event.name, ...args, ...(wantsAnswer ? [acknowledge] : [])]);
+    }
+  }
+}

@@ -1,0 +1,70 @@
+// Reads sockets from the replicated state.
+import { setTimeout as sleep } from "node:timers/promises";
+import { status, type ServiceError } from "@grpc/grpc-js";
+import type { FetchSocketsRequest } from "../protocol/roomcast/v1/FetchSocketsRequest.js";
+import type { FetchSocketsResponse__Output as Page } from "../protocol/roomcast/v1/FetchSocketsResponse.js";
+import type { RemoteSocket__Output } from "../protocol/roomcast/v1/RemoteSocket.js";
+import type { Target } from "../protocol/roomcast/v1/Target.js";
+import { privateRoom, visible } from "../rooms.js";
+import { within } from "../sending.js";
+import type { Application } from "./application.js";
+import { chunks } from "./batches.js";
+import { NAMES_MAX } from "./membership.js";
+import type { Uplink } from "./uplink.js";
+
+const DEADLINE_MS = 5000, RETRY_PAUSE_MS = 50;
+/** Errors that a retry cannot fix. */
+const PERMANENT = new Set([status.INVALID_ARGUMENT, status.UNAUTHENTICATED, status.PERMISSION_DENIED]);
+
+type Listed = RemoteSocket__Output & { location: Page["locations"][number] | undefined };
+
+/** Returns the connected sockets of other processes, in the form that Socket.IO expects of an adapter. */
+export async function remoteSockets(application: Application, namespace: string, target: Required<Target>): Promise<{ id: string }[]> {
+  const { uplink, connections, admissions } = application, except = new Set(target.except);
+  application.reads++;
+  try {
+    // An operation without effect. After it, our node has everything that any process had committed before.
+    const nobody = [privateRoom("")];
+    await within(DEADLINE_MS, uplink.operations.request({ namespace, socketsLeave: { target: { rooms: nobody }, rooms: nobody } }, "background"));
+    return (await listSockets(uplink, namespace, target.rooms)).flatMap(({ id, data, rooms, connected, location }): { id: string }[] => {
+      if (!connected || rooms.some((room) => except.has(room)) || admissions.entering.has(id)) return [];
+      const own = connections.get(id);
+      // Without a channel, `socket.rooms` lacks the changes of other services.
+      if (own && own.generation >= (location?.connection ?? 0)) return own.socket && own.isConnected && !own.channel ? [own.socket] : [];
+      if (connections.hasEnded(id, location?.connection) || (location && uplink.routes.isDead(location.nodeId))) return [];
+      const details = { id, rooms: visible(rooms), data: data ? JSON.parse(data) as unknown : {}, handshake: {} };
+      return [details];
+    });
+  } finally {
+    application.reads--;
+  }
+}
+
+/** Lists the sessions in any of the rooms, or all sessions. Returns what it has if the server closes meanwhile. */
+export async function listSockets(uplink: Uplink, namespace: string, anyOf: string[]): Promise<Listed[]> {
+  const found = new Map<string, Listed>();
+  for (const rooms of anyOf.length ? chunks(anyOf, NAMES_MAX) : [[]]) {
+    let after = "";
+    do {
+      const page = await readPage(uplink, { namespace, target: { rooms }, after });
+      page?.sockets.forEach((socket, index) => found.set(socket.id, { ...socket, location: page.locations[index] }));
+      after = page?.next ?? "";
+    } while (after);
+  }
+  return [...found.values()];
+}
+
+/** Asks the node of the current stream, until one responds or the server closes. */
+async function readPage(uplink: Uplink, request: FetchSocketsRequest): Promise<Page | undefined> {
+  for (let attempt = 0; !uplink.isClosed; attempt++) {
+    if (attempt) await sleep(RETRY_PAUSE_MS);
+    const { node } = uplink.link;
+    if (!node) continue;
+    const [error, page] = await new Promise<[ServiceError | null, Page?]>((resolve) => {
+      node.api.FetchSockets(request, node.metadata, { deadline: Date.now() + DEADLINE_MS }, (...outcome) => { resolve(outcome); });
+    });
+    if (page) return page;
+    if (error && PERMANENT.has(error.code)) throw error;
+  }
+  return undefined;
+}

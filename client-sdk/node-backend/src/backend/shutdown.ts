@@ -1,0 +1,58 @@
+// `io.close()`: ends this process's part without losing a client's event.
+import { setTimeout as sleep } from "node:timers/promises";
+import { within } from "../sending.js";
+import type { Application } from "./application.js";
+import { Kind } from "./channel.js";
+import type { Connection } from "./connection.js";
+import { quietly } from "./quiet.js";
+
+/** How long handlers may take to acknowledge their events. */
+const ACKS_MS = 3000;
+/** How long clients may take to leave after that. */
+const LEAVE_MS = 6000;
+/** How long the cluster may take for each of the other steps. */
+const CLUSTER_MS = 5000;
+/** How long asynchronous `disconnect` handlers may pause before their next emit. */
+const LINGER_MS = 100;
+const POLL_MS = 5;
+
+export async function shutDown(application: Application, closeServer: () => Promise<void>): Promise<void> {
+  const { uplink, connections, admissions } = application, hadClients = connections.all().length > 0;
+  uplink.namespaces.drain();
+  await within(hadClients ? CLUSTER_MS : 0, uplink.committed());
+  if (!application.adopts) await releaseClients(application);
+  application.hasStopped = true;
+  await until(ACKS_MS, () => connections.all().every(({ acksDue, isEnding }) => acksDue <= 0 || isEnding));
+  await until(CLUSTER_MS, () => !uplink.outgoing.busy.size);
+  // These clients stay connected, so the events of their `disconnect` handlers would be untrue.
+  for (const connection of connections.all()) {
+    connection.storeData("background");
+    quietly("everything", () => { connections.remove(connection, "server shutting down"); });
+  }
+  const closed = closeServer();
+  const isIdle = () => !application.reads && uplink.operations.isDrained;
+  await until(CLUSTER_MS, isIdle);
+  if (hadClients) await sleep(LINGER_MS).then(() => until(CLUSTER_MS, isIdle));
+  await uplink.close();
+  for (const connection of [...admissions.entering.values()]) connection.closed("transport close");
+  admissions.orphans.clear();
+  await closed;
+}
+
+/** Asks each client to reconnect, and handles its events until it has left. */
+async function releaseClients({ connections, admissions }: Application): Promise<void> {
+  const asked = new Set<Connection>(), acksDeadline = Date.now() + ACKS_MS;
+  await until(ACKS_MS + LEAVE_MS, () => {
+    const remaining = connections.all().filter(({ channel, isEnding }) => channel && !isEnding), isLate = Date.now() > acksDeadline;
+    for (const connection of remaining) {
+      if (asked.has(connection) || (connection.acksDue > 0 && !isLate)) continue;
+      asked.add(connection);
+      connection.channel?.push(Kind.RECONNECT);
+    }
+    return !remaining.length && (isLate || !admissions.orphans.size);
+  });
+}
+
+async function until(ms: number, holds: () => boolean): Promise<void> {
+  for (const deadline = Date.now() + ms; !holds() && Date.now() < deadline;) await sleep(POLL_MS);
+}

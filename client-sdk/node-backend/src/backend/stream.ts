@@ -1,0 +1,90 @@
+import { connect, type ClientHttp2Session, type ClientHttp2Stream, type IncomingHttpHeaders } from "node:http2";
+import { unescape } from "node:querystring";
+import type { NodesOptions } from "../nodes.js";
+import type { FromBackend } from "../protocol/roomcast/v1/FromBackend.js";
+import type { ToBackend__Output } from "../protocol/roomcast/v1/ToBackend.js";
+import { decode, encodeAll, HEADER_BYTES } from "./codec.js";
+
+const PING_MS = 1000;
+/** A node that sends nothing for this many ping intervals counts as dead. A stall of this process counts as one. */
+const SILENT_PINGS_MAX = 6;
+const WINDOW_BYTES = 4 * 1024 * 1024;
+/** Node.js counts unsent data against this limit, in megabytes. */
+const SESSION_MEMORY_MAX = 4096;
+
+/**
+ * One `Backend.Serve` call. It uses `node:http2` directly, because @grpc/grpc-js writes each message separately and
+ * needs more CPU time per message than Socket.IO does.
+ */
+export class Stream {
+  /** Resolves with the reason after the stream has ended. The reason is empty for a normal end. */
+  readonly ended: Promise<string>;
+  private readonly session: ClientHttp2Session;
+  private readonly call: ClientHttp2Stream;
+  private chunks: Buffer[] = [];
+  private missingBytes = 0;
+  private silentPings = 0;
+  private reason: string | undefined;
+
+  constructor(address: string, { token, ca }: NodesOptions, private readonly received: (messages: ToBackend__Output[]) => void) {
+    const options = { ca, autoSelectFamily: true, maxSessionMemory: SESSION_MEMORY_MAX, settings: { initialWindowSize: WINDOW_BYTES } };
+    const url = /^https?:\/\//.test(address) ? address : `http://${address.replace(/^(dns|ipv4|ipv6):\/*(?!\d+$)/, "")}`;
+    const session = this.session = connect(url, options, () => { if (!session.destroyed) session.setLocalWindowSize(WINDOW_BYTES); });
+    this.call = session.request({
+      ":method": "POST", ":path": "/roomcast.v1.Backend/Serve", "content-type": "application/grpc", "te": "trailers",
+      ...(token !== undefined && { authorization: `Bearer ${token}` }),
+    });
+    const fail = ({ message }: Error) => { this.close(`${message} (expected: the API address of a running node)`); };
+    const readStatus = (headers: IncomingHttpHeaders) => {
+      if (headers["grpc-status"] !== undefined) this.reason ??= unescape(String(headers["grpc-message"] ?? ""));
+      else if (headers["content-type"] !== "application/grpc") fail(new Error("the response is not gRPC"));
+    };
+    session.on("error", fail);
+    this.call.on("error", fail).on("response", readStatus).on("trailers", readStatus);
+    this.call.on("data", (chunk: Buffer) => { this.read(chunk); }).on("end", () => { this.close("the connection was closed"); });
+    const pinging = setInterval(() => { this.ping(); }, PING_MS);
+    this.ended = new Promise((resolve) => this.call.on("close", () => {
+      clearInterval(pinging);
+      this.close("the connection was closed");
+      resolve(this.reason ?? "");
+    }));
+  }
+
+  /** Whether earlier messages still wait to be sent. */
+  get isCongested(): boolean {
+    return this.call.writableNeedDrain;
+  }
+
+  /** Sends messages in one write. */
+  write(messages: readonly FromBackend[]): void {
+    if (this.call.writable) this.call.write(encodeAll(messages));
+  }
+
+  close(reason: string): void {
+    this.reason ??= reason;
+    this.session.destroy();
+  }
+
+  private ping(): void {
+    if (++this.silentPings > SILENT_PINGS_MAX) this.close("the node does not respond");
+    else if (this.silentPings === 2 && !this.session.destroyed) this.session.ping((error) => { if (!error) this.silentPings = 0; });
+  }
+
+  private read(chunk: Buffer): void {
+    this.silentPings = 0;
+    this.missingBytes -= chunk.length;
+    this.chunks.push(chunk);
+    if (this.missingBytes > 0) return;
+    const bytes = this.chunks.length > 1 ? Buffer.concat(this.chunks) : chunk, messages = [];
+    let at = 0;
+    for (;;) {
+      const start = at + HEADER_BYTES, end = start > bytes.length ? start : start + bytes.readUInt32BE(at + 1);
+      this.missingBytes = end - bytes.length;
+      if (this.missingBytes > 0) break;
+      messages.push(decode(bytes.subarray(start, end)));
+      at = end;
+    }
+    this.chunks = at < bytes.length ? [bytes.subarray(at)] : [];
+    this.received(messages);
+  }
+}

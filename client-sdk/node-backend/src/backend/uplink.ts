@@ -1,0 +1,167 @@
+import { randomBytes } from "node:crypto";
+import { report, RoomcastError } from "../errors.js";
+import type { FromBackend } from "../protocol/roomcast/v1/FromBackend.js";
+import type { Limits__Output } from "../protocol/roomcast/v1/Limits.js";
+import type { Registration } from "../protocol/roomcast/v1/Registration.js";
+import type { Report__Output } from "../protocol/roomcast/v1/Report.js";
+import type { Target } from "../protocol/roomcast/v1/Target.js";
+import { eventBytes } from "../sending.js";
+import type { NamedEvent } from "../text.js";
+import { Outgoing } from "./channel.js";
+import { Link, type Call } from "./link.js";
+import { Namespaces } from "./namespaces.js";
+import { Operations } from "./operations.js";
+import type { RoomcastOptions } from "./options.js";
+import { Routes } from "./routes.js";
+
+export interface UplinkHandler {
+  called: (call: Call) => void;
+  reported: (report: Report__Output) => void;
+  welcomed: (link: Link) => void;
+  abandoned: (admission: number) => void;
+  routeDied: (route: number) => void;
+  beforeWrite: () => void;
+}
+
+/** The highest values of the nodes' settings. Until a node reports the actual ones, it rejects what exceeds them. */
+const WIDEST: Limits__Output = { eventBytesMax: 4_000_000, roomsPerSocketMax: 100_000, roomNameBytesMax: 1024, resumeWindowMs: 0 };
+/** The most concurrent calls. A slow middleware holds one. */
+const WINDOW = 4096;
+/** The most further streams for namespaces at protocol level 1. */
+const EXTRA_STREAMS_MAX = 15;
+/** The most operations that wait for the cluster. Further events are reported as not sent. */
+const PENDING_MAX = 1_000_000;
+const VOLATILE = 1;
+
+/** This process's connection to the cluster. */
+export class Uplink {
+  link: Link;
+  limits = WIDEST;
+  /** Whether the last node offered protocol level 2. */
+  hasChannels = true;
+  isClosed = false;
+  readonly operations = new Operations(() => this.link);
+  readonly outgoing = new Outgoing(this);
+  readonly namespaces = new Namespaces(this);
+  readonly routes: Routes;
+  /** Streams that only receive calls. */
+  private extraLinks: Link[] = [];
+  private readonly name: string;
+  private instance = "";
+  private keys = 0;
+
+  constructor(private readonly options: RoomcastOptions, private readonly handler: UplinkHandler) {
+    this.name = options.name ?? "socket.io";
+    this.routes = new Routes(handler.routeDied);
+    this.link = this.connect();
+  }
+
+  private connect(): Link {
+    let attempt = 0;
+    this.instance = randomBytes(12).toString("base64url");
+    return new Link(this.options, {
+      hello: () => ({ ...this.namespaces.hello(), name: this.name, window: WINDOW, instance: this.instance, attempt: ++attempt }),
+      welcomed: ({ level, limits }) => {
+        [this.hasChannels, this.limits] = [level > 1, (level > 1 ? limits : null) ?? WIDEST];
+        this.namespaces.welcomed();
+        this.routes.startTimers();
+        this.handler.welcomed(this.link);
+      },
+      called: this.handler.called,
+      notified: ({ result, reports, route, limits, abandoned }) => {
+        if (result) this.operations.settle(result);
+        else if (reports) reports.reports.forEach(this.handler.reported);
+        else if (route) this.routes.update(route);
+        else if (limits) this.limits = limits;
+        // The admission itself may still wait for its turn.
+        else if (abandoned) setImmediate(this.handler.abandoned, abandoned);
+      },
+      lost: () => {
+        this.routes.suspend();
+        this.operations.lost();
+      },
+      collect: () => this.collect(),
+    });
+  }
+
+  private collect(): FromBackend[] {
+    this.handler.beforeWrite();
+    const packets = this.outgoing.collect();
+    if (this.isClosed && !this.link.welcome) this.operations.fail(() => true, "closed", "the server is closed");
+    if (!this.link.welcome) return [];
+    const messages = this.hasChannels ? packets : [];
+    this.operations.collect(messages);
+    return messages;
+  }
+
+  /** Opens a stream for more namespaces. Returns false at the limit. */
+  addStream(namespaces: Registration[]): boolean {
+    if (this.extraLinks.length >= EXTRA_STREAMS_MAX) return false;
+    const welcomed = () => { this.handler.welcomed(link); };
+    const link = new Link(this.options, { hello: () => ({ name: this.name, namespaces }), welcomed, called: this.handler.called });
+    this.extraLinks.push(link);
+    return true;
+  }
+
+  /** Whether a backend ID belongs to a stream of this process. */
+  isOwn(backend: string): boolean {
+    return [this.link, ...this.extraLinks].some(({ welcome }) => welcome?.backendId === backend);
+  }
+
+  async ready(): Promise<void> {
+    await this.link.ready;
+    await this.committed();
+    await Promise.all(this.extraLinks.map(({ ready }) => ready));
+  }
+
+  /** Resolves after the emits, joins and leaves so far are committed. */
+  committed(): Promise<void> {
+    return new Promise((resolve) => { this.operations.afterCommit(resolve); });
+  }
+
+  /** Returns a new idempotency key. */
+  key(): string {
+    return `${this.instance}-${String(++this.keys)}`;
+  }
+
+  readonly report = (error: RoomcastError): void => {
+    report(this.options, error);
+  };
+
+  /** Checks whether an event can enter the log, and reports it otherwise. */
+  accepts(event: NamedEvent, fail = this.report): boolean {
+    const name = event.numericName ? event.name : JSON.stringify(event.name), { eventBytesMax } = this.limits;
+    const bytes = Buffer.byteLength(name) + eventBytes(event) + (event.args ? 1 : 2);
+    if (bytes > eventBytesMax) {
+      fail(new RoomcastError("too_large", `it has ${String(bytes)} bytes, and event_bytes_max is ${String(eventBytesMax)}`, event.name));
+    } else if (this.operations.size >= PENDING_MAX) {
+      fail(new RoomcastError("overloaded", `${String(PENDING_MAX)} operations are waiting for the cluster`, event.name));
+    } else return true;
+    return false;
+  }
+
+  /** Publishes an event that `accepts` has passed. */
+  publish(namespace: string, target: Target, event: NamedEvent, isVolatile: boolean, fail = this.report): void {
+    const { operations } = this, { numericName } = event;
+    if (isVolatile) {
+      if (!this.link.welcome) return;
+      operations.afterCommit(() => { operations.post({ namespace, emit: { target, event, numericName, class: VOLATILE } }); });
+      return;
+    }
+    operations.submit({ namespace, emit: { target, event, numericName, key: this.key() } }, "ordered", ({ error }) => {
+      if (error) fail(new RoomcastError(error.code, error.message, event.name));
+    });
+  }
+
+  async close(): Promise<void> {
+    this.isClosed = true;
+    await Promise.all([this.link, ...this.extraLinks.splice(0)].map((link) => link.close()));
+    this.link.schedule();
+  }
+
+  reopen(): void {
+    this.isClosed = false;
+    this.namespaces.reset();
+    this.link = this.connect();
+  }
+}

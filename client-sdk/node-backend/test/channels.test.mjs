@@ -1,0 +1,104 @@
+// `useRoomcast` while streams break, connections move and nodes die. Needs ROOMCAST_BIN.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { test } from "node:test";
+import { proxy, visitor } from "./adapters.mjs";
+import { ownNodes } from "./own_nodes.mjs";
+import { application, sleep, until } from "./world.mjs";
+
+const at = (address) => ({ port: address.split(":")[1] });
+const range = (length) => Array.from({ length }, (_, index) => index);
+
+/** Responds to each event on every path. The mixture depends on the event's number. */
+function respond(io) {
+  io.on("connection", (socket) => {
+    let sent = 0, acknowledged = 0;
+    socket.join(`room ${socket.id}`);
+    socket.on("next", (number, ack) => {
+      if (number % 2) socket.emit("direct", sent++);
+      if (number % 5 === 0) io.to(`room ${socket.id}`).emit("logged", sent++);
+      if (number % 3 === 0) socket.emit("question", sent++, () => acknowledged++);
+      ack(sent++, number);
+    });
+    socket.on("count", (ack) => ack(acknowledged));
+  });
+}
+
+/** Sends events until `trouble` has passed, and checks that everything arrived once and in order, in both directions. */
+async function converse(socket, trouble) {
+  let isOver = false, count = 0, questions = 0;
+  const acked = [];
+  trouble.finally(() => { isOver = true; });
+  socket.on("question", (_, ack) => ack(questions++));
+  while (!isOver && count < 100_000) {
+    socket.emit("next", count++, (value, number) => acked.push(number) && socket.values.push(value));
+    await sleep(count - acked.length > 10 ? 100 : 3);
+  }
+  await until(() => acked.length === count || socket.disconnected, 60_000);
+  assert.deepEqual(acked, range(count));
+  assert.deepEqual(socket.values, range(socket.values.length));
+  assert.equal(await socket.emitWithAck("count"), questions);
+}
+
+for (const server of [{}, { connectionStateRecovery: {} }]) {
+  test(`broken streams and moving connections lose and reorder nothing ${JSON.stringify(server)}`, async (t) => {
+    const { nodes, clients } = await ownNodes(3), proxies = await Promise.all(nodes.map((node) => proxy(t, node)));
+    await application(t, respond, { nodes: proxies.map(({ address }) => address) }, server);
+    const trouble = (async () => {
+      for (const round of range(12)) {
+        await sleep(100 + 30 * round);
+        for (const { block } of proxies) block(false);
+      }
+    })();
+    await Promise.all(range(12).map(async (index) => {
+      await sleep(200 * index);
+      // The upgrade goes to another node, so the connection moves.
+      const moving = { transports: ["polling", "websocket"], transportOptions: { websocket: at(clients[(index + 1) % 3]) } };
+      await converse(await visitor(t, at(clients[index % 3]), "/", index % 2 ? moving : {}), trouble);
+    }));
+  });
+
+  test(`after a node's death, old sockets end first and the others notice nothing ${JSON.stringify(server)}`, async (t) => {
+    const { nodes, clients, kill } = await ownNodes(3), seen = range(6).map(() => []), spare = await proxy(t, nodes[1]);
+    const setUp = (io) => {
+      respond(io);
+      io.on("hello", (ack) => ack("hello"));
+      io.on("connection", (socket) => {
+        const events = seen[socket.handshake.auth.user];
+        events?.push("online");
+        socket.on("disconnect", () => events?.push("offline"));
+      });
+    };
+    // One process is connected to the node that dies.
+    spare.block(true);
+    const io = await application(t, setUp, { nodes: [nodes[0], spare.address] }, server);
+    spare.block(false);
+    await application(t, setUp, { nodes: [nodes[2]] }, server);
+    const returning = { reconnection: true, reconnectionDelay: 50 };
+    const victims = await Promise.all(range(6).map((user) => visitor(t, at(clients[0]), "/", { ...returning, auth: { user } })));
+    const others = await Promise.all(range(6).map((index) => visitor(t, at(clients[1 + index % 2]))));
+    for (const victim of victims) victim.io.uri = `http://${clients[1]}`;
+    const trouble = (async () => {
+      await sleep(200);
+      const [, , acks] = await Promise.all([kill(0), io.fetchSockets(), io.serverSideEmitWithAck("hello")]);
+      assert.deepEqual(acks, ["hello"]);
+      await until(() => seen.every(({ length }) => length >= 3) && victims.every(({ connected }) => connected));
+    })();
+    await Promise.all(others.map((socket) => converse(socket, trouble)));
+    for (const events of seen) assert.deepEqual(events, ["online", "offline", "online"]);
+    assert.deepEqual((await io.fetchSockets()).map(({ id }) => id).sort(), [...victims, ...others].map(({ id }) => id).sort());
+  });
+}
+
+test("a client that does not read gets everything before its disconnect", async (t) => {
+  const { nodes, clients } = await ownNodes(1), io = await application(t, () => undefined, { nodes });
+  const client = await visitor(t, at(clients[0])), socket = io.sockets.sockets.get(client.id), { ws } = client.io.engine.transport;
+  ws.pause();
+  for (const index of range(20)) (index % 2 ? io : socket).emit("part", index, Buffer.alloc(index % 2 ? 1000 : 1_200_000));
+  socket.disconnect(true);
+  await io.fetchSockets();
+  ws.resume();
+  await once(client, "disconnect");
+  await until(() => client.values.length === 20);
+  assert.deepEqual(client.values, range(20));
+});

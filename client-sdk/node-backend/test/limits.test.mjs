@@ -1,0 +1,96 @@
+// Limits, options and the places from which `useRoomcast` can be called.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { test } from "node:test";
+import { Server } from "socket.io";
+import { Emitter, useRoomcast } from "../dist/esm/index.js";
+import { application, client, heard, nodes, stranger, until } from "./world.mjs";
+
+/** The tests share a namespace, so a client must not return to the next one. */
+const ONCE = { reconnection: false };
+
+test("thousands of namespaces are served, at the start and later", async (t) => {
+  const io = await application(t, (io) => {
+    for (let index = 0; index < 5000; index++) io.of(`/early-${index}`);
+    io.on("connection", (socket) => socket.on("create", (name, ack) => ack(io.of(name).name)));
+  });
+  for (let index = 0; index < 2000; index++) await new Promise((resolve) => globalThis.setImmediate(resolve, io.of(`/late-${index}`)));
+  const last = await (await client(t, "/", ONCE)).emitWithAck("create", "/last");
+  for (const name of [last, "/early-0", "/early-4999", "/late-0", "/late-1999"]) assert.ok(io.of(name).sockets.has((await client(t, name, ONCE)).id));
+});
+
+test("what cannot be done is reported, and blocks nothing", async (t) => {
+  const errors = [], io = await application(t, () => undefined, { onError: (error) => errors.push(error) });
+  const one = await client(t, "/", ONCE), got = heard(one, "after"), socket = io.sockets.sockets.get(one.id);
+  io.emit("large", "x".repeat(1_000_000));
+  socket.join("\ud800");
+  io.to(["\ud800", ""]).emit("after", "for no room");
+  io.to(Array.from({ length: 20_000 }, (_, index) => `${index}`)).emit("wide");
+  io.of("/a,b").emit("nowhere");
+  io.to(["r".repeat(300), one.id]).emit("after", 1);
+  await until(() => got.length && errors.length === 5);
+  assert.deepEqual(errors.map(({ code, event }) => [code, event]),
+    [["too_large", "large"], ["invalid", undefined], ["too_large", "wide"], ["invalid", undefined], ["invalid", "nowhere"]]);
+  assert.deepEqual([got, [...socket.rooms]], [[1], [one.id]]);
+});
+
+test("middlewares, namespaces and listeners from before the call stay in effect", async (t) => {
+  const io = new Server(createServer()), seen = [];
+  t.after(() => io.close());
+  io.engine.on("connection", () => seen.push("engine"));
+  io.sockets.adapter.on("join-room", (room) => room === "early" && seen.push(room));
+  io.use((socket, next) => {
+    seen.push(socket.id);
+    socket.join("early");
+    next();
+  });
+  io.of(/^\/before-\d$/).use((_, next) => next(new Error("not you")));
+  await useRoomcast(io, { nodes }).ready();
+  const one = await client(t, "/", ONCE);
+  assert.deepEqual(seen, ["engine", one.id, "early"]);
+  io.to("early").emit("news");
+  await once(one, "news");
+  await assert.rejects(client(t, "/before-1"), /not you/);
+  assert.throws(() => useRoomcast(io, { nodes }), /already/);
+  assert.throws(() => useRoomcast({ of: () => undefined }, { nodes }), /socket.io 4.7/);
+});
+
+test("options that keep clients out are enforced, and the others are named", async (t) => {
+  const warnings = heard(process, "warning"), handled = [];
+  await application(t, (io) => io.on("connection", (socket) => socket.onAny((name) => handled.push(name))), { adapt: true },
+    { cors: { origin: "https://ours.example" }, maxHttpBufferSize: 100, pingTimeout: 5 });
+  for (const name of ["`pingTimeout`", "`adapt`", "`cors`"]) assert.ok(warnings.some(({ message }) => message.includes(name)), name);
+  const from = (origin) => client(t, "/", { transports: ["polling"], reconnection: false, extraHeaders: { origin } });
+  await assert.rejects(from("https://other.example"), /Origin not allowed/);
+  const one = await from("https://ours.example");
+  await once(one.emit("small").emit("large", "x".repeat(101)), "disconnect");
+  assert.deepEqual(handled, ["small"]);
+});
+
+test("a middleware notices that its client has left", async (t) => {
+  const waiting = [];
+  await application(t, (io) => io.use((socket) => waiting.push(socket)));
+  const one = stranger(t);
+  await until(() => waiting.length);
+  one.disconnect();
+  await until(() => waiting[0].conn.readyState === "closed");
+});
+
+test("socket.rooms follows the changes of other services", async (t) => {
+  const io = await application(t, (io) => io.on("connection", (socket) => socket.join("old")));
+  const { id } = await client(t, "/", ONCE), [{ rooms }] = await io.in(id).fetchSockets(), emitter = new Emitter({ nodes });
+  emitter.to("old").socketsJoin("new");
+  emitter.socketsLeave("old");
+  await emitter.close();
+  await until(() => [...rooms].join() === `${id},new`);
+});
+
+test("of two clients that join at once, one is the first", async (t) => {
+  await application(t, (io) => io.on("connection", (socket) => socket.on("join", async (room, ack) => {
+    await socket.join(room);
+    ack((await io.in(room).fetchSockets()).length);
+  })));
+  const both = [await client(t, "/", ONCE), await client(t, "/", ONCE)];
+  for (const room of "abcdefgh") assert.deepEqual((await Promise.all(both.map((one) => one.emitWithAck("join", room)))).sort(), [1, 2]);
+});
