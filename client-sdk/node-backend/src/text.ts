@@ -52,6 +52,8 @@ export function readPacket(text: string): Packet {
 
 /** The event in an EVENT packet's data, `["name",…]`. */
 export function toEvent({ data, attachments }: Pick<Packet, "data" | "attachments">): NamedEvent {
+  // A relayed name can be any JSON value. Clients could not parse such an event, so it gets a name that no listener has.
+  if (data[1] === "{" || data[1] === "[") return { name: "", args: data, attachments };
   let end = 1;
   if (data[end] === '"') {
     for (end++; data[end] !== '"'; end++) if (data[end] === "\\") end++;

@@ -25,7 +25,9 @@ test("what cannot be done is reported, and blocks nothing", async (t) => {
   const one = await client(t, "/", ONCE), got = heard(one, "after"), socket = io.sockets.sockets.get(one.id);
   io.emit("large", "x".repeat(1_000_000));
   socket.join("\ud800");
-  io.to(["\ud800", ""]).emit("after", "for no room");
+  io.to(["\ud800", "", { toString: 1 }]).emit("after", "for no room");
+  socket.leave({ toString: 1 });
+  io.emit({ a: 1, b: 2 });
   io.to(Array.from({ length: 20_000 }, (_, index) => `${index}`)).emit("wide");
   io.of("/a,b").emit("nowhere");
   io.to(["r".repeat(300), one.id]).emit("after", 1);
@@ -93,4 +95,16 @@ test("of two clients that join at once, one is the first", async (t) => {
   })));
   const both = [await client(t, "/", ONCE), await client(t, "/", ONCE)];
   for (const room of "abcdefgh") assert.deepEqual((await Promise.all(both.map((one) => one.emitWithAck("join", room)))).sort(), [1, 2]);
+});
+
+test("a disconnect handler that counts a user's sockets finishes before the user returns", async (t) => {
+  const seen = [];
+  await application(t, (io) => io.on("connection", (socket) => {
+    seen.push("online");
+    socket.on("disconnect", async () => (await io.fetchSockets()).length || seen.push("offline"));
+  }), {}, { connectionStateRecovery: {} });
+  // The first connection is still open when its session resumes.
+  const first = await client(t, "/", ONCE);
+  await client(t, "/", { ...ONCE, auth: { pid: first._pid } });
+  assert.deepEqual(seen, ["online", "offline", "online"]);
 });

@@ -6,14 +6,15 @@ import { useRoomcast } from "../dist/esm/index.js";
 const { ROOMCAST_NODES, RECORD, RECOVERY, ADOPT } = process.env;
 const io = new Server(RECOVERY ? { connectionStateRecovery: {} } : {});
 const roomcast = useRoomcast(io, { nodes: ROOMCAST_NODES.split(","), adopt: Boolean(ADOPT) });
-io.on("connection", (socket) => {
+io.on("connection", async (socket) => {
   const record = (what) => appendFileSync(RECORD, `${socket.handshake.auth.user} ${what}\n`);
   record("online");
-  socket.on("number", record);
   socket.on("disconnect", async () => {
     record("offline");
     await io.fetchSockets();
   });
+  if (ADOPT && socket.recovered) await new Promise((resolve) => setTimeout(resolve, 100));
+  socket.on("number", record);
 });
 process.on("SIGTERM", () => io.close());
 await roomcast.ready();

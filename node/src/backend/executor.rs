@@ -114,8 +114,7 @@ impl Executor {
     fn submit(&self, logged: socketio::Operation) -> BoxFuture<'static, result::Outcome> {
         let backend = Arc::clone(&self.backend);
         let is_ordered = backend.channels.is_some() && matches!(self.origin, Origin::Server(_));
-        if is_ordered && backend.awaits_retry.load(Ordering::Relaxed) {
-            let refusal = Refusal::new(Code::Unavailable, "an earlier operation awaits its retry");
+        if let Err(refusal) = self.check_order() {
             return std::future::ready(convert::published(Err(refusal))).boxed();
         }
         let result = logged.start_or_reject().map(move |result| {
@@ -131,6 +130,19 @@ impl Executor {
             convert::published(result)
         });
         result.boxed()
+    }
+
+    fn check_order(&self) -> Result<(), Refusal> {
+        match (
+            &self.origin,
+            self.backend.awaits_retry.load(Ordering::Relaxed),
+        ) {
+            (Origin::Server(_), true) => Err(Refusal::new(
+                Code::Unavailable,
+                "an earlier operation awaits its retry",
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// Reports an outcome: immediately if it is ready, and otherwise from a task.
@@ -230,6 +242,7 @@ impl Executor {
     }
 
     fn emit_with_ack(&self, request: Ask) -> Result<Started, Refusal> {
+        self.check_order()?;
         let Payload { json, attachments } = convert::payload(request.event, request.numeric_name)?;
         let timeout = match (&self.backend.channels, request.timeout_ms) {
             (Some(_), ms @ 1..) => {

@@ -391,8 +391,8 @@ impl LockedSocket<'_> {
     }
 }
 
-/// Calls a backend with `Admit`. A backend with channels is notified if the client leaves meanwhile,
-/// and the call then ends as after a timeout.
+/// Calls a backend with `Admit`. A backend with channels is notified if the client leaves
+/// meanwhile, and the call then ends as after a timeout.
 async fn ask_to_admit(
     hub: &Arc<Hub>,
     backend: &Arc<Backend>,

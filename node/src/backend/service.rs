@@ -224,13 +224,15 @@ async fn operate(
     if backend.channels.is_some()
         && let Some(operation::What::Register(hello)) = operation.what
     {
-        let registered = register(hub, backend, hello).await;
-        report_done(
-            backend,
-            operation.number,
-            registered.map_err(Refusal::invalid),
-        )
-        .await;
+        let version = register(hub, backend, hello).map_err(Refusal::invalid);
+        let (hub, backend, number) = (Arc::clone(hub), Arc::clone(backend), operation.number);
+        // A node that hangs must not block the stream.
+        tokio::spawn(async move {
+            if let Ok(version) = version {
+                hub.announcement.wait_until_acked(version).await;
+            }
+            report_done(&backend, number, version.map(drop)).await;
+        });
         return Ok(());
     }
     let namespace = std::mem::take(&mut operation.namespace);
@@ -249,8 +251,8 @@ async fn operate(
     Ok(())
 }
 
-/// Replaces a backend's registrations, and waits until the other nodes know them.
-async fn register(hub: &Hub, backend: &Backend, hello: Hello) -> Result<(), String> {
+/// Replaces a backend's registrations, and returns the version of the list that has them.
+fn register(hub: &Hub, backend: &Backend, hello: Hello) -> Result<u64, String> {
     let before = backend.description();
     let description = Description::read(Hello {
         name: before.name.clone(),
@@ -259,10 +261,7 @@ async fn register(hub: &Hub, backend: &Backend, hello: Hello) -> Result<(), Stri
         attempt: before.attempt,
         ..hello
     })?;
-    hub.announcement
-        .wait_until_acked(hub.update(backend, description)?)
-        .await;
-    Ok(())
+    hub.update(backend, description)
 }
 
 /// Ends the stream after a `Goodbye`, once the open calls have finished or timed out.

@@ -10,7 +10,7 @@ import type { Application } from "./application.js";
 import { chunks } from "./batches.js";
 import { ACK_WAIT_MS } from "./calls.js";
 import { ACK_IDS, Connection } from "./connection.js";
-import { changeRooms, invalidity, joinable, NAMES_MAX, spellings } from "./membership.js";
+import { changeRooms, invalidity, joinable, nameOf, NAMES_MAX, spellings } from "./membership.js";
 import { JOINED, LEFT } from "./processes.js";
 import { isDropped } from "./quiet.js";
 import { remoteSockets } from "./remote.js";
@@ -60,6 +60,9 @@ export class BackendAdapter extends Adapter {
 
   override del(id: string, room: Room): Promise<void> {
     const connection = this.connection(id);
+    // During a resume, the ID also names the earlier socket. Its leave must count even if the resume fails.
+    const earlier = this.application.connections.get(id);
+    if (connection && earlier && earlier !== connection) earlier.membership.leave([room]);
     if (connection) connection.membership.leave([room]);
     else void super.del(id, room);
     return Promise.resolve();
@@ -85,7 +88,7 @@ export class BackendAdapter extends Adapter {
 
   /** Returns undefined if no socket can be in any of the rooms. */
   private select({ rooms, except = new Set() }: BroadcastOptions): Selection | undefined {
-    const valid = (names: Set<Room>) => [...names].map(String).filter((name) => !invalidity(name, this.uplink));
+    const valid = (names: Set<Room>) => [...names].map(nameOf).filter((name) => !invalidity(name, this.uplink));
     const selection = { rooms: valid(rooms), except: valid(except) };
     return rooms.size && !selection.rooms.length ? undefined : selection;
   }
@@ -189,22 +192,22 @@ export class BackendAdapter extends Adapter {
 
   override delSockets(options: BroadcastOptions, rooms: Room[]): void {
     if (options.flags?.local) super.delSockets(options, rooms);
-    else this.change(options, false, rooms.filter((room: unknown) => !invalidity(String(room), this.uplink)));
+    else this.change(options, false, rooms.filter((room: unknown) => !invalidity(nameOf(room), this.uplink)));
   }
 
   private change(options: BroadcastOptions, isJoin: boolean, rooms: unknown[]): void {
     const own = this.own(options).map(({ membership }) => membership), { name } = this.nsp;
     for (const target of rooms.length ? this.targets(options) : []) {
       // The log rejects a leave that takes a socket out of the room of its own ID.
-      const ids = isJoin ? [] : rooms.map(String).filter((room) => /^[\w-]{21}[AQgw]$/.test(room));
+      const ids = isJoin ? [] : rooms.map(nameOf).filter((room) => /^[\w-]{21}[AQgw]$/.test(room));
       // The rooms that select the sockets are left last.
       const steps = [...ids.map((id) => [id]), rooms.filter((room) => !ids.includes(room as string))];
-      const selects = (step: unknown[]) => Number(step.some((room) => target.rooms.includes(String(room))));
+      const selects = (step: unknown[]) => Number(step.some((room) => target.rooms.includes(nameOf(room))));
       for (const step of steps.sort((a, b) => selects(a) - selects(b))) {
         const except = target.except.concat(ids.filter((id) => id === step[0]).map(privateRoom));
         changeRooms(this.uplink, name, { rooms: target.rooms, except }, own, isJoin, step);
       }
-      this.application.processes.send(name, [isJoin ? JOINED : LEFT, target, rooms.map(String)]);
+      this.application.processes.send(name, [isJoin ? JOINED : LEFT, target, rooms.map(nameOf)]);
     }
   }
 

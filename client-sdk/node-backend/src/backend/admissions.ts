@@ -138,6 +138,7 @@ export class Admissions {
     if (channel && connected.recovered && !known && !connections.hasEnded(sid, generation - 1)) {
       await this.application.processes.predecessorEnded(connected.namespace, sid, generation);
     }
+    if (!known && connections.handlersRunning) await connections.handlersRunning;
     const earlier = connections.get(sid);
     const isSame = earlier?.channel && channel ? earlier.channel.id === channel.report?.channel : known;
     // The session has resumed here already. The last events of its previous connection go to the new one.
@@ -204,7 +205,7 @@ export class Admissions {
     // The client has returned before its node noticed that it had left.
     connections.end(earlier, "transport close");
     rename(socket, sid);
-    [connection.sid, connection.generation, connection.link] = [sid, connected.connection, link];
+    [connection.sid, connection.generation, connection.link, connection.isAdopted] = [sid, connected.connection, link, known];
     connections.add(connection);
     connection.bind(channel);
     Object.assign(socket, { recovered: connected.recovered || (known && (recovers || adopts)) });

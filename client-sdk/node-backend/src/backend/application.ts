@@ -13,6 +13,8 @@ import { shutDown } from "./shutdown.js";
 import { Uplink } from "./uplink.js";
 
 const SWEEP_MS = 15_000;
+/** How long after an adoption an event waits for its listener, and how often it checks. */
+const LISTENER_MS = { max: 3000, step: 10 };
 
 /** A Socket.IO server whose clients are connected to Roomcast. */
 export class Application {
@@ -24,8 +26,8 @@ export class Application {
   readonly processes = new Processes(this);
   readonly recovers: boolean;
   readonly adopts: boolean;
-  /** The number of reads from the cluster that are in progress. */
-  reads = 0;
+  /** The reads from the cluster that are in progress. */
+  readonly reads = new Set<Promise<unknown>>();
   /** Whether the sockets that remain go to another process. */
   hasStopped = false;
   /** The connections that were active in this turn of the event loop. */
@@ -107,8 +109,9 @@ export class Application {
 
   private event(call: Call, event: SocketEvent__Output, mayAdopt = true): void {
     const connection = this.connections.get(event.socket);
-    const isRepeated = event.report?.channel === connection?.channel?.id && event.sequence <= (connection?.channel?.handled ?? -1);
-    if (this.isHandingOver(call.link) && !event.isAck && !isRepeated) call.reply({ done: { call: call.number, unread: {} } });
+    if (this.connections.isRepeated(event)) call.reply({ done: { call: call.number } });
+    else if (this.isHandingOver(call.link) && !event.isAck) call.reply({ done: { call: call.number, unread: {} } });
+    else if (connection?.isAdopted && awaitsListener(connection, event)) setTimeout(() => { this.event(call, event, false); }, LISTENER_MS.step);
     else if (connection) connection.handle(call, event);
     else if (mayAdopt && !event.isAck && this.admissions.orphans.has(event.socket)) {
       void this.admissions.adopt(event.socket, event.event?.name).then(() => setImmediate(() => { this.event(call, event, false); }));
@@ -128,4 +131,9 @@ export class Application {
     for (const [id, { connected }] of orphans) if (connected.channel?.route === route) orphans.delete(id);
     for (const connection of this.connections.all()) if (connection.channel?.route === route) this.connections.end(connection, "transport close");
   }
+}
+
+/** An asynchronous `connection` handler adds its listeners late. An adopted client does not know that it has to wait for that. */
+function awaitsListener({ socket, placedAt }: Connection, { event, isAck }: SocketEvent__Output): boolean {
+  return !isAck && Date.now() < placedAt + LISTENER_MS.max && !socket?.listenerCount(event?.name ?? "") && !socket?.listenersAny().length;
 }

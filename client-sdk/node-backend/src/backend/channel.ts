@@ -7,6 +7,8 @@ import type { Uplink } from "./uplink.js";
 export const Kind = { EVENT: 0, ACK: 1, VOLATILE_EVENT: 2, FRAGMENT: 3, CLOSE: 4, RECONNECT: 5 } as const;
 /** The largest packet that a node buffers for a client. */
 export const PACKET_BYTES_MAX = 64 * 1024 * 1024;
+/** The most packets that wait in this process for one client. */
+const UNCONFIRMED_MAX = 256 * 1024;
 const FRAGMENT_BYTES_MAX = 128 * 1024;
 /** The approximate size of a packet without its data. */
 const PACKET_BYTES = 100;
@@ -54,7 +56,7 @@ export class Outgoing {
  * this client enters the log, its unconfirmed packets enter the log too.
  */
 export class Channel {
-  /** The sequence number of the client's last packet that was handled. */
+  /** The sequence number of the client's last packet that this object has handled. */
   handled = 0;
   /** The packets after `confirmed`. */
   private unconfirmed: Packet[] = [];
@@ -72,6 +74,10 @@ export class Channel {
     public route: number,
     private confirmed: number,
   ) {}
+
+  get isFull(): boolean {
+    return this.unconfirmed.length >= UNCONFIRMED_MAX;
+  }
 
   push(kind: (typeof Kind)[keyof typeof Kind], json = "", attachments: readonly Buffer[] = [], ackId?: number): void {
     let data = attachments.length ? Buffer.concat([Buffer.from(json), ...attachments]) : Buffer.from(json);

@@ -56,6 +56,8 @@ export class Connection extends EventEmitter {
   /** The value of `Connected.connection`. */
   generation = 0;
   isRecoverable = false;
+  /** Whether the socket comes from another process, without a reconnect. */
+  isAdopted = false;
   /** Whether the application has ended the socket. The node may not know that yet. */
   isEnding = false;
   /** When the socket was connected; 0 before that. */
@@ -141,10 +143,8 @@ export class Connection extends EventEmitter {
     call.reply({ done: { call: call.number, later: wantsAnswer && !report ? {} : null } });
     const channel = report?.channel === this.channel?.id ? this.channel : undefined;
     if (report) this.update(report);
-    if (channel) {
-      if (sequence <= channel.handled) return;
-      channel.handled = sequence;
-    }
+    if (channel) channel.handled = sequence;
+    else if (report) this.application.connections.noteHandled(this.sid, report.channel, sequence);
     if (!event || this.isEnding) return;
     this.application.touch(this);
     if (this.application.guards.isTooLarge(event)) this.close("transport error");
@@ -206,7 +206,10 @@ export class Connection extends EventEmitter {
 
   private push(kind: Parameters<Channel["push"]>[0], packet: Packet): void {
     const { data, attachments, id } = packet;
-    if (eventBytes({ args: data, attachments }) <= PACKET_BYTES_MAX) this.channel?.push(kind, data, attachments, id);
+    if (this.channel?.isFull) {
+      this.fail(new RoomcastError("queue_full", "a connection was closed, because too many packets were waiting for it"));
+      this.close();
+    } else if (eventBytes({ args: data, attachments }) <= PACKET_BYTES_MAX) this.channel?.push(kind, data, attachments, id);
     else if (kind === Kind.ACK) this.fail(new RoomcastError("too_large", "an acknowledgement of more than 64 MiB was not sent"));
     else this.fail(new RoomcastError("too_large", "it has more than 64 MiB", toEvent(packet).name));
   }

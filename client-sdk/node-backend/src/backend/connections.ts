@@ -1,3 +1,6 @@
+import { setImmediate } from "node:timers/promises";
+import type { SocketEvent__Output } from "../protocol/roomcast/v1/SocketEvent.js";
+import { within } from "../sending.js";
 import type { Application } from "./application.js";
 import type { Connection } from "./connection.js";
 import { ExpiringMap } from "./expiring.js";
@@ -9,16 +12,29 @@ import { listSockets } from "./remote.js";
 const CONFIRM_MS = 5000;
 /** How long the log may take to show that a socket has connected or ended: usually, and at most. */
 const LAG_MS = { usual: 500, max: 10_000 };
+/** How long a node repeats a client's packet. */
+const REPEAT_MS = 300_000;
+/** How long new sockets wait for the reads of `disconnect` handlers. */
+const READS_MS = 5000;
 
 /** The sockets that this process serves, by ID, and the ways in which they end. */
 export class Connections {
   /** The connections that the application has closed, until their nodes confirm that. */
   readonly closing = new Set<Connection>();
+  /**
+   * Set while `disconnect` handlers wait for `fetchSockets`. In Socket.IO such a handler continues before any new socket
+   * connects. Otherwise it would mark a user as offline who has just returned.
+   */
+  handlersRunning: Promise<unknown> | undefined;
+  /** The last handled sequence numbers of channels that have ended here, but perhaps not on their node. */
+  private readonly handled = new ExpiringMap<number>(REPEAT_MS);
   private readonly open = new Map<string, Connection>();
   private readonly ended = new ExpiringMap<{ generation: number; isRecoverable: boolean }>(LAG_MS.max);
   private readonly endedFinally = new ExpiringMap<true>(LAG_MS.usual);
   private readonly unconfirmed = new Set<Connection>();
   private confirming: NodeJS.Timeout | undefined;
+  /** The wait that all sockets share which end in this turn of the event loop. */
+  private nextWait: Promise<void> | undefined;
   private isSweeping = false;
 
   constructor(private readonly application: Application) {}
@@ -33,6 +49,17 @@ export class Connections {
 
   add(connection: Connection): void {
     this.open.set(connection.sid, connection);
+  }
+
+  noteHandled(id: string, channel: number, sequence: number): void {
+    if (sequence) this.handled.set(`${id} ${String(channel)}`, sequence);
+  }
+
+  /** Whether a node has repeated a client's packet that was handled here. */
+  isRepeated({ socket, report, sequence }: SocketEvent__Output): boolean {
+    if (!report) return false;
+    const channel = this.open.get(socket)?.channel, last = channel?.id === report.channel ? channel.handled : 0;
+    return sequence <= (last || (this.handled.get(`${socket} ${String(report.channel)}`) ?? 0));
   }
 
   /** Whether this connection of a socket has recently ended here. Old nodes report no generation. */
@@ -53,6 +80,15 @@ export class Connections {
     this.ended.set(sid, { generation, isRecoverable });
     if (!isRecoverable) this.endedFinally.set(sid, true);
     this.remove(connection, reason);
+    this.nextWait ??= this.handlersRunning = this.waitForHandlers();
+  }
+
+  private async waitForHandlers(): Promise<void> {
+    await setImmediate();
+    const { handlersRunning } = this;
+    this.nextWait = undefined;
+    if (this.application.reads.size) await within(READS_MS, Promise.allSettled(this.application.reads)).then(() => setImmediate());
+    if (this.handlersRunning === handlersRunning) this.handlersRunning = undefined;
   }
 
   /** Ends a socket in this process only. */
@@ -60,6 +96,7 @@ export class Connections {
     if (this.open.get(connection.sid) === connection) this.open.delete(connection.sid);
     this.unconfirmed.delete(connection);
     this.closing.delete(connection);
+    if (connection.channel) this.noteHandled(connection.sid, connection.channel.id, connection.channel.handled);
     connection.channel?.close();
     connection.closed(reason);
   }

@@ -11,6 +11,15 @@ import type { Uplink } from "./uplink.js";
 /** The most room names in one join, leave or request. */
 export const NAMES_MAX = 1000;
 
+/** Converts a room to its name in the log. A client can send an object that has no text, which gets the invalid empty name. */
+export function nameOf(room: unknown): string {
+  try {
+    return String(room);
+  } catch {
+    return "";
+  }
+}
+
 /** Returns why no socket can be in a room, if there is a reason. */
 export function invalidity(room: string, { limits: { roomNameBytesMax } }: Uplink): string | undefined {
   if (!room || /\p{Surrogate}/u.test(room)) return "its name is empty or not valid Unicode";
@@ -21,8 +30,8 @@ export function invalidity(room: string, { limits: { roomNameBytesMax } }: Uplin
 /** Returns the rooms that can be joined, and reports the others. */
 export function joinable(rooms: readonly unknown[], uplink: Uplink, fail: (error: RoomcastError) => void): unknown[] {
   return rooms.filter((room) => {
-    const reason = invalidity(String(room), uplink);
-    if (reason) fail(new RoomcastError("invalid", `the room ${JSON.stringify(String(room).slice(0, 80))} was not joined: ${reason}`));
+    const reason = invalidity(nameOf(room), uplink);
+    if (reason) fail(new RoomcastError("invalid", `the room ${JSON.stringify(nameOf(room).slice(0, 80))} was not joined: ${reason}`));
     return !reason;
   });
 }
@@ -38,7 +47,7 @@ export function changeRooms(
   uplink: Uplink, namespace: string, target: Target, own: Membership[], isJoin: boolean, all: readonly unknown[], fail = uplink.report,
 ): void {
   for (const some of chunks(all, NAMES_MAX)) {
-    const change: Change = {}, request = { target, rooms: some.map(String) };
+    const change: Change = {}, request = { target, rooms: some.map(nameOf) };
     if (!isDropped(false)) {
       uplink.operations.submit({ namespace, [isJoin ? "socketsJoin" : "socketsLeave"]: request }, "ordered", ({ done, error }) => {
         change.offset = done?.offset;
@@ -75,7 +84,7 @@ export class Membership {
   }
 
   leave(rooms: unknown[]): void {
-    this.change(rooms.filter((room) => !invalidity(String(room), this.uplink)), false);
+    this.change(rooms.filter((room) => !invalidity(nameOf(room), this.uplink)), false);
   }
 
   private change(rooms: unknown[], isJoin: boolean): void {
@@ -102,7 +111,7 @@ export class Membership {
       // Without a channel, no report removes old entries.
       if (!channel && this.changes.size > 2 * NAMES_MAX) this.changes.clear();
       const known = spellings(room).filter((name) => this.rooms.has(name));
-      if (change && (isJoin || known.length)) this.changes.set(String(room), change);
+      if (change && (isJoin || known.length)) this.changes.set(nameOf(room), change);
       if (!isJoin) for (const name of known) void Adapter.prototype.del.call(socket.nsp.adapter, socket.id, name);
       else if (!known.length) void Adapter.prototype.addAll.call(socket.nsp.adapter, socket.id, new Set(spellings(room).slice(0, 1)));
     }
@@ -120,7 +129,7 @@ export class Membership {
     this.reported = offset;
     for (const [room, change] of this.changes) if (change.offset && reaches(offset, change.offset)) this.changes.delete(room);
     const isCurrent = (room: string) => room !== this.connection.sid && !this.changes.has(room);
-    const logged = new Set(visible(rooms)), local = new Set([...this.rooms].map(String));
+    const logged = new Set(visible(rooms)), local = new Set([...this.rooms].map(nameOf));
     this.apply([...local].filter((room) => !logged.has(room) && isCurrent(room)), false);
     this.apply([...logged].filter((room) => !local.has(room) && isCurrent(room)), true);
   }
@@ -128,7 +137,7 @@ export class Membership {
 
 /** The keys under which the adapter may list a room. Applications also name rooms by numbers, which the log stores as text. */
 export function spellings(room: unknown): string[] {
-  const text = String(room), number = Number(text);
+  const text = nameOf(room), number = Number(text);
   if (String(number) !== text) return [text];
   return (typeof room === "number" ? [number, text] : [text, number]) as string[];
 }

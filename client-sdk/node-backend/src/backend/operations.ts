@@ -21,7 +21,7 @@ interface Pending {
 }
 
 const RETRY_PAUSE_MS = 200;
-/** After this many retries without a success, the node may be cut off from its cluster. */
+/** After this many retries without a success, the node may be cut off from its cluster. Each further node gets twice as many. */
 const RETRIES_PER_NODE = 10;
 /** The approximate size of an operation without its event and its room names. */
 const OPERATION_BYTES = 500;
@@ -37,7 +37,7 @@ export class Operations {
   private readonly waiting = new Map<number, (() => void)[]>();
   /** The offset of the last logged operation, by namespace. */
   readonly offsets = new Map<string, { number: number; offset: string }>();
-  /** The registration in flight. Later operations wait for it, so that later registrations are merged. */
+  /** The registration in flight. Later operations wait for it, because their events may invite clients to a new namespace. */
   private registration = 0;
   private retry: NodeJS.Timeout | undefined;
   private retries = 0;
@@ -90,8 +90,9 @@ export class Operations {
     if (error && (found.mode === "once" ? error.code === "unavailable" && found.operation.ask : PASSING.has(error.code))) {
       found.isSent = false;
       this.retry ??= setTimeout(() => {
-        if (++this.retries % RETRIES_PER_NODE) this.repeat();
-        else this.link().redial();
+        const doublings = Math.log2(++this.retries / RETRIES_PER_NODE);
+        if (doublings >= 0 && Number.isInteger(doublings)) this.link().redial();
+        else this.repeat();
       }, RETRY_PAUSE_MS);
       return;
     }
@@ -137,12 +138,13 @@ export class Operations {
   /** Adds the unsent operations to the next write. */
   collect(messages: FromBackend[]): void {
     if (!this.unsent.length || this.retry || this.pending.has(this.registration)) return;
-    for (const { number, register } of this.unsent) {
+    const sent = this.unsent.splice(0, this.unsent.findIndex((operation) => "register" in operation) + 1 || Infinity);
+    for (const { number, register } of sent) {
       const pending = this.pending.get(Number(number));
       if (pending) pending.isSent = true;
       if (register) this.registration = Number(number);
     }
-    for (const operations of batches(this.unsent.splice(0), bytesOf)) {
+    for (const operations of batches(sent, bytesOf)) {
       messages.push({ operations: { operations, retry: this.isRetry } });
       this.isRetry = false;
     }

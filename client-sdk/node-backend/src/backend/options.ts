@@ -83,7 +83,8 @@ export function warnOfOptions(options: Partial<ServerOptions>): void {
 /** Warns of what the cluster does not provide. */
 export function warnOfLimits({ hasChannels, limits }: Uplink, maxDisconnectionDuration = 0, maxHttpBufferSize = 0): void {
   if (!hasChannels) {
-    warn("roomcast: the cluster is below feature level 5, so acknowledgements can be reordered and a deploy can lose events");
+    warn("roomcast: the cluster is below feature level 5, so acknowledgements can be reordered and a deploy can lose events; "
+      + "restart this process after the upgrade");
     return;
   }
   if (maxDisconnectionDuration && maxDisconnectionDuration !== limits.resumeWindowMs) {

@@ -57,10 +57,12 @@ export class Processes {
 
   private async ended(id: string, before: number): Promise<void> {
     const { uplink, connections } = this.application, connection = connections.get(id);
-    if (!connection || connection.generation >= before || connection.readyState === "closed") return;
-    // The session has resumed, so there is no need to wait for a node that is in doubt.
-    if (!uplink.routes.isUp(connection.channel?.route)) connections.end(connection, "transport close");
-    else await new Promise((resolve) => connection.once("close", resolve));
+    if (connection && connection.generation < before && connection.readyState !== "closed") {
+      // The session has resumed, so there is no need to wait for a node that is in doubt.
+      if (!uplink.routes.isUp(connection.channel?.route)) connections.end(connection, "transport close");
+      else await new Promise((resolve) => connection.once("close", resolve));
+    }
+    await connections.handlersRunning;
     await uplink.committed();
   }
 

@@ -19,25 +19,26 @@ const PERMANENT = new Set([status.INVALID_ARGUMENT, status.UNAUTHENTICATED, stat
 type Listed = RemoteSocket__Output & { location: Page["locations"][number] | undefined };
 
 /** Returns the connected sockets of other processes, in the form that Socket.IO expects of an adapter. */
-export async function remoteSockets(application: Application, namespace: string, target: Required<Target>): Promise<{ id: string }[]> {
+export function remoteSockets(application: Application, namespace: string, target: Required<Target>): Promise<{ id: string }[]> {
+  const reading = readRemote(application, namespace, target);
+  application.reads.add(reading);
+  return reading.finally(() => application.reads.delete(reading));
+}
+
+async function readRemote(application: Application, namespace: string, target: Required<Target>): Promise<{ id: string }[]> {
   const { uplink, connections, admissions } = application, except = new Set(target.except);
-  application.reads++;
-  try {
-    // An operation without effect. After it, our node has everything that any process had committed before.
-    const nobody = [privateRoom("")];
-    await within(DEADLINE_MS, uplink.operations.request({ namespace, socketsLeave: { target: { rooms: nobody }, rooms: nobody } }, "background"));
-    return (await listSockets(uplink, namespace, target.rooms)).flatMap(({ id, data, rooms, connected, location }): { id: string }[] => {
-      if (!connected || rooms.some((room) => except.has(room)) || admissions.entering.has(id)) return [];
-      const own = connections.get(id);
-      // Without a channel, `socket.rooms` lacks the changes of other services.
-      if (own && own.generation >= (location?.connection ?? 0)) return own.socket && own.isConnected && !own.channel ? [own.socket] : [];
-      if (connections.hasEnded(id, location?.connection) || (location && uplink.routes.isDead(location.nodeId))) return [];
-      const details = { id, rooms: visible(rooms), data: data ? JSON.parse(data) as unknown : {}, handshake: {} };
-      return [details];
-    });
-  } finally {
-    application.reads--;
-  }
+  // An operation without effect. After it, our node has everything that any process had committed before.
+  const nobody = [privateRoom("")];
+  await within(DEADLINE_MS, uplink.operations.request({ namespace, socketsLeave: { target: { rooms: nobody }, rooms: nobody } }, "background"));
+  return (await listSockets(uplink, namespace, target.rooms)).flatMap(({ id, data, rooms, connected, location }): { id: string }[] => {
+    if (!connected || rooms.some((room) => except.has(room)) || admissions.entering.has(id)) return [];
+    const own = connections.get(id);
+    // Without a channel, `socket.rooms` lacks the changes of other services.
+    if (own && own.generation >= (location?.connection ?? 0)) return own.socket && own.isConnected && !own.channel ? [own.socket] : [];
+    if (connections.hasEnded(id, location?.connection) || (location && uplink.routes.isDead(location.nodeId))) return [];
+    const details = { id, rooms: visible(rooms), data: data ? JSON.parse(data) as unknown : {}, handshake: {} };
+    return [details];
+  });
 }
 
 /** Lists the sessions in any of the rooms, or all sessions. Returns what it has if the server closes meanwhile. */

@@ -30,7 +30,7 @@ export async function shutDown(application: Application, closeServer: () => Prom
     quietly("everything", () => { connections.remove(connection, "server shutting down"); });
   }
   const closed = closeServer();
-  const isIdle = () => !application.reads && uplink.operations.isDrained;
+  const isIdle = () => !application.reads.size && uplink.operations.isDrained;
   await until(CLUSTER_MS, isIdle);
   if (hadClients) await sleep(LINGER_MS).then(() => until(CLUSTER_MS, isIdle));
   await uplink.close();

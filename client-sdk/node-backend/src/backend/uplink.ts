@@ -135,7 +135,7 @@ export class Uplink {
     if (bytes > eventBytesMax) {
       fail(new RoomcastError("too_large", `it has ${String(bytes)} bytes, and event_bytes_max is ${String(eventBytesMax)}`, event.name));
     } else if (this.operations.size >= PENDING_MAX) {
-      fail(new RoomcastError("overloaded", `${String(PENDING_MAX)} operations are waiting for the cluster`, event.name));
+      fail(new RoomcastError("queue_full", `${String(PENDING_MAX)} operations are waiting for the cluster`, event.name));
     } else return true;
     return false;
   }

@@ -9,6 +9,9 @@ const notGenerated = (title, how) => ({ title, treatment: "not generated", how }
 export const differences = {
   eventSize: modelled("A broadcast is limited to `event_bytes_max`.",
     "The oracle reports the event and does not send it. The adapter may either deliver or report an event near or above the limit."),
+  slowClient: notGenerated("A client that does not read is disconnected.", "Clients read, and events stay below the limit."),
+  namespaces: notGenerated("A process can name 65,536 namespaces.", "A program has one namespace."),
+  outage: notGenerated("A process waits while the cluster cannot commit.", "No node fails."),
   roomCount: modelled("A socket can join at most 1,999 rooms.",
     "The oracle rejects the whole join. `socketsJoin` stays below the limit, and a broadcast names at most 16,000 rooms."),
   roomNames: modelled("Room names are strings of 1 to 255 bytes.",

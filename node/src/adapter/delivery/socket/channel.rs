@@ -89,8 +89,8 @@ impl Delivery {
         self.channel.get_or_insert_default()
     }
 
-    /// Keeps a burst of events in memory. A disconnect that follows it ends the session, after which
-    /// the events could not be replayed.
+    /// Keeps a burst of events in memory. A disconnect that follows it ends the session, after
+    /// which the events could not be replayed.
     pub(super) fn hold_events_between_packets(&mut self) {
         if let (Some(_), Mode::CatchingUp(backlog)) = (&self.channel, &mut self.mode) {
             backlog.early.hold_events(EVENTS_HELD);

@@ -86,7 +86,8 @@ impl LocalSocket {
             _ => match self.encode(packet, offset(epoch, delivery.delivered)) {
                 Some(frames) => self.push_or_hold(delivery, position, frames),
                 None => {
-                    tracing::warn!(socket = %self.id, "closing a connection: its backend sent an invalid packet");
+                    tracing::warn!(socket = %self.id,
+                        "closing a connection: its backend sent an invalid packet");
                     self.session.close(CloseReason::ServerClosed);
                 }
             },
@@ -133,7 +134,14 @@ impl LocalSocket {
             }
             self.fall_behind(delivery);
         }
-        let bytes = u32::try_from(frames.len() + OVERHEAD_BYTES).unwrap_or(u32::MAX);
+        // A small backlog is not charged to the node, so stalled clients cannot take that away.
+        let is_small = delivery.quota.fits(
+            &frames,
+            limits::SOCKET_ANSWERS_HELD_MAX,
+            limits::SOCKET_ANSWERS_HELD_BYTES_MAX,
+        );
+        let bytes = usize::from(!is_small) * (frames.len() + OVERHEAD_BYTES);
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         match (&mut delivery.mode, HELD_BYTES.try_acquire_many(bytes)) {
             (Mode::CatchingUp(backlog), Ok(memory)) if delivery.quota.try_acquire(&frames) => {
                 backlog.early.push(position, frames, Some(memory));

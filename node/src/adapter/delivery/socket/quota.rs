@@ -24,14 +24,17 @@ impl Quota {
     /// Reserves space for one message; false if it does not fit. Like an outbox, an unused quota
     /// accepts a message of any size.
     pub(super) fn try_acquire(&mut self, frames: &Frames) -> bool {
-        let bytes = self.bytes + frames.len();
-        let fits = self.frames < self.frames_max && bytes <= self.bytes_max;
-        if !fits && self.frames > 0 {
+        if !self.fits(frames, self.frames_max, self.bytes_max) && self.frames > 0 {
             return false;
         }
         self.frames += 1;
-        self.bytes = bytes;
+        self.bytes += frames.len();
         true
+    }
+
+    /// Whether the usage would stay within these limits with one more message.
+    pub(super) fn fits(&self, frames: &Frames, frames_max: usize, bytes_max: usize) -> bool {
+        self.frames < frames_max && self.bytes + frames.len() <= bytes_max
     }
 
     /// Replaces the limits, and keeps the usage.
