@@ -41,7 +41,7 @@ export class Node {
     const credentials = secure ? grpc.credentials.createSsl(trusted) : grpc.credentials.createInsecure();
     this.api = new protocol.Api(host, credentials, CHANNEL);
     this.backend = new protocol.Backend(host, credentials, CHANNEL);
-    if (token !== undefined) this.metadata.set("authorization", `Bearer ${token}`);
+    if (token !== undefined) this.metadata.set("authorization", `Bearer ${token.trim()}`);
   }
 
   close(): void {
@@ -56,13 +56,14 @@ export class Nodes {
 
   constructor(private readonly options: NodesOptions) {
     if (!options.nodes.length) throw new Error("roomcast: `nodes` names no node");
+    if (/[^ -~]/.test(options.token?.trim() ?? "")) throw new Error("roomcast: `token` must be one line of printable ASCII");
     // Processes that start together do not all take the first one.
     this.next = Math.floor(Math.random() * options.nodes.length);
   }
 
   dial(): Node {
     const { nodes } = this.options;
-    return new Node(nodes[this.next++ % nodes.length] as string, this.options);
+    return new Node((nodes[this.next++ % nodes.length] as string).trim(), this.options);
   }
 }
 

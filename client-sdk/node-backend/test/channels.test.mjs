@@ -102,3 +102,30 @@ test("a client that does not read gets everything before its disconnect", async 
   await until(() => client.values.length === 20);
   assert.deepEqual(client.values, range(20));
 });
+
+test("a process keeps its sockets and its server-side events when its node hangs", async (t) => {
+  const { nodes, clients, processes } = await ownNodes(3), spare = await proxy(t, nodes[1]), heard = [];
+  spare.block(true);
+  const io = await application(t, respond, { nodes: [nodes[0], spare.address] });
+  spare.block(false);
+  io.on("hello", (number) => heard.push(number));
+  const socket = await visitor(t, at(clients[2])), other = await application(t, respond, { nodes: [nodes[2]] });
+  await converse(socket, (async () => {
+    processes[0].kill("SIGSTOP");
+    for (const number of range(10)) await sleep(400, other.serverSideEmit("hello", number));
+    await until(() => heard.length === 10);
+  })());
+  assert.deepEqual(heard.sort(), range(10));
+});
+
+test("the data of a socket that has ended is not retried", async (t) => {
+  const { nodes, clients } = await ownNodes(1), errors = [];
+  const setUp = (io) => io.on("connection", (socket) => socket.on("disconnect", () => { socket.data.hasLeft = true; }));
+  const io = await application(t, setUp, { nodes, onError: (error) => errors.push(error) }, { connectionStateRecovery: {} });
+  const backend = async () => (await (await globalThis.fetch(`http://${nodes[0]}/v1/status`)).json()).backends[0]?.id;
+  const before = await backend();
+  (await visitor(t, at(clients[0]))).disconnect();
+  // Retries would make the process open another stream.
+  await sleep(3000);
+  assert.deepEqual([await backend(), await io.fetchSockets(), errors], [before, [], []]);
+});

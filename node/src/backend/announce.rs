@@ -95,6 +95,14 @@ impl Announcement {
         }
     }
 
+    /// Whether all of these nodes have subscribed.
+    pub(super) fn reaches(&self, nodes: impl IntoIterator<Item = NodeId>) -> bool {
+        let subscribers = self.subscribers.lock();
+        nodes
+            .into_iter()
+            .all(|node| subscribers.contains_key(&node))
+    }
+
     /// Subscribes a node to the list.
     pub(super) fn follow(
         self: &Arc<Self>,

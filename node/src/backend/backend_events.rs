@@ -36,6 +36,12 @@ pub(super) fn send(
         wants_answer: request.with_ack,
         key: request.key,
     };
+    // The sender of an event with a key repeats it while a backend is missing.
+    let is_repeated = !event.key.is_empty();
+    let mut response = EmitWithAckResponse::default();
+    if is_repeated {
+        response.missing = hub.registry.returning(io.namespace());
+    }
     let others = hub.registry.serving(io.namespace()).into_iter();
     let others =
         others.filter(|binding| binding.registered().hears && binding.backend.id != sender.id);
@@ -56,10 +62,9 @@ pub(super) fn send(
     let replies = join_all(replies);
     Ok(async move {
         let replies = replies.await;
-        if !event.wants_answer {
+        if !event.wants_answer && !is_repeated {
             return result::Outcome::Done(PublishResponse::default());
         }
-        let mut response = EmitWithAckResponse::default();
         for (backend, answered) in replies {
             match answered {
                 Ok(Some(done::Answer {
@@ -86,11 +91,12 @@ fn send_to_one(
 ) -> BoxFuture<'static, Option<done::Answer>> {
     Box::pin(async move {
         let executor = Executor::for_server(&hub, io, &backend);
+        let wants_answer = event.wants_answer;
         let event = to_backend::Message::BackendEvent(event);
         match call_backend(&hub, &backend, event, &executor).await {
             Ok(from_backend::Message::Done(done)) => match done.outcome {
                 Some(done::Outcome::Answer(response)) => Some(response),
-                _ => None,
+                _ => (!wants_answer).then(done::Answer::default),
             },
             _ => None,
         }

@@ -38,6 +38,9 @@ async fn follow(hub: Arc<Hub>, node: NodeId) {
         if let Err(status) = sync_backends(&hub, node).await {
             tracing::debug!(node, %status, "the subscription to a node's backend list failed");
         }
+        for backend in hub.registry.at(node) {
+            backend.start_grace(limits::BACKEND_FAILOVER_GRACE);
+        }
         hub.registry.remove(|backend| backend.node == node);
         tokio::time::sleep(limits::BACKEND_FOLLOW_PAUSE).await;
     }

@@ -131,6 +131,16 @@ impl Hub {
         }
     }
 
+    /// Gives the other nodes time to discover this node, if it has just started. They would not
+    /// know its backends before that.
+    pub(super) async fn wait_until_discovered(&self) {
+        while self.started.elapsed() < limits::BACKEND_ANNOUNCE_DEADLINE
+            && !self.announcement.reaches(self.adapter.other_nodes())
+        {
+            tokio::time::sleep(limits::BACKEND_RETRY_PAUSE).await;
+        }
+    }
+
     /// Whether new backends are rejected.
     pub(super) fn is_draining(&self) -> bool {
         self.draining.load(Ordering::Acquire)

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use parking_lot::RwLock;
 use roomcast_core::ids::{NodeId, SocketId};
@@ -34,8 +35,8 @@ pub(super) struct Backend {
     pub(super) channels: Option<Arc<Channels>>,
     /// Set from a temporary failure of a logged operation until the backend's retry.
     pub(super) awaits_retry: AtomicBool,
-    /// When the backend was unregistered.
-    gone_at: OnceLock<Instant>,
+    /// Set when the backend is unregistered.
+    grace_ends: OnceLock<Instant>,
     pub(super) transport: Transport,
     /// One permit per open call from this node. The stream's own window counts the calls of all
     /// nodes.
@@ -80,7 +81,7 @@ impl Backend {
             key: description.instance.as_deref().unwrap_or(&id).into(),
             channels: description.instance.is_some().then(Arc::default),
             awaits_retry: AtomicBool::new(false),
-            gone_at: OnceLock::new(),
+            grace_ends: OnceLock::new(),
             id,
             node,
             window: Arc::new(Semaphore::new(description.window as usize)),
@@ -100,8 +101,17 @@ impl Backend {
     /// Returns the time until which the process of a broken stream may return to its sockets.
     pub(super) fn return_deadline(&self) -> Option<Instant> {
         let may_return = self.channels.is_some() && !self.description().is_draining;
-        let gone_at = self.gone_at.get().filter(|_| may_return)?;
-        Some(*gone_at + limits::BACKEND_RETURN_GRACE)
+        self.grace_ends.get().copied().filter(|_| may_return)
+    }
+
+    fn may_still_return(&self) -> bool {
+        self.return_deadline()
+            .is_some_and(|deadline| Instant::now() < deadline)
+    }
+
+    /// Starts the time for the process's return, unless it has started already.
+    pub(super) fn start_grace(&self, grace: Duration) {
+        self.grace_ends.get_or_init(|| Instant::now() + grace);
     }
 
     /// Returns a token that is cancelled when the backend is unregistered.
@@ -151,6 +161,8 @@ pub(super) struct Registry {
 #[derive(Debug, Default)]
 struct Inner {
     backends: Vec<Arc<Backend>>,
+    /// The unregistered backends whose process may still open another stream.
+    returning: Vec<Arc<Backend>>,
     /// The patterns served since this node started.
     seen: PatternMap<Seen>,
 }
@@ -173,8 +185,8 @@ impl Inner {
             .collect()
     }
 
-    /// Records a connected backend's registrations. A backend stops counting as admitting only if it
-    /// has a name and no connected backend with that name still admits.
+    /// Records a connected backend's registrations. A backend stops counting as admitting only if
+    /// it has a name and no connected backend with that name still admits.
     fn remember(&mut self, description: &Description) {
         let (name, connected) = (&description.name, self.descriptions());
         for (pattern, registered) in description.registrations.iter() {
@@ -298,6 +310,17 @@ impl Registry {
         self.changed();
     }
 
+    /// Returns the IDs of a namespace's backends whose process is between two streams.
+    pub(super) fn returning(&self, namespace: &str) -> Vec<String> {
+        let inner = self.inner.read();
+        let returning = inner.returning.iter().filter(|backend| {
+            backend.may_still_return()
+                && inner.backends.iter().all(|other| other.key != backend.key)
+                && Binding::of(backend, namespace).is_some()
+        });
+        returning.map(|backend| backend.id.clone()).collect()
+    }
+
     /// Returns the backend with this key, even if it is draining.
     pub(super) fn by_key(&self, key: &str, namespace: &str) -> Option<Binding> {
         let inner = self.inner.read();
@@ -313,7 +336,8 @@ impl Registry {
             .partition::<Vec<_>, _>(|backend| matches(backend));
         inner.backends = remaining;
         for backend in &gone {
-            backend.gone_at.get_or_init(Instant::now);
+            backend.start_grace(limits::BACKEND_RETURN_GRACE);
+            inner.returning.push(Arc::clone(backend));
             backend.gone.cancel();
             inner.lose(backend);
             tracing::info!(
@@ -323,6 +347,7 @@ impl Registry {
                 "backend unregistered"
             );
         }
+        inner.returning.retain(|backend| backend.may_still_return());
         drop(inner);
         if !gone.is_empty() {
             self.changed();

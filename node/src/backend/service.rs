@@ -91,6 +91,7 @@ async fn serve(
     let version = hub.register(Arc::clone(&backend));
     let version = version.map_err(Status::resource_exhausted)?;
     let limits = limits(hub);
+    hub.wait_until_discovered().await;
     hub.announcement.wait_until_acked(version).await;
     let welcome = ToBackend {
         call: 0,

@@ -321,8 +321,8 @@ impl Client {
     }
 
     /// Passes on a client's acknowledgement, which may arrive after it has left the namespace. The
-    /// client controls the ID, so only an ID that it was sent counts, and only once. A backend checks
-    /// the IDs of its channel itself.
+    /// client controls the ID, so only an ID that it was sent counts, and only once. A backend
+    /// checks the IDs of its channel itself.
     async fn acknowledged(&self, namespace: &str, id: u64, ack: Answer) {
         let Some(slot) = self.slots.get(namespace) else {
             return;

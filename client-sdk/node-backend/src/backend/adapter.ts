@@ -129,7 +129,7 @@ export class BackendAdapter extends Adapter {
 
   override broadcast(packet: Packet, options: BroadcastOptions): void {
     if (options.flags?.local) {
-      super.broadcast(packet, options);
+      if (!this.application.recovers || this.uplink.accepts(encode(packet.data))) super.broadcast(packet, options);
       return;
     }
     const event = encode(packet.data), own = this.own(options), isVolatile = options.flags?.volatile ?? false;

@@ -1,4 +1,5 @@
 import type { Server } from "socket.io";
+import { RoomcastError } from "../errors.js";
 import type { Disconnected__Output } from "../protocol/roomcast/v1/Disconnected.js";
 import type { SocketEvent__Output } from "../protocol/roomcast/v1/SocketEvent.js";
 import { Admissions } from "./admissions.js";
@@ -48,7 +49,7 @@ export class Application {
         this.connections.doubt(link);
       },
       abandoned: (id) => this.admissions.undecided.get(id)?.closed("transport close"),
-      routeDied: (route) => { this.routeDied(route); },
+      routeDied: (route) => this.routeDied(route),
       beforeWrite: () => { this.finishTurn(); },
     });
     Object.assign(io, { opts });
@@ -115,7 +116,11 @@ export class Application {
     else if (connection) connection.handle(call, event);
     else if (mayAdopt && !event.isAck && this.admissions.orphans.has(event.socket)) {
       void this.admissions.adopt(event.socket, event.event?.name).then(() => setImmediate(() => { this.event(call, event, false); }));
-    } else call.reply({ done: { call: call.number } });
+    } else {
+      call.reply({ done: { call: call.number } });
+      const message = `a client's event ${JSON.stringify(event.event?.name)} is not handled, because its socket has ended here`;
+      if (mayAdopt && !event.isAck) this.uplink.report(new RoomcastError("not_found", message));
+    }
   }
 
   private disconnected({ socket, reason, connection: generation }: Disconnected__Output): void {
@@ -126,10 +131,11 @@ export class Application {
     this.connections.end(connection, wasReleased ? "server shutting down" : reason);
   }
 
-  private routeDied(route: number): void {
+  private routeDied(route: number): Promise<unknown> {
     const { orphans } = this.admissions;
     for (const [id, { connected }] of orphans) if (connected.channel?.route === route) orphans.delete(id);
     for (const connection of this.connections.all()) if (connection.channel?.route === route) this.connections.end(connection, "transport close");
+    return this.processes.agreeOnDeath(route);
   }
 }
 

@@ -5,7 +5,7 @@ import type { Hello } from "../protocol/roomcast/v1/Hello.js";
 import type { ToBackend__Output } from "../protocol/roomcast/v1/ToBackend.js";
 import type { Welcome__Output } from "../protocol/roomcast/v1/Welcome.js";
 import { within } from "../sending.js";
-import { Stream } from "./stream.js";
+import { Stream, urlOf } from "./stream.js";
 
 /** A request from a node. A reply is dropped if the request's stream has ended. */
 export interface Call {
@@ -47,6 +47,7 @@ export class Link {
   private readonly running: Promise<void>;
 
   constructor(private readonly options: NodesOptions, private readonly handler: LinkHandler) {
+    for (const address of options.nodes) urlOf(address.trim());
     this.ready = new Promise((resolve) => { this.setReady = resolve; });
     this.running = this.run(new Nodes(options));
   }

@@ -87,7 +87,9 @@ export class Operations {
   settle(result: Result): void {
     const { number, error, done } = result, found = this.pending.get(number);
     if (!found) return;
-    if (error && (found.mode === "once" ? error.code === "unavailable" && found.operation.ask : PASSING.has(error.code))) {
+    // At protocol level 1, the end of a socket has the code of a temporary failure.
+    const isGone = found.operation.setData && error?.message.includes("socket is gone");
+    if (error && !isGone && (found.mode === "once" ? error.code === "unavailable" && found.operation.ask : PASSING.has(error.code))) {
       found.isSent = false;
       this.retry ??= setTimeout(() => {
         const doublings = Math.log2(++this.retries / RETRIES_PER_NODE);

@@ -16,6 +16,8 @@ import { isDropped } from "./quiet.js";
 export const JOINED = "roomcast:joined", LEFT = "roomcast:left", ENDED = "roomcast:ended";
 /** Asks the process of a recovered session's previous socket to acknowledge after that socket has ended. */
 const RESUMED = "roomcast:resumed", PREDECESSOR_MS = 2000;
+/** Asks the other processes to end the sockets of a dead node, and to acknowledge after that. */
+const DIED = "roomcast:died", AGREEMENT_MS = 5000;
 /** The acknowledgement of a process that does not have the namespace. */
 const ABSENT = { args: "" };
 const TIMEOUT_MS = 10_000, RETRY_PAUSE_MS = 200;
@@ -55,6 +57,10 @@ export class Processes {
     await within(PREDECESSOR_MS, connections.get(id) ? this.ended(id, generation) : uplink.operations.request({ namespace, tell }, "once"));
   }
 
+  agreeOnDeath(route: number): Promise<unknown> {
+    return within(AGREEMENT_MS, this.deliver("/", encode([DIED, route]), true));
+  }
+
   private async ended(id: string, before: number): Promise<void> {
     const { uplink, connections } = this.application, connection = connections.get(id);
     if (connection && connection.generation < before && connection.readyState !== "closed") {
@@ -92,7 +98,10 @@ export class Processes {
     if (!nsp || !event) return;
     const args = read(event);
     if (event.name === RESUMED) void this.ended(String(args[0]), Number(args[1])).then(() => { done(ABSENT); });
-    else if (event.name === ENDED) connections.end(connections.get(String(args[0])), "ping timeout");
+    else if (event.name === DIED) {
+      uplink.routes.giveUp(Number(args[0]));
+      void Promise.resolve(connections.handlersRunning).then(() => uplink.committed()).then(() => { done(ABSENT); });
+    } else if (event.name === ENDED) connections.end(connections.get(String(args[0])), "ping timeout");
     else if (event.name === JOINED || event.name === LEFT) {
       const [{ rooms, except }, changed] = args as [Target, string[]];
       for (const { id } of ownSockets(nsp.adapter, { rooms: new Set(rooms), except: new Set(except) })) {

@@ -62,7 +62,11 @@ async function readPage(uplink: Uplink, request: FetchSocketsRequest): Promise<P
     const { node } = uplink.link;
     if (!node) continue;
     const [error, page] = await new Promise<[ServiceError | null, Page?]>((resolve) => {
-      node.api.FetchSockets(request, node.metadata, { deadline: Date.now() + DEADLINE_MS }, (...outcome) => { resolve(outcome); });
+      const call = node.api.FetchSockets(request, node.metadata, { deadline: Date.now() + DEADLINE_MS }, (...outcome) => {
+        clearInterval(watching);
+        resolve(outcome);
+      });
+      const watching = setInterval(() => { if (uplink.link.node !== node) call.cancel(); }, RETRY_PAUSE_MS);
     });
     if (page) return page;
     if (error && PERMANENT.has(error.code)) throw error;

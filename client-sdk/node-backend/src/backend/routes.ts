@@ -2,8 +2,6 @@ import type { Route__Output } from "../protocol/roomcast/v1/Route.js";
 
 /** How long a node may take to open its route again. Its sockets then count as disconnected. */
 const RETURN_MS = 1500;
-/** The other processes notice a lost node at nearly the same time. New clients wait this much longer for them. */
-const MARGIN_MS = 250;
 /** How long the log may still list the sockets of a dead node as connected. */
 const LISTED_MS = 30_000;
 
@@ -12,11 +10,12 @@ const LISTED_MS = 30_000;
  * clients wait, so that a client's old socket ends before its new one begins.
  */
 export class Routes {
-  private readonly routes = new Map<number, { node: number; isUp: boolean; timer?: NodeJS.Timeout }>();
+  private readonly routes = new Map<number, { node: number; isUp: boolean; isDead?: true; timer?: NodeJS.Timeout }>();
   private readonly deadNodes = new Map<number, NodeJS.Timeout>();
   private waiting: (() => void)[] = [];
 
-  constructor(private readonly died: (route: number) => void) {}
+  /** `died` ends the route's sockets, and resolves after the other processes have ended theirs. */
+  constructor(private readonly died: (route: number) => Promise<unknown>) {}
 
   update({ id, nodeId, up }: Route__Output): void {
     clearTimeout(this.routes.get(id)?.timer);
@@ -39,16 +38,20 @@ export class Routes {
     for (const [id, route] of this.routes) {
       if (route.isUp) continue;
       // After a stall of this process, timers run before the messages that arrived meanwhile.
-      route.timer ??= setTimeout(() => setImmediate(() => {
-        if (this.routes.get(id) !== route) return;
-        route.timer = setTimeout(() => {
-          this.routes.delete(id);
-          this.wake();
-        }, MARGIN_MS).unref();
-        this.noteDeath(route.node);
-        this.died(id);
-      }), RETURN_MS).unref();
+      route.timer ??= setTimeout(() => setImmediate(() => { if (this.routes.get(id) === route) this.giveUp(id); }), RETURN_MS).unref();
     }
+  }
+
+  /** Declares a route dead, if it is in doubt. */
+  giveUp(id: number): void {
+    const route = this.routes.get(id);
+    if (!route || route.isUp || route.isDead) return;
+    route.isDead = true;
+    this.noteDeath(route.node);
+    void this.died(id).then(() => {
+      if (this.routes.get(id) === route) this.routes.delete(id);
+      this.wake();
+    });
   }
 
   isUp(id: number | undefined): boolean {

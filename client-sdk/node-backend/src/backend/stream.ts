@@ -5,12 +5,18 @@ import type { FromBackend } from "../protocol/roomcast/v1/FromBackend.js";
 import type { ToBackend__Output } from "../protocol/roomcast/v1/ToBackend.js";
 import { decode, encodeAll, HEADER_BYTES } from "./codec.js";
 
-const PING_MS = 1000;
+const PING_MS = 500;
 /** A node that sends nothing for this many ping intervals counts as dead. A stall of this process counts as one. */
-const SILENT_PINGS_MAX = 6;
+const SILENT_PINGS_MAX = { connected: 7, connecting: 20 };
 const WINDOW_BYTES = 4 * 1024 * 1024;
 /** Node.js counts unsent data against this limit, in megabytes. */
 const SESSION_MEMORY_MAX = 4096;
+const CLOSED = "the connection was closed (expected: an API address, with https:// if the node uses TLS)";
+
+/** Throws if the address is malformed. */
+export function urlOf(address: string): URL {
+  return new URL(/^https?:\/\//.test(address) ? address : `http://${address.replace(/^(dns|ipv4|ipv6):\/*(?!\d+$)/, "")}`);
+}
 
 /**
  * One `Backend.Serve` call. It uses `node:http2` directly, because @grpc/grpc-js writes each message separately and
@@ -28,11 +34,13 @@ export class Stream {
 
   constructor(address: string, { token, ca }: NodesOptions, private readonly received: (messages: ToBackend__Output[]) => void) {
     const options = { ca, autoSelectFamily: true, maxSessionMemory: SESSION_MEMORY_MAX, settings: { initialWindowSize: WINDOW_BYTES } };
-    const url = /^https?:\/\//.test(address) ? address : `http://${address.replace(/^(dns|ipv4|ipv6):\/*(?!\d+$)/, "")}`;
-    const session = this.session = connect(url, options, () => { if (!session.destroyed) session.setLocalWindowSize(WINDOW_BYTES); });
+    const session = this.session = connect(urlOf(address), options, () => {
+      this.silentPings = 0;
+      if (!session.destroyed) session.setLocalWindowSize(WINDOW_BYTES);
+    });
     this.call = session.request({
       ":method": "POST", ":path": "/roomcast.v1.Backend/Serve", "content-type": "application/grpc", "te": "trailers",
-      ...(token !== undefined && { authorization: `Bearer ${token}` }),
+      ...(token !== undefined && { authorization: `Bearer ${token.trim()}` }),
     });
     const fail = ({ message }: Error) => { this.close(`${message} (expected: the API address of a running node)`); };
     const readStatus = (headers: IncomingHttpHeaders) => {
@@ -41,11 +49,11 @@ export class Stream {
     };
     session.on("error", fail);
     this.call.on("error", fail).on("response", readStatus).on("trailers", readStatus);
-    this.call.on("data", (chunk: Buffer) => { this.read(chunk); }).on("end", () => { this.close("the connection was closed"); });
+    this.call.on("data", (chunk: Buffer) => { this.read(chunk); }).on("end", () => { this.close(CLOSED); });
     const pinging = setInterval(() => { this.ping(); }, PING_MS);
     this.ended = new Promise((resolve) => this.call.on("close", () => {
       clearInterval(pinging);
-      this.close("the connection was closed");
+      this.close(CLOSED);
       resolve(this.reason ?? "");
     }));
   }
@@ -66,7 +74,7 @@ export class Stream {
   }
 
   private ping(): void {
-    if (++this.silentPings > SILENT_PINGS_MAX) this.close("the node does not respond");
+    if (++this.silentPings > SILENT_PINGS_MAX[this.session.connecting ? "connecting" : "connected"]) this.close("the node does not respond");
     else if (this.silentPings === 2 && !this.session.destroyed) this.session.ping((error) => { if (!error) this.silentPings = 0; });
   }
 

@@ -19,7 +19,7 @@ export interface UplinkHandler {
   reported: (report: Report__Output) => void;
   welcomed: (link: Link) => void;
   abandoned: (admission: number) => void;
-  routeDied: (route: number) => void;
+  routeDied: (route: number) => Promise<unknown>;
   beforeWrite: () => void;
 }
 

@@ -51,7 +51,8 @@ function handleDisconnect(run, socket, client) {
   for (const hook of ["disconnecting", "disconnect"]) {
     socket.on(hook, (reason) => {
       const id = `${hook} ${client.index}.${client.attempt}`;
-      run.record(run.unordered ? id : "handlers", id, reasonOf(reason), run.rooms(socket.rooms, socket.id));
+      const mayLag = run.unordered && run.target.differs("perProcess");
+      run.record(run.unordered ? id : "handlers", id, reasonOf(reason), mayLag || run.rooms(socket.rooms, socket.id));
       // Socket.IO selects missed events by a session's last rooms, and not by its rooms at the time of each event.
       const ops = client.plan[hook]?.filter(({ op }) => !run.target.recovery || (op !== "join" && op !== "leave"));
       client.recoverable = run.target.recovery && !reason.includes("namespace disconnect");

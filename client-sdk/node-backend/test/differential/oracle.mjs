@@ -25,7 +25,8 @@ const withLimits = (Base, target, onError) => class extends Base {
   }
 
   broadcast(packet, options) {
-    if (packet.id === undefined && sizeOf(packet.data) > EVENT_BYTES_MAX) onError(failure("too_large", packet.data[0])); // eventSize
+    const isLogged = packet.id === undefined && (target.recovery || !options.flags.local);
+    if (isLogged && sizeOf(packet.data) > EVENT_BYTES_MAX) onError(failure("too_large", packet.data[0])); // eventSize
     else super.broadcast(packet, options);
   }
 

@@ -17,6 +17,10 @@ async function barrier(run) {
     for (const [index, other] of namespaces.entries()) if (other !== sender) await run.passes(`server ${index} ${number}`);
     for (const { index } of run.connected()) await run.passes(`client ${index} ${number}`);
   }
+  if (namespaces.length === 1 || !run.target.differs("perProcess")) return;
+  // A socket's next event also brings the room changes of other processes.
+  for (const { index, socket } of run.connected()) socket.emit("barrier", () => run.pass(`rooms ${index} ${run.barriers}`));
+  for (const { index } of run.connected()) await run.passes(`rooms ${index} ${run.barriers}`);
 }
 
 const STEPS = {

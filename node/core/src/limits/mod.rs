@@ -509,6 +509,8 @@ pub const BACKEND_NAMESPACES_MAX: usize = 65_536;
 pub const BACKEND_LIST_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// How long the sockets of a broken stream wait for their process before another one gets them.
 pub const BACKEND_RETURN_GRACE: Duration = Duration::from_secs(2);
+/// The same if the stream's node is unreachable. The process needs time to notice that.
+pub const BACKEND_FAILOVER_GRACE: Duration = Duration::from_secs(6);
 /// The longest wait of a backend with channels for the acknowledgements of a broadcast.
 pub const BACKEND_ACK_WAIT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// How long changes of channels are collected for one report.
