@@ -60,6 +60,7 @@ const SCENES = {
 
 async function start(options, addresses) {
   const child = fork(new URL(import.meta.url), [JSON.stringify(options)]);
+  process.prependListener("exit", () => child.kill());
   await once(child, "message");
   const cpu = async () => {
     child.send("cpu");

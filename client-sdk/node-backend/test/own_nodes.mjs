@@ -15,7 +15,7 @@ const root = mkdtempSync(join(tmpdir(), "roomcast-test-")), children = [];
 
 // The nodes outlive their test, so that its servers can close gracefully.
 const killAll = () => { for (const child of children.splice(0)) child.kill("SIGKILL"); };
-after(killAll);
+if (process.argv[1].endsWith(".test.mjs")) after(killAll);
 for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
 process.on("exit", () => {
   killAll();

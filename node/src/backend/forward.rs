@@ -16,7 +16,7 @@ use super::handler::is_unread;
 use super::registry::Binding;
 use crate::adapter::Answer;
 use crate::api::messages;
-use crate::socketio::{Ack, Code, Event, Socket, has_numeric_name};
+use crate::socketio::{Ack, Code, Event, Incoming, Socket, has_numeric_name};
 
 impl LockedSocket<'_> {
     /// Passes an event on. Returns false if it must be offered to the socket's next backend.
@@ -27,13 +27,7 @@ impl LockedSocket<'_> {
         event: &Event,
         ack: Option<&Ack>,
     ) -> bool {
-        let packet = SocketEvent {
-            event: Some(messages::handled_event_of(event.clone())),
-            numeric_name: has_numeric_name(),
-            wants_answer: ack.is_some(),
-            ack_id: ack.map_or(0, Ack::id),
-            ..SocketEvent::default()
-        };
+        let packet = event_packet(event.clone(), ack.map(Ack::id), has_numeric_name());
         self.forward(binding, socket, packet).await
     }
 
@@ -44,17 +38,7 @@ impl LockedSocket<'_> {
             && let Ok(binding) = self.bind_or_wait().await
             && channel_id(socket) == channel
         {
-            let event = api::Event {
-                name: String::new(),
-                args: messages::text(&ack.data),
-                attachments: ack.attachments,
-            };
-            let packet = SocketEvent {
-                event: Some(event),
-                is_ack: true,
-                ack_id: id,
-                ..SocketEvent::default()
-            };
+            let packet = ack_packet(id, ack);
             self.forward(binding, socket, packet).await;
         }
     }
@@ -69,7 +53,17 @@ impl LockedSocket<'_> {
         let (hub, channel) = (self.hub, channel_id(socket));
         let deadline = Instant::now() + limits::BACKEND_END_DEADLINE;
         packet.socket = socket.id().to_owned();
-        packet.sequence = socket.local.next_forwarded(packet.wants_answer);
+        // One packet per round trip would limit the rate of a client's events.
+        let queued = socket.peek_queued().into_iter();
+        packet.more = queued
+            .map_while(|next| queued_packet(&binding, socket, next))
+            .collect();
+        let wanting = packet
+            .more
+            .iter()
+            .chain([&packet])
+            .filter(|it| it.wants_answer);
+        packet.sequence = socket.local.next_forwarded(wanting.count());
         let mut may_be_read = false;
         loop {
             packet.report = channels::report(socket);
@@ -80,7 +74,10 @@ impl LockedSocket<'_> {
                     may_be_read = false;
                     wait_until_gone(hub, &binding).await;
                 }
-                Ok(_) => return true,
+                Ok(_) => {
+                    socket.skip_queued(packet.more.len());
+                    return true;
+                }
                 Err(error) => {
                     may_be_read |= matches!(error, CallError::Lost | CallError::TimedOut);
                     sleep(limits::BACKEND_RETRY_PAUSE).await;
@@ -96,11 +93,54 @@ impl LockedSocket<'_> {
                 _ => return false,
             }
         }
-        metrics::refusals(Code::UnknownOutcome.word()).increment(1);
+        metrics::refusals(Code::UnknownOutcome.word()).increment(1 + packet.more.len() as u64);
+        socket.skip_queued(packet.more.len());
         true
     }
 }
 
 fn channel_id(socket: &Socket) -> Option<u32> {
     socket.local.channel().map(|channel| channel.id)
+}
+
+fn event_packet(event: Event, ack: Option<u64>, numeric_name: bool) -> SocketEvent {
+    SocketEvent {
+        event: Some(messages::handled_event_of(event)),
+        numeric_name,
+        wants_answer: ack.is_some(),
+        ack_id: ack.unwrap_or_default(),
+        ..SocketEvent::default()
+    }
+}
+
+fn ack_packet(ack_id: u64, ack: Answer) -> SocketEvent {
+    let event = api::Event {
+        name: String::new(),
+        args: messages::text(&ack.data),
+        attachments: ack.attachments,
+    };
+    SocketEvent {
+        event: Some(event),
+        is_ack: true,
+        ack_id,
+        ..SocketEvent::default()
+    }
+}
+
+/// Converts a queued packet. Returns `None` unless it is meant for the backend.
+fn queued_packet(binding: &Binding, socket: &Socket, queued: Incoming) -> Option<SocketEvent> {
+    let registered = binding.registered();
+    match queued {
+        Incoming::Event {
+            event,
+            ack,
+            is_numeric,
+        } => {
+            let is_wanted =
+                registered.wants(&event.name) && !registered.leaves_acknowledgement(socket, &event);
+            is_wanted.then(|| event_packet(event, ack, is_numeric))
+        }
+        Incoming::ChannelAck { id, ack } => Some(ack_packet(id, ack)),
+        Incoming::Disconnected { .. } => None,
+    }
 }

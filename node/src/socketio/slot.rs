@@ -28,7 +28,7 @@ use crate::adapter::{Answer, DisconnectListener, Disconnection};
 const KICKED: &str = "server namespace disconnect";
 
 /// An event or a disconnect that waits for the socket's handler.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) enum Incoming {
     Event {
         event: Event,
@@ -275,6 +275,36 @@ impl Slot {
             inner.queue = VecDeque::new();
         }
         inner.busy
+    }
+}
+
+impl Socket {
+    /// Returns copies of the next queued packets, up to the first one that the slot handles itself.
+    /// Only the running handler may call this and [`Self::skip_queued`].
+    pub(crate) fn peek_queued(&self) -> Vec<Incoming> {
+        let Some(slot) = self.slot.upgrade() else {
+            return Vec::new();
+        };
+        let (inner, mut bytes) = (slot.inner.lock(), 0);
+        let next = inner.queue.iter().take(limits::CHANNEL_BATCH_PACKETS_MAX);
+        let next = next.take_while(|incoming| {
+            bytes += incoming.bytes();
+            let is_renewal =
+                matches!(incoming, Incoming::Event { event, .. } if self.is_renewed_by(event));
+            bytes <= limits::CHANNEL_BATCH_BYTES_MAX && !is_renewal
+        });
+        next.cloned().collect()
+    }
+
+    /// Removes queued packets that the running handler has handled too.
+    pub(crate) fn skip_queued(&self, count: usize) {
+        if let Some(slot) = self.slot.upgrade().filter(|_| count > 0) {
+            let mut inner = slot.inner.lock();
+            for _ in 0..count {
+                inner.pop();
+            }
+            slot.space.notify_one();
+        }
     }
 }
 

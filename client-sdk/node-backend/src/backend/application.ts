@@ -110,16 +110,18 @@ export class Application {
 
   private event(call: Call, event: SocketEvent__Output, mayAdopt = true): void {
     const connection = this.connections.get(event.socket);
+    // Undefined if the call has only acknowledgements.
+    const name = (event.isAck ? event.more.find(({ isAck }) => !isAck) : event)?.event?.name;
     if (this.connections.isRepeated(event)) call.reply({ done: { call: call.number } });
-    else if (this.isHandingOver(call.link) && !event.isAck) call.reply({ done: { call: call.number, unread: {} } });
-    else if (connection?.isAdopted && awaitsListener(connection, event)) setTimeout(() => { this.event(call, event, false); }, LISTENER_MS.step);
+    else if (this.isHandingOver(call.link) && name !== undefined) call.reply({ done: { call: call.number, unread: {} } });
+    else if (connection?.isAdopted && awaitsListener(connection, name)) setTimeout(() => { this.event(call, event, false); }, LISTENER_MS.step);
     else if (connection) connection.handle(call, event);
-    else if (mayAdopt && !event.isAck && this.admissions.orphans.has(event.socket)) {
-      void this.admissions.adopt(event.socket, event.event?.name).then(() => setImmediate(() => { this.event(call, event, false); }));
+    else if (mayAdopt && name !== undefined && this.admissions.orphans.has(event.socket)) {
+      void this.admissions.adopt(event.socket, name).then(() => setImmediate(() => { this.event(call, event, false); }));
     } else {
       call.reply({ done: { call: call.number } });
-      const message = `a client's event ${JSON.stringify(event.event?.name)} is not handled, because its socket has ended here`;
-      if (mayAdopt && !event.isAck) this.uplink.report(new RoomcastError("not_found", message));
+      const message = `a client's event ${JSON.stringify(name)} is not handled, because its socket has ended here`;
+      if (mayAdopt && name !== undefined) this.uplink.report(new RoomcastError("not_found", message));
     }
   }
 
@@ -140,6 +142,6 @@ export class Application {
 }
 
 /** An asynchronous `connection` handler adds its listeners late. An adopted client does not know that it has to wait for that. */
-function awaitsListener({ socket, placedAt }: Connection, { event, isAck }: SocketEvent__Output): boolean {
-  return !isAck && Date.now() < placedAt + LISTENER_MS.max && !socket?.listenerCount(event?.name ?? "") && !socket?.listenersAny().length;
+function awaitsListener({ socket, placedAt }: Connection, name: string | undefined): boolean {
+  return name !== undefined && Date.now() < placedAt + LISTENER_MS.max && !socket?.listenerCount(name) && !socket?.listenersAny().length;
 }

@@ -64,6 +64,8 @@ export class Connection extends EventEmitter {
   placedAt = 0;
   /** The number of the client's events that the application has not acknowledged. */
   acksDue = 0;
+  /** Whether the client has exceeded `maxHttpBufferSize`. */
+  private isOverLimit = false;
   private callAcks: CallAcks | undefined;
   private kick: { target: Target; close: boolean } | undefined;
   private partial: Packet | undefined;
@@ -138,22 +140,33 @@ export class Connection extends EventEmitter {
     }
   }
 
-  /** Handles an event or an acknowledgement of the client. The reply is written after the handlers have returned. */
-  handle(call: Call, { event, report, sequence, isAck, ackId, wantsAnswer, numericName }: SocketEvent__Output): void {
+  /** Handles events and acknowledgements of the client. The reply is written after the handlers have returned. */
+  handle(call: Call, first: SocketEvent__Output): void {
+    const { report, sequence, wantsAnswer } = first;
     call.reply({ done: { call: call.number, later: wantsAnswer && !report ? {} : null } });
     const channel = report?.channel === this.channel?.id ? this.channel : undefined;
     if (report) this.update(report);
     if (channel) channel.handled = sequence;
     else if (report) this.application.connections.noteHandled(this.sid, report.channel, sequence);
-    if (!event || this.isEnding) return;
     this.application.touch(this);
-    if (this.application.guards.isTooLarge(event)) this.close("transport error");
-    else if (!isAck) {
+    const isStale = !channel && Boolean(report ?? this.channel);
+    this.dispatch(call, first, isStale);
+    for (const next of first.more) this.dispatch(call, next, isStale);
+  }
+
+  /** A stale packet comes from an earlier connection of the session. */
+  private dispatch(call: Call, { event, isAck, ackId, wantsAnswer, numericName }: SocketEvent__Output, isStale: boolean): void {
+    if (!event || this.isEnding || this.isOverLimit) return;
+    if (this.application.guards.isTooLarge(event)) {
+      // Socket.IO has yet to dispatch the events before this one.
+      this.isOverLimit = true;
+      setImmediate(() => { this.close("transport error"); });
+    } else if (!isAck) {
       let id: number | undefined;
-      if (wantsAnswer) id = channel ? ackId : report || this.channel ? STALE_ID : this.acks().expect(call);
+      if (wantsAnswer) id = isStale ? STALE_ID : this.channel ? ackId : this.acks().expect(call);
       if (wantsAnswer) this.acksDue++;
       this.receive(EVENT, fromEvent(event, numericName), event.attachments, id);
-    } else if (channel) this.receive(ACK, event.args || "[]", event.attachments, ackId);
+    } else if (!isStale) this.receive(ACK, event.args || "[]", event.attachments, ackId);
   }
 
   /** Receives what Socket.IO writes to its client. */

@@ -46,8 +46,8 @@ export class Run {
   /** `ids` are the IDs of the rooms' owners. The log always lists those rooms, and so do other processes and recovered sockets. */
   rooms(rooms, ...ids) {
     const { target } = this, listsIds = target.differs("ownRoom") && (target.recovery || target.servers > 1);
-    const names = [...new Set([...rooms, ...listsIds ? ids : []])].map((room) => (target.differs("roomNames") ? String(room) : room));
-    return names.map((room) => describe(this.nameOf(room)).replaceAll("\"", "'")).sort();
+    const names = [...rooms, ...listsIds ? ids : []].map((room) => (target.differs("roomNames") ? String(room) : room));
+    return [...new Set(names)].map((room) => describe(this.nameOf(room)).replaceAll("\"", "'")).sort();
   }
 
   data(socket) { return Object.entries(socket.data).sort(); }

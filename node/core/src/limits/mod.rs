@@ -513,6 +513,10 @@ pub const BACKEND_RETURN_GRACE: Duration = Duration::from_secs(2);
 pub const BACKEND_FAILOVER_GRACE: Duration = Duration::from_secs(6);
 /// The longest wait of a backend with channels for the acknowledgements of a broadcast.
 pub const BACKEND_ACK_WAIT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+/// Waiting packets of one client that a call carries in addition to its first one.
+pub const CHANNEL_BATCH_PACKETS_MAX: usize = 63;
+/// Bytes of these packets.
+pub const CHANNEL_BATCH_BYTES_MAX: usize = 64 * 1024;
 /// How long changes of channels are collected for one report.
 pub const CHANNEL_REPORT_DELAY: Duration = Duration::from_millis(10);
 /// How long packets wait for a congested tunnel. They are then dropped, and the backend repeats

@@ -166,10 +166,10 @@ impl LocalSocket {
         delivery.hold_events_between_packets();
     }
 
-    /// Returns the sequence number for the client's next packet to the backend.
-    pub(crate) fn next_forwarded(&self, wants_ack: bool) -> u64 {
+    /// Returns the sequence number for the client's next packets to the backend.
+    pub(crate) fn next_forwarded(&self, acks_wanted: usize) -> u64 {
         let next = self.with_channel(|channel| {
-            channel.acks_due += usize::from(wants_ack);
+            channel.acks_due += acks_wanted;
             channel.counters.forwarded = channel.counters.forwarded.wrapping_add(1);
             channel.counters.forwarded
         });
