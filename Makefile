@@ -219,7 +219,8 @@ $(SITE_VENV)/ready: $(SITE)/requirements.txt
 interop: $(INTEROP)/node_modules $(INTEROP_VENV)/ready $(API_VENV)/ready $(EXAMPLE_VENV)/ready $(OTLP_VENV)/ready $(MANUAL)/node_modules $(MANUAL_VENV)/ready $(NODE_BACKEND)/dist/ready rust-client balancers ## Install the third-party clients and load balancers that the tests use
 
 # The package @roomcast/backend, which its examples use as their dependency.
-$(NODE_BACKEND)/dist/ready: $(wildcard $(NODE_BACKEND)/src/*.ts proto/proto/*.proto) $(NODE_BACKEND)/build.mjs \
+$(NODE_BACKEND)/dist/ready: $(wildcard $(addprefix $(NODE_BACKEND)/src/,*.ts backend/*.ts cluster/*.ts) proto/proto/*.proto) \
+		$(NODE_BACKEND)/build.mjs \
 		$(NODE_BACKEND)/node_modules $(NODE_BACKEND)/examples/node_modules
 	cd $(NODE_BACKEND) && npm run --silent build
 	@touch $@

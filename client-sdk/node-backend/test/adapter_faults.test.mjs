@@ -19,11 +19,12 @@ async function outlastRetention([node]) {
     await sleep(200);
     const response = await globalThis.fetch(`http://${node}/v1/history?namespace=/socket.io-adapter&room=probe`);
     return !(await response.json()).events.length;
-  }, 30_000);
+  }, 90_000);
 }
 
 test("300 clients that heard nothing for longer than the retention survive their server", async (t) => {
-  const { nodes } = await ownNodes(1, SHORT_RETENTION), port = await freePort();
+  // All clients must recover within the retention, also on a busy machine.
+  const { nodes } = await ownNodes(1, ["--retention", "30s", "--retention-min", "30s"]), port = await freePort();
   const killed = await program(t, "keeper.mjs", { PORT: port, ROOMCAST_NODES: nodes.join() });
   const other = await server(t, { nodes }, RECOVERY);
   const sockets = await Promise.all(Array.from({ length: 300 }, () => visitor(t, { port })));

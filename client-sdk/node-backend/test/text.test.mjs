@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Decoder, Encoder } from "socket.io-parser";
-import { patternOf } from "../dist/esm/pattern.js";
+import { patternOf } from "../dist/esm/backend/pattern.js";
 import { fromEvent, readPacket, toEvent, writePacket } from "../dist/esm/text.js";
 
 test("packets of the default parser are read and written as it does", () => {
