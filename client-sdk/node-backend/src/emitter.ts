@@ -1,7 +1,6 @@
 import { MessageType } from "socket.io-adapter";
 import { Backlog, type BacklogOptions } from "./cluster/backlog.js";
 import { naming, type Call } from "./cluster/caller.js";
-import { snapshot } from "./cluster/codec.js";
 import { DEFAULT_CHANNEL, type Message } from "./cluster/records.js";
 import { Relay } from "./cluster/relay.js";
 import { report, RoomcastError } from "./errors.js";
@@ -10,6 +9,7 @@ import { Outbox, type Outcome } from "./outbox.js";
 import { read } from "./own.js";
 import { isJoinable } from "./rooms.js";
 import { eventBytes, isEncodable } from "./sending.js";
+import { encode } from "./text.js";
 
 export interface EmitterOptions extends NodesOptions, BacklogOptions {
   /** The `channel` of the application's adapter servers, or false if it has none. */
@@ -71,7 +71,7 @@ export class Emitter<Events extends EventsMap = EventsMap> {
   }
 
   emit<Name extends keyof Events & string>(name: Name, ...args: Arguments<Events[Name]>): true {
-    const { namespace, target } = this.scope, event = snapshot([name, ...args]);
+    const { namespace, target } = this.scope, event = encode([name, ...args]);
     if (!this.checkNames([event.name], event.name) || !this.backlog.admit({ event: event.name })) return true;
     const release = this.backlog.add(eventBytes(event));
     const done = (outcome: Outcome) => {

@@ -4,7 +4,6 @@ import type { ErrorOptions } from "./errors.js";
 import type { ProtoGrpcType } from "./protocol/backend.js";
 import { descriptors } from "./protocol/descriptors.js";
 import type { ApiClient } from "./protocol/roomcast/v1/Api.js";
-import type { BackendClient } from "./protocol/roomcast/v1/Backend.js";
 
 export interface NodesOptions extends ErrorOptions {
   /** API addresses of nodes, at least one: `host:port`, with TLS `https://host:port`. */
@@ -31,7 +30,6 @@ const protocol = (grpc.loadPackageDefinition(fromJSON(descriptors, {
 /** A connection to one node. */
 export class Node {
   readonly api: ApiClient;
-  readonly backend: BackendClient;
   readonly metadata = new grpc.Metadata();
 
   constructor(readonly address: string, { token, ca }: NodesOptions) {
@@ -40,13 +38,11 @@ export class Node {
     const trusted = ca === undefined ? null : Buffer.from(ca);
     const credentials = secure ? grpc.credentials.createSsl(trusted) : grpc.credentials.createInsecure();
     this.api = new protocol.Api(host, credentials, CHANNEL);
-    this.backend = new protocol.Backend(host, credentials, CHANNEL);
     if (token !== undefined) this.metadata.set("authorization", `Bearer ${token.trim()}`);
   }
 
   close(): void {
     this.api.close();
-    this.backend.close();
   }
 }
 

@@ -1,10 +1,7 @@
-import { warn } from "./nodes.js";
 import type { Event } from "./protocol/roomcast/v1/Event.js";
 
 /** What is sent together. */
 export const BATCH_BYTES_MAX = 1024 * 1024;
-/** More does not fit into a message with what is around it. */
-const EVENT_BYTES_MAX = 7 * 1024 * 1024;
 /** Refusals that pass: the log has no leader, or too much to do. */
 export const PASSING = new Set(["unavailable", "overloaded", "unknown_outcome", "timeout"]);
 
@@ -12,13 +9,6 @@ export const PASSING = new Set(["unavailable", "overloaded", "unknown_outcome", 
 export function eventBytes(event: Event | null | undefined): number {
   const { args = "", attachments = [] } = event ?? {};
   return Buffer.byteLength(args) + attachments.reduce((sum, one) => sum + one.length, 0);
-}
-
-/** Whether an event can be sent at all; what cannot is told. */
-export function fits(event: Event | null | undefined): boolean {
-  const does = eventBytes(event) <= EVENT_BYTES_MAX;
-  if (!does) warn("roomcast: an event of more than 7 MiB was not sent");
-  return does;
 }
 
 /** Waits, but not longer than this; has it come? */

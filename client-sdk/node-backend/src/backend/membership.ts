@@ -3,6 +3,7 @@ import { RoomcastError } from "../errors.js";
 import { reaches } from "../follower.js";
 import type { Target } from "../protocol/roomcast/v1/Target.js";
 import { PRIVATE_PREFIX, visible } from "../rooms.js";
+import { isEncodable } from "../sending.js";
 import { chunks } from "./batches.js";
 import type { Connection } from "./connection.js";
 import { isDropped } from "./quiet.js";
@@ -22,7 +23,7 @@ export function nameOf(room: unknown): string {
 
 /** Returns why no socket can be in a room, if there is a reason. */
 export function invalidity(room: string, { limits: { roomNameBytesMax } }: Uplink): string | undefined {
-  if (!room || /\p{Surrogate}/u.test(room)) return "its name is empty or not valid Unicode";
+  if (!room || !isEncodable(room)) return "its name is empty or not valid Unicode";
   if (room.startsWith(PRIVATE_PREFIX)) return `names that begin with "${PRIVATE_PREFIX}" are reserved`;
   return Buffer.byteLength(room) > roomNameBytesMax ? `room_name_bytes_max is ${String(roomNameBytesMax)}` : undefined;
 }

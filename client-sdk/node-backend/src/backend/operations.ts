@@ -141,10 +141,10 @@ export class Operations {
   collect(messages: FromBackend[]): void {
     if (!this.unsent.length || this.retry || this.pending.has(this.registration)) return;
     const sent = this.unsent.splice(0, this.unsent.findIndex((operation) => "register" in operation) + 1 || Infinity);
-    for (const { number, register } of sent) {
-      const pending = this.pending.get(Number(number));
+    for (const operation of sent) {
+      const number = Number(operation.number), pending = this.pending.get(number);
       if (pending) pending.isSent = true;
-      if (register) this.registration = Number(number);
+      if ("register" in operation) this.registration = number;
     }
     for (const operations of batches(sent, bytesOf)) {
       messages.push({ operations: { operations, retry: this.isRetry } });
@@ -159,8 +159,9 @@ export class Operations {
 }
 
 /** An upper bound for the encoded size. */
-function bytesOf({ emit, ask, tell, packet, register, setData, socketsJoin, socketsLeave, disconnectSockets }: Operation): number {
-  if (register) return Infinity;
+function bytesOf(operation: Operation): number {
+  if ("register" in operation) return Infinity;
+  const { emit, ask, tell, packet, setData, socketsJoin, socketsLeave, disconnectSockets } = operation;
   const change = socketsJoin ?? socketsLeave, target = (emit ?? ask ?? change ?? disconnectSockets)?.target;
   const event = (emit ?? ask ?? tell)?.event;
   let characters = (setData?.data?.length ?? 0) + (event?.name?.length ?? 0);

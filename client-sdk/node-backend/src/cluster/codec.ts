@@ -16,17 +16,9 @@ const ATTACHMENTS_MAX = 10, PLAIN_DEPTH_MAX = 99;
 /** Deeper values could overflow the stack of the servers that read them. */
 const DEPTH_MAX = 500;
 
-/** Encodes an event. Binary arguments are copied, because the caller may reuse them before the event is sent. */
-export function snapshot(data: unknown[]): Event__Output {
-  const { name, args, attachments } = encode(data);
-  const copies = (attachments as (ArrayBufferView | ArrayBuffer)[]).map((binary) => Buffer.from(
-    ArrayBuffer.isView(binary) ? new Uint8Array(binary.buffer, binary.byteOffset, binary.byteLength) : new Uint8Array(binary)));
-  return { name, args, attachments: copies };
-}
-
 /** The job that publishes a record. Throws if the record cannot be serialised. */
 export function toJob(namespace: string, record: ChannelRecord, done: Publish["done"], rooms = [RECORDS_ROOM]): Publish {
-  const event = snapshot([EVENT_NAME, record]), depth = depthOf(event.args);
+  const event = encode([EVENT_NAME, record]), depth = depthOf(event.args);
   if (depth > DEPTH_MAX) throw new RangeError(`nested deeper than ${String(DEPTH_MAX)} levels`);
   const replace = () => {
     const whole = pack(event), id = randomUUID(), count = Math.ceil(whole.length / PART_BYTES);
@@ -50,7 +42,7 @@ export function toJob(namespace: string, record: ChannelRecord, done: Publish["d
 /** Replaces a value that cannot be part of a record with an empty object. */
 export function orEmpty(value: unknown): unknown {
   try {
-    return depthOf(snapshot(["", value]).args) < DEPTH_MAX / 2 ? value : {};
+    return depthOf(encode(["", value]).args) < DEPTH_MAX / 2 ? value : {};
   } catch {
     return {};
   }

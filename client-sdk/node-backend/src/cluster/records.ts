@@ -1,10 +1,11 @@
 // The records that adapter servers exchange through the channel. Servers of earlier releases read `nsp`, `message`,
 // `saved` and `ended`, and ignore all other fields, so the format may only grow.
 import { MessageType, type BroadcastFlags, type BroadcastOptions, type Room } from "socket.io-adapter";
+import { privateRoom } from "../rooms.js";
 
 export const DEFAULT_CHANNEL = "/socket.io-adapter";
 /** Records are published to rooms that no socket can join. Otherwise a client of the channel's namespace would get them. */
-export const RECORDS_ROOM = "roomcast:socket:adapter-records", PULSES_ROOM = "roomcast:socket:adapter-pulses";
+export const RECORDS_ROOM = privateRoom("adapter-records"), PULSES_ROOM = privateRoom("adapter-pulses");
 /** The `uid` of a sender that Socket.IO's cluster adapter does not count as a server. */
 export const EMITTER_UID = "emitter";
 
