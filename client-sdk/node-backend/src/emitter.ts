@@ -82,7 +82,7 @@ export class Emitter<Events extends EventsMap = EventsMap> {
     this.relay?.send(namespace, () => {
       const flags = this.scope.class === "VOLATILE" ? { volatile: true } : {};
       return { type: MessageType.BROADCAST, data: { packet: { type: 2, data: [name, ...read(event)] }, opts: { ...target, flags } } };
-    }, name);
+    }, name, this.reachesNodes ? undefined : release);
     return true;
   }
 

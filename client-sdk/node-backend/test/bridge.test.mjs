@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { AdapterEmitter } from "../dist/esm/bridge.js";
 import { Emitter } from "../dist/esm/index.js";
 import { newChannel, RECOVERY, server, visitor } from "./adapters.mjs";
 import { application, nodes, ports, until } from "./world.mjs";
@@ -26,5 +27,20 @@ for (const [namespace, options] of [["/plain", {}], ["/recovering", RECOVERY]]) 
     senders[0].in(clients[1].id).disconnectSockets();
     senders[1].in(clients[0].id).disconnectSockets();
     await until(() => clients.every(({ disconnected }) => disconnected));
+  });
+}
+
+for (const hasServer of [true, false]) {
+  test(`a bridged event counts towards \`queueBytesMax\` only until it is ${hasServer ? "committed" : "discarded"}`, async (t) => {
+    const channel = newChannel(), emitter = new AdapterEmitter({ nodes, channel });
+    t.after(() => emitter.close());
+    const client = hasServer && await visitor(t, await server(t, { channel }));
+    for (const value of ["first", "second"]) {
+      emitter.emit("news", value);
+      assert.ok(emitter.backlog.bytes > 0);
+      await emitter.flush();
+      assert.equal(emitter.backlog.bytes, 0);
+      if (client) await until(() => client.values.includes(value));
+    }
   });
 }

@@ -13,15 +13,17 @@ const CHECK_PAUSE_MS = 250;
  */
 export class Relay {
   private copying = false;
-  private held: (() => void)[] = [];
+  private held: { copy: () => void; settled: (() => void) | undefined }[] = [];
   private checking = Promise.resolve();
   private checkedAt = 0;
   private timer: NodeJS.Timeout | undefined;
 
   constructor(private readonly outbox: Outbox, private readonly channel: string, private readonly options: ErrorOptions) {}
 
-  send(nsp: string, message: () => Message, event?: string): void {
+  /** Calls `settled` after the copy was committed, has failed or was discarded. */
+  send(nsp: string, message: () => Message, event?: string, settled?: () => void): void {
     const done = (outcome: Outcome) => {
+      settled?.();
       if (outcome instanceof RoomcastError) report(this.options, naming(outcome, event));
     };
     const copy = () => {
@@ -33,7 +35,7 @@ export class Relay {
     };
     if (this.copying) copy();
     else {
-      this.held.push(copy);
+      this.held.push({ copy, settled });
       this.timer ??= setTimeout(() => void this.flush(), Math.max(0, this.checkedAt + CHECK_PAUSE_MS - Date.now()));
     }
   }
@@ -47,8 +49,8 @@ export class Relay {
       const { length } = this.held;
       if (!length) return;
       this.copying = await this.mayHaveServers();
-      if (this.copying) for (const copy of this.held) copy();
-      this.held = this.copying ? [] : this.held.slice(length);
+      if (this.copying) for (const { copy } of this.held.splice(0)) copy();
+      else for (const { settled } of this.held.splice(0, length)) settled?.();
     });
   }
 
