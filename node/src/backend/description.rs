@@ -187,7 +187,8 @@ mod tests {
         };
         let right = Description::read(hello(&["/a"])).unwrap();
         assert_eq!(right.window, limits::BACKEND_WINDOW_MAX);
-        assert_eq!(Hello::decode(right.encoded).unwrap().name, "n");
+        let announced = Hello::decode(right.encoded).unwrap();
+        assert_eq!(Description::read(announced).unwrap().name, "n");
         for (names, words) in [
             (&[][..], "0 namespaces"),
             (&["chat"][..], "does not start with a slash"),
