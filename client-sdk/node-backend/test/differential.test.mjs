@@ -27,7 +27,7 @@ const { TARGET, REPLAY } = process.env;
 const number = (name, fallback) => Number(process.env[name] ?? fallback);
 const selected = TARGET ? select(TARGET) : targets;
 const settings = {
-  count: Math.ceil(number("PROGRAMS", selected.length * (REPLAY ? 1 : 15)) / selected.length),
+  count: Math.ceil(number("PROGRAMS", selected.length * (REPLAY ? 1 : 25)) / selected.length),
   replay: REPLAY && JSON.parse(REPLAY),
   rarity: number("RARITY", 300),
   without: process.env.WITHOUT?.split(",") ?? [],
