@@ -14,12 +14,16 @@ import { isDropped } from "./quiet.js";
 export interface Roomcast {
   /** Resolves after the nodes have started to route the clients of all namespaces so far to this process. */
   ready: () => Promise<void>;
+}
+
+/** What `useRoomcast` returns. Programs may implement `Roomcast`, so that type gets no new members. */
+export interface RoomcastBackend extends Roomcast {
   /** Resolves after the joins, leaves and broadcasts so far are committed, so that other services see them. */
   flush: () => Promise<void>;
 }
 
 /** Lets the clients of a Socket.IO server connect to Roomcast, while its handlers run in this process. */
-export function useRoomcast(io: Server, options: RoomcastOptions): Roomcast {
+export function useRoomcast(io: Server, options: RoomcastOptions): RoomcastBackend {
   checkServer(io, options);
   if ((io.engine as unknown) instanceof Engine) throw new Error("useRoomcast: this server uses Roomcast already");
   const application = new Application(io, options);

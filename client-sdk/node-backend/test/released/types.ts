@@ -1,0 +1,21 @@
+// Uses every type of the released version b9a3b6e. `npm run lint` checks that this program still compiles.
+import { Server } from "socket.io";
+import {
+  createAdapter, Emitter, useRoomcast, type AdapterOptions, type NodesOptions, type Roomcast, type RoomcastOptions,
+} from "../../dist/esm/index.js";
+
+const nodes: NodesOptions = { nodes: ["127.0.0.1:4001"], token: undefined, ca: Buffer.alloc(0) };
+const backend: RoomcastOptions = { ...nodes, name: "chat", adopt: true, clients: "http://127.0.0.1:3000", namespaces: ["/game-*"] };
+const adapter: AdapterOptions = { ...nodes, channel: "/chat", heartbeatInterval: 1000, heartbeatTimeout: 2000 };
+
+const mock: Roomcast = { ready: () => Promise.resolve() };
+for (const roomcast of [mock, useRoomcast(new Server(), backend)]) await roomcast.ready();
+new Server().adapter(createAdapter(adapter));
+
+const emitter = new Emitter<{ line: (text: string) => void }>(nodes, "/chat");
+emitter.of("/").to("a").in(["b"]).except("c").volatile.emit("line", "hello");
+emitter.socketsJoin("a");
+emitter.socketsLeave(["a"]);
+emitter.disconnectSockets(true);
+await emitter.flush();
+await emitter.close();
