@@ -175,7 +175,7 @@ unit: npm $(NODE_BACKEND)/dist/ready ## Run the unit tests and the single-proces
 	$(UNIT) --lib -- --test-threads=$(UNIT_THREADS)
 	$(UNIT) --test '*'
 	$(UNIT) --doc
-	node --test $(DEMO)/*.test.mjs $(NODE_BACKEND)/test/text.test.mjs
+	node --test $(DEMO)/*.test.mjs $(NODE_BACKEND)/test/{text,operations}.test.mjs
 	python3 -B -m unittest discover -q -s $(STREAM)
 
 guard: ## Count the instructions of hot paths; none may grow by 10%. WRITE=1 records new counts

@@ -18,6 +18,21 @@ interface Pending {
   mode: Mode;
   settle: ((result: Result) => void) | undefined;
   isSent: boolean;
+  /** The attempts on the current stream that have no result yet. */
+  attempts: number;
+  /** Set if the operation changes rooms or data. */
+  change: Change | undefined;
+}
+
+/**
+ * A change of rooms or data has no idempotency key, so its retry could undo a later change. Changes therefore settle in
+ * order, and a retry repeats the later ones too. `previous` and `next` are the numbers of the neighbouring changes.
+ */
+interface Change {
+  previous: number;
+  next?: number;
+  /** The result that waits for the previous change. */
+  result?: Result | undefined;
 }
 
 const RETRY_PAUSE_MS = 200;
@@ -31,6 +46,7 @@ export class Operations {
   private readonly pending = new Map<number, Pending>();
   private unsent: Operation[] = [];
   private last = 0;
+  private lastChange = 0;
   /** No ordered operation up to this number is pending. */
   private settledThrough = 0;
   /** Callbacks by the number of the operation that they follow. */
@@ -57,10 +73,18 @@ export class Operations {
 
   submit(operation: Operation, mode: Mode, settle?: (result: Result) => void): void {
     operation.number = ++this.last;
-    this.pending.set(this.last, { operation, mode, settle, isSent: false });
+    const change = (operation.socketsJoin ?? operation.socketsLeave ?? operation.setData) ? this.appendChange() : undefined;
+    this.pending.set(this.last, { operation, mode, settle, isSent: false, attempts: 0, change });
     this.unsent.push(operation);
     this.advance();
     this.link().schedule();
+  }
+
+  private appendChange(): Change {
+    const previous = this.lastChange, change = this.pending.get(previous)?.change;
+    if (change) change.next = this.last;
+    this.lastChange = this.last;
+    return { previous };
   }
 
   request(operation: Operation, mode: Mode): Promise<Result> {
@@ -85,8 +109,9 @@ export class Operations {
   }
 
   settle(result: Result): void {
-    const { number, error, done } = result, found = this.pending.get(number);
+    const { number, error } = result, found = this.pending.get(number);
     if (!found) return;
+    found.attempts--;
     // At protocol level 1, the end of a socket has the code of a temporary failure.
     const isGone = found.operation.setData && error?.message.includes("socket is gone");
     if (error && !isGone && (found.mode === "once" ? error.code === "unavailable" && found.operation.ask : PASSING.has(error.code))) {
@@ -96,8 +121,19 @@ export class Operations {
         if (doublings >= 0 && Number.isInteger(doublings)) this.link().redial();
         else this.repeat();
       }, RETRY_PAUSE_MS);
-      return;
+    } else if (!found.change) this.finish(found, result);
+    else if (found.isSent && !found.attempts) {
+      found.change.result = result;
+      if (!this.pending.has(found.change.previous)) this.finishChanges(found);
     }
+  }
+
+  private finishChanges(first: Pending | undefined): void {
+    for (let found = first; found?.change?.result; found = this.pending.get(found.change.next ?? 0)) this.finish(found, found.change.result);
+  }
+
+  private finish(found: Pending, result: Result): void {
+    const { number, done } = result;
     this.pending.delete(number);
     if (number === this.registration) this.link().schedule();
     const { namespace = "/" } = found.operation;
@@ -120,12 +156,13 @@ export class Operations {
   /** Call after a stream has ended. */
   lost(): void {
     this.fail(({ mode, isSent, operation }) => mode === "once" && (isSent || Boolean(operation.call)), "lost", "the node is gone");
+    for (const pending of this.pending.values()) pending.attempts = 0;
     this.repeat();
   }
 
   /** Gives up the pending operations that match. */
   fail(matches: (pending: Pending) => boolean, code: string, message: string): void {
-    for (const [number, pending] of [...this.pending]) if (matches(pending)) this.settle({ number, error: { code, message } });
+    for (const [number, pending] of [...this.pending]) if (matches(pending)) this.finish(pending, { number, error: { code, message } });
     this.unsent = this.unsent.filter(({ number }) => this.pending.has(Number(number)));
   }
 
@@ -133,6 +170,7 @@ export class Operations {
   private repeat(): void {
     clearTimeout(this.retry);
     [this.retry, this.registration, this.isRetry] = [undefined, 0, true];
+    for (const pending of this.pending.values()) if (pending.change) [pending.isSent, pending.change.result] = [false, undefined];
     this.unsent = [...this.pending.values()].filter(({ mode, isSent }) => mode !== "once" || !isSent).map(({ operation }) => operation);
     this.link().schedule();
   }
@@ -143,7 +181,7 @@ export class Operations {
     const sent = this.unsent.splice(0, this.unsent.findIndex((operation) => "register" in operation) + 1 || Infinity);
     for (const operation of sent) {
       const number = Number(operation.number), pending = this.pending.get(number);
-      if (pending) pending.isSent = true;
+      if (pending) [pending.isSent, pending.attempts] = [true, pending.attempts + 1];
       if ("register" in operation) this.registration = number;
     }
     for (const operations of batches(sent, bytesOf)) {

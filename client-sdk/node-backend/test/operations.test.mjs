@@ -1,0 +1,75 @@
+// Compares the queue of operations with their sequential execution, while results are reordered, lost or negative. Needs no nodes.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import fc from "fast-check";
+import { Operations } from "../dist/esm/backend/operations.js";
+
+const target = { rooms: ["socket"] };
+const operations = fc.constantFrom(
+  { socketsJoin: { target, rooms: ["room"] } }, { socketsLeave: { target, rooms: ["room"] } },
+  { setData: { data: "1" } }, { setData: { data: "2" } }, { emit: { target } },
+);
+const steps = fc.oneof(
+  { weight: 3, arbitrary: fc.tuple(fc.constant("submit"), operations) },
+  { weight: 3, arbitrary: fc.tuple(fc.constant("execute"), fc.constantFrom("done", "done", "done", "unavailable", "unknown_outcome")) },
+  { weight: 3, arbitrary: fc.tuple(fc.constant("report"), fc.nat(2)) },
+  { weight: 1, arbitrary: fc.tuple(fc.constantFrom("failOver", "wait")) },
+);
+
+function apply(state, { socketsJoin, socketsLeave, setData }) {
+  if (socketsJoin || socketsLeave) state.isMember = Boolean(socketsJoin);
+  if (setData) state.data = setData.data;
+}
+
+/** A process and its node. */
+class Model {
+  queue = new Operations(() => ({ schedule() {}, redial: () => this.failOver() }));
+  expected = {};
+  actual = {};
+  sent = [];
+  results = [];
+  unsettled = 0;
+
+  constructor(timers) {
+    this.wait = () => timers.tick(1000);
+  }
+
+  submit(operation) {
+    apply(this.expected, operation);
+    this.unsettled++;
+    this.queue.submit({ ...operation }, operation.setData ? "background" : "ordered", () => this.unsettled--);
+  }
+
+  execute(code) {
+    const messages = [];
+    this.queue.collect(messages);
+    this.sent.push(...messages.flatMap((message) => message.operations.operations.map((operation) => ({ ...operation }))));
+    const operation = this.sent.shift();
+    if (!operation) return;
+    if (code !== "unavailable") apply(this.actual, operation);
+    this.results.push({ number: operation.number, ...code === "done" ? { done: {} } : { error: { code, message: "" } } });
+  }
+
+  report(index) {
+    for (const result of this.results.splice(index, 1)) this.queue.settle(result);
+  }
+
+  failOver() {
+    [this.sent, this.results] = [[], []];
+    this.queue.lost();
+  }
+}
+
+test("retries leave the rooms and the data that the program's order gives", (t) => {
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  fc.assert(fc.property(fc.array(steps, { maxLength: 80, size: "max" }), (program) => {
+    const model = new Model(t.mock.timers);
+    for (const [step, argument] of program) model[step](argument);
+    for (let round = 0; round < 300; round++) {
+      model.execute("done");
+      while (model.results.length) model.report(0);
+      if (!model.sent.length) model.wait();
+    }
+    assert.deepEqual([model.actual, model.unsettled, model.queue.size], [model.expected, 0, 0]);
+  }), { seed: Number(process.env.SEED ?? 1), numRuns: Number(process.env.PROGRAMS ?? 3000) });
+});
