@@ -8,6 +8,8 @@ import { quietly } from "./quiet.js";
 
 /** How long handlers may take to acknowledge their events. */
 const ACKS_MS = 3000;
+/** How long a new client may take to upgrade to WebSocket. */
+const UPGRADE_MS = 2000;
 /** How long clients may take to leave after that. */
 const LEAVE_MS = 6000;
 /** How long the cluster may take for each of the other steps. */
@@ -45,12 +47,17 @@ async function releaseClients({ connections, admissions }: Application): Promise
   await until(ACKS_MS + LEAVE_MS, () => {
     const remaining = connections.all().filter(({ channel, isEnding }) => channel && !isEnding), isLate = Date.now() > acksDeadline;
     for (const connection of remaining) {
-      if (asked.has(connection) || (connection.acksDue > 0 && !isLate)) continue;
+      if (asked.has(connection) || ((connection.acksDue > 0 || mayUpgrade(connection)) && !isLate)) continue;
       asked.add(connection);
       connection.channel?.push(Kind.RECONNECT);
     }
     return !remaining.length && (isLate || !admissions.orphans.size);
   });
+}
+
+/** Before its upgrade, a client queues events between requests. It discards them when its connection closes. */
+function mayUpgrade({ transport, placedAt }: Connection): boolean {
+  return transport.name !== "websocket" && Date.now() < placedAt + UPGRADE_MS;
 }
 
 async function until(ms: number, holds: () => boolean): Promise<void> {
