@@ -1,5 +1,6 @@
 //! Tests a socket's acknowledgements, delivery modes and moves.
 
+mod channels;
 mod meeting;
 mod slow;
 

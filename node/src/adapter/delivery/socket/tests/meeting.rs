@@ -1,12 +1,14 @@
 //! Tests the switch from replay to live delivery on a real socket, with arbitrary interleavings of
-//! the fan-out, the replay and the transport.
+//! the fan-out, the replay, a backend's channel and the transport.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use proptest::prelude::*;
 use roomcast_core::ids::Position;
+use roomcast_proto::api::packet::Kind;
 
+use super::channels::{bind, packet};
 use crate::adapter::delivery::socket::local::LocalSocket;
 use crate::adapter::delivery::socket::quota::Quota;
 use crate::adapter::delivery::socket::replay::{Advanced, Interrupted};
@@ -27,6 +29,8 @@ enum Means {
     Answer,
     /// An acknowledgement without a log position.
     Aside,
+    /// The logged copy of a channel's packet.
+    Packet,
 }
 
 /// How the socket starts, and at which operation of the log.
@@ -148,6 +152,7 @@ impl Model {
                 Means::Question => drop(self.socket.deliver(position, Some(1), |_| frames)),
                 Means::Answer => self.socket.ack_at(position, frames),
                 Means::Aside => self.socket.send_now(&frames),
+                Means::Packet => self.accept(self.next, position),
             }
             self.next += 1;
         }
@@ -158,6 +163,34 @@ impl Model {
         let mut progress = self.begun.fanned_out.lock();
         *progress = progress.max(Position::new(finished, u32::MAX));
         drop(progress);
+        self.start_catch_ups();
+    }
+
+    /// A packet bypasses the log. It may be a duplicate, or overtake an earlier packet. It arrives
+    /// only after the other operations before it were fanned out.
+    fn send_directly(&mut self, choice: usize) {
+        let fanned_out = *self.begun.fanned_out.lock();
+        let released = self.log.iter().enumerate();
+        let released: Vec<_> = released
+            .take_while(|(_, (at, means))| *means == Means::Packet || *at <= fanned_out)
+            .filter(|(_, (_, means))| *means == Means::Packet)
+            .collect();
+        if let Some((index, _)) = released.iter().rev().nth(choice) {
+            self.accept(*index, fanned_out);
+        }
+        self.start_catch_ups();
+    }
+
+    /// Passes the packet at this index of the log to the socket.
+    fn accept(&self, index: usize, position: Position) {
+        let packets = self.log[..=index].iter();
+        let sequence = packets.filter(|(_, means)| *means == Means::Packet).count();
+        let data = format!(r#"["{}"]"#, self.log[index].0);
+        self.socket
+            .accept(packet(sequence as u64, Kind::Ack, data), position, 0);
+    }
+
+    fn start_catch_ups(&mut self) {
         for start in self.begun.starts.lock().drain(..) {
             assert!(self.catch_up.is_none(), "two catch-ups of one socket");
             self.catch_up = Some(CatchUp::from(start));
@@ -279,6 +312,7 @@ fn full(interrupted: Interrupted) -> Stage {
 fn label(position: Position, means: Means) -> String {
     let means = match means {
         Means::Omitted => Means::Event,
+        Means::Packet => return format!(r#"431["{position}"]"#),
         means => means,
     };
     format!("{means:?} {position}")
@@ -292,6 +326,17 @@ fn entries() -> impl Strategy<Value = Vec<Vec<Means>>> {
         1 => Just(Means::Question),
         1 => Just(Means::Answer),
         1 => Just(Means::Aside),
+    ];
+    prop::collection::vec(prop::collection::vec(means, 1..4), 1..12)
+}
+
+fn entries_with_packets() -> impl Strategy<Value = Vec<Vec<Means>>> {
+    let means = prop_oneof![
+        1 => Just(Means::Nothing),
+        3 => Just(Means::Event),
+        1 => Just(Means::Omitted),
+        1 => Just(Means::Question),
+        5 => Just(Means::Packet),
     ];
     prop::collection::vec(prop::collection::vec(means, 1..4), 1..12)
 }
@@ -335,6 +380,27 @@ proptest! {
         let is_aside = |label: &String| label.starts_with("Aside");
         let (asides, placed) = model.read.iter().cloned().partition(is_aside);
         prop_assert_eq!((placed, asides), model.expected());
+    }
+
+    #[test]
+    fn packets_and_events_arrive_once_and_in_program_order(
+        entries in entries_with_packets(),
+        begins in begins(),
+        bounds in bounds(),
+        steps in prop::collection::vec(0_usize..8, 0..200),
+    ) {
+        let mut model = Model::new(&entries, begins, bounds);
+        bind(&model.socket);
+        for step in steps {
+            match step {
+                0 => model.fan_out(),
+                1 => model.read(),
+                2 | 3 => model.catch_up(),
+                choice => model.send_directly(choice - 4),
+            }
+        }
+        model.finish();
+        prop_assert_eq!(&model.read, &model.expected().0);
     }
 }
 
