@@ -22,7 +22,7 @@ use super::convert;
 use super::hub::Hub;
 use super::registry::Backend;
 use crate::api::messages::{self, Payload};
-use crate::socketio::{self, Broadcast, Code, Io, OperationError, Refusal, Socket};
+use crate::socketio::{self, Broadcast, Code, Io, Refusal, Socket};
 
 /// On whose behalf the operations run.
 #[derive(Debug)]
@@ -117,14 +117,12 @@ impl Executor {
         if let Err(refusal) = self.check_order() {
             return std::future::ready(convert::published(Err(refusal))).boxed();
         }
-        let result = logged.start_or_reject().map(move |result| {
-            // Clients see this error as `unavailable`, but no retry of a backend can succeed.
-            let result = result.map_err(|refusal| {
-                match is_ordered && refusal.message == OperationError::Gone.to_string() {
-                    true => Refusal::invalid(refusal.message),
-                    false => refusal,
-                }
-            });
+        // Clients see a socket's end as `unavailable`, but no retry of a backend can succeed.
+        let if_gone = match is_ordered {
+            true => Code::Invalid,
+            false => Code::Unavailable,
+        };
+        let result = logged.start_or_reject(if_gone).map(move |result| {
             let code = result.as_ref().err().map(|refusal| refusal.code);
             if is_ordered
                 && matches!(

@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 
 use super::ack::Ack;
 use super::event_context;
-use super::refusal::Refusal;
+use super::refusal::{Code, Refusal};
 use crate::adapter::{Completion, Failure, Group, LocalSocket, Outcome};
 
 /// The error for an operation that failed or whose outcome is unknown.
@@ -141,11 +141,18 @@ impl Operation {
         .boxed()
     }
 
-    /// Like `start`, but converts a failure to the error that a client gets.
-    pub(crate) fn start_or_reject(self) -> BoxFuture<'static, Result<(Offset, bool), Refusal>> {
+    /// Like `start`, but converts a failure to the error that a backend gets. `if_gone` is the code
+    /// for a socket that has ended.
+    pub(crate) fn start_or_reject(
+        self,
+        if_gone: Code,
+    ) -> BoxFuture<'static, Result<(Offset, bool), Refusal>> {
         let group = Arc::clone(&self.group);
-        let result = self.start();
-        async move { result.await.map_err(|error| refusal(&group, error)) }.boxed()
+        let convert = move |error| match error {
+            OperationError::Gone => Refusal::new(if_gone, error.to_string()),
+            _ => refusal(&group, error),
+        };
+        self.start().map(|result| result.map_err(convert)).boxed()
     }
 
     /// Submits the operation without waiting for it. Errors are discarded.
