@@ -13,7 +13,7 @@ use roomcast_engine::{CloseReason, SessionHandle};
 use roomcast_proto::api::{self, Admit, Disconnected, Expired, SocketEvent};
 use roomcast_proto::api::{admission, done, from_backend, to_backend};
 use serde_json::json;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::acks::{call_refusal, reject, respond};
 use super::binding::{BindError, LockedSocket, TrackedSocket, wait_for_backend, wait_until_gone};
@@ -391,8 +391,8 @@ impl LockedSocket<'_> {
     }
 }
 
-/// Calls a backend with `Admit`. A backend with channels is notified if the client leaves
-/// meanwhile, and the call then ends as after a timeout.
+/// Calls a backend with `Admit`. A backend with channels is notified if the call times out. A
+/// client that leaves meanwhile counts as a timeout.
 async fn ask_to_admit(
     hub: &Arc<Hub>,
     backend: &Arc<Backend>,
@@ -414,14 +414,20 @@ async fn ask_to_admit(
         id,
     });
     let watched = session.as_ref().filter(|_| backend.channels.is_some());
-    tokio::select! {
+    let closed = OptionFuture::from(watched.map(SessionHandle::closed));
+    let reply = tokio::select! {
         biased;
-        Some(_) = OptionFuture::from(watched.map(SessionHandle::closed)) => {
-            backend.transport.notify(to_backend::Message::Abandoned(id)).await;
-            Err(CallError::TimedOut)
-        }
+        Some(_) = closed => Err(CallError::TimedOut),
         reply = call_backend(hub, backend, admit, &executor) => reply,
+    };
+    if let (Some(_), Err(CallError::TimedOut)) = (watched, &reply) {
+        // The send queue of a backend that hangs can be full.
+        let abandoned = backend.transport.notify(to_backend::Message::Abandoned(id));
+        timeout(limits::BACKEND_WINDOW_DEADLINE, abandoned)
+            .await
+            .ok();
     }
+    reply
 }
 
 fn channel_options(binding: &Binding, reply: &api::Admission) -> Option<ChannelOptions> {

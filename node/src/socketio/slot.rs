@@ -22,7 +22,7 @@ use super::catch_panic::catch_panic;
 use super::event_context::{self, EventContext};
 use super::handler::{Event, SharedHandler};
 use super::socket::Socket;
-use crate::adapter::{Answer, DisconnectListener, Disconnection};
+use crate::adapter::{Answer, DisconnectListener, Disconnection, LocalSocket};
 
 /// The disconnect reason when the server disconnects a socket.
 const KICKED: &str = "server namespace disconnect";
@@ -316,6 +316,14 @@ impl DisconnectListener for Slot {
             self.disconnect_all();
             socket.local.session.close(CloseReason::ServerClosed);
         }
+    }
+
+    fn connection_sockets(&self) -> Vec<Arc<LocalSocket>> {
+        let slots = self.siblings.upgrade();
+        let slots = slots.iter().flat_map(|slots| slots.all());
+        slots
+            .filter_map(|slot| Some(slot.socket()?.local))
+            .collect()
     }
 }
 

@@ -534,6 +534,8 @@ pub const CHANNEL_EVENTS_HELD_MAX: usize = 8192;
 pub const CHANNEL_EVENT_BYTES_HELD_MAX: usize = 4 * 1024 * 1024;
 /// How long a backend's disconnect waits for the client to read the packets before it.
 pub const CHANNEL_FLUSH_DEADLINE: Duration = Duration::from_secs(10);
+/// How long a request to reconnect waits for acknowledgements in the client's other namespaces.
+pub const RECONNECT_ACKS_DEADLINE: Duration = Duration::from_secs(3);
 /// How long a client that was asked to reconnect may stay. Its connection is then drained.
 pub const RECONNECT_DEADLINE: Duration = Duration::from_secs(2);
 

@@ -18,6 +18,11 @@ pub(crate) trait DisconnectListener: fmt::Debug + Send + Sync + 'static {
     /// Called when the server has disconnected the socket. With `close`, the connection must be
     /// closed too. The fan-out calls this, so it must not block.
     fn kicked(self: Arc<Self>, close: bool);
+
+    /// Returns the sockets of all namespaces of the socket's connection.
+    fn connection_sockets(&self) -> Vec<Arc<LocalSocket>> {
+        Vec::new()
+    }
 }
 
 /// Whether the server has disconnected a socket, and which listener to notify.
@@ -45,6 +50,17 @@ impl LocalSocket {
         if let (DisconnectState::Kicked { close }, Some(listener)) = (before, listener.upgrade()) {
             listener.kicked(close);
         }
+    }
+
+    /// Whether the connection has several namespaces, and one of them has work in progress.
+    pub(super) fn shares_busy_connection(&self) -> bool {
+        let listener = match &*self.disconnect.lock() {
+            DisconnectState::Watched(listener) => listener.upgrade(),
+            _ => None,
+        };
+        let mut sockets = listener.map_or_else(Vec::new, |it| it.connection_sockets());
+        sockets.retain(|socket| !socket.is_stopped());
+        sockets.len() > 1 && !sockets.iter().all(|socket| socket.is_quiet())
     }
 
     /// Disconnects the socket. DISCONNECT is the last packet that its client receives.

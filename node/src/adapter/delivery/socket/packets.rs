@@ -163,6 +163,11 @@ impl LocalSocket {
     /// Makes the client reconnect after its pending frames.
     pub(crate) async fn reconnect_after_backlog(self: Arc<Self>) {
         self.wait_until_live().await;
+        // The backend has waited only for this socket's acknowledgements.
+        let deadline = Instant::now() + limits::RECONNECT_ACKS_DEADLINE;
+        while self.shares_busy_connection() && Instant::now() < deadline {
+            sleep(limits::CHANNEL_REPORT_DELAY).await;
+        }
         self.session.request_reconnect().await;
     }
 
