@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
+import { io as connect } from "socket.io-client";
 import { proxy, visitor } from "./adapters.mjs";
 import { ownNodes } from "./own_nodes.mjs";
 import { application, sleep, until } from "./world.mjs";
@@ -128,4 +129,36 @@ test("the data of a socket that has ended is not retried", async (t) => {
   // Retries would make the process open another stream.
   await sleep(3000);
   assert.deepEqual([await backend(), await io.fetchSockets(), errors], [before, [], []]);
+});
+
+test("after a restore, a socket that cannot resume ends before its successor connects", async (t) => {
+  const { nodes, clients, backup, restore } = await ownNodes(1), seen = [];
+  const io = await application(t, (server) => server.on("connection", (socket) => {
+    seen.push("online");
+    socket.on("disconnect", () => seen.push("offline"));
+  }), { nodes }, { connectionStateRecovery: {} });
+  const user = await visitor(t, at(clients[0]), "/", { reconnection: true, reconnectionDelay: 50, reconnectionDelayMax: 100 });
+  await backup();
+  await Promise.all([once(user, "later"), io.emit("later")]);
+  await restore();
+  await until(() => seen.length === 3);
+  assert.deepEqual(seen, ["online", "offline", "online"]);
+});
+
+test("a new process does not list the sockets of a node that died before its start", async (t) => {
+  const { nodes, clients, kill } = await ownNodes(3), options = { nodes: [nodes[1]] };
+  await application(t, () => undefined, options);
+  const [, survivor] = await Promise.all([0, 2].map((index) => visitor(t, at(clients[index]))));
+  await kill(0);
+  const io = await application(t, () => undefined, options);
+  await sleep(1700);
+  assert.deepEqual((await io.fetchSockets()).map(({ id }) => id), [survivor.id]);
+});
+
+test("a middleware that exceeds the call timeout is reported", async (t) => {
+  const { nodes, clients } = await ownNodes(1, ["--backend-call-timeout", "12s"]), errors = [];
+  await application(t, (io) => io.use(() => undefined), { nodes, onError: (error) => errors.push(error) });
+  const user = connect(`http://${clients[0]}`, { reconnection: false });
+  t.after(() => user.disconnect());
+  assert.match((await until(() => errors[0], 30_000)).message, /backend_call_timeout/);
 });

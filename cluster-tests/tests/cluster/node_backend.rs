@@ -75,7 +75,7 @@ async fn channels_survive_broken_streams_and_dead_nodes() {
 
 #[tokio::test]
 async fn deploys_and_crashes_lose_no_client_event() {
-    pass("deploys.test.mjs").await;
+    pass_on(&spec(), &["deploys.test.mjs", "closing.test.mjs"]).await;
 }
 
 #[tokio::test]

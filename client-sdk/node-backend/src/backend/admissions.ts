@@ -16,6 +16,8 @@ import { requestOf } from "./request.js";
 
 /** The numbers of `Admission.Recovery`. */
 const RECOVERY = { OFF: 2, ALWAYS: 3 } as const;
+/** A connect that ends after this long in the middlewares is reported. The node does not say whether the client has left. */
+const SLOW_MS = 10_000;
 
 type Run = (socket: Socket, next: (error?: Error) => void) => void;
 
@@ -34,7 +36,7 @@ export class Admissions {
   /** Without `adopt`, an orphan's client reconnects. The socket is taken over only if events are waiting. */
   readonly orphans = new Map<string, Orphan>();
   /** The clients in the middlewares, by `Admit.id`. */
-  readonly undecided = new Map<number, Connection>();
+  private readonly undecided = new Map<number, Connection>();
   private readonly accepted = new Map<string, Connection>();
 
   constructor(private readonly application: Application) {}
@@ -69,6 +71,10 @@ export class Admissions {
     connection.socket = socket;
     rename(socket, connection.sid);
     this.entering.set(connection.sid, connection);
+    connection.handlers.watch(socket, (event) => {
+      const message = `a client's event ${JSON.stringify(event)} is not handled: the server closed during its middlewares`;
+      if (this.application.isClosing) this.application.uplink.report(new RoomcastError("closed", message));
+    });
     if (this.application.recovers || this.orphans.has(connection.sid)) connection.changes = new DataChanges(socket);
     if (!this.application.recovers) return;
     socket.once("disconnect", () => socket.offAnyOutgoing());
@@ -114,7 +120,10 @@ export class Admissions {
       this.undecided.set(id, connection);
       const decision = await this.decide(connection, auth);
       this.undecided.delete(id);
-      if ("data" in decision) {
+      if (this.application.isHandingOver(link)) {
+        connection.closed("transport close");
+        reply({ admission: { call, unread: {} } });
+      } else if ("data" in decision) {
         this.accepted.get(socket)?.closed("transport close");
         this.accepted.set(socket, connection);
         const accept = { ...decision, recovery: recovers ? RECOVERY.ALWAYS : RECOVERY.OFF, roomPrefix: PRIVATE_PREFIX };
@@ -130,6 +139,16 @@ export class Admissions {
     else uplink.routes.whenCertain(startUnlessClosing);
   }
 
+  /** Ends an admission for which its node no longer waits. */
+  abandon(id: number): void {
+    const connection = this.undecided.get(id);
+    if (!connection) return;
+    connection.closed("transport close");
+    const ms = Date.now() - connection.createdAt;
+    const message = `a connect ended after ${String(ms)} ms in the middlewares; the nodes wait at most backend_call_timeout`;
+    if (ms >= SLOW_MS) this.application.uplink.report(new RoomcastError("timeout", message));
+  }
+
   /** Handles a socket that a node has bound to this process, and returns the call's outcome. */
   async connected(call: Call, connected: Connected): Promise<Done> {
     const { link } = call;
@@ -137,6 +156,9 @@ export class Admissions {
     const sid = connected.socket?.id ?? "";
     if (channel && connected.recovered && !known && !connections.hasEnded(sid, generation - 1)) {
       await this.application.processes.predecessorEnded(connected.namespace, sid, generation);
+    } else if (!known && !connected.recovered && connections.get(connected.admitted)) {
+      // The admission did not wait for a node in doubt, because it expected the session to resume.
+      await new Promise<void>((resolve) => { this.application.uplink.routes.whenCertain(resolve); });
     }
     if (!known && connections.handlersRunning) await connections.handlersRunning;
     const earlier = connections.get(sid);

@@ -7,10 +7,11 @@ import type { Connection } from "./connection.js";
 import { Connections } from "./connections.js";
 import { Engine } from "./engine.js";
 import { Guards } from "./guards.js";
+import { Activity } from "./handlers.js";
 import type { Call, Link } from "./link.js";
 import { warnOfLimits, type RoomcastOptions } from "./options.js";
 import { ENDED, Processes } from "./processes.js";
-import { shutDown } from "./shutdown.js";
+import { endReleased, shutDown } from "./shutdown.js";
 import { Uplink } from "./uplink.js";
 
 const SWEEP_MS = 15_000;
@@ -27,6 +28,8 @@ export class Application {
   readonly processes = new Processes(this);
   readonly recovers: boolean;
   readonly adopts: boolean;
+  /** The `async` listeners of all sockets, including sockets that have ended. */
+  readonly listeners = new Activity("listeners");
   /** The reads from the cluster that are in progress. */
   readonly reads = new Set<Promise<unknown>>();
   /** Whether the sockets that remain go to another process. */
@@ -48,7 +51,7 @@ export class Application {
         this.sweeping ??= setInterval(() => { void this.connections.sweep(); }, SWEEP_MS).unref();
         this.connections.doubt(link);
       },
-      abandoned: (id) => this.admissions.undecided.get(id)?.closed("transport close"),
+      abandoned: (id) => { this.admissions.abandon(id); },
       routeDied: (route) => this.routeDied(route),
       beforeWrite: () => { this.finishTurn(); },
     });
@@ -57,9 +60,13 @@ export class Application {
     for (const pattern of options.namespaces ?? []) this.uplink.namespaces.serve(pattern);
   }
 
+  get isClosing(): boolean {
+    return this.closing !== undefined;
+  }
+
   /** Whether a stream's calls are returned unread, so that another process gets them. */
   isHandingOver(link: Link): boolean {
-    return this.closing !== undefined && (this.hasStopped || this.adopts || link.welcome?.level === 1);
+    return this.isClosing && (this.hasStopped || this.adopts || link.welcome?.level === 1);
   }
 
   close(closeServer: () => Promise<void>): Promise<void> {
@@ -129,8 +136,8 @@ export class Application {
     const { orphans } = this.admissions, connection = this.connections.get(socket);
     if (generation >= (orphans.get(socket)?.connected.connection ?? 0)) orphans.delete(socket);
     if (!connection || generation < connection.generation) return;
-    const wasReleased = this.closing !== undefined && reason.startsWith("transport");
-    this.connections.end(connection, wasReleased ? "server shutting down" : reason);
+    if (this.isClosing && reason.startsWith("transport")) void endReleased(this, connection);
+    else this.connections.end(connection, reason);
   }
 
   private routeDied(route: number): Promise<unknown> {

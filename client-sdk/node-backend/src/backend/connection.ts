@@ -15,6 +15,7 @@ import type { Application } from "./application.js";
 import { CallAcks } from "./calls.js";
 import { Channel, Kind, PACKET_BYTES_MAX } from "./channel.js";
 import { dataOf, type DataChanges } from "./data.js";
+import { Handlers } from "./handlers.js";
 import type { Call, Link } from "./link.js";
 import { Membership } from "./membership.js";
 import { isDropped } from "./quiet.js";
@@ -47,6 +48,8 @@ export class Connection extends EventEmitter {
   /** What the middlewares did to `socket.data`. */
   changes: DataChanges | undefined;
   readonly membership: Membership;
+  readonly handlers: Handlers;
+  readonly createdAt = Date.now();
   /** Receives the decision of the middlewares. */
   decide: ((decision: Decision) => void) | undefined;
   /** Runs the `connection` handlers, after the middlewares have admitted the client. */
@@ -80,6 +83,7 @@ export class Connection extends EventEmitter {
     super();
     this.remoteAddress = request.socket.remoteAddress ?? "";
     this.transport = { name: request._query.transport ?? "polling", writable: true };
+    this.handlers = new Handlers(application.listeners);
     this.membership = new Membership(application.uplink, this);
   }
 

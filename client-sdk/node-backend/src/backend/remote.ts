@@ -1,6 +1,7 @@
 // Reads sockets from the replicated state.
 import { setTimeout as sleep } from "node:timers/promises";
 import { status, type ServiceError } from "@grpc/grpc-js";
+import { RoomcastError } from "../errors.js";
 import type { FetchSocketsRequest } from "../protocol/roomcast/v1/FetchSocketsRequest.js";
 import type { FetchSocketsResponse__Output as Page } from "../protocol/roomcast/v1/FetchSocketsResponse.js";
 import type { RemoteSocket__Output } from "../protocol/roomcast/v1/RemoteSocket.js";
@@ -30,12 +31,14 @@ async function readRemote(application: Application, namespace: string, target: R
   // An operation without effect. After it, our node has everything that any process had committed before.
   const nobody = [privateRoom("")];
   await within(DEADLINE_MS, uplink.operations.request({ namespace, socketsLeave: { target: { rooms: nobody }, rooms: nobody } }, "background"));
-  return (await listSockets(uplink, namespace, target.rooms)).flatMap(({ id, data, rooms, connected, location }): { id: string }[] => {
+  const listed = await listSockets(uplink, namespace, target.rooms);
+  if (uplink.isClosed) uplink.report(new RoomcastError("closed", "fetchSockets lacks the sockets of other processes: the server is closed"));
+  return listed.flatMap(({ id, data, rooms, connected, location }): { id: string }[] => {
     if (!connected || rooms.some((room) => except.has(room)) || admissions.entering.has(id)) return [];
     const own = connections.get(id);
     // Without a channel, `socket.rooms` lacks the changes of other services.
     if (own && own.generation >= (location?.connection ?? 0)) return own.socket && own.isConnected && !own.channel ? [own.socket] : [];
-    if (connections.hasEnded(id, location?.connection) || (location && uplink.routes.isDead(location.nodeId))) return [];
+    if (connections.hasEnded(id, location?.connection) || (location && uplink.hasChannels && uplink.routes.isDead(location.nodeId))) return [];
     const details = { id, rooms: visible(rooms), data: data ? JSON.parse(data) as unknown : {}, handshake: {} };
     return [details];
   });

@@ -2,8 +2,6 @@ import type { Route__Output } from "../protocol/roomcast/v1/Route.js";
 
 /** How long a node may take to open its route again. Its sockets then count as disconnected. */
 const RETURN_MS = 1500;
-/** How long the log may still list the sockets of a dead node as connected. */
-const LISTED_MS = 30_000;
 
 /**
  * Tracks which nodes reach this process. A dead node cannot report its clients' disconnects. While a node is in doubt, new
@@ -11,17 +9,18 @@ const LISTED_MS = 30_000;
  */
 export class Routes {
   private readonly routes = new Map<number, { node: number; isUp: boolean; isDead?: true; timer?: NodeJS.Timeout }>();
-  private readonly deadNodes = new Map<number, NodeJS.Timeout>();
+  /** Whether all live nodes have had the time to open their first route. */
+  private isComplete = false;
   private waiting: (() => void)[] = [];
 
   /** `died` ends the route's sockets, and resolves after the other processes have ended theirs. */
   constructor(private readonly died: (route: number) => Promise<unknown>) {}
 
   update({ id, nodeId, up }: Route__Output): void {
+    if (!this.routes.size) afterReturnTime(() => { this.isComplete = true; });
     clearTimeout(this.routes.get(id)?.timer);
     this.routes.set(id, { node: nodeId, isUp: up });
-    if (up) this.forgetDeath(nodeId);
-    else this.startTimers();
+    if (!up) this.startTimers();
     this.wake();
   }
 
@@ -37,8 +36,7 @@ export class Routes {
   startTimers(): void {
     for (const [id, route] of this.routes) {
       if (route.isUp) continue;
-      // After a stall of this process, timers run before the messages that arrived meanwhile.
-      route.timer ??= setTimeout(() => setImmediate(() => { if (this.routes.get(id) === route) this.giveUp(id); }), RETURN_MS).unref();
+      route.timer ??= afterReturnTime(() => { if (this.routes.get(id) === route) this.giveUp(id); });
     }
   }
 
@@ -47,7 +45,6 @@ export class Routes {
     const route = this.routes.get(id);
     if (!route || route.isUp || route.isDead) return;
     route.isDead = true;
-    this.noteDeath(route.node);
     void this.died(id).then(() => {
       if (this.routes.get(id) === route) this.routes.delete(id);
       this.wake();
@@ -58,8 +55,10 @@ export class Routes {
     return id !== undefined && this.routes.get(id)?.isUp === true;
   }
 
+  /** Whether a node has no route. It may have died before this process started. The log lists its sockets for some seconds. */
   isDead(node: number): boolean {
-    return this.deadNodes.has(node);
+    for (const route of this.routes.values()) if (route.node === node && !route.isDead) return false;
+    return this.isComplete;
   }
 
   /** Calls back, possibly at once, when no node is in doubt. */
@@ -76,15 +75,9 @@ export class Routes {
   private wake(): void {
     if (this.isCertain()) for (const callback of this.waiting.splice(0)) setImmediate(callback);
   }
+}
 
-  private noteDeath(node: number): void {
-    this.forgetDeath(node);
-    const hasRestarted = [...this.routes.values()].some((route) => route.node === node && route.isUp);
-    if (!hasRestarted) this.deadNodes.set(node, setTimeout(() => { this.forgetDeath(node); }, LISTED_MS).unref());
-  }
-
-  private forgetDeath(node: number): void {
-    clearTimeout(this.deadNodes.get(node));
-    this.deadNodes.delete(node);
-  }
+function afterReturnTime(callback: () => void): NodeJS.Timeout {
+  // After a stall of this process, timers run before the messages that arrived meanwhile.
+  return setTimeout(() => setImmediate(callback), RETURN_MS).unref();
 }

@@ -1,20 +1,22 @@
 // `io.close()`: ends this process's part without losing a client's event.
-import { setTimeout as sleep } from "node:timers/promises";
+import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { within } from "../sending.js";
 import type { Application } from "./application.js";
 import { Kind } from "./channel.js";
 import type { Connection } from "./connection.js";
 import { quietly } from "./quiet.js";
 
-/** How long handlers may take to acknowledge their events. */
-const ACKS_MS = 3000;
+/** How long handlers may take to finish and to acknowledge their events. */
+const HANDLERS_MS = 3000;
 /** How long a new client may take to upgrade to WebSocket. */
 const UPGRADE_MS = 2000;
 /** How long clients may take to leave after that. */
-const LEAVE_MS = 6000;
+const LEAVE_MS = 9000;
+/** How long the socket of a client that has left waits for its middlewares. By default, a client reconnects after 500 ms at the earliest. */
+const LAST_EVENTS_MS = 300;
 /** How long the cluster may take for each of the other steps. */
 const CLUSTER_MS = 5000;
-/** How long asynchronous `disconnect` handlers may pause before their next emit. */
+/** How long handlers that are not `async` functions may pause before their next emit. */
 const LINGER_MS = 100;
 const POLL_MS = 5;
 
@@ -24,7 +26,7 @@ export async function shutDown(application: Application, closeServer: () => Prom
   await within(hadClients ? CLUSTER_MS : 0, uplink.committed());
   if (!application.adopts) await releaseClients(application);
   application.hasStopped = true;
-  await until(ACKS_MS, () => connections.all().every(({ acksDue, isEnding }) => acksDue <= 0 || isEnding));
+  await until(HANDLERS_MS, () => connections.all().every((it) => !isBusy(it) || it.isEnding) && !application.listeners.isRunning);
   await until(CLUSTER_MS, () => !uplink.outgoing.busy.size);
   // These clients stay connected, so the events of their `disconnect` handlers would be untrue.
   for (const connection of connections.all()) {
@@ -43,16 +45,28 @@ export async function shutDown(application: Application, closeServer: () => Prom
 
 /** Asks each client to reconnect, and handles its events until it has left. */
 async function releaseClients({ connections, admissions }: Application): Promise<void> {
-  const asked = new Set<Connection>(), acksDeadline = Date.now() + ACKS_MS;
-  await until(ACKS_MS + LEAVE_MS, () => {
-    const remaining = connections.all().filter(({ channel, isEnding }) => channel && !isEnding), isLate = Date.now() > acksDeadline;
+  const asked = new Set<Connection>(), deadline = Date.now() + HANDLERS_MS;
+  await until(HANDLERS_MS + LEAVE_MS, () => {
+    const remaining = connections.all().filter(({ channel, isEnding }) => channel && !isEnding), isLate = Date.now() > deadline;
     for (const connection of remaining) {
-      if (asked.has(connection) || ((connection.acksDue > 0 || mayUpgrade(connection)) && !isLate)) continue;
+      if (asked.has(connection) || ((isBusy(connection) || mayUpgrade(connection)) && !isLate)) continue;
       asked.add(connection);
       connection.channel?.push(Kind.RECONNECT);
     }
     return !remaining.length && (isLate || !admissions.orphans.size);
   });
+}
+
+/** Ends the socket of a client that has left in order to reconnect. */
+export async function endReleased({ connections }: Application, connection: Connection): Promise<void> {
+  await until(LAST_EVENTS_MS, () => !connection.handlers.middlewares.isRunning);
+  // After a stall of this process, the middlewares' own timers are due too.
+  await setImmediate();
+  connections.end(connection, "server shutting down");
+}
+
+function isBusy({ acksDue, handlers }: Connection): boolean {
+  return acksDue > 0 || handlers.middlewares.isRunning || handlers.listeners.isRunning;
 }
 
 /** Before its upgrade, a client queues events between requests. It discards them when its connection closes. */

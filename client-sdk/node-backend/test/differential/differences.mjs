@@ -11,6 +11,7 @@ export const differences = {
     "The oracle reports the event and does not send it. The adapter may either deliver or report an event near or above the limit."),
   slowClient: notGenerated("A client that does not read is disconnected.", "Clients read, and events stay below the limit."),
   namespaces: notGenerated("A process can name 65,536 namespaces.", "A program has one namespace."),
+  middlewareTime: notGenerated("The middlewares of a connect have `backend_call_timeout`.", "Middlewares wait for milliseconds."),
   outage: notGenerated("A process waits while the cluster cannot commit.", "No node fails."),
   roomCount: modelled("A socket can join at most 1,999 rooms.",
     "The oracle rejects the whole join. `socketsJoin` stays below the limit, and a broadcast names at most 16,000 rooms."),

@@ -1,0 +1,118 @@
+// What `io.close()` does with work that is in progress.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { application, client, heard, sleep, stranger, until } from "./world.mjs";
+
+for (const adopt of [false, true]) {
+  test(`events in an asynchronous socket middleware are handled, adopt: ${adopt}`, async (t) => {
+    const handled = [], sent = [];
+    const start = () => application(t, (io) => io.on("connection", (socket) => {
+      socket.use((_, next) => setTimeout(next, 50)).on("number", (number) => handled.push(number));
+    }), { adopt });
+    const first = await start(), user = await client(t, "/", { reconnectionDelay: 1000 });
+    const sending = globalThis.setInterval(() => user.emit("number", sent.push(sent.length + 1)), 10);
+    t.after(() => globalThis.clearInterval(sending));
+    await until(() => handled.length);
+    await first.close();
+    await sleep(30);
+    globalThis.clearInterval(sending);
+    await start();
+    await until(() => handled.includes(sent.length));
+    assert.deepEqual(handled, sent);
+  });
+
+  test(`an asynchronous listener finishes before its socket ends, adopt: ${adopt}`, async (t) => {
+    let hasStarted = false;
+    const start = () => application(t, (io) => io.on("connection", (socket) => socket.on("save", async () => {
+      hasStarted = true;
+      await sleep(600);
+      socket.data.isSaved = true;
+      socket.join("saved");
+      io.to("saved").emit("saved");
+    })), { adopt }, { connectionStateRecovery: {} });
+    const first = await start(), user = await client(t), { id } = user, saved = heard(user, "saved"), second = await start();
+    user.emit("save");
+    await until(() => hasStarted);
+    await first.close();
+    const socket = await until(() => second.sockets.sockets.get(id));
+    assert.deepEqual([socket.data, socket.rooms.has("saved")], [{ isSaved: true }, true]);
+    await until(() => saved.length);
+  });
+}
+
+test("an asynchronous disconnect listener can still emit", async (t) => {
+  let hasLeft = false;
+  await application(t, (io) => io.of("/watchers").on("left", () => { hasLeft = true; }));
+  const io = await application(t, (server) => server.of("/watchers") && server.of("/users").on("connection", (socket) => {
+    socket.once("disconnect", async () => {
+      await sleep(600);
+      server.of("/watchers").serverSideEmit("left");
+    });
+  }));
+  await client(t, "/users", { reconnection: false });
+  await io.close();
+  await until(() => hasLeft);
+});
+
+test("asynchronous listeners are listed, removed and called as usual", async (t) => {
+  const io = await application(t, () => undefined), user = await client(t), socket = io.sockets.sockets.get(user.id), calls = [];
+  async function listener(value) {
+    calls.push([this.id, value]);
+  }
+  socket.on("removed", listener).once("removed", listener).once("once", listener).on("end", (ack) => ack());
+  assert.deepEqual(socket.listeners("removed"), [listener, listener]);
+  socket.off("removed", listener).off("removed", listener);
+  await user.emit("removed", 1).emit("once", 2).emit("once", 3).emitWithAck("end");
+  assert.deepEqual([calls, socket.listenerCount("once")], [[[user.id, 2]], 0]);
+});
+
+test("an idle namespace does not cut off the acknowledgement of another", async (t) => {
+  let acknowledge;
+  const io = await application(t, (server) => server.on("connection", (socket) => socket.on("slow", (ack) => { acknowledge = ack; })));
+  const user = await client(t), idle = user.io.socket("/idle");
+  io.of("/idle");
+  t.after(() => idle.disconnect());
+  await until(() => idle.connected);
+  const acknowledged = user.emitWithAck("slow");
+  await until(() => acknowledge);
+  const [result] = await Promise.all([acknowledged, io.close(), sleep(500).then(() => acknowledge("ok"))]);
+  assert.equal(result, "ok");
+});
+
+test("a client in a middleware waits for the next process", async (t) => {
+  let admit;
+  const first = await application(t, (io) => io.use((_, next) => { admit = next; })), user = stranger(t);
+  await until(() => admit);
+  await Promise.all([first.close(), sleep(300).then(() => admit())]);
+  await sleep(300);
+  assert.equal(user.connected, false);
+  await application(t, () => undefined);
+  await until(() => user.connected);
+});
+
+test("what runs after the close is reported", async (t) => {
+  const errors = [];
+  let pass;
+  const setUp = (io) => io.on("connection", (socket) => socket.use((_, next) => { pass = next; }));
+  const io = await application(t, setUp, { onError: ({ message }) => errors.push(message) });
+  (await client(t)).emit("stuck");
+  await until(() => pass);
+  await io.close();
+  pass();
+  await io.fetchSockets();
+  await until(() => errors.length === 2);
+  assert.match(errors.join(), /"stuck" is not handled.*fetchSockets lacks/);
+});
+
+test("the listener of a socket that ended before the close finishes", async (t) => {
+  let state;
+  const io = await application(t, (server) => server.on("connection", (socket) => socket.on("disconnect", async () => {
+    state = "started";
+    await sleep(600);
+    state = "finished";
+  })));
+  (await client(t)).disconnect();
+  await until(() => state);
+  await io.close();
+  assert.equal(state, "finished");
+});
