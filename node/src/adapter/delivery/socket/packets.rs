@@ -75,10 +75,13 @@ impl LocalSocket {
             .acks_due
             .saturating_sub(usize::from(kind == Kind::Ack));
         match kind {
-            Kind::Close if delivery.is_live() => {
-                self.session.close(CloseReason::ServerClosed);
-            }
-            Kind::Close => drop(tokio::spawn(Arc::clone(self).close_after_backlog())),
+            Kind::Close => match &mut delivery.mode {
+                Mode::CatchingUp(backlog) => {
+                    backlog.early.end_at(position);
+                    tokio::spawn(Arc::clone(self).close_after_backlog());
+                }
+                _ => self.session.close(CloseReason::ServerClosed),
+            },
             Kind::Reconnect => drop(tokio::spawn(Arc::clone(self).reconnect_after_backlog())),
             Kind::VolatileEvent if !delivery.is_live() || !self.session.is_writable() => {
                 metrics::volatile_dropped().increment(1);
@@ -155,6 +158,7 @@ impl LocalSocket {
         self.session.close(CloseReason::SlowConsumer);
     }
 
+    /// Closes the connection even if the catch-up does not reach the close in time.
     async fn close_after_backlog(self: Arc<Self>) {
         self.wait_until_live().await;
         self.session.close(CloseReason::ServerClosed);

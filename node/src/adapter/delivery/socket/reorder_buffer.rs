@@ -28,6 +28,8 @@ pub(super) struct ReorderBuffer {
     queue: VecDeque<BufferedFrames>,
     /// The quota for events; `None` while events are left to the replay.
     events: Option<Quota>,
+    /// The position at which the connection closes. Frames that follow the close are dropped.
+    end: Option<Position>,
 }
 
 impl ReorderBuffer {
@@ -54,6 +56,9 @@ impl ReorderBuffer {
         position: Position,
         frames: impl FnOnce() -> Arc<Frames>,
     ) -> bool {
+        if self.end.is_some() {
+            return true;
+        }
         let Some(quota) = &mut self.events else {
             return false;
         };
@@ -78,12 +83,25 @@ impl ReorderBuffer {
         frames: Arc<Frames>,
         memory: Option<SemaphorePermit<'static>>,
     ) {
+        if self.end.is_some() {
+            return;
+        }
         self.queue.push_back(BufferedFrames {
             position,
             frames,
             is_replayable: false,
             _memory: memory,
         });
+    }
+
+    /// Ends delivery after the frames so far and the events up to `position`.
+    pub(super) fn end_at(&mut self, position: Position) {
+        self.end.get_or_insert(position);
+    }
+
+    /// Whether a replay that has reached `position` has delivered everything before the end.
+    pub(super) fn has_ended(&self, position: Position) -> bool {
+        self.queue.is_empty() && self.end.is_some_and(|end| end <= position)
     }
 
     pub(super) fn front(&self) -> Option<&BufferedFrames> {

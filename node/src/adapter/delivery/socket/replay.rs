@@ -141,6 +141,10 @@ impl LocalSocket {
             }
             backlog.early.pop();
         }
+        if backlog.early.has_ended(through) {
+            self.session.close(CloseReason::ServerClosed);
+            return Err(Interrupted::Stopped);
+        }
         Ok(())
     }
 

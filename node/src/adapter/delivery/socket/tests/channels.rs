@@ -10,7 +10,7 @@ use roomcast_engine::{CloseReason, SessionHandle};
 use roomcast_proto::api::Packet;
 use roomcast_proto::api::packet::Kind;
 
-use super::{at, live_from};
+use super::{Interrupted, at, catching_up, live_from};
 use crate::adapter::delivery::socket::local::LocalSocket;
 use crate::adapter::testing::{Reader, text, texts};
 
@@ -129,4 +129,27 @@ async fn a_disconnect_follows_the_backlog_of_a_slow_client() {
         tokio::time::sleep(limits::CHANNEL_FLUSH_DEADLINE / 10).await;
     }
     assert_eq!(close_reason(&session), Some(CloseReason::ServerClosed));
+}
+
+#[tokio::test]
+async fn a_close_during_a_replay_follows_the_earlier_events_and_precedes_the_later_ones() {
+    for is_buffered in [true, false] {
+        let (socket, session) = catching_up(3, 7);
+        bind(&socket);
+        if is_buffered {
+            socket.hold_live();
+        }
+        socket.accept(packet(1, Kind::Ack, "[1]"), at(8), 0);
+        socket.accept(packet(2, Kind::Close, ""), at(9), 0);
+        socket.deliver(at(10), None, |_| text("later"));
+        assert_eq!(socket.deliver_replayed(at(5), &text("missed")), Ok(()));
+        let last_step = match is_buffered {
+            true => socket.advance(at(7)).map(drop),
+            false => socket.deliver_replayed(at(10), &text("later")),
+        };
+        assert_eq!(last_step, Err(Interrupted::Stopped));
+        assert_eq!(texts(&session), ["missed", "431[1]"]);
+        assert_eq!(close_reason(&session), Some(CloseReason::ServerClosed));
+        assert!(socket.delivered() < at(10));
+    }
 }
