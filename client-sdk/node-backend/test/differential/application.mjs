@@ -48,6 +48,7 @@ function observe(run, socket, index) {
 }
 
 function handleDisconnect(run, socket, client) {
+  socket.on("disconnecting", (reason) => { socket.isKicked = reason === "server namespace disconnect"; });
   for (const hook of ["disconnecting", "disconnect"]) {
     socket.on(hook, (reason) => {
       const id = `${hook} ${client.index}.${client.attempt}`;

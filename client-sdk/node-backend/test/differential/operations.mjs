@@ -49,6 +49,8 @@ const indexOf = (socket) => socket.handshake.auth.client;
 
 const OPERATIONS = {
   emit(context, op) {
+    // An event of any size is dropped after `disconnect()`, so the limit need not be reported.
+    if (op.bytes && context.socket.isKicked && context.run.target.differs("eventSize")) return;
     for (const event of events(context, op)) context.socket.emit(...event);
   },
   broadcast(context, op) {
