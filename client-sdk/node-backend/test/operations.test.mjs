@@ -31,7 +31,7 @@ class Model {
   unsettled = 0;
 
   constructor(timers) {
-    this.wait = () => timers.tick(1000);
+    this.wait = () => { for (const callback of [...timers]) if (timers.delete(callback)) callback(); };
   }
 
   submit(operation) {
@@ -61,9 +61,12 @@ class Model {
 }
 
 test("retries leave the rooms and the data that the program's order gives", (t) => {
-  t.mock.timers.enable({ apis: ["setTimeout"] });
+  // `t.mock.timers` behaves differently in early versions of Node.js 20.
+  const timers = new Set();
+  t.mock.method(globalThis, "setTimeout", (callback) => timers.add(callback) && callback);
+  t.mock.method(globalThis, "clearTimeout", (callback) => timers.delete(callback));
   fc.assert(fc.property(fc.array(steps, { maxLength: 80, size: "max" }), (program) => {
-    const model = new Model(t.mock.timers);
+    const model = new Model(timers);
     for (const [step, argument] of program) model[step](argument);
     for (let round = 0; round < 300; round++) {
       model.execute("done");
