@@ -1,24 +1,42 @@
 // What `io.close()` does with work that is in progress.
 import assert from "node:assert/strict";
+import { Agent } from "node:http";
 import { test } from "node:test";
 import { application, client, heard, sleep, stranger, until } from "./world.mjs";
 
+/** Restarts the application while a client sends every `stepMs`. Checks that each event is handled once and in order. */
+async function restartWhileSending(t, { stepMs, middleware, options, clientOptions }) {
+  const handled = [], sent = [];
+  const start = () => application(t, (io) => io.on("connection", (socket) => {
+    if (middleware) socket.use(middleware);
+    socket.on("number", (number) => handled.push(number));
+  }), options);
+  const first = await start(), user = await client(t, "/", clientOptions);
+  const sending = globalThis.setInterval(() => user.emit("number", sent.push(sent.length + 1)), stepMs);
+  t.after(() => globalThis.clearInterval(sending));
+  await until(() => handled.length);
+  await first.close();
+  await sleep(30);
+  globalThis.clearInterval(sending);
+  await start();
+  await until(() => handled.includes(sent.length));
+  assert.deepEqual(handled, sent);
+}
+
+test("a client that upgrades to WebSocket during a deploy loses no event", async (t) => {
+  // On this slow network, the client always has events that wait for its previous POST.
+  const agent = new class extends Agent {
+    addRequest(request, options) {
+      setTimeout(() => super.addRequest(request, options), request.hasHeader("upgrade") ? 400 : 50 * (request.method === "POST"));
+    }
+  }();
+  await restartWhileSending(t, { stepMs: 5, clientOptions: { transports: ["polling", "websocket"], agent } });
+});
+
 for (const adopt of [false, true]) {
   test(`events in an asynchronous socket middleware are handled, adopt: ${adopt}`, async (t) => {
-    const handled = [], sent = [];
-    const start = () => application(t, (io) => io.on("connection", (socket) => {
-      socket.use((_, next) => setTimeout(next, 50)).on("number", (number) => handled.push(number));
-    }), { adopt });
-    const first = await start(), user = await client(t, "/", { reconnectionDelay: 1000 });
-    const sending = globalThis.setInterval(() => user.emit("number", sent.push(sent.length + 1)), 10);
-    t.after(() => globalThis.clearInterval(sending));
-    await until(() => handled.length);
-    await first.close();
-    await sleep(30);
-    globalThis.clearInterval(sending);
-    await start();
-    await until(() => handled.includes(sent.length));
-    assert.deepEqual(handled, sent);
+    const middleware = (_, next) => setTimeout(next, 50);
+    await restartWhileSending(t, { stepMs: 10, middleware, options: { adopt }, clientOptions: { reconnectionDelay: 1000 } });
   });
 
   test(`an asynchronous listener finishes before its socket ends, adopt: ${adopt}`, async (t) => {

@@ -2,11 +2,10 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { Agent } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { application, client, nodes, program, sleep, until } from "./world.mjs";
+import { client, nodes, program, sleep, until } from "./world.mjs";
 
 async function scene(t, env) {
   const folder = mkdtempSync(join(tmpdir(), "roomcast-test-")), RECORD = join(folder, "record");
@@ -66,24 +65,3 @@ for (const env of [{}, { RECOVERY: "1" }, { ADOPT: "1" }]) {
     await stop(second, "SIGTERM");
   });
 }
-
-test("a client that upgrades to WebSocket during a deploy loses no event", async (t) => {
-  const handled = [], sent = [];
-  const start = () => application(t, (io) => io.on("connection", (socket) => socket.on("number", (number) => handled.push(number))));
-  // On this slow network, the client always has events that wait for its previous POST.
-  const agent = new class extends Agent {
-    addRequest(request, options) {
-      setTimeout(() => super.addRequest(request, options), request.hasHeader("upgrade") ? 400 : 50 * (request.method === "POST"));
-    }
-  }();
-  const first = await start(), user = await client(t, "/", { transports: ["polling", "websocket"], agent });
-  const sending = globalThis.setInterval(() => user.emit("number", sent.push(sent.length + 1)), 5);
-  t.after(() => globalThis.clearInterval(sending));
-  await until(() => handled.length);
-  await first.close();
-  await sleep(20);
-  globalThis.clearInterval(sending);
-  await start();
-  await until(() => handled.includes(sent.length));
-  assert.deepEqual(handled, sent);
-});
