@@ -8,7 +8,8 @@ const notGenerated = (title, how) => ({ title, treatment: "not generated", how }
 /** Code that accounts for a difference names its key, as in `target.differs("roomNames")`. */
 export const differences = {
   eventSize: modelled("A broadcast is limited to `event_bytes_max`.",
-    "The oracle reports the event and does not send it. The adapter may either deliver or report an event near or above the limit."),
+    "The oracle reports the event and does not send it. The adapter may either deliver or report an event near or above the limit. "
+    + "Programs emit no large event to a socket after its `disconnect()`."),
   slowClient: notGenerated("A client that does not read is disconnected.", "Clients read, and events stay below the limit."),
   namespaces: notGenerated("A process can name 65,536 namespaces.", "A program has one namespace."),
   middlewareTime: notGenerated("The middlewares of a connect have `backend_call_timeout`.", "Middlewares wait for milliseconds."),
