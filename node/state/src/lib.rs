@@ -63,8 +63,9 @@ pub use effect::{
 pub use group::{
     ACKNOWLEDGE_EXCEPT_MAX, ApplyError, COMMAND_VERSION, Counts, FEATURE_LEVEL, Fate, FollowCursor,
     FollowItem, FollowPage, FollowQuery, GivenNode, GroupState, HistoryFrom, HistoryPage,
-    LEVEL_OF_BACKENDS, LEVEL_OF_CHANNELS, LEVEL_OF_GATEWAYS, LEVEL_OF_RIGHTS, Member, MembersPage,
-    MembersQuery, NamespaceCounts, Owed, Payload, SERVER_TARGETS_MAX, SnapshotError,
+    LEVEL_OF_BACKENDS, LEVEL_OF_CHANNELS, LEVEL_OF_GATEWAYS, LEVEL_OF_RIGHTS,
+    LEVEL_OF_UNTRUSTED_USERS, Member, MembersPage, MembersQuery, NamespaceCounts, Owed, Payload,
+    SERVER_TARGETS_MAX, SnapshotError,
 };
 pub use overrides::{RetentionOverride, RetentionOverrides};
 pub use records::{LifecycleKind, LifecycleRecord};

@@ -2,7 +2,7 @@
 //! (docs/internals/design.md, "Backup and restore").
 
 use crate::codec::{Reader, Writer};
-use crate::group::SnapshotError;
+use crate::group::{FORMAT_OF_UNTRUSTED_USERS, SnapshotError};
 
 /// Empty unless the log was restored. It grows by one ancestor with each restore.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -39,14 +39,14 @@ impl Lineage {
         out.flag(*awaits_epoch);
     }
 
-    pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, SnapshotError> {
+    pub(super) fn read(from: &mut Reader<'_>, version: u8) -> Result<Self, SnapshotError> {
         let ancestors = from.list(|from| {
             Ok(Ancestor {
                 epoch: from.int()?,
                 shared_through: from.int()?,
             })
         })?;
-        if ancestors.is_empty() {
+        if ancestors.is_empty() && version < FORMAT_OF_UNTRUSTED_USERS {
             return Err(SnapshotError::Invalid("lineage"));
         }
         Ok(Self {

@@ -34,6 +34,7 @@ pub use retention::ACKNOWLEDGE_EXCEPT_MAX;
 use roomcast_core::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
 use roomcast_proto::command;
 use roomcast_proto::command::op::Kind;
+pub(crate) use snapshot::FORMAT_OF_UNTRUSTED_USERS;
 pub use snapshot::SnapshotError;
 
 use crate::bucket::{BUCKET_COUNT, default_table};
@@ -54,7 +55,7 @@ use crate::tombstones::Tombstones;
 pub const COMMAND_VERSION: u32 = 1;
 
 /// The highest feature level that this build understands.
-pub const FEATURE_LEVEL: u32 = 5;
+pub const FEATURE_LEVEL: u32 = 6;
 
 /// The feature level that enables removing rooms on resume, token revocation and the limit on
 /// sessions per identity. Below it, apply ignores those fields, as older builds do.
@@ -72,6 +73,9 @@ const LEVEL_OF_SAFE_RESUMES: u32 = 5;
 
 /// The feature level for backends' channels, and for the server's long lists of target rooms.
 pub const LEVEL_OF_CHANNELS: u32 = 5;
+
+/// The feature level that protects the users of one cluster from each other.
+pub const LEVEL_OF_UNTRUSTED_USERS: u32 = 6;
 
 /// The most target and excluded rooms that the server may name from [`LEVEL_OF_CHANNELS`] on. Part
 /// of the format.

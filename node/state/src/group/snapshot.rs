@@ -12,8 +12,8 @@ use roomcast_core::ids::{Incarnation, Pid, Position, SocketId};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::{
-    FEATURE_LEVEL, GivenNode, GroupState, LEVEL_OF_GATEWAYS, LEVEL_OF_RIGHTS, LOG_TIME_MAX_US,
-    OpContext,
+    FEATURE_LEVEL, GivenNode, GroupState, LEVEL_OF_GATEWAYS, LEVEL_OF_RIGHTS,
+    LEVEL_OF_UNTRUSTED_USERS, LOG_TIME_MAX_US, OpContext,
 };
 use crate::codec::{Reader, Writer};
 use crate::encoding::{
@@ -40,13 +40,20 @@ const MAGIC: &[u8; 4] = b"RCGS";
 /// - 4 lacks lifecycle records and retention overrides.
 /// - 5 lacks the features of [`LEVEL_OF_RIGHTS`].
 /// - 6 lacks gateways and node ids.
+/// - 7 lacks the lineage.
+/// - 8 lacks the features of [`LEVEL_OF_UNTRUSTED_USERS`].
 ///
-/// Formats 5 and 6 are still written until the feature level is raised. Until then there is nothing
+/// Formats 5 to 8 are still written until the feature level is raised. Until then there is nothing
 /// to add, and old and new nodes exchange and compare their snapshots.
 ///
 /// Format 8 adds the lineage, and only a restored log uses it. Every replica of such a log starts
 /// from a snapshot, so a build that would ignore the lineage never applies one of its entries.
-const VERSION: u8 = 8;
+const VERSION: u8 = 9;
+
+/// The first format with the state of [`LEVEL_OF_UNTRUSTED_USERS`].
+pub(crate) const FORMAT_OF_UNTRUSTED_USERS: u8 = 9;
+
+const VERSION_WITH_LINEAGE: u8 = 8;
 
 const VERSION_WITHOUT_LINEAGE: u8 = 7;
 
@@ -100,10 +107,11 @@ impl GroupState {
     /// Returns the newest format that every node of the cluster can read.
     fn format(&self) -> u8 {
         match self.feature_level {
-            _ if self.is_restored() => VERSION,
+            LEVEL_OF_UNTRUSTED_USERS.. => FORMAT_OF_UNTRUSTED_USERS,
+            _ if self.is_restored() => VERSION_WITH_LINEAGE,
             ..LEVEL_OF_RIGHTS => VERSION_WITHOUT_RIGHTS,
             LEVEL_OF_RIGHTS..LEVEL_OF_GATEWAYS => VERSION_WITHOUT_GATEWAYS,
-            LEVEL_OF_GATEWAYS.. => VERSION_WITHOUT_LINEAGE,
+            LEVEL_OF_GATEWAYS..LEVEL_OF_UNTRUSTED_USERS => VERSION_WITHOUT_LINEAGE,
         }
     }
 
@@ -196,7 +204,7 @@ impl GroupState {
             };
         }
         if version > VERSION_WITHOUT_LINEAGE {
-            state.lineage = Lineage::read(&mut from)?;
+            state.lineage = Lineage::read(&mut from, version)?;
         }
         for _ in 0..from.count()? {
             state.read_namespace(&mut from, version)?;
