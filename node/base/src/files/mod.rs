@@ -1,11 +1,13 @@
 //! Reads and writes small files.
 //!
 //! - `credentials`: the line format of secret and token files.
+//! - `pem`: decodes key and certificate files.
 //! - `read`: reads operator-provided files, with a size limit.
 //! - `replace`: atomically replaces the node's own metadata files.
 //! - `watched`: reloads files when they change.
 
 mod credentials;
+pub mod pem;
 mod read;
 mod replace;
 mod watched;
