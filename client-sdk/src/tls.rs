@@ -34,7 +34,11 @@ impl Tls {
     pub fn with_authorities(mut self, pem: impl AsRef<[u8]>) -> Result<Self, CertificateError> {
         let refuse = |error: &dyn fmt::Display| CertificateError(error.to_string());
         let mut own = RootCertStore::empty();
-        for certificate in CertificateDer::pem_slice_iter(pem.as_ref()) {
+        // The parser silently skips a block unless its BEGIN marker starts a line.
+        let text = String::from_utf8_lossy(pem.as_ref()).replace('\u{feff}', "");
+        let text = text.lines().map(str::trim).collect::<Vec<_>>().join("\n");
+        let text = text.replace("----------BEGIN", "-----\n-----BEGIN");
+        for certificate in CertificateDer::pem_slice_iter(text.as_bytes()) {
             let certificate = certificate.map_err(|error| refuse(&error))?;
             own.add(certificate.clone())
                 .map_err(|error| refuse(&error))?;

@@ -70,3 +70,10 @@ fn what_is_no_certificate_is_refused_at_once() {
         assert!(Tls::new().with_authorities(text).is_err(), "{text}");
     }
 }
+
+#[test]
+fn concatenated_authorities_with_byte_order_marks_are_all_read() {
+    let text = format!("\u{feff}{}", AUTHORITY.trim()).repeat(2);
+    let tls = Tls::new().with_authorities(text).unwrap();
+    assert_eq!(format!("{tls:?}"), "Tls { authorities: 2 }");
+}

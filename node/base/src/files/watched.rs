@@ -20,6 +20,10 @@ use crate::metrics;
 /// The polling interval. Kubernetes itself takes up to a minute to update a mounted Secret.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
+/// The polls after which a rejected file is read again even if it has not changed. A certificate
+/// may have become valid, and a read error may have been temporary.
+const RETRY_POLLS: u32 = 5;
+
 /// Loads the files. Blocks. The error message must not contain secrets.
 type Read<T> = dyn Fn() -> Result<T, String> + Send + Sync;
 
@@ -98,6 +102,8 @@ impl<T: Send + Sync + 'static> Watched<T> {
     /// effect.
     pub async fn watch(&self, stop: CancellationToken, changed: impl Fn(&Arc<T>) + Send) {
         let mut seen = self.shared.seen.clone();
+        // The polls since the files were last rejected.
+        let mut rejected: Option<u32> = None;
         let mut ticks = interval(POLL_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -107,11 +113,19 @@ impl<T: Send + Sync + 'static> Watched<T> {
                 _ = ticks.tick() => {}
             }
             let shared = Arc::clone(&self.shared);
-            let known = seen.clone();
+            rejected = rejected.map(|polls| polls + 1);
+            let known = match rejected {
+                Some(RETRY_POLLS..) => Vec::new(),
+                _ => seen.clone(),
+            };
             let read = move || shared.read_if_changed(&known);
             let Ok(Some((now, outcome))) = edge::spawn_blocking(read).await else {
                 continue;
             };
+            rejected = outcome.is_err().then_some(0);
+            if rejected.is_some() && now == seen {
+                continue;
+            }
             seen = now;
             if let Some(value) = self.install(outcome) {
                 changed(&value);
@@ -224,5 +238,21 @@ mod tests {
         stop.cancel();
         watch.await.unwrap();
         assert_eq!((heard.recv().await, heard.recv().await), (Some(2), Some(3)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_rejected_file_is_retried_without_a_change() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("file");
+        let outcomes = parking_lot::Mutex::new(vec![Ok(2), Err("too early".to_owned()), Ok(1)]);
+        let read = move || outcomes.lock().pop().unwrap();
+        let watched = Watched::open("key", vec![path.clone()], read).unwrap();
+        fs::write(&path, "").unwrap();
+        let stop = CancellationToken::new();
+        let watch = watched.watch(stop.clone(), |_| stop.cancel());
+        tokio::time::timeout(100 * POLL_INTERVAL, watch)
+            .await
+            .unwrap();
+        assert_eq!(*watched.get(), 2);
     }
 }

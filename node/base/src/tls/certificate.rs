@@ -8,15 +8,14 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use rustls::{Error, RootCertStore};
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
-use super::expiry::expiry;
-use crate::files::{Watched, read_limited};
+use super::validity::expiry;
+use crate::files::{Watched, pem, read_limited};
 use crate::metrics;
 
 /// The interval at which the certificate expiry metric is updated.
@@ -46,7 +45,7 @@ impl CertificateFiles {
             move |problem: String| format!("`{path}` {problem}")
         };
         let chain = chain(&self.certificate).map_err(named(&self.certificate))?;
-        let expires = chain.iter().filter_map(|der| expiry(der)).min();
+        let expires = chain.iter().filter_map(expiry).min();
         let key = private_key(&self.key).map_err(named(&self.key))?;
         let key = pair(chain, key).map_err(named(&self.certificate))?;
         let expires = expires.ok_or_else(|| "has no valid expiry date".to_owned());
@@ -112,20 +111,54 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
 
 /// Reads all certificates from a PEM file, in order.
 pub fn chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let pem = read_limited(path)?;
-    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
-    match chain {
-        Ok(chain) if chain.is_empty() => Err("has no certificate".to_owned()),
-        Ok(chain) => Ok(chain),
-        Err(error) => Err(format!("is not a valid PEM file: {error}")),
+    let blocks = pem::blocks(&read_limited(path)?)?;
+    let certificates = blocks.iter().filter(|block| block.label == "CERTIFICATE");
+    let chain: Vec<_> = certificates.map(|block| block.der.clone().into()).collect();
+    if chain.is_empty() {
+        return Err(missing("certificate", &blocks));
+    }
+    for block in &blocks {
+        if ["TRUSTED CERTIFICATE", "X509 CERTIFICATE", "PKCS7"].contains(&&*block.label) {
+            tracing::warn!(
+                ?path,
+                ?block,
+                "ignoring a PEM block; convert it to a CERTIFICATE block with openssl"
+            );
+        }
+    }
+    Ok(chain)
+}
+
+/// Reads the first unencrypted private key from a PEM file.
+pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
+    let blocks = pem::blocks(&read_limited(path)?)?;
+    let key = blocks.iter().find_map(|block| match &*block.label {
+        _ if block.is_encrypted => None,
+        "PRIVATE KEY" => Some(PrivateKeyDer::Pkcs8(block.der.clone().into())),
+        "RSA PRIVATE KEY" => Some(PrivateKeyDer::Pkcs1(block.der.clone().into())),
+        "EC PRIVATE KEY" => Some(PrivateKeyDer::Sec1(block.der.clone().into())),
+        _ => None,
+    });
+    let key = key.ok_or_else(|| match blocks.iter().any(|block| block.is_encrypted) {
+        true => "has an encrypted private key; decrypt it with `openssl pkey`".to_owned(),
+        false => missing("private key", &blocks),
+    })?;
+    match provider().key_provider.load_private_key(key.clone_key()) {
+        Ok(_) => Ok(key),
+        Err(_) => Err(
+            "has a private key that is damaged, or is not one of RSA (2048 to 4096 \
+                       bits), P-256, P-384 and Ed25519"
+                .to_owned(),
+        ),
     }
 }
 
-/// Reads the first private key from a PEM file.
-pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
-    let pem = read_limited(path)?;
-    PrivateKeyDer::from_pem_slice(&pem)
-        .map_err(|_| "has no private key, or an encrypted one".to_owned())
+/// Says what a file has instead of the expected block.
+fn missing(expected: &str, blocks: &[pem::Block]) -> String {
+    match blocks.first() {
+        Some(block) => format!("has no {expected}, but a PEM block of the type {block:?}"),
+        None => format!("has no {expected}"),
+    }
 }
 
 /// Reads the CA certificates from a PEM file.
@@ -138,13 +171,23 @@ pub fn roots(path: &Path) -> Result<RootCertStore, String> {
     Ok(roots)
 }
 
-/// Combines a chain with its key, which must match the first certificate.
+/// Combines a chain with its key. The key's certificate is moved to the front, where TLS needs it.
 pub fn pair(
-    chain: Vec<CertificateDer<'static>>,
+    mut chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<CertifiedKey, String> {
-    CertifiedKey::from_der(chain, key, &provider()).map_err(|error| match error {
+    let combine = |chain| CertifiedKey::from_der(chain, key.clone_key(), &provider());
+    if let Some(leaf) = chain
+        .iter()
+        .position(|it| combine(vec![it.clone()]).is_ok())
+    {
+        chain[..=leaf].reverse();
+    }
+    combine(chain).map_err(|error| match error {
         Error::InconsistentKeys(_) => "does not match the private key".to_owned(),
+        Error::InvalidCertificate(error) => {
+            format!("has a certificate that is damaged or is not X.509 version 3: {error}")
+        }
         error => format!("cannot be used with its key: {error}"),
     })
 }

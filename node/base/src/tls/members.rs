@@ -8,12 +8,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use rustls::client::ResolvesClientCert;
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{ResolvesClientCert, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
 use rustls::version::TLS13;
 use rustls::{
@@ -26,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 use super::certificate::{CertificateFiles, provider, roots, watch};
 use super::failure::{handshake, reason};
 use super::stream::MaybeTlsStream;
+use super::validity::{ReloadGuard, describe, verify_server};
 use crate::edge::TcpStream;
 use crate::files::Watched;
 
@@ -64,7 +65,7 @@ pub struct MemberTls {
     configs: Watched<Configs>,
 }
 
-struct Configs {
+pub(super) struct Configs {
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
     expires: SystemTime,
@@ -80,7 +81,8 @@ impl MemberTls {
         let paths = vec![own.certificate.clone(), own.key.clone(), files.ca.clone()];
         let read = {
             let files = files.clone();
-            move || load(&files)
+            let guard = ReloadGuard::default();
+            move || load(&files, &guard)
         };
         let configs = Watched::open(key, paths, read)?;
         Ok(Self {
@@ -148,7 +150,7 @@ impl MemberTls {
     }
 }
 
-fn load(files: &MemberFiles) -> Result<Configs, String> {
+pub(super) fn load(files: &MemberFiles, guard: &ReloadGuard) -> Result<Configs, String> {
     let own = files.own.read()?;
     let authorities = roots(&files.ca);
     let authorities =
@@ -160,13 +162,19 @@ fn load(files: &MemberFiles) -> Result<Configs, String> {
     let members = members.map_err(|error| message(&error))?;
     // Fail now. Peers would reject this node, and that would go unnoticed until a restart.
     let (certificate, rest) = own.key.cert.split_first().ok_or("has no certificate")?;
-    let verified = members.verify_client_cert(certificate, rest, UnixTime::now());
-    if let Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)) = verified {
-        let authorities = files.ca.display();
-        return Err(format!(
-            "has a certificate that is not signed by any CA in `{authorities}`"
-        ));
+    let now = UnixTime::now();
+    let verified = members
+        .verify_client_cert(certificate, rest, now)
+        .and_then(|_| verify_server(certificate, rest, &authorities, now));
+    let explain = |error| {
+        let issuers = format!("`{}`", files.ca.display());
+        let problem = describe(&error, &issuers, "serverAuth and clientAuth");
+        format!("`{}` {problem}", files.own.certificate.display())
+    };
+    if let Err(error @ Error::InvalidCertificate(CertificateError::UnknownIssuer)) = verified {
+        return Err(explain(error));
     }
+    guard.check(verified.map_err(explain))?;
     let resolver = Arc::new(SingleCertAndKey::from(own.key));
 
     let mut server = ServerConfig::builder_with_provider(provider())
@@ -215,15 +223,7 @@ impl ServerCertVerifier for MemberVerifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let certificate = ParsedCertificate::try_from(end_entity)?;
-        let algorithms = self.algorithms.all;
-        verify_server_cert_signed_by_trust_anchor(
-            &certificate,
-            &self.authorities,
-            intermediates,
-            now,
-            algorithms,
-        )?;
+        verify_server(end_entity, intermediates, &self.authorities, now)?;
         Ok(ServerCertVerified::assertion())
     }
 

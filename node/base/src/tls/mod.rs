@@ -1,7 +1,7 @@
 //! TLS for all ports, with certificates that are reloaded when their files change.
 //!
 //! - `certificate`: loads certificates and keys.
-//! - `expiry`: parses a certificate's expiry time.
+//! - `validity`: verifies the node's own certificates, and finds their expiry time.
 //! - `port`: server TLS for the client and API ports.
 //! - `stream`: a TCP stream with optional TLS.
 //! - `members`: mutual TLS between nodes.
@@ -10,7 +10,7 @@
 //! - `testing`: generates certificates for tests.
 
 mod certificate;
-mod expiry;
+mod validity;
 
 mod port;
 

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::certificate::{CertificateFiles, provider, watch};
 use super::failure::handshake;
+use super::validity::{ReloadGuard, describe, verify_without_roots};
 use crate::files::Watched;
 
 /// ALPN protocols of the client port. WebSocket upgrades need HTTP/1.1, and a browser would use
@@ -32,7 +33,7 @@ pub struct TlsPort {
     current: Watched<PortConfig>,
 }
 
-struct PortConfig {
+pub(super) struct PortConfig {
     config: Arc<ServerConfig>,
     expires: SystemTime,
 }
@@ -51,7 +52,8 @@ impl TlsPort {
         let paths = vec![files.certificate.clone(), files.key.clone()];
         let read = {
             let files = files.clone();
-            move || load(&files, protocols)
+            let guard = ReloadGuard::default();
+            move || load(&files, protocols, &guard)
         };
         let current = Watched::open(key, paths, read)?;
         Ok(Self {
@@ -86,8 +88,18 @@ impl TlsPort {
     }
 }
 
-fn load(files: &CertificateFiles, protocols: &[&str]) -> Result<PortConfig, String> {
+pub(super) fn load(
+    files: &CertificateFiles,
+    protocols: &[&str],
+    guard: &ReloadGuard,
+) -> Result<PortConfig, String> {
     let certificate = files.read()?;
+    guard.check(
+        verify_without_roots(&certificate.key.cert).map_err(|error| {
+            let problem = describe(&error, "the rest of the file", "serverAuth");
+            format!("`{}` {problem}", files.certificate.display())
+        }),
+    )?;
     let resolver: Arc<dyn ResolvesServerCert> = Arc::new(SingleCertAndKey::from(certificate.key));
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()

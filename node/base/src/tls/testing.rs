@@ -38,8 +38,12 @@ impl Authority {
     }
 
     pub(crate) fn issue_until(&self, until: time::OffsetDateTime) -> Issued {
+        self.issue_with(|params| params.not_after = until)
+    }
+
+    pub(crate) fn issue_with(&self, change: impl FnOnce(&mut CertificateParams)) -> Issued {
         let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
-        params.not_after = until;
+        change(&mut params);
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
         Issued {

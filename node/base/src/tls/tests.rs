@@ -196,6 +196,64 @@ async fn while_tls_is_optional_nodes_meet_those_without() {
     assert!(link.is_err());
 }
 
+#[test]
+fn a_reload_is_accepted_only_if_the_certificate_verifies() {
+    use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+
+    let (directory, ca) = (tempfile::tempdir().unwrap(), Authority::new());
+    let files = member(directory.path(), &ca);
+    let year = |year| rcgen::date_time_ymd(year, 1, 1);
+    let usage = |usage| ca.issue_with(|it| it.extended_key_usages = vec![usage]);
+    let is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let mut wrong_chain = Authority::new().issue();
+    wrong_chain.pem += &ca.pem;
+    for (issued, cause, serves_clients) in [
+        (usage(ServerAuth), "clientAuth", true),
+        (usage(ClientAuth), "serverAuth", false),
+        (ca.issue_until(year(2001)), "has expired", false),
+        (
+            ca.issue_with(|it| it.not_before = year(3000)),
+            "not valid yet",
+            false,
+        ),
+        (ca.issue_with(|it| it.is_ca = is_ca), "CA:FALSE", true),
+        (Authority::new().issue(), "not signed by", true),
+        (wrong_chain, "not signed by", false),
+    ] {
+        issued.write(directory.path());
+        let guard = validity::ReloadGuard::default();
+        assert!(members::load(&files, &guard).is_ok(), "the first load");
+        let error = members::load(&files, &guard).err().expect(cause);
+        assert!(error.contains(cause), "{error}");
+        let error = port::load(&files.own, API_PROTOCOLS, &guard).err();
+        assert_eq!(error.is_none(), serves_clients, "{cause}: {error:?}");
+        assert!(error.is_none_or(|error| error.contains(cause)));
+    }
+}
+
+#[test]
+fn a_chain_is_read_in_any_order_and_a_wrong_key_file_gets_its_true_cause() {
+    let (directory, ca) = (tempfile::tempdir().unwrap(), Authority::new());
+    let issued = ca.issue();
+    let files = issued.write(directory.path());
+    let (leaf, key) = (&*issued.pem, &*issued.key);
+    for parts in [["\u{feff}", leaf.trim(), &ca.pem], [key, &ca.pem, leaf]] {
+        std::fs::write(&files.certificate, parts.concat()).unwrap();
+        let read = files.read().unwrap().key;
+        assert_eq!((read.cert.len(), &*read.cert[0]), (2, &*issued.der));
+    }
+    for (text, cause) in [
+        (leaf.to_owned(), "CERTIFICATE in line 1"),
+        (pem("ENCRYPTED PRIVATE KEY", b"x"), "encrypted"),
+        (pem("PRIVATE KEY", b"x"), "is damaged"),
+        (ca.issue().key, "does not match"),
+    ] {
+        std::fs::write(&files.key, text).unwrap();
+        let error = files.read().err().unwrap();
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
 fn pem(label: &str, der: &[u8]) -> String {
     let text = roomcast_proto::engineio::base64::encode(der);
     format!("-----BEGIN {label}-----\n{text}\n-----END {label}-----\n")
@@ -216,7 +274,7 @@ fn fuzz_certificate_and_key_files() {
     };
     roomcast_core::fuzz::run(1500, |mutator| {
         let changed = mutator.der(&certificate);
-        let _: Option<_> = super::expiry::expiry(&changed);
+        let _: Option<_> = validity::expiry(&changed[..].into());
         let mut texts = [pem("CERTIFICATE", &certificate), pem("PRIVATE KEY", &key)];
         match mutator.below(6) {
             at @ (0 | 1) => texts[at] = mutator.text(&texts[at]),

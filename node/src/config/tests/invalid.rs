@@ -100,12 +100,12 @@ client-tls-cert-file | src | `src` cannot be read: Is a directory (os error 21) 
     with the certificate,
 client-tls-cert-file | Cargo.toml | `Cargo.toml` has no certificate => a PEM file with the \
     certificate,
-client-tls-key-file | Cargo.toml | `Cargo.toml` has no private key, or an encrypted one => a PEM
+client-tls-key-file | Cargo.toml | `Cargo.toml` has no private key => a PEM
 api-tls-cert-file | Cargo.toml | `Cargo.toml` has no certificate => a PEM file with the certificate,
-api-tls-key-file | Cargo.toml | `Cargo.toml` has no private key, or an encrypted one => a PEM
+api-tls-key-file | Cargo.toml | `Cargo.toml` has no private key => a PEM
 peer-tls-cert-file | Cargo.toml | `Cargo.toml` has no certificate => a PEM file with the \
     certificate,
-peer-tls-key-file | Cargo.toml | `Cargo.toml` has no private key, or an encrypted one => a PEM
+peer-tls-key-file | Cargo.toml | `Cargo.toml` has no private key => a PEM
 peer-tls-ca-file | Cargo.toml | `Cargo.toml` has no certificate => a PEM file with the certificate
 peer-tls | off | `off` is not a valid value => required or optional
 peer-tls | optional | is set, but no peer certificates are configured => peer-tls-cert-file, \

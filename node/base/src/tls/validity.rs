@@ -1,0 +1,122 @@
+//! Checks a node's own certificates with the verifier of rustls, before a client has to.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, Error, RootCertStore};
+
+use super::certificate::provider;
+
+/// Decides what happens to a certificate that does not verify. A reload fails, so the working
+/// certificate stays in use. The first load only logs the problem, because it has no alternative.
+#[derive(Debug, Default)]
+pub(super) struct ReloadGuard {
+    has_loaded: AtomicBool,
+}
+
+impl ReloadGuard {
+    pub(super) fn check(&self, verified: Result<(), String>) -> Result<(), String> {
+        if self.has_loaded.swap(true, Ordering::Relaxed) {
+            return verified;
+        }
+        if let Err(problem) = verified {
+            tracing::error!(problem, "TLS handshakes with this certificate will fail");
+        }
+        Ok(())
+    }
+}
+
+/// Verifies a server's certificate, regardless of its names.
+pub(super) fn verify_server(
+    leaf: &CertificateDer<'_>,
+    intermediates: &[CertificateDer<'_>],
+    roots: &RootCertStore,
+    now: UnixTime,
+) -> Result<(), Error> {
+    let leaf = ParsedCertificate::try_from(leaf)?;
+    let algorithms = provider().signature_verification_algorithms.all;
+    verify_server_cert_signed_by_trust_anchor(&leaf, roots, intermediates, now, algorithms)
+}
+
+/// Verifies a chain as far as is possible without the root certificates of its clients.
+pub(super) fn verify_without_roots(chain: &[CertificateDer<'_>]) -> Result<(), Error> {
+    let (leaf, rest) = chain.split_first().ok_or(Error::NoCertificatesPresented)?;
+    let mut issuers = RootCertStore::empty();
+    issuers.add_parsable_certificates(rest.iter().cloned());
+    match verify_server(leaf, &[], &issuers, UnixTime::now()) {
+        Err(Error::InvalidCertificate(error)) => match error {
+            CertificateError::UnknownIssuer if rest.is_empty() => Ok(()),
+            // Other TLS libraries accept these, such as the result of `openssl req -x509`.
+            CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+            | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => Ok(()),
+            _ if is_ca(&error) => Ok(()),
+            _ => Err(error.into()),
+        },
+        verified => verified,
+    }
+}
+
+/// Whether a CA certificate was used as a leaf. rustls has no variant for this error.
+fn is_ca(error: &CertificateError) -> bool {
+    matches!(error, CertificateError::Other(other)
+        if other.0.downcast_ref() == Some(&webpki::Error::CaUsedAsEndEntity))
+}
+
+/// Describes a failed verification, continuing a sentence that begins with the file's name.
+/// `issuers` says where the issuer was expected, and `usages` lists the required key usages.
+pub(super) fn describe(error: &Error, issuers: &str, usages: &str) -> String {
+    let Error::InvalidCertificate(error) = error else {
+        return format!("has a certificate that cannot be verified: {error}");
+    };
+    let problem = match error {
+        CertificateError::Expired | CertificateError::ExpiredContext { .. } => "has expired",
+        CertificateError::NotValidYetContext { .. } => "is not valid yet",
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
+            &format!("is not signed by any CA in {issuers}")
+        }
+        CertificateError::InvalidPurposeContext { .. } => {
+            &format!("lacks an extended key usage; expected {usages}")
+        }
+        _ if is_ca(error) => "belongs to a CA; expected basicConstraints=CA:FALSE",
+        _ => &format!("cannot be verified: {error}"),
+    };
+    format!("has a certificate that {problem}")
+}
+
+/// Returns a certificate's `notAfter` time, or `None` if the certificate is malformed. rustls
+/// reveals the time only in an error, so the certificate is verified at the end of time.
+pub(super) fn expiry(certificate: &CertificateDer<'_>) -> Option<SystemTime> {
+    let end = UnixTime::since_unix_epoch(Duration::MAX);
+    match verify_server(certificate, &[], &RootCertStore::empty(), end) {
+        Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
+            UNIX_EPOCH.checked_add(Duration::from_secs(not_after.as_secs()))
+        }
+        // The validity period ends before it begins.
+        Err(Error::InvalidCertificate(CertificateError::Expired)) => Some(UNIX_EPOCH),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{BasicConstraints, IsCa};
+
+    use super::*;
+    use crate::tls::testing::Authority;
+
+    #[test]
+    fn the_expiry_of_leaf_and_ca_certificates_is_found() {
+        let ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        for (year, is_ca) in [(2001, IsCa::NoCa), (2049, ca), (2050, IsCa::NoCa)] {
+            let until = rcgen::date_time_ymd(year, 6, 1);
+            let issued =
+                Authority::new().issue_with(|it| (it.not_after, it.is_ca) = (until, is_ca));
+            let unix = Duration::from_secs(until.unix_timestamp().unsigned_abs());
+            assert_eq!(expiry(&issued.der[..].into()), Some(UNIX_EPOCH + unix));
+            assert_eq!(expiry(&issued.der[..60].into()), None);
+        }
+    }
+}
