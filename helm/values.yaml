@@ -165,8 +165,10 @@ tls:
   peers: required
 
 # Proxies that are believed when they say who the client is: addresses and networks, for example
-# ["10.0.0.0/8"]. Their X-Forwarded-For, Forwarded and PROXY protocol 2 count.
+# ["10.0.0.0/8"]. Their X-Forwarded-For, Forwarded and PROXY protocol headers count.
 trustedProxies: []
+# The header that these proxies write: x-forwarded-for, forwarded or none. Empty: either header.
+forwardedHeader: ""
 
 clients:
   # Origins of web pages that may use long-polling (CORS): ["https://app.example.com"], or ["*"].

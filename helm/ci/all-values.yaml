@@ -61,6 +61,7 @@ tls:
   peerSecret: node-certificate
   peers: optional
 trustedProxies: [10.0.0.7, "fd00::/8"]
+forwardedHeader: x-forwarded-for
 restore:
   enabled: true
 clients:

@@ -51,6 +51,10 @@
 - --trusted-proxies
 - {{ join "," . | quote }}
 {{- end }}
+{{- with .Values.forwardedHeader }}
+- --forwarded-header
+- {{ . }}
+{{- end }}
 {{- with .Values.clients.origins }}
 - --cors-origins
 - {{ join "," . | quote }}

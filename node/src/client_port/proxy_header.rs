@@ -1,16 +1,29 @@
-//! Parses the PROXY protocol v2 header, which a TCP load balancer sends before the client's bytes.
-//! The header is optional and is recognised by its unique signature.
+//! Parses the PROXY protocol header, which a TCP load balancer sends before the client's bytes.
+//! The header is optional. Versions 1 (text) and 2 (binary) are recognised by their signatures.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
 
 use roomcast_base::edge::TcpStream;
+use roomcast_base::logging::LogThrottle;
 use roomcast_core::limits;
 use tokio::io::AsyncReadExt;
 
 const SIGNATURE: &[u8; 12] = b"\r\n\r\n\0\r\nQUIT\n";
 /// The signature, then version and command, family and transport, and the length.
 const HEAD_BYTES: usize = 16;
+const TEXT_SIGNATURE: &[u8] = b"PROXY ";
+/// The longest header of version 1, according to the specification.
+const TEXT_BYTES_MAX: usize = 107;
+/// How often, and at which interval, an incomplete signature of version 1 is looked at.
+const PEEKS: (u32, Duration) = (20, Duration::from_millis(50));
+
+#[derive(Debug, Clone, Copy)]
+enum Version {
+    Text,
+    Binary,
+}
 
 /// Whether the connection's peer is a trusted proxy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,14 +46,55 @@ enum Reported {
 /// # Errors
 /// The header is invalid or its sender is not trusted.
 pub(super) async fn take(stream: &mut TcpStream, sender: Sender) -> io::Result<Option<SocketAddr>> {
-    if !has_signature(stream).await? {
+    let Some(version) = peek_version(stream).await? else {
         return Ok(None);
-    }
+    };
     if sender == Sender::Untrusted {
         return Err(invalid_header(
             "the sender's address is not in trusted-proxies",
         ));
     }
+    let reported = match version {
+        Version::Text => take_text(stream).await?,
+        Version::Binary => take_binary(stream).await?,
+    };
+    Ok(match reported {
+        Reported::Client(address) => Some(address),
+        Reported::Unknown => None,
+    })
+}
+
+async fn take_text(stream: &mut TcpStream) -> io::Result<Reported> {
+    let (mut line, mut length) = ([0; TEXT_BYTES_MAX], 0);
+    while length < TEXT_BYTES_MAX {
+        // Peek first, because the bytes after the line belong to HTTP or TLS.
+        let rest = &mut line[length..];
+        let count = stream.peek(rest).await?;
+        let end = rest[..count].iter().position(|byte| *byte == b'\n');
+        // At the end of the stream, reading one byte fails.
+        let count = end.map_or(count.max(1), |end| end + 1);
+        length += stream.read_exact(&mut rest[..count]).await?;
+        if end.is_some() {
+            return read_text(&line[..length])
+                .ok_or_else(|| invalid_header("the line of version 1 is malformed"));
+        }
+    }
+    Err(invalid_header("the header is too long"))
+}
+
+fn read_text(line: &[u8]) -> Option<Reported> {
+    let line = str::from_utf8(line).ok()?.strip_suffix("\r\n")?;
+    match line.split(' ').collect::<Vec<_>>()[..] {
+        [_, "UNKNOWN", ..] => Some(Reported::Unknown),
+        [_, "TCP4" | "TCP6", source, _, port, _] => {
+            let client = SocketAddr::new(source.parse().ok()?, port.parse().ok()?);
+            Some(Reported::Client(client))
+        }
+        _ => None,
+    }
+}
+
+async fn take_binary(stream: &mut TcpStream) -> io::Result<Reported> {
     let mut head = [0; HEAD_BYTES];
     stream.read_exact(&mut head).await?;
     if !head.starts_with(SIGNATURE) {
@@ -52,18 +106,24 @@ pub(super) async fn take(stream: &mut TcpStream, sender: Sender) -> io::Result<O
     }
     let mut rest = vec![0; length];
     stream.read_exact(&mut rest).await?;
-    match read([head[12], head[13]], &rest).map_err(invalid_header)? {
-        Reported::Client(address) => Ok(Some(address)),
-        Reported::Unknown => Ok(None),
-    }
+    read([head[12], head[13]], &rest).map_err(invalid_header)
 }
 
-/// Peeks for the signature without consuming bytes that belong to HTTP or TLS. Even a single byte
-/// is enough to decide.
-async fn has_signature(stream: &TcpStream) -> io::Result<bool> {
+/// Peeks for a signature without consuming bytes that belong to HTTP or TLS.
+async fn peek_version(stream: &TcpStream) -> io::Result<Option<Version>> {
     let mut seen = [0; SIGNATURE.len()];
-    let count = stream.peek(&mut seen).await?;
-    Ok(count > 0 && SIGNATURE.starts_with(&seen[..count]))
+    for _ in 0..PEEKS.0 {
+        let count = stream.peek(&mut seen).await?;
+        match &seen[..count] {
+            [] => break,
+            seen if SIGNATURE.starts_with(seen) => return Ok(Some(Version::Binary)),
+            seen if seen.starts_with(TEXT_SIGNATURE) => return Ok(Some(Version::Text)),
+            // `P` may also begin `POST`, and a peek cannot wait for further bytes.
+            seen if TEXT_SIGNATURE.starts_with(seen) => tokio::time::sleep(PEEKS.1).await,
+            _ => break,
+        }
+    }
+    Ok(None)
 }
 
 /// Parses the two bytes after the signature and the address block.
@@ -93,6 +153,10 @@ fn read([version, family]: [u8; 2], rest: &[u8]) -> Result<Reported, &'static st
 }
 
 fn invalid_header(what: &'static str) -> io::Error {
+    static INVALID: LogThrottle = LogThrottle::new();
+    INVALID.count(what, |problem, count| {
+        tracing::warn!(problem, count, "closed connections with a PROXY header");
+    });
     io::Error::new(
         io::ErrorKind::InvalidData,
         format!("invalid PROXY header: {what}"),
@@ -137,7 +201,39 @@ mod tests {
         }
     }
 
-    /// Version 1 is not supported. Its text must reach the HTTP server unread, like any other data.
+    #[tokio::test]
+    async fn version_1_is_read_even_in_pieces_and_leaves_the_request() {
+        use tokio::io::AsyncWriteExt;
+
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let long = format!("PROXY UNKNOWN {}\r\n", "x".repeat(100));
+        for (header, expected) in [
+            ("PROXY TCP4 1.2.3.4 127.0.0.1 7 80\r\n", Ok("1.2.3.4:7")),
+            ("PROXY TCP6 fd00::7 ::1 7 80\r\n", Ok("[fd00::7]:7")),
+            ("PROXY UNKNOWN\r\n", Ok("")),
+            ("", Ok("")),
+            ("PROXY TCP4 1.2.3.4 127.0.0.1 70000 80\r\n", Err(())),
+            ("PROXY TCP4 1.2.3.4\r\n", Err(())),
+            ("PROXY TCP4 ", Err(())),
+            (&long, Err(())),
+        ] {
+            let address = listener.local_addr().unwrap();
+            let mut proxy = TcpStream::connect(address).await.unwrap();
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let send = async move {
+                for byte in header.bytes().chain(*b"POST /") {
+                    proxy.write_u8(byte).await.unwrap();
+                    tokio::task::yield_now().await;
+                }
+            };
+            let ((), taken) = tokio::join!(send, take(&mut stream, Sender::Trusted));
+            assert_eq!(taken.map_err(drop), expected.map(|it| it.parse().ok()));
+            let mut rest = String::new();
+            stream.read_to_string(&mut rest).await.unwrap();
+            assert!(expected.is_err() || rest == "POST /", "{header}: {rest}");
+        }
+    }
+
     #[test]
     fn fuzz_proxy_headers() {
         use tokio::io::AsyncWriteExt;
@@ -173,6 +269,9 @@ mod tests {
                 stream.read_to_end(&mut rest).await.unwrap();
                 let consumed = match sent.starts_with(SIGNATURE) {
                     true => HEAD_BYTES + usize::from(u16::from_be_bytes([sent[14], sent[15]])),
+                    false if sent.starts_with(TEXT_SIGNATURE) => {
+                        sent.iter().position(|byte| *byte == b'\n').unwrap() + 1
+                    }
                     false => 0,
                 };
                 assert!(consumed <= HEAD_BYTES + limits::PROXY_HEADER_BYTES_MAX);

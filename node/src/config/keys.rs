@@ -114,6 +114,9 @@ keys_table! {
     Node "trusted-proxies" "ADDRESS,…"
         "Proxies that are trusted to report the client's IP address, as addresses or CIDR ranges. \
          Example: 10.0.0.7,192.168.0.0/16,fd00::/8 [default: none]";
+    Node "forwarded-header" "HEADER" = "auto"
+        "The HTTP header in which trusted proxies report the client's IP address: x-forwarded-for, \
+         forwarded, none, or auto, which accepts either header unless they name different clients";
     Node "seeds" "HOST:PORT,…"
         "Peer addresses at which to discover the cluster. Replaces --node-id and \
          --initial-cluster; the cluster assigns the ID";

@@ -85,6 +85,7 @@ pub(crate) use jwt::{is_safe_source, jwt_public_keys, jwt_secrets, jwt_signing_s
 pub use observing::ObservingConfig;
 #[doc(hidden)]
 pub use offline::RecoverConfig;
+pub(crate) use proxies::ForwardedHeader;
 pub use proxies::TrustedProxies;
 pub use rates::{CountedAddresses, RatesConfig};
 pub(crate) use reader::host_port;

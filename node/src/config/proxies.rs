@@ -3,14 +3,29 @@
 use std::net::IpAddr;
 
 use super::pairs;
-use super::reader::Invalid;
+use super::reader::{Invalid, Reader};
 
 const FORM: &str = "IP addresses or CIDR ranges separated by commas, for example \
      10.0.0.7,192.168.0.0/16,fd00::/8";
 
 /// The addresses and networks of trusted proxies; empty by default.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct TrustedProxies(Vec<Network>);
+pub struct TrustedProxies {
+    networks: Vec<Network>,
+    pub(crate) header: ForwardedHeader,
+}
+
+/// The HTTP header in which trusted proxies report a client's address.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum ForwardedHeader {
+    /// Either header, unless they contradict each other.
+    #[default]
+    Auto,
+    XForwardedFor,
+    Forwarded,
+    /// Only the PROXY protocol counts.
+    None,
+}
 
 /// A CIDR range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,6 +36,26 @@ struct Network {
 }
 
 impl TrustedProxies {
+    pub(super) fn read(reader: &mut Reader) -> Self {
+        let proxies = reader.optional("trusted-proxies", Self::parse);
+        let header = reader.value("forwarded-header", |text| {
+            match &*text.to_ascii_lowercase() {
+                "auto" => Ok(ForwardedHeader::Auto),
+                "x-forwarded-for" => Ok(ForwardedHeader::XForwardedFor),
+                "forwarded" => Ok(ForwardedHeader::Forwarded),
+                "none" => Ok(ForwardedHeader::None),
+                _ => Err((
+                    format!("`{text}` is not a valid value"),
+                    "x-forwarded-for, forwarded, none or auto".to_owned(),
+                )),
+            }
+        });
+        Self {
+            header,
+            ..proxies.unwrap_or_default()
+        }
+    }
+
     /// Parses a comma-separated list of addresses and CIDR ranges.
     ///
     /// # Errors
@@ -33,20 +68,25 @@ impl TrustedProxies {
             );
             Network::parse(item).ok_or(invalid)
         });
-        networks.collect::<Result<_, _>>().map(Self)
+        Ok(Self {
+            networks: networks.collect::<Result<_, _>>()?,
+            header: ForwardedHeader::Auto,
+        })
     }
 
     /// Whether no proxy is trusted.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.networks.is_empty()
     }
 
     /// Whether `address` belongs to a trusted proxy. IPv4-mapped addresses count as IPv4.
     #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
-        self.0.iter().any(|network| network.contains(address))
+        self.networks
+            .iter()
+            .any(|network| network.contains(address))
     }
 }
 

@@ -214,9 +214,7 @@ impl ServeConfig {
             policy_file,
             api_open: ApiOpen::read(reader),
             tls: TlsConfig::read(reader),
-            trusted_proxies: reader
-                .optional("trusted-proxies", TrustedProxies::parse)
-                .unwrap_or_default(),
+            trusted_proxies: TrustedProxies::read(reader),
             page_dir: reader.directory("page-dir"),
             engine: EngineConfig::read(reader, cluster.event_bytes_max),
             cluster,

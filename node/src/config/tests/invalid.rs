@@ -110,6 +110,7 @@ peer-tls-ca-file | Cargo.toml | `Cargo.toml` has no certificate => a PEM file wi
 peer-tls | off | `off` is not a valid value => required or optional
 peer-tls | optional | is set, but no peer certificates are configured => peer-tls-cert-file, \
     peer-tls-key-file and
+forwarded-header | via | `via` is not a valid value => x-forwarded-for, forwarded, none or auto
 trusted-proxies | balancer | has `balancer`, which is not an IP address or range => IP addresses \
     or CIDR
 trusted-proxies | 10.0.0.0/33 | has `10.0.0.0/33`, which is not an IP address or range => IP \
