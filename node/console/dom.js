@@ -26,11 +26,15 @@ function fill(made, attributes, children) {
   return made;
 }
 
+/** @param {string} text bidirectional controls are escaped, because they reorder a sentence */
+const printable = (text) =>
+  text.replace(/[\u2028-\u202e\u2066-\u2069]/g, (c) => `\\u${c.charCodeAt(0).toString(16)}`);
+
 /** @param {Child[]} children */
 function nodes(children) {
   const there = children.filter((child) => child !== false && known(child));
   return there.map((child) =>
-    child instanceof Node ? child : document.createTextNode(String(child)),
+    child instanceof Node ? child : document.createTextNode(printable(String(child))),
   );
 }
 

@@ -11,6 +11,7 @@
 //! - `logging`: the server log, its filter and its throttle.
 //! - `metrics`: the table of all metrics.
 //! - `opaque`: a shared pointer that shortens compile times.
+//! - `printable`: escapes untrusted text for terminals and the server log.
 //! - `process`: signals, the open-file limit and resource usage.
 //! - `rates`: rate limiters.
 //! - `request`: one HTTP request on a connection of its own.
@@ -32,6 +33,7 @@ pub mod listener;
 pub mod logging;
 pub mod metrics;
 pub mod opaque;
+pub mod printable;
 pub mod process;
 pub mod rates;
 pub mod request;

@@ -53,6 +53,7 @@ use std::process::ExitCode;
 
 use clap::{FromArgMatches, Subcommand};
 use roomcast_base::logging::{LogError, with_causes};
+use roomcast_base::printable;
 pub use serve::serve_config;
 pub use settings::sources;
 use tokio::runtime::Runtime;
@@ -146,7 +147,8 @@ pub fn main() -> ExitCode {
     let parsed = Command::from_arg_matches(&command().get_matches());
     let command = parsed.unwrap_or_else(|error| error.exit());
     command.run().unwrap_or_else(|error| {
-        eprintln!("roomcast: {}", with_causes(error.as_ref()));
+        let message = with_causes(error.as_ref());
+        eprintln!("roomcast: {}", printable::lines(&message));
         let is_config = error.is::<ConfigErrors>() || error.is::<serve::Unconfigured>();
         match is_config || error.is::<LogError>() {
             true => ExitCode::from(EXIT_INVALID),
@@ -168,8 +170,9 @@ fn run_service<E: Into<Failure>>(work: impl Future<Output = Result<(), E>>) -> R
     outcome.map_err(Into::into)
 }
 
+/// Prints a result. Control characters are escaped, because clients choose many of the names.
 fn print(text: &str) -> io::Result<()> {
-    match writeln!(io::stdout(), "{text}") {
+    match writeln!(io::stdout(), "{}", printable::lines(text)) {
         // The reader may exit early, as in `roomcast status | head -1`.
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
         written => written,

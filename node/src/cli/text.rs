@@ -4,6 +4,18 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use roomcast_base::clock::unix_time;
+use roomcast_base::printable;
+use serde_json::Value;
+
+/// Escapes every string of a response, so that a name cannot add a line to a listing.
+pub(super) fn escape_strings(value: &mut Value) {
+    match value {
+        Value::String(text) => *text = printable::line(text),
+        Value::Array(items) => items.iter_mut().for_each(escape_strings),
+        Value::Object(fields) => fields.values_mut().for_each(escape_strings),
+        _ => {}
+    }
+}
 
 /// Percent-encodes one byte of a query value.
 pub(super) fn percent_encode(byte: u8) -> String {
@@ -38,5 +50,12 @@ mod tests {
     fn a_namespace_survives_its_way_through_a_query() {
         let text: String = "/a b&ü".bytes().map(percent_encode).collect();
         assert_eq!(text, "/a%20b%26%C3%BC");
+    }
+
+    #[test]
+    fn nested_names_are_escaped() {
+        let mut response = serde_json::json!({ "slow": [{ "identity": "a\n\x1b" }] });
+        escape_strings(&mut response);
+        assert_eq!(response["slow"][0]["identity"], r"a\u000a\u001b");
     }
 }

@@ -1,9 +1,11 @@
 //! Sets up the server log.
 //!
+//! - `fields`: escapes the contents of log lines.
 //! - `filter`: parses the log filter.
 //! - `moved`: translates filters that name modules of earlier releases.
 //! - `throttle`: throttles repeated log lines.
 
+mod fields;
 mod filter;
 mod moved;
 mod throttle;
@@ -76,6 +78,7 @@ pub fn with_causes(error: &dyn Error) -> String {
 
 fn install(filter: EnvFilter) -> Result<(), Box<dyn Error + Send + Sync>> {
     let log = tracing_subscriber::fmt()
+        .fmt_fields(fields::EscapedFields)
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
         .with_ansi(std::io::stderr().is_terminal())

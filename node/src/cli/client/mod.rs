@@ -8,6 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use http::StatusCode;
+use roomcast_base::printable;
 use roomcast_base::request::{ApiRequest, request_trusting};
 use roomcast_base::tls::Trust;
 use roomcast_core::limits;
@@ -16,6 +17,7 @@ use serde_json::{Value, json};
 
 use self::download::Download;
 use super::error::OperatorError;
+use super::text::escape_strings;
 use crate::api::http::BACKUP_PATH;
 use crate::api::http::scope_of;
 use crate::config::{ApiTokens, Scope, host_port};
@@ -112,8 +114,12 @@ impl ApiClient {
         self.call(path, None).await
     }
 
-    /// Deserializes a response of this node.
-    pub(super) fn decode<T: DeserializeOwned>(&self, response: Value) -> Result<T, OperatorError> {
+    /// Deserializes a response of this node for display, with its strings escaped.
+    pub(super) fn decode<T: DeserializeOwned>(
+        &self,
+        mut response: Value,
+    ) -> Result<T, OperatorError> {
+        escape_strings(&mut response);
         serde_json::from_value(response).map_err(|source| OperatorError::Foreign {
             address: self.address(),
             source,
@@ -177,7 +183,7 @@ impl ApiClient {
 
 fn response_error(status: StatusCode, response: &Value) -> OperatorError {
     let message = response["error"]["message"].as_str();
-    let mut message = message.unwrap_or("no reason given").to_owned();
+    let mut message = printable::line(message.unwrap_or("no reason given"));
     if status == StatusCode::UNAUTHORIZED {
         message.push_str("; pass an API token with --token-file");
     }

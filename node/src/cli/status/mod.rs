@@ -76,6 +76,7 @@ pub(super) async fn run(args: &Args) -> Result<StatusOutput, OperatorError> {
             Err(error @ OperatorError::Request(_)) => error.to_string(),
             Err(error) => return Err(error),
         };
+        let text = roomcast_base::printable::lines(&text);
         let mut out = std::io::stdout().lock();
         let written = writeln!(out, "{CLEAR}{text}").and_then(|()| out.flush());
         drop(out);

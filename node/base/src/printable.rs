@@ -1,0 +1,57 @@
+//! Escapes untrusted text for terminals and the server log.
+//!
+//! A character that moves the cursor, begins a line or reorders text is written as `\uXXXX`. This
+//! is also JSON's notation, so escaping a JSON document does not change its value.
+
+use std::fmt::{self, Write};
+
+/// A writer that escapes everything that passes through it, including line breaks.
+pub(crate) struct Escaping<W>(pub(crate) W);
+
+impl<W: Write> Write for Escaping<W> {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        text.chars().try_for_each(|c| match needs_escape(c) {
+            true => write!(self.0, "\\u{:04x}", u32::from(c)),
+            false => self.0.write_char(c),
+        })
+    }
+}
+
+/// Control characters, Unicode's line separators, and bidirectional overrides and isolates.
+fn needs_escape(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Escapes a value that must stay within one line.
+#[must_use]
+pub fn line(text: &str) -> String {
+    let mut escaped = Escaping(String::new());
+    escaped
+        .write_str(text)
+        .expect("writing to a String cannot fail");
+    escaped.0
+}
+
+/// Escapes a whole output, but keeps its line feeds and tabs.
+#[must_use]
+pub fn lines(text: &str) -> String {
+    let row = |row: &str| row.split('\t').map(line).collect::<Vec<_>>().join("\t");
+    text.split('\n').map(row).collect::<Vec<_>>().join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn controls_are_escaped_and_json_keeps_its_value() {
+        let name = "ü\x1b[2J\n\u{9b}\u{202e}";
+        assert_eq!(line(name), r"ü\u001b[2J\u000a\u009b\u202e");
+        let value = json!({ "identity": name });
+        let shown = lines(&format!("{value:#}"));
+        assert!(!shown.contains(['\u{9b}', '\u{202e}']));
+        assert_eq!(serde_json::from_str::<Value>(&shown).unwrap(), value);
+    }
+}
