@@ -1,5 +1,8 @@
 //! A session's deadlines: the next PING, the ping timeout and the connect timeout (Engine.IO v4,
 //! Heartbeat). This is a pure state machine that reads no clock.
+//!
+//! While the node pauses reading, a PONG waits after the client's other packets. The heartbeat then
+//! repeats the PING instead of timing out, which also keeps the client's own timer from expiring.
 
 use std::time::Duration;
 
@@ -31,9 +34,6 @@ enum Phase {
     Idle(Instant),
     /// A PONG is due by this moment.
     AwaitingPong(Instant),
-    /// The PONG is late, but the handler is busy, so the PONG may be waiting unread. The ping
-    /// timeout restarts when the session resumes reading.
-    Overdue,
 }
 
 impl Phase {
@@ -57,12 +57,16 @@ pub(crate) struct Heartbeat {
     phase: Phase,
     /// Deadline for connecting to a namespace. `None` after the client has connected to one.
     connect_deadline: Option<Instant>,
-    /// Whether the handler is running, which pauses reading.
+    /// Whether a rate limit or a busy handler pauses reading.
     is_reading_paused: bool,
+    /// Whether reading was paused at any time since the last PING.
+    was_reading_paused: bool,
+    /// PINGs whose PONG has not been read.
+    unanswered: u32,
     /// Whether a deadline changed since the session's timer was set.
     deadline_changed: bool,
-    /// Number of messages written before the outstanding PING. Its PONG proves that they arrived.
-    /// `None` if no PING is outstanding or another node sent it.
+    /// Number of messages written before the oldest unanswered PING. Its PONG proves that they
+    /// arrived. `None` if that PING was sent by another node or before the previous PONG.
     written_before_ping: Option<u64>,
 }
 
@@ -76,6 +80,8 @@ impl Heartbeat {
             phase: Phase::idle(origin, now, config.ping_interval),
             connect_deadline: Some(now + config.connect_timeout),
             is_reading_paused: false,
+            was_reading_paused: false,
+            unanswered: 0,
             deadline_changed: false,
             written_before_ping: None,
         }
@@ -88,7 +94,18 @@ impl Heartbeat {
             Due::Ping(after) => Phase::Idle(now + after.min(self.ping_interval)),
             Due::Pong(within) => Phase::AwaitingPong(now + within.min(self.ping_timeout)),
         };
-        Self { phase, ..self }
+        let unanswered = u32::from(matches!(due, Due::Pong(_)));
+        Self {
+            phase,
+            unanswered,
+            ..self
+        }
+    }
+
+    /// Whether [`Self::due`] describes all unanswered PINGs. Otherwise another node would mistake
+    /// an old PONG for proof of its own deliveries.
+    pub(crate) fn can_move(&self) -> bool {
+        self.unanswered <= u32::from(matches!(self.phase, Phase::AwaitingPong(_)))
     }
 
     /// Returns the next deadline relative to `now`, for a session that moves to another node.
@@ -96,7 +113,6 @@ impl Heartbeat {
         match self.phase {
             Phase::Idle(at) => Due::Ping(at.saturating_duration_since(now)),
             Phase::AwaitingPong(at) => Due::Pong(at.saturating_duration_since(now)),
-            Phase::Overdue => Due::Pong(self.ping_timeout),
         }
     }
 
@@ -109,7 +125,11 @@ impl Heartbeat {
             return Action::Close(CloseReason::ConnectTimeout);
         }
         let due = match self.phase {
-            Phase::Idle(at) if now >= at => {
+            Phase::AwaitingPong(at) if now >= at && !self.was_reading_paused => {
+                return Action::Close(CloseReason::PingTimeout);
+            }
+            Phase::Idle(at) | Phase::AwaitingPong(at) if now >= at => {
+                self.was_reading_paused = self.is_reading_paused;
                 // Count from when the PING was due, so that timer lateness does not accumulate. If
                 // the whole process was stalled, count from just before now.
                 let from = now
@@ -118,51 +138,44 @@ impl Heartbeat {
                 self.phase = Phase::AwaitingPong(from + self.ping_timeout);
                 return Action::Ping;
             }
-            Phase::AwaitingPong(at) if now >= at => {
-                if !self.is_reading_paused {
-                    return Action::Close(CloseReason::PingTimeout);
-                }
-                self.phase = Phase::Overdue;
-                now + self.ping_timeout
-            }
             Phase::Idle(at) | Phase::AwaitingPong(at) => at,
-            Phase::Overdue => now + self.ping_timeout,
         };
         Action::Sleep(self.connect_deadline.map_or(due, |by| due.min(by)))
     }
 
     /// Records how many messages were written before the PING that is being sent.
     pub(crate) fn on_ping_sent(&mut self, written: u64) {
-        self.written_before_ping = Some(written);
+        if self.unanswered == 0 {
+            self.written_before_ping = Some(written);
+        }
+        self.unanswered = self.unanswered.saturating_add(1);
     }
 
     /// Records a PONG and returns the number of messages that it proves to have arrived, or `None`
-    /// if this node did not send the PING. An unsolicited PONG changes no deadline.
+    /// if that number is unknown. An unsolicited PONG changes no deadline.
     pub(crate) fn on_pong(&mut self, now: Instant) -> Option<u64> {
-        if matches!(self.phase, Phase::Idle(_)) {
+        self.unanswered = self.unanswered.saturating_sub(1);
+        let Phase::AwaitingPong(deadline) = self.phase else {
             return None;
-        }
-        self.phase = Phase::idle(self.origin, now, self.ping_interval);
+        };
+        // The client's timer runs from the last PING, however long this node left the PONG unread.
+        let pinged = deadline.checked_sub(self.ping_timeout);
+        let from = pinged.filter(|_| self.was_reading_paused).unwrap_or(now);
+        let next = (from + self.ping_interval).saturating_duration_since(now);
+        self.phase = Phase::idle(self.origin, now, next);
         self.deadline_changed = true;
         self.written_before_ping.take()
     }
 
-    /// Records that reading is paused while the handler runs.
+    /// Records that reading is paused.
     pub(crate) fn pause_reading(&mut self) {
         self.is_reading_paused = true;
+        self.was_reading_paused = true;
     }
 
-    /// Records that reading resumes. Returns true if the PONG became overdue meanwhile, in which
-    /// case the caller must call [`Heartbeat::restart_ping_timeout`].
-    pub(crate) fn resume_reading(&mut self) -> bool {
+    /// Records that reading resumes.
+    pub(crate) fn resume_reading(&mut self) {
         self.is_reading_paused = false;
-        self.phase == Phase::Overdue
-    }
-
-    /// Restarts the ping timeout from `now`.
-    pub(crate) fn restart_ping_timeout(&mut self, now: Instant) {
-        self.phase = Phase::AwaitingPong(now + self.ping_timeout);
-        self.deadline_changed = true;
     }
 
     /// Whether a deadline changed since the last call.
@@ -236,21 +249,34 @@ mod tests {
         let mut beat = heartbeat(start);
         assert_eq!(beat.next(start + 25 * S, true), Action::Ping);
         beat.pause_reading();
+        assert_eq!(beat.next(start + 45 * S, true), Action::Ping);
+        beat.resume_reading();
+        assert_eq!(beat.next(start + 65 * S, true), Action::Ping);
         assert_eq!(
-            beat.next(start + 45 * S, true),
-            Action::Sleep(start + 65 * S)
-        );
-        assert!(beat.resume_reading());
-        beat.restart_ping_timeout(start + 50 * S);
-        assert!(beat.take_deadline_changed() && !beat.take_deadline_changed());
-        assert_eq!(
-            beat.next(start + 50 * S, true),
-            Action::Sleep(start + 70 * S)
-        );
-        assert_eq!(
-            beat.next(start + 70 * S, true),
+            beat.next(start + 85 * S, true),
             Action::Close(CloseReason::PingTimeout)
         );
+    }
+
+    #[test]
+    fn the_pong_of_a_repeated_ping_proves_no_later_delivery() {
+        let start = Instant::now();
+        let mut beat = heartbeat(start);
+        let ping = |beat: &mut Heartbeat, second: u32| {
+            assert_eq!(beat.next(start + second * S, true), Action::Ping);
+            beat.on_ping_sent(second.into());
+        };
+        beat.pause_reading();
+        ping(&mut beat, 25);
+        ping(&mut beat, 45);
+        assert_eq!(beat.on_pong(start + 64 * S), Some(25));
+        assert!(!beat.can_move());
+        ping(&mut beat, 70);
+        assert_eq!(beat.on_pong(start + 71 * S), None);
+        assert_eq!(beat.on_pong(start + 72 * S), None);
+        ping(&mut beat, 95);
+        assert!(beat.can_move());
+        assert_eq!(beat.on_pong(start + 96 * S), Some(95));
     }
 
     #[test]

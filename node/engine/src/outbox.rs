@@ -222,11 +222,10 @@ impl Outbox {
 
     /// Queues the heartbeat's PING ahead of all messages. Returns a lower bound for the messages
     /// written before it. Wakes nothing, because the caller is the session task, which polls its
-    /// writer next.
-    pub(crate) fn push_ping(&self, ping: Arc<Frames>) -> u64 {
+    /// writer next. Returns `None` if the previous PING is still queued; only one is sent.
+    pub(crate) fn push_ping(&self, ping: Arc<Frames>) -> Option<u64> {
         let mut state = self.state.lock();
-        state.ping = Some(ping);
-        state.written
+        state.ping.replace(ping).is_none().then_some(state.written)
     }
 
     /// Queues the reply to a WebSocket ping ahead of all messages.

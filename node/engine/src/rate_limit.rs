@@ -1,7 +1,7 @@
 //! Per-session rate limits for incoming events and bytes.
 //!
 //! A session above its limit pauses reading, so backpressure slows the client and nothing is lost.
-//! A session is closed only if it stays above the limit for a long time.
+//! The session stays open, because it costs no more than a session that sends at the limit.
 
 use std::time::Duration;
 
@@ -9,8 +9,6 @@ use roomcast_base::metrics;
 use roomcast_base::rates::{Bucket, Rate};
 use roomcast_core::limits;
 use tokio::time::Instant;
-
-use super::close::CloseReason;
 
 /// Rate limits for each session. `None` means unlimited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -35,8 +33,6 @@ pub(crate) struct RateLimiter {
     limits: IntakeLimits,
     events: Bucket,
     bytes: Bucket,
-    /// When the session first exceeded a limit. Reset after both buckets have recovered.
-    above_since: Option<Instant>,
 }
 
 impl RateLimiter {
@@ -45,7 +41,6 @@ impl RateLimiter {
             limits,
             events: Bucket::default(),
             bytes: Bucket::default(),
-            above_since: None,
         }
     }
 
@@ -55,10 +50,7 @@ impl RateLimiter {
     }
 
     /// Counts a packet of `bytes` bytes and returns how long reading must pause.
-    ///
-    /// # Errors
-    /// The session has been above a limit for too long.
-    pub(crate) fn charge(&mut self, bytes: usize) -> Result<Option<Duration>, CloseReason> {
+    pub(crate) fn charge(&mut self, bytes: usize) -> Option<Duration> {
         let IntakeLimits {
             events: events_max,
             bytes: bytes_max,
@@ -71,23 +63,14 @@ impl RateLimiter {
         let for_bytes = take(&mut self.bytes, bytes_max, bytes as u64);
         let pause = for_events.max(for_bytes);
         if pause.is_zero() {
-            let calm =
-                |bucket: &Bucket, rate: Option<Rate>| rate.is_none_or(|of| bucket.is_calm(of, now));
-            if calm(&self.events, events_max) && calm(&self.bytes, bytes_max) {
-                self.above_since = None;
-            }
-            return Ok(None);
+            return None;
         }
         let limit = match for_events > for_bytes {
             true => "events_per_connection",
             false => "bytes_per_connection",
         };
         metrics::limits_reached(limit).increment(1);
-        let since = *self.above_since.get_or_insert(now);
-        if now - since > limits::ABOVE_RATE_MAX {
-            return Err(CloseReason::Overloaded);
-        }
-        Ok(Some(pause.max(limits::READ_PAUSE_MIN)))
+        Some(pause.max(limits::READ_PAUSE_MIN))
     }
 }
 
@@ -105,39 +88,18 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_above_its_rate_pauses_and_one_that_does_not_stop_is_closed() {
+    async fn a_client_above_its_rate_is_slowed_to_that_rate() {
         let mut flooding = rate_limiter(Some(10), None);
         let start = Instant::now();
-        let mut count = 0;
-        let reason = loop {
-            match flooding.charge(1) {
-                Ok(pause) => tokio::time::sleep(pause.unwrap_or_default()).await,
-                Err(reason) => break reason,
-            }
-            count += 1;
-        };
-        assert_eq!(reason, CloseReason::Overloaded);
-        let lasted = start.elapsed();
-        assert!(lasted > limits::ABOVE_RATE_MAX, "{lasted:?}");
-        let fair = 10 * (lasted + limits::RATE_BURST).as_secs();
-        assert!(count <= fair + 1 && count > fair / 2, "{count} of {fair}");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn bursts_with_rest_between_them_may_go_on_for_ever() {
-        let mut bursting = rate_limiter(Some(10), Some(1000));
-        for _ in 0..100 {
-            for _ in 0..110 {
-                let pause = bursting.charge(10).unwrap().unwrap_or_default();
-                tokio::time::sleep(pause).await;
-            }
-            tokio::time::sleep(10 * SECOND).await;
+        for _ in 0..10_000 {
+            tokio::time::sleep(flooding.charge(1).unwrap_or_default()).await;
         }
+        assert_eq!((start.elapsed() + limits::RATE_BURST).as_secs(), 1000);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_message_larger_than_any_burst_passes_and_is_waited_for() {
         let mut large = rate_limiter(None, Some(100));
-        assert_eq!(large.charge(2_000), Ok(Some(10 * SECOND)));
+        assert_eq!(large.charge(2_000), Some(10 * SECOND));
     }
 }

@@ -157,8 +157,9 @@ async fn run_heartbeat(handle: &SessionHandle, heartbeat: &Mutex<Heartbeat>) -> 
         match due {
             Action::Close(reason) => return reason,
             Action::Ping => {
-                let written = handle.outbox().push_ping(Arc::clone(&PING));
-                heartbeat.lock().on_ping_sent(written);
+                if let Some(written) = handle.outbox().push_ping(Arc::clone(&PING)) {
+                    heartbeat.lock().on_ping_sent(written);
+                }
             }
             Action::Sleep(until) => {
                 timer.as_mut().reset(until);
@@ -232,7 +233,7 @@ struct Reader<'a, S> {
 async fn read<S: PacketSource>(reader: &mut Reader<'_, S>) -> CloseReason {
     let handle = reader.handle;
     // A failed attempt to move the session may have cancelled a read pause.
-    resume_reading(handle, reader.heartbeat);
+    reader.heartbeat.lock().resume_reading();
     loop {
         let packet = tokio::select! {
             biased;
@@ -338,12 +339,12 @@ impl<S> Reader<'_, S> {
             }
         }
         if let Some(rate_limiter) = rate_limiter
-            && let Some(pause) = rate_limiter.charge(bytes)?
+            && let Some(pause) = rate_limiter.charge(bytes)
         {
             heartbeat.lock().pause_reading();
             // Boxed, because few sessions pause but all would reserve space for the timer.
             Box::pin(sleep(pause)).await;
-            resume_reading(handle, heartbeat);
+            heartbeat.lock().resume_reading();
         }
         Ok(())
     }
@@ -356,20 +357,14 @@ async fn deliver(
     message: Message,
 ) -> Result<(), CloseReason> {
     handle.counters().message_received(message.len());
-    heartbeat.lock().pause_reading();
-    let handled = handler.on_message(message).await;
-    resume_reading(handle, heartbeat);
-    handled
-}
-
-/// Resumes reading. Restarts an expired ping timeout, because the PONG may be waiting unread.
-fn resume_reading(handle: &SessionHandle, heartbeat: &Mutex<Heartbeat>) {
-    let mut heartbeat = heartbeat.lock();
-    if heartbeat.resume_reading() {
-        heartbeat.restart_ping_timeout(Instant::now());
-        drop(heartbeat);
-        handle.outbox().wake_task();
+    let mut handling = handler.on_message(message);
+    if let Poll::Ready(handled) = futures_util::poll!(&mut handling) {
+        return handled;
     }
+    heartbeat.lock().pause_reading();
+    let handled = handling.await;
+    heartbeat.lock().resume_reading();
+    handled
 }
 
 async fn handle_pong(

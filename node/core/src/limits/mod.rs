@@ -163,8 +163,8 @@ pub const RATED_KEYS_MAX: usize = 128 * 1024;
 /// The shortest pause in reading from a client that exceeds its rate. A timer per message would
 /// cost more than the messages.
 pub const READ_PAUSE_MIN: Duration = Duration::from_millis(50);
-/// How long a client may stay above its rate. After that, its connection is closed and it
-/// reconnects.
+/// Has no effect. Released programs may name it.
+#[doc(hidden)]
 pub const ABOVE_RATE_MAX: Duration = Duration::from_secs(300);
 /// Headers per request; above this, the response is 431.
 pub const HEADERS_MAX: usize = 64;

@@ -123,15 +123,15 @@ pub(crate) async fn depart(
     batch: &mut Batch,
     to: oneshot::Sender<Departure>,
 ) -> bool {
+    if session.outbox_depth().1 > limits::MOVE_OUTBOX_BYTES_MAX || !heartbeat.lock().can_move() {
+        return false;
+    }
     let departed = tokio::select! {
         biased;
         _ = session.closing() => None,
-        departed = timeout(limits::MOVE_SETTLE_DEADLINE, handler.depart()),
-            if session.outbox_depth().1 <= limits::MOVE_OUTBOX_BYTES_MAX =>
-        {
+        departed = timeout(limits::MOVE_SETTLE_DEADLINE, handler.depart()) => {
             departed.ok().flatten()
         }
-        else => None,
     };
     let Some(Departed { state, left }) = departed else {
         debug!(sid = ?session.sid(), "session cannot move to another node now");

@@ -103,7 +103,9 @@ async fn a_blocked_handler_gets_pings_and_is_not_the_clients_fault() {
         "written while the handler blocks"
     );
     // The pong stays unread far beyond the ping timeout.
-    sleep(seconds(200)).await;
+    for _ in 0..10 {
+        answer_ping(&mut rig).await;
+    }
     assert!(!rig.session.is_closed());
     rig.release.notify_one();
     assert_eq!(rig.seen.recv().await, Some(Seen::Text("block".into())));
@@ -112,14 +114,14 @@ async fn a_blocked_handler_gets_pings_and_is_not_the_clients_fault() {
     // A client that vanishes while the handler blocks is detected after the handler returns.
     rig.send_text("4block").await;
     assert_eq!(rig.frame().await.1, b"2");
-    sleep(seconds(100)).await;
+    sleep(seconds(110)).await;
     rig.release.notify_one();
     let freed = Instant::now();
     assert_eq!(rig.session.closed().await, CloseReason::PingTimeout);
     assert_eq!(
         freed.elapsed().as_secs(),
-        20 + 1,
-        "a full timeout, then the goodbye's deadline"
+        10 + 20 + 1,
+        "the next PING, a full timeout, then the goodbye's deadline"
     );
 }
 
@@ -326,4 +328,26 @@ async fn a_client_that_always_waits_for_an_answer_parts_in_the_end() {
     rig.session.request_drain();
     rig.expect_close(4001, "draining").await;
     assert_eq!(start.elapsed().as_secs(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_throttled_upload_gets_pings_in_time_and_is_never_closed() {
+    const CHUNKS: usize = 450;
+    let mut config = small();
+    config.intake.events = Some(roomcast_base::rates::Rate::per_second(1));
+    let patience = config.ping_interval + config.ping_timeout;
+    let mut rig = rig_with(config, b"").await;
+    rig.frame().await;
+    rig.session.mark_in_namespace();
+    rig.send(&super::masked(0x81, b"4x").repeat(CHUNKS)).await;
+    for _ in 0..30 {
+        let pinged = tokio::time::timeout(patience, answer_ping(&mut rig)).await;
+        pinged.expect("a PING before the client gives up");
+    }
+    let seen = std::iter::from_fn(|| rig.seen.try_recv().ok());
+    assert_eq!(
+        seen.filter(|it| matches!(it, Seen::Text(_))).count(),
+        CHUNKS
+    );
+    assert!(!rig.session.is_closed());
 }
