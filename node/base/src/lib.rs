@@ -15,6 +15,7 @@
 //! - `process`: signals, the open-file limit and resource usage.
 //! - `rates`: rate limiters.
 //! - `request`: one HTTP request on a connection of its own.
+//! - `shares`: each user's share of a common resource.
 //! - `shutdown`: cancellation and tracking of tasks.
 //! - `tls`: certificates and TLS for every port.
 //! - `traces`: OpenTelemetry traces of events.
@@ -37,6 +38,7 @@ pub mod printable;
 pub mod process;
 pub mod rates;
 pub mod request;
+pub mod shares;
 pub mod shutdown;
 pub mod tls;
 pub mod traces;

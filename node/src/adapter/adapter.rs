@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use roomcast_base::edge::TcpListener;
 use roomcast_base::late::Late;
 use roomcast_base::opaque::Opaque;
+use roomcast_base::shares::Shares;
 use roomcast_core::ids::{Entropy, GroupId, NodeId, SocketId};
 use roomcast_core::limits;
 use roomcast_engine::Engine;
@@ -111,6 +112,8 @@ pub struct AdapterParts {
     peers: Arc<PeerDispatcher>,
     /// One permit per consumer of a namespace's event stream.
     stream_slots: Arc<Semaphore>,
+    /// Each user's calls to backends and webhooks.
+    pub(crate) call_shares: Arc<Shares>,
     settings: Late<Arc<SettingsTracker>>,
     leaders: LeaderBalancer,
     pub(super) pinned: PinnedStates,
@@ -214,6 +217,7 @@ impl Adapter {
             requests,
             server_events,
             peers: Arc::clone(&peers),
+            call_shares: Shares::new("calls_per_user", limits::CALLS_PER_USER_MAX),
             stream_slots: Arc::new(Semaphore::new(limits::FOLLOWERS_MAX)),
             settings: Late::new(),
             leaders: LeaderBalancer::default(),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use parking_lot::RwLock;
 use roomcast_base::opaque::Opaque;
+use roomcast_base::shares::Shares;
 use roomcast_core::ids::{Entropy, GroupId, NodeId, Position, SocketId};
 use roomcast_core::limits;
 use roomcast_proto::command::{Settings, op::Kind};
@@ -56,6 +57,8 @@ pub struct GroupParts {
     refuses_events: RwLock<Option<String>>,
     progress: Arc<Progress>,
     submissions: Arc<Submissions>,
+    /// Each user's operations that have no outcome yet.
+    pub(crate) operation_shares: Arc<Shares>,
     inbox: mpsc::Sender<FanoutRequest>,
 }
 
@@ -158,6 +161,10 @@ impl Group {
                 refuses_events: RwLock::default(),
                 progress,
                 submissions,
+                operation_shares: Shares::new(
+                    "operations_per_user",
+                    limits::OPERATIONS_PER_USER_MAX,
+                ),
                 inbox,
             }),
         })

@@ -239,10 +239,12 @@ impl LockedSocket<'_> {
             if registered.leaves_acknowledgement(socket, event) {
                 socket.take_acknowledgement(event, ack);
             } else if registered.wants(&event.name) && binding.backend.channels.is_some() {
+                let _permit = socket.call_permit().await;
                 if !Box::pin(self.forward_event(binding, socket, event, ack.as_ref())).await {
                     continue;
                 }
             } else if registered.wants(&event.name) {
+                let _permit = socket.call_permit().await;
                 // Boxed, so that it does not enlarge the futures of the built-in handler's events.
                 match Box::pin(self.send_event(&binding, socket, event, ack.is_some())).await {
                     Ok((Some(done::Outcome::Later(_)), deferred)) => {

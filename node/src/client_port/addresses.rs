@@ -80,19 +80,21 @@ impl Addresses {
         })
     }
 
-    /// Returns the key under which an address is counted, or `None` if it is exempt. IPv6 addresses
-    /// are counted by their /64 prefix, because one household or server controls all of it.
+    /// Returns the key under which an address is counted, or `None` if it is exempt.
     fn limit_key(&self, address: IpAddr) -> Option<IpAddr> {
         let address = address.to_canonical();
         if !self.counts_private && !is_public(address) {
             return None;
         }
-        Some(match address {
-            IpAddr::V4(_) => address,
-            IpAddr::V6(address) => {
-                Ipv6Addr::from_bits(address.to_bits() & (u128::MAX << 64)).into()
-            }
-        })
+        Some(network_of(address))
+    }
+}
+
+/// Reduces an IPv6 address to its /64 prefix, because one household or server controls all of it.
+pub(crate) fn network_of(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & (u128::MAX << 64)).into(),
+        address @ IpAddr::V4(_) => address,
     }
 }
 

@@ -47,7 +47,7 @@ mod bundle;
 mod tests;
 
 pub use addresses::Addresses;
-pub(crate) use addresses::is_public;
+pub(crate) use addresses::{is_public, network_of};
 pub use bundle::{BundleError, ClientBundle};
 pub use compression::Compression;
 pub use cors::Cors;

@@ -3,16 +3,20 @@
 //! Resuming clients have undelivered events, and their users were active a moment ago.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use roomcast_base::metrics;
+use roomcast_base::shares::Shares;
 use roomcast_core::limits;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
 /// Counts the connects on this node that are waiting for the log.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct ConnectQueue {
+    /// Each user's connects. A connect takes its share before it enters the queue.
+    pub(super) shares: Arc<Shares>,
     all: AtomicUsize,
     /// The connects that resume a session.
     resuming: AtomicUsize,
@@ -27,6 +31,17 @@ pub(super) struct ConnectGuard<'a>(&'a ConnectQueue);
 /// Counts one resume until it is dropped.
 #[derive(Debug)]
 pub(super) struct ResumeGuard<'a>(&'a ConnectQueue);
+
+impl Default for ConnectQueue {
+    fn default() -> Self {
+        Self {
+            shares: Shares::new("connects_per_user", limits::CONNECTS_PER_USER_MAX),
+            all: AtomicUsize::new(0),
+            resuming: AtomicUsize::new(0),
+            few_resumes: Notify::new(),
+        }
+    }
+}
 
 impl ConnectQueue {
     pub(super) fn begin(&self) -> ConnectGuard<'_> {

@@ -28,6 +28,7 @@
 //! - `connect`: authenticates, admits and attaches a socket.
 //! - `connect_queue`: lets resuming clients go before new ones.
 //! - `slot`: passes one socket's events to its handler, in order.
+//! - `user`: a socket's user, and that user's shares of the node's queues.
 //! - `event_context`: attributes errors to the event being handled.
 //! - `catch_panic`: contains panics in handlers.
 //! - `cursor`: the built-in `ack` event.
@@ -64,6 +65,7 @@ mod event_context;
 mod moving;
 mod slot;
 mod token_renewal;
+mod user;
 
 #[cfg(test)]
 pub(crate) mod testing;

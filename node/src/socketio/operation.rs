@@ -8,6 +8,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use roomcast_base::traces::{self, Attribute};
 use roomcast_core::ids::Position;
+use roomcast_core::limits;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::offset::Offset;
 use tokio::sync::oneshot;
@@ -169,8 +170,14 @@ impl Operation {
         if let Some(socket) = &socket {
             socket.operation_issued();
         }
+        let user = socket.as_ref().and_then(|socket| socket.user.get());
+        let charge = user.map(|user| {
+            let units = 1 + kind.encoded_len() / limits::OPERATION_UNIT_BYTES;
+            self.group.operation_shares.charge(*user, units)
+        });
         let traced = Traced::begin(&kind);
         let call = Completion::Call(Box::new(move |outcome| {
+            drop(charge);
             let result = result_of(outcome);
             then(result);
             if let (Some(traced), Ok((offset, is_repeated))) = (traced, result) {

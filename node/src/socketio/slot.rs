@@ -172,28 +172,36 @@ impl Slot {
         self.drain(socket).await;
     }
 
-    /// Handles or queues an event. Waits while the queue is full, which stops reading from the
-    /// client.
+    /// Handles or queues an event. Waits while the queue or the user's share of operations is full,
+    /// which stops reading from the client.
     pub(crate) async fn dispatch(self: &Arc<Self>, incoming: Incoming) {
         let bytes = incoming.bytes();
         let socket = loop {
             let space = self.space.notified();
-            {
+            let backlogged = {
                 let mut inner = self.inner.lock();
                 if inner.failed || inner.ended.is_some() {
                     return;
                 }
                 if let (false, Some(socket)) = (inner.busy, inner.socket.clone()) {
-                    inner.busy = true;
-                    break socket;
-                }
-                if inner.has_space(bytes) {
+                    if !socket.has_operations_backlog() {
+                        inner.busy = true;
+                        break socket;
+                    }
+                    // Not queued, because the client's disconnect would overtake a queued event.
+                    Some(socket)
+                } else if inner.has_space(bytes) {
                     inner.queue.push_back(incoming);
                     inner.queued_bytes += bytes;
                     return;
+                } else {
+                    None
                 }
+            };
+            match backlogged {
+                Some(socket) => Box::pin(socket.wait_for_operations()).await,
+                None => space.await,
             }
-            space.await;
         };
         let handler = Arc::clone(&self.handler);
         let running = socket.clone();
@@ -259,7 +267,12 @@ impl Slot {
             let next = self.inner.lock().pop();
             self.space.notify_one();
             match next {
-                Some(incoming) => handle(&self.handler, &socket, incoming).await,
+                Some(incoming) => {
+                    if socket.has_operations_backlog() {
+                        Box::pin(socket.wait_for_operations()).await;
+                    }
+                    handle(&self.handler, &socket, incoming).await;
+                }
                 None if self.finish() => {}
                 None => return,
             }

@@ -11,12 +11,14 @@ mod damage;
 mod insight;
 mod members;
 mod restarts;
+mod users;
 pub use backup::*;
 pub use batches::*;
 pub use damage::*;
 pub use insight::*;
 pub use members::*;
 pub use restarts::*;
+pub use users::*;
 
 /// Bytes of frames queued for one client (1 MiB). At the limit a push fails and the caller decides:
 /// a live socket starts catching up, and a volatile frame is dropped. An empty outbox accepts a
@@ -347,7 +349,7 @@ pub const FOLLOW_ROOMS_MAX: usize = 100;
 pub const FOLLOW_PAGE_MAX: usize = 256;
 /// Rooms whose presence this node tracks for clients. Above this, `presence` fails with
 /// `overloaded`. Each room is checked once per [`PRESENCE_INTERVAL`].
-pub const PRESENCE_ROOMS_MAX: usize = 1024;
+pub const PRESENCE_ROOMS_MAX: usize = 4096;
 /// Rooms whose presence one socket may watch. Above this, `presence` fails with `overloaded`.
 pub const PRESENCE_ROOMS_PER_SOCKET_MAX: usize = 32;
 /// Requests waiting for a room's next diff. Above this, `presence` fails with `overloaded`.

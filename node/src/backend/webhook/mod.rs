@@ -27,6 +27,7 @@ use message::{ConnectResponse, EventResponse, HandshakeInfo, Message, Reject, So
 use response::ResponseBody;
 use roomcast_base::logging::LogThrottle;
 use roomcast_base::metrics;
+use roomcast_base::shares::Shares;
 use roomcast_core::limits;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
@@ -62,6 +63,7 @@ pub(crate) fn open_signed(
         return Ok(namespaces);
     }
     let client = Arc::new(Client::new(config, secrets)?);
+    let notice_shares = Shares::new("notices_per_user", limits::WEBHOOK_NOTICES_PER_USER_MAX);
     let notices = Arc::new(AtomicUsize::new(0));
     for Hook {
         namespaces: pattern,
@@ -73,6 +75,7 @@ pub(crate) fn open_signed(
             url,
             deadline: config.deadline,
             notices: Arc::clone(&notices),
+            notice_shares: Arc::clone(&notice_shares),
         };
         let serves = move |name: &str| pattern.fit(name).is_some();
         namespaces = namespaces.open_matching(serves, handler);
@@ -88,6 +91,8 @@ struct Webhook {
     deadline: Duration,
     /// The number of undelivered disconnect notifications on this node.
     notices: Arc<AtomicUsize>,
+    /// Each user's part of these notifications.
+    notice_shares: Arc<Shares>,
 }
 
 impl Webhook {
@@ -151,6 +156,7 @@ impl Handler for Webhook {
     /// Closes the connection if the application does not respond. The client then reconnects
     /// automatically and recovers its session.
     async fn on_connect(&self, socket: &Socket) {
+        let _permit = socket.call_permit().await;
         let message = Message::Connected {
             namespace: socket.namespace(),
             socket: SocketInfo::of(socket),
@@ -189,6 +195,7 @@ impl Handler for Webhook {
         if socket.acknowledges(&event) {
             return socket.take_acknowledgement(&event, ack);
         }
+        let _permit = socket.call_permit().await;
         let message = message::event(socket, &event, ack.is_some());
         let outcome = match self.call(&message).await {
             Ok(event_response) => operations::run_and_ack(socket, event_response).await,
@@ -208,6 +215,9 @@ impl Handler for Webhook {
         if socket.continues_elsewhere(reason).await {
             return;
         }
+        let Some(_share) = self.notice_shares.try_take(socket.user()) else {
+            return metrics::webhooks("disconnect", "dropped").increment(1);
+        };
         if self.notices.fetch_add(1, Ordering::Relaxed) < limits::WEBHOOK_NOTICES_MAX {
             let message = Message::Disconnect {
                 namespace: socket.namespace(),

@@ -2,6 +2,7 @@
 //! diffs.
 //!
 //! - `room`: the members and subscribers of one room.
+//! - `quota`: the limits on subscriptions.
 //! - `diff`: the net change between two log positions.
 //!
 //! `docs/guides/presence.md` describes the protocol. Diffs are not logged, so a client that does
@@ -14,16 +15,19 @@
 mod room;
 
 mod diff;
+mod quota;
 
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use quota::Quota;
 use room::{Audience, Request, Room, Start, Subscribe};
 use roomcast_base::metrics;
+use roomcast_base::shares::{Charge, Shares};
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 use serde::Deserialize;
@@ -31,7 +35,7 @@ use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::time::{MissedTickBehavior, sleep, timeout};
 
-use super::authorizer::{Authorizer, ConnectionId};
+use super::authorizer::Authorizer;
 use super::reply::{Refusal, reply};
 use super::request::{argument, parse_offset, room_name};
 use crate::socketio::{Ack, Event, Io, OperationError, Socket};
@@ -47,12 +51,27 @@ pub struct Presence {
     authorizer: Option<Authorizer>,
 }
 
-#[derive(Debug, Default)]
+/// A request, with its part of the user's share of requests.
+type Queued = (Request, Charge);
+
+#[derive(Debug)]
 struct Subscriptions {
     /// The request channel of each room's task.
-    rooms: BTreeMap<Key, mpsc::Sender<Request>>,
-    /// The rooms that each connection subscribes to.
-    sockets: BTreeMap<ConnectionId, BTreeSet<String>>,
+    rooms: BTreeMap<Key, mpsc::Sender<Queued>>,
+    quota: Quota,
+    /// Each user's requests in these channels.
+    requests: Arc<Shares>,
+}
+
+impl Default for Subscriptions {
+    fn default() -> Self {
+        let max = limits::PRESENCE_REQUESTS_PER_USER_MAX;
+        Self {
+            rooms: BTreeMap::new(),
+            quota: Quota::default(),
+            requests: Shares::new("presence_requests_per_user", max),
+        }
+    }
 }
 
 #[derive(Deserialize, Default)]
@@ -127,32 +146,25 @@ impl Presence {
         let socket = &subscribe.socket.clone();
         let key = (socket.namespace().to_owned(), room.to_owned());
         let mut subscriptions = self.subscriptions.lock();
-        let rooms = subscriptions.sockets.get(&socket.connection_id());
-        let is_new = rooms.is_none_or(|rooms| !rooms.contains(room));
-        let are_many = is_new
-            && rooms.is_some_and(|rooms| rooms.len() >= limits::PRESENCE_ROOMS_PER_SOCKET_MAX);
-        let too_many = !subscriptions.rooms.contains_key(&key)
-            && subscriptions.rooms.len() >= limits::PRESENCE_ROOMS_MAX;
-        let request = Request::Subscribe(subscribe);
-        if are_many || too_many {
-            return Room::reject(request, OperationError::Overloaded);
+        let rooms = &subscriptions.rooms;
+        let tracked = (!rooms.contains_key(&key)).then_some(rooms.len());
+        if let Err(refusal) = subscriptions.quota.check(socket, &key, tracked) {
+            return reply(Some(subscribe.ack), Err(refusal));
         }
+        let request = Request::Subscribe(subscribe);
+        let Some(charge) = subscriptions.requests.try_take(socket.user()) else {
+            return Room::reject(request, OperationError::Overloaded);
+        };
         let sender = subscriptions.rooms.entry(key.clone()).or_insert_with(|| {
             metrics::presence_rooms().increment(1.0);
             self.spawn(key.clone(), socket.io())
         });
-        match sender.try_send(request) {
-            Ok(()) => {
-                let rooms = subscriptions
-                    .sockets
-                    .entry(socket.connection_id())
-                    .or_default();
-                rooms.insert(room.to_owned());
-            }
-            Err(TrySendError::Full(request)) => {
+        match sender.try_send((request, charge)) {
+            Ok(()) => subscriptions.quota.add(socket, key),
+            Err(TrySendError::Full((request, _))) => {
                 Room::reject(request, OperationError::Overloaded);
             }
-            Err(TrySendError::Closed(request)) => {
+            Err(TrySendError::Closed((request, _))) => {
                 // The room's task has panicked. The next request starts a new task.
                 subscriptions.close(&key);
                 Room::reject(request, OperationError::Unavailable);
@@ -161,7 +173,7 @@ impl Presence {
     }
 
     /// Starts a room's task.
-    fn spawn(&self, key: Key, io: Io) -> mpsc::Sender<Request> {
+    fn spawn(&self, key: Key, io: Io) -> mpsc::Sender<Queued> {
         let (sender, requests) = mpsc::channel(limits::PRESENCE_REQUESTS_MAX);
         let presence = self.clone();
         tokio::spawn(async move { presence.serve(key, io, requests).await });
@@ -169,7 +181,7 @@ impl Presence {
     }
 
     /// Runs a room's task. Requests are handled between two diffs.
-    async fn serve(&self, key: Key, io: Io, mut requests: mpsc::Receiver<Request>) {
+    async fn serve(&self, key: Key, io: Io, mut requests: mpsc::Receiver<Queued>) {
         let mut room = Room::open(io, key.1.clone(), self.authorizer.clone());
         let mut ticks = tokio::time::interval(limits::PRESENCE_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -177,15 +189,17 @@ impl Presence {
             ticks.tick().await;
             // Take the requests before reading the state, so that a response includes everything
             // that its client has already seen.
-            let pending: Vec<Request> = std::iter::from_fn(|| requests.try_recv().ok()).collect();
+            let pending: Vec<Queued> = std::iter::from_fn(|| requests.try_recv().ok()).collect();
             room.catch_up();
-            pending.into_iter().for_each(|request| room.take(request));
+            pending
+                .into_iter()
+                .for_each(|(request, _)| room.take(request));
             let ended = room.ended();
             if !ended.is_empty() {
                 let mut subscriptions = self.subscriptions.lock();
                 ended
                     .iter()
-                    .for_each(|connection_id| subscriptions.leave(connection_id, &key.1));
+                    .for_each(|connection_id| subscriptions.quota.remove(connection_id, &key));
             }
             if room.is_idle() {
                 let mut subscriptions = self.subscriptions.lock();
@@ -202,33 +216,27 @@ impl Presence {
         let connection_id = socket.connection_id();
         let mut subscriptions = self.subscriptions.lock();
         let request = Request::End { connection_id, ack };
+        let Some(charge) = subscriptions.requests.try_take(socket.user()) else {
+            return Room::reject(request, OperationError::Overloaded);
+        };
+        let request = (request, charge);
         let unsent = match subscriptions.rooms.get(&key) {
             Some(sender) => sender.try_send(request).err(),
             None => Some(TrySendError::Closed(request)),
         };
         match unsent {
-            Some(TrySendError::Full(request)) => {
+            Some(TrySendError::Full((request, _))) => {
                 return Room::reject(request, OperationError::Overloaded);
             }
             // The room has no subscribers.
-            Some(TrySendError::Closed(request)) => request.ended(),
+            Some(TrySendError::Closed((request, _))) => request.ended(),
             None => {}
         }
-        subscriptions.leave(&connection_id, room);
+        subscriptions.quota.remove(&connection_id, &key);
     }
 }
 
 impl Subscriptions {
-    /// Records that a connection no longer subscribes to a room.
-    fn leave(&mut self, connection_id: &ConnectionId, room: &str) {
-        if let Some(rooms) = self.sockets.get_mut(connection_id) {
-            rooms.remove(room);
-            if rooms.is_empty() {
-                self.sockets.remove(connection_id);
-            }
-        }
-    }
-
     fn close(&mut self, key: &Key) {
         self.rooms.remove(key);
         metrics::presence_rooms().decrement(1.0);
@@ -269,6 +277,6 @@ impl Presence {
     /// Whether there are no subscriptions.
     pub(super) fn is_empty(&self) -> bool {
         let subscriptions = self.subscriptions.lock();
-        subscriptions.rooms.is_empty() && subscriptions.sockets.is_empty()
+        subscriptions.rooms.is_empty() && subscriptions.quota.is_empty()
     }
 }

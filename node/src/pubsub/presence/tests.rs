@@ -312,3 +312,30 @@ async fn who_is_told_as_a_member_is_told_that_it_left_and_nothing_more() {
     assert_eq!(refused["error"]["code"], "forbidden", "{refused}");
     node.end().await;
 }
+
+#[tokio::test]
+async fn one_user_cannot_take_the_rooms_of_others() {
+    const PER_TAB: usize = limits::PRESENCE_ROOMS_PER_SOCKET_MAX;
+    let handler = Pubsub::default();
+    let node = Node::start(Namespaces::closed().open("/", handler.clone())).await;
+    let mut tabs = Vec::new();
+    for tab in 0..limits::PRESENCE_ROOMS_PER_USER_MAX / PER_TAB {
+        let mut wire = client(&node, "eve", None).await;
+        for room in 0..PER_TAB {
+            let response = wire.ask(&format!(r#"["presence","{tab}-{room}"]"#)).await;
+            assert_eq!(response["ok"], true, "{response}");
+        }
+        tabs.push(wire);
+    }
+    let mut eve = client(&node, "eve", None).await;
+    let rejected = eve.ask(r#"["presence","r"]"#).await;
+    assert!(text(&rejected["error"]["message"]).contains("per user"));
+    assert_eq!(eve.ask(r#"["presence","0-0"]"#).await["ok"], true);
+    Kept::ask(&mut client(&node, "ada", None).await).await;
+    tabs[0].ask(r#"["presence","0-1",{"end":true}]"#).await;
+    Kept::ask(&mut eve).await;
+    drop((tabs, eve));
+    node.until("free rooms", |_| handler.presence.is_empty())
+        .await;
+    node.end().await;
+}

@@ -1,10 +1,11 @@
 //! A socket that this node owns, and the methods through which the fan-out delivers to it.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use roomcast_base::metrics;
+use roomcast_base::shares::User;
 use roomcast_core::ids::{Incarnation, Pid, Position, SocketId};
 use roomcast_engine::{Frames, PushError, SessionHandle};
 use roomcast_proto::socketio::Parser;
@@ -28,6 +29,8 @@ pub struct LocalSocket {
     pub namespace: Arc<str>,
     /// The authenticated identity, if any.
     pub identity: Option<Arc<str>>,
+    /// The user that is charged for its operations. It is set before its first event.
+    pub(crate) user: OnceLock<User>,
     /// Whether its events carry offsets and its session outlives its transport.
     pub recoverable: bool,
     /// The packet encoding that the client uses.
@@ -94,6 +97,7 @@ impl LocalSocket {
             pid: info.pid,
             namespace: info.namespace,
             identity: info.identity,
+            user: OnceLock::new(),
             recoverable: info.recoverable,
             parser: info.parser,
             generation: info.generation,

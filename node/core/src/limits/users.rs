@@ -1,0 +1,20 @@
+//! One user's share of the limits that all clients of a node have in common.
+//!
+//! `roomcast_limits_reached_total` counts how often each share is reached.
+
+/// Operations of one user that wait for a group's log. Above this, the user's next event waits.
+pub const OPERATIONS_PER_USER_MAX: usize = super::SUBMISSIONS_MAX / 4;
+/// An operation counts once more for each multiple of this size, so bytes are shared too.
+pub const OPERATION_UNIT_BYTES: usize = super::SUBMISSION_BYTES_MAX / super::SUBMISSIONS_MAX;
+/// Connects of one user that wait for the log. Further ones wait outside the node's queue.
+pub const CONNECTS_PER_USER_MAX: usize = super::CONNECTING_MAX / 16;
+/// Events of one user that backends and webhooks handle at once. Further ones wait.
+pub const CALLS_PER_USER_MAX: usize = super::WEBHOOKS_RUNNING_MAX / 4;
+/// Undelivered disconnect webhooks of one user. Further ones are dropped and counted.
+pub const WEBHOOK_NOTICES_PER_USER_MAX: usize = super::WEBHOOK_NOTICES_MAX / 4;
+/// Different rooms whose presence one user watches. Above this, `presence` fails with `overloaded`.
+pub const PRESENCE_ROOMS_PER_USER_MAX: usize = super::PRESENCE_ROOMS_MAX / 16;
+/// Tracked rooms from which a guest cannot add another, because a guest can pose as many users.
+pub const PRESENCE_ROOMS_OF_GUESTS_MAX: usize = super::PRESENCE_ROOMS_MAX / 2;
+/// Unanswered `presence` requests of one user. Further ones fail with `overloaded`.
+pub const PRESENCE_REQUESTS_PER_USER_MAX: usize = super::PRESENCE_REQUESTS_MAX / 4;
