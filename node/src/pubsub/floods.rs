@@ -47,6 +47,7 @@ impl Floods {
         match event.name.as_str() {
             "publish" => self.rate(socket).or_else(|| self.rooms(socket, event)),
             "join" => self.rooms(socket, event),
+            "status" => self.rate(socket),
             _ => None,
         }
     }

@@ -3,15 +3,14 @@
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 use roomcast_proto::socketio::plain;
-use roomcast_state::Member;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::reply::Refusal;
 use super::request::{argument, room_name};
-use crate::socketio::{Event, OperationError, Socket};
+use crate::socketio::{Event, OperationError, RosterMember, Socket};
 
-/// The approximate size of a member in a response, without its identity and data.
+/// The approximate size of a member in a response, without its identity, data and status.
 const MEMBER_BYTES: usize = 128;
 
 #[derive(Deserialize, Default)]
@@ -39,11 +38,13 @@ pub(crate) fn respond(socket: &Socket, event: &Event) -> Result<String, Refusal>
         let message = format!("limit must be at most {}", limits::MEMBERS_PAGE_MAX);
         return Err(Refusal::invalid(message));
     }
-    let (page, offset) = socket.members(&room, after, limit, options.away);
-    if !socket.io().is_available() {
+    let io = socket.io();
+    let roster = io.roster(&room);
+    let (page, offset) = (roster.page(after, limit, options.away), roster.offset());
+    if !io.is_available() {
         return Err(OperationError::Unavailable.into());
     }
-    let (members, cut) = fit_page(page.members.iter(), limit);
+    let (members, cut) = fit_page(roster.with_status(page.members).iter(), limit);
     let next = cut.or(page.next);
     let response = json!([{
         "ok": true,
@@ -58,7 +59,7 @@ pub(crate) fn respond(socket: &Socket, event: &Event) -> Result<String, Refusal>
 /// Returns the members that fit one response. If some are left over, also returns the ID of the
 /// last one included.
 pub(super) fn fit_page<'a>(
-    all: impl Iterator<Item = &'a Member>,
+    all: impl Iterator<Item = &'a RosterMember>,
     limit: usize,
 ) -> (Vec<Value>, Option<SocketId>) {
     let mut members = Vec::new();
@@ -75,12 +76,13 @@ pub(super) fn fit_page<'a>(
 }
 
 /// Returns the approximate size of a member in a response.
-pub(super) fn member_bytes(member: &Member) -> usize {
-    MEMBER_BYTES + member.identity.as_deref().map_or(0, str::len) + member.data.len()
+pub(super) fn member_bytes(member: &RosterMember) -> usize {
+    let status = member.status.as_deref().map_or(0, <[u8]>::len);
+    MEMBER_BYTES + status + member.identity.as_deref().map_or(0, str::len) + member.data.len()
 }
 
 /// Formats a member for a list.
-pub(super) fn member_json(member: &Member) -> Value {
+pub(super) fn member_json(member: &RosterMember) -> Value {
     let mut object = Map::new();
     object.insert("id".into(), member.id.to_string().into());
     let state = if member.connected {
@@ -92,10 +94,18 @@ pub(super) fn member_json(member: &Member) -> Value {
     object.insert("since".into(), member.since_ms.into());
     object.insert("identity".into(), json!(member.identity.as_deref()));
     object.insert("data".into(), data_json(member));
+    if member.status.is_some() {
+        object.insert("status".into(), status_json(member));
+    }
     Value::Object(object)
 }
 
 /// Returns a member's data, or `null` if it has none.
-pub(super) fn data_json(member: &Member) -> Value {
+pub(super) fn data_json(member: &RosterMember) -> Value {
     plain::read(&member.data).unwrap_or(Value::Null)
+}
+
+/// Returns a member's status, or `null` if it has none.
+pub(super) fn status_json(member: &RosterMember) -> Value {
+    plain::read(member.status.as_deref().unwrap_or_default()).unwrap_or(Value::Null)
 }

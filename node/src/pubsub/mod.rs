@@ -9,6 +9,7 @@
 //! - `members`: the `members` event.
 //! - `history`: the `history` event.
 //! - `presence`: the `presence` event.
+//! - `status`: the `status` event.
 //!
 //! [`Pubsub`] implements the same [`Handler`] trait as any application. "Claims" are the contents
 //! of a verified JWT. A "declared identity" is what a client states about itself in
@@ -28,6 +29,7 @@ mod members;
 mod history;
 
 mod presence;
+mod status;
 
 #[cfg(test)]
 mod tests;
@@ -199,6 +201,7 @@ impl Handler for Pubsub {
                 });
                 with(publish, ack, |publish, ack| send(socket, publish, ack));
             }
+            "status" => with(status::operation(socket, &event), ack, in_order),
             "ack" => socket.take_acknowledgement(&event, ack),
             "members" => {
                 let members = may(Right::Members);

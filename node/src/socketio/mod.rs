@@ -102,6 +102,7 @@ pub use operation::{Operation, OperationError};
 pub use query::{HistoryFrom, HistoryPage, RemoteSocket};
 pub(crate) use refusal::error_ack;
 pub use refusal::{Code, Refusal};
+pub(crate) use roster::RosterMember;
 pub(crate) use slot::Incoming;
 pub(crate) use socket::WeakSocket;
 pub use socket::{Question, Socket};

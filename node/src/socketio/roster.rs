@@ -2,20 +2,24 @@
 //! sockets.
 
 use std::collections::BTreeSet;
+use std::ops::Deref;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use roomcast_core::ids::{Position, SocketId};
+use roomcast_proto::command::{SetStatus, op::Kind};
 use roomcast_proto::offset::Offset;
 use roomcast_state::{
-    Event, FollowItem, FollowPage, FollowQuery, GroupState, Member, MembersQuery, Session,
+    Event, FollowItem, FollowPage, FollowQuery, GroupState, LEVEL_OF_UNTRUSTED_USERS, Member,
+    MembersPage, MembersQuery, Session,
 };
 use serde::Serialize;
 
 use super::arguments;
 use super::io::Io;
-use super::operation::OperationError;
+use super::operation::{Operation, OperationError};
 use super::socket::Socket;
-use crate::adapter::{Stamped, offset};
+use crate::adapter::{Stamped, offset, socket_ref};
 
 /// A room's members at one log position, including disconnected ones.
 #[derive(Debug)]
@@ -24,6 +28,32 @@ pub(crate) struct Roster<'a> {
     epoch: u64,
     namespace: &'a str,
     room: &'a str,
+}
+
+/// A member with the status that its client has set. [`Member`] is released and cannot gain fields.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct RosterMember {
+    pub(crate) member: Member,
+    pub(crate) status: Option<Arc<[u8]>>,
+}
+
+impl Deref for RosterMember {
+    type Target = Member;
+
+    fn deref(&self) -> &Member {
+        &self.member
+    }
+}
+
+impl Socket {
+    /// Replaces the socket's status with JSON text, or removes it if the text is empty. Returns
+    /// `None` if a node of the cluster does not know the operation.
+    pub(crate) fn set_status(&self, status: Bytes) -> Option<Operation> {
+        let level = self.group.with_state(GroupState::feature_level);
+        let socket = Some(socket_ref(&self.local));
+        let kind = Kind::SetStatus(SetStatus { socket, status });
+        (level >= LEVEL_OF_UNTRUSTED_USERS).then(|| self.operation(kind))
+    }
 }
 
 impl Io {
@@ -106,23 +136,41 @@ impl Roster<'_> {
     }
 
     /// Returns all members in order of ID.
-    pub(crate) fn members(&self) -> Vec<Member> {
+    pub(crate) fn members(&self) -> Vec<RosterMember> {
+        self.with_status(self.page(None, usize::MAX, true).members)
+    }
+
+    /// Adds the status to each member of a page.
+    pub(crate) fn with_status(&self, members: Vec<Member>) -> Vec<RosterMember> {
+        let add = |member: Member| {
+            let session = self.view.session_by_id(&member.id);
+            let status = session.and_then(|session| session.status.clone());
+            RosterMember { member, status }
+        };
+        members.into_iter().map(add).collect()
+    }
+
+    /// Returns up to `limit` members after the ID `after`.
+    pub(crate) fn page(&self, after: Option<SocketId>, limit: usize, away: bool) -> MembersPage {
         let query = MembersQuery {
             namespace: self.namespace,
             room: Some(self.room),
-            after: None,
-            limit: usize::MAX,
-            include_away: true,
+            after,
+            limit,
+            include_away: away,
         };
-        self.view.members(&query).members
+        self.view.members(&query)
     }
 
     /// Returns one member.
-    pub(crate) fn member(&self, id: &SocketId) -> Option<Member> {
+    pub(crate) fn member(&self, id: &SocketId) -> Option<RosterMember> {
         let is_member =
             |session: &&Session| *session.namespace == *self.namespace && session.is_in(self.room);
         let session = self.view.session_by_id(id).filter(is_member)?;
-        Some(session.as_member())
+        Some(RosterMember {
+            member: session.as_member(),
+            status: session.status.clone(),
+        })
     }
 }
 

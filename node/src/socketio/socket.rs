@@ -427,7 +427,7 @@ impl Socket {
         self.local.session.close(CloseReason::Overloaded);
     }
 
-    fn operation(&self, kind: Kind) -> Operation {
+    pub(super) fn operation(&self, kind: Kind) -> Operation {
         Operation::new(Arc::clone(&self.group), Some(Arc::clone(&self.local)), kind)
     }
 

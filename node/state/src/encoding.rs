@@ -9,6 +9,7 @@ use roomcast_core::ids::{Pid, SocketId};
 
 use crate::codec::{Reader, Writer};
 use crate::effect::{OpResult, Refusal, ResumeRefusal, Verdict};
+use crate::group::FORMAT_OF_UNTRUSTED_USERS;
 use crate::group::{GroupIdentity, SnapshotError};
 use crate::idempotency::{KeyName, KeyRecord, KeyScope};
 use crate::namespace::EventMeta;
@@ -405,6 +406,7 @@ pub(super) fn write_session(
         namespace: _,
         identity,
         data,
+        status,
         recoverable,
         connected_at,
         generation,
@@ -424,6 +426,9 @@ pub(super) fn write_session(
     out.option(pid.as_ref(), |out, pid| out.raw(&pid.0));
     out.option(identity.as_ref(), |out, identity| out.text(identity));
     out.bytes(data);
+    if version >= FORMAT_OF_UNTRUSTED_USERS {
+        out.option(status.as_deref(), Writer::bytes);
+    }
     out.flag(*recoverable);
     out.position(*connected_at);
     out.int(*generation);
@@ -508,6 +513,10 @@ pub(super) fn read_session(
         namespace: Arc::clone(namespace),
         identity: from.option(Reader::text)?,
         data: Bytes::copy_from_slice(from.bytes()?),
+        status: match version {
+            ..FORMAT_OF_UNTRUSTED_USERS => None,
+            _ => from.option(|from| from.bytes().map(Arc::from))?,
+        },
         recoverable: from.flag()?,
         connected_at: from.position()?,
         generation: from.counter()?,

@@ -81,7 +81,7 @@ pub enum LifecycleKind {
     },
     /// The session has ended because its resume window ran out.
     Expired,
-    /// The session's data changed.
+    /// The session's data or status changed.
     Updated,
 }
 

@@ -32,6 +32,8 @@ pub struct Session {
     pub identity: Option<Arc<str>>,
     /// The JSON shown in member lists, or empty.
     pub data: Bytes,
+    /// The unverified JSON that the client has set for member lists.
+    pub status: Option<Arc<[u8]>>,
     /// If false, the session ends with its transport.
     pub recoverable: bool,
     /// The position of its connect. It receives no event at or before this position.

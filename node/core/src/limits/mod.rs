@@ -327,6 +327,11 @@ pub const REVOCATION_KEPT_MAX: Duration = Duration::from_secs(366 * 24 * 60 * 60
 pub const SUBSCRIBER_NAME_BYTES_MAX: usize = 256;
 /// Bytes of the JSON data that member lists show for a socket.
 pub const MEMBER_DATA_BYTES_MAX: usize = 4096;
+/// Bytes of a client's JSON status. A larger one fails with `too_large`. Part of the replicated
+/// format.
+pub const STATUS_BYTES_MAX: usize = 1024;
+/// Nesting depth of a status, which every client must be able to parse. A deeper one is `invalid`.
+pub const STATUS_DEPTH_MAX: usize = 8;
 /// Members per page.
 pub const MEMBERS_PAGE_MAX: usize = 1000;
 /// Bytes per page of a response, beyond its first item. A page that did not fit in the outbox along

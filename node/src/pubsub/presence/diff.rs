@@ -3,10 +3,10 @@
 //! A socket that both joined and left in between is not reported.
 
 use roomcast_core::limits;
-use roomcast_state::Member;
 use serde_json::{Map, Value, json};
 
-use crate::pubsub::members::{data_json, member_bytes, member_json};
+use crate::pubsub::members::{data_json, member_bytes, member_json, status_json};
+use crate::socketio::RosterMember;
 
 /// The net change of a room's membership. Its size is bounded, however much changed.
 #[derive(Debug, Default, PartialEq)]
@@ -24,7 +24,7 @@ pub(super) struct Diff {
 
 impl Diff {
     /// Records the change of one socket. `None` means that it was not, or is not, a member.
-    pub(super) fn note(&mut self, before: Option<&Member>, now: Option<&Member>) {
+    pub(super) fn note(&mut self, before: Option<&RosterMember>, now: Option<&RosterMember>) {
         if same(before, now) {
             return;
         }
@@ -38,9 +38,12 @@ impl Diff {
         match (before, now) {
             (Some(_), None) => self.leave.push(id),
             (Some(before), Some(now)) if before.identity == now.identity => {
-                if before.data != now.data {
-                    self.update
-                        .push(json!({ "id": id, "data": data_json(now) }));
+                if before.data != now.data || before.status != now.status {
+                    let mut update = json!({ "id": id, "data": data_json(now) });
+                    if before.status.is_some() || now.status.is_some() {
+                        update["status"] = status_json(now);
+                    }
+                    self.update.push(update);
                 }
                 if before.connected != now.connected {
                     let list = if now.connected {
@@ -81,12 +84,13 @@ impl Diff {
 }
 
 /// Whether two states look the same to a client. Diffs do not report changes of `since`.
-fn same(before: Option<&Member>, now: Option<&Member>) -> bool {
-    let shown = |member: &Member| {
+fn same(before: Option<&RosterMember>, now: Option<&RosterMember>) -> bool {
+    let shown = |member: &RosterMember| {
         (
             member.connected,
             member.identity.clone(),
             member.data.clone(),
+            member.status.clone(),
         )
     };
     before.map(shown) == now.map(shown)
@@ -98,19 +102,23 @@ mod tests {
 
     use super::*;
 
-    fn member(number: u16, connected: bool, data: &'static str) -> Member {
+    fn member(number: u16, connected: bool, data: &'static str) -> RosterMember {
         let mut id = [0; 16];
         id[..2].copy_from_slice(&number.to_be_bytes());
-        Member {
+        let member = roomcast_state::Member {
             id: SocketId(id),
             connected,
             since_ms: u64::from(number),
             identity: Some("ann".into()),
             data: data.as_bytes().into(),
+        };
+        RosterMember {
+            member,
+            status: None,
         }
     }
 
-    fn write_diff(before: Option<&Member>, now: Option<&Member>) -> Value {
+    fn write_diff(before: Option<&RosterMember>, now: Option<&RosterMember>) -> Value {
         let mut diff = Diff::default();
         diff.note(before, now);
         let mut object = Map::new();
@@ -125,14 +133,9 @@ mod tests {
         let id = here.id.to_string();
         let away = member(1, false, "1");
         let other = member(1, true, "2");
-        let later = Member {
-            since_ms: 99,
-            ..here.clone()
-        };
-        let renamed = Member {
-            identity: None,
-            ..here.clone()
-        };
+        let (mut later, mut renamed) = (here.clone(), here.clone());
+        later.member.since_ms = 99;
+        renamed.member.identity = None;
         let update = json!([{ "id": id, "data": 2 }]);
         for (before, now, expected) in [
             (None, None, json!({})),
@@ -172,7 +175,7 @@ mod tests {
 
         let mut diff = Diff::default();
         let mut large = member(1, true, "");
-        large.data = vec![b'1'; limits::PAGE_BYTES_MAX].into();
+        large.member.data = vec![b'1'; limits::PAGE_BYTES_MAX].into();
         diff.note(None, Some(&large));
         assert!(diff.is_too_large() && diff.join.is_empty());
     }

@@ -6,7 +6,6 @@ use roomcast_base::metrics;
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 use roomcast_proto::offset::Offset;
-use roomcast_state::Member;
 use serde_json::{Map, Value, json};
 
 use super::diff::Diff;
@@ -14,7 +13,7 @@ use crate::auth::policy::Right;
 use crate::pubsub::authorizer::{Authorizer, ConnectionId};
 use crate::pubsub::members::{fit_page, member_bytes, member_json};
 use crate::pubsub::reply::{Code, Refusal, reply};
-use crate::socketio::{Ack, Io, OperationError, Socket};
+use crate::socketio::{Ack, Io, OperationError, RosterMember, Socket};
 
 /// A client's request to a room's task.
 #[derive(Debug)]
@@ -80,7 +79,7 @@ pub(super) struct Room {
     io: Io,
     name: String,
     /// The members as of the last diff.
-    members: BTreeMap<SocketId, Member>,
+    members: BTreeMap<SocketId, RosterMember>,
     /// The offset of the last diff.
     end: Offset,
     /// The offset at which the members were last read.
@@ -332,7 +331,7 @@ impl Room {
     }
 }
 
-fn by_id(members: Vec<Member>) -> BTreeMap<SocketId, Member> {
+fn by_id(members: Vec<RosterMember>) -> BTreeMap<SocketId, RosterMember> {
     let members = members.into_iter();
     members.map(|member| (member.id, member)).collect()
 }

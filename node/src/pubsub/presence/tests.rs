@@ -339,3 +339,36 @@ async fn one_user_cannot_take_the_rooms_of_others() {
         .await;
     node.end().await;
 }
+
+#[tokio::test]
+async fn a_status_is_listed_beside_the_data_and_is_bounded() {
+    let node = node().await;
+    let mut eve = client(&node, "eve", Some("r")).await;
+    let mut watcher = client(&node, "watcher", None).await;
+    let kept = Kept::ask(&mut watcher).await;
+    let id = kept.members.keys().next().unwrap();
+    for status in [json!({ "data": "admin", "identity": "ada" }), Value::Null] {
+        assert_eq!(
+            eve.ask(&format!(r#"["status",{status}]"#)).await["ok"],
+            true
+        );
+        let update = json!([{ "id": id, "data": null, "status": status }]);
+        assert_eq!(event(&mut watcher).await["update"], update);
+        for request in [r#"["members","r"]"#, r#"["presence","r"]"#] {
+            let member = &watcher.ask(request).await["members"][0];
+            assert_eq!(member["status"], status);
+            assert!(member["identity"] == "eve" && member["data"].is_null());
+        }
+    }
+    let long = json!("x".repeat(limits::STATUS_BYTES_MAX)).to_string();
+    for (status, code) in [
+        (&*long, "too_large"),
+        (r#"[{"_placeholder":true,"num":9}]"#, "invalid"),
+        ("[[[[[[[[[1]]]]]]]]]", "invalid"),
+        (r#""r","busy""#, "invalid"),
+    ] {
+        let response = eve.ask(&format!(r#"["status",{status}]"#)).await;
+        assert_eq!(response["error"]["code"], code, "{response}");
+    }
+    node.end().await;
+}

@@ -599,6 +599,7 @@ fn new_session(
         identity: connect.identity.map(Arc::from),
         // Copy the data: a slice would keep the whole entry in memory.
         data: Bytes::copy_from_slice(&connect.data),
+        status: None,
         recoverable: connect.recoverable,
         connected_at: ctx.position,
         generation: 1,

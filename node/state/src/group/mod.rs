@@ -563,6 +563,7 @@ impl GroupState {
             Kind::DisconnectSockets(disconnect) => {
                 self.disconnect_sockets(ctx, &disconnect, effects)
             }
+            Kind::SetStatus(set) => self.set_status(ctx, &set),
             Kind::SetData(set) => self.set_data(ctx, &set),
             Kind::Revoke(revoke) => self.revoke(ctx, &revoke, effects),
         };

@@ -405,6 +405,27 @@ impl GroupState {
         Ok(OpResult::Done)
     }
 
+    pub(super) fn set_status(
+        &mut self,
+        ctx: OpContext,
+        set: &command::SetStatus,
+    ) -> Result<OpResult, Refusal> {
+        if self.feature_level() < super::LEVEL_OF_UNTRUSTED_USERS {
+            return Err(Refusal::Invalid);
+        }
+        if set.status.len() > roomcast_core::limits::STATUS_BYTES_MAX {
+            return Err(Refusal::TooLarge);
+        }
+        let session = self.owned_session(ctx, set.socket.as_ref())?;
+        let status = (!set.status.is_empty()).then_some(&*set.status);
+        if session.status.as_deref() != status {
+            let id = session.id;
+            self.session_mut(&id).status = status.map(Arc::from);
+            self.record_change_by_id(ctx.position, &id, LifecycleKind::Updated);
+        }
+        Ok(OpResult::Done)
+    }
+
     pub(super) fn set_data(
         &mut self,
         ctx: OpContext,

@@ -16,6 +16,7 @@ pub(crate) struct ModelSession {
     pub(crate) namespace: String,
     pub(crate) identity: Option<String>,
     pub(crate) data: Vec<u8>,
+    pub(crate) status: Vec<u8>,
     pub(crate) recoverable: bool,
     pub(crate) connect: Position,
     pub(crate) generation: u64,

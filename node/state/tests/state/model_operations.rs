@@ -45,6 +45,10 @@ impl Model {
                 }
                 Ok(OpResult::Done)
             }
+            Kind::SetStatus(set) => self.owned(incarnation, &set.socket).map(|id| {
+                self.sessions.get_mut(&id).expect("owned").status = set.status.to_vec();
+                OpResult::Done
+            }),
             Kind::SetData(set) => {
                 let id = SocketId(set.socket_id.as_ref().try_into().expect("16 bytes"));
                 let session = self.sessions.get_mut(&id);
@@ -182,6 +186,7 @@ impl Model {
             namespace: connect.namespace.clone(),
             identity: connect.identity.clone(),
             data: connect.data.to_vec(),
+            status: Vec::new(),
             recoverable: connect.recoverable,
             connect: at,
             generation: 1,

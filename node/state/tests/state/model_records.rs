@@ -100,7 +100,7 @@ impl Model {
             (Some(_), None) => self.record(at, (id, new), "back", new.rooms()),
             _ => {}
         }
-        if old.data != new.data {
+        if old.data != new.data || old.status != new.status {
             self.record(at, (id, new), "updated", new.rooms());
         }
     }

@@ -237,6 +237,10 @@ fn server_operation(name: &str, words: &mut Words<'_>) -> Kind {
             sockets: Some(selector(words)),
             close: words.value("close") == Some("yes"),
         }),
+        "set-status" => Kind::SetStatus(command::SetStatus {
+            socket: reference(words.word()),
+            status: words.word().to_owned().into(),
+        }),
         "set-data" => Kind::SetData(command::SetData {
             socket_id: id_bytes(words.word()),
             namespace: words.word().to_owned(),

@@ -170,6 +170,10 @@ impl World {
                 rooms: shared,
                 by_server: act.number.is_multiple_of(4),
             }),
+            12 if act.number % 2 == 1 => Kind::SetStatus(command::SetStatus {
+                socket,
+                status: ["", "1", "2"][act.pick % 3].into(),
+            }),
             9..=12 => Kind::Leave(command::Leave {
                 socket,
                 rooms: shared,

@@ -149,6 +149,9 @@ fn members(state: &GroupState, words: &mut Words<'_>) -> String {
         let (id, since, data) = (print::socket(&member.id), member.since_ms, &member.data);
         let (who, data) = (member.identity.as_deref(), String::from_utf8_lossy(data));
         out += &format!("> {id} {presence} since {since} as {who:?} data '{data}'\n");
+        if let Some(status) = &state.session_by_id(&member.id).expect("a member").status {
+            out += &format!(">   status '{}'\n", status.escape_ascii());
+        }
     }
     if let Some(next) = page.next {
         out += &format!("> next {}\n", print::socket(&next));
