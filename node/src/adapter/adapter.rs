@@ -188,13 +188,12 @@ impl Adapter {
         let requests = Arc::new(Requests::new(node, start.entropy.bits64()));
         let server_events = ServerEvents::new(node, start.entropy.bits64());
         let (expiries, expired) = Expiries::new();
+        let address = address.filter(|_| consensus.is_gateway());
         let setup = GroupSetup {
             expiries,
             supported_level,
             node,
-            address: address
-                .filter(|_| consensus.is_gateway())
-                .unwrap_or_default(),
+            address: address.unwrap_or_default(),
             groups: consensus.group_count(),
             consensus: consensus.clone(),
             settings: start.settings.clone(),

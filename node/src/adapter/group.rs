@@ -57,8 +57,6 @@ pub struct GroupParts {
     refuses_events: RwLock<Option<String>>,
     progress: Arc<Progress>,
     submissions: Arc<Submissions>,
-    /// Each user's operations that have no outcome yet.
-    pub(crate) operation_shares: Arc<Shares>,
     inbox: mpsc::Sender<FanoutRequest>,
 }
 
@@ -87,6 +85,11 @@ pub(crate) struct GroupSetup {
 }
 
 impl Group {
+    /// Returns each user's operations that have no outcome yet.
+    pub(crate) fn operation_shares(&self) -> &Arc<Shares> {
+        &self.submissions.shares
+    }
+
     /// Starts the group's tasks.
     pub(crate) fn start(
         setup: &GroupSetup,
@@ -161,10 +164,6 @@ impl Group {
                 refuses_events: RwLock::default(),
                 progress,
                 submissions,
-                operation_shares: Shares::new(
-                    "operations_per_user",
-                    limits::OPERATIONS_PER_USER_MAX,
-                ),
                 inbox,
             }),
         })

@@ -223,9 +223,7 @@ impl Connecting {
             seen_session,
             ..ConnectParams::new(decision, recoverable, subscriber, payload.manual)
         };
-        let (address, sid) = (self.handshake.remote.ip(), self.session.sid());
-        let user = super::user::user_of(params.identity.as_deref(), address, sid);
-        let share = self.connect_queue.shares.take(user).await;
+        let share = self.connect_permit(params.identity.as_deref()).await;
         let deadline = Instant::now() + limits::OPERATION_DEADLINE;
         let before = self.rooms_before_resume(&params, payload.previous.as_ref());
         let queued = self.connect_queue.begin();

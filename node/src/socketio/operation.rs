@@ -173,7 +173,7 @@ impl Operation {
         let user = socket.as_ref().and_then(|socket| socket.user.get());
         let charge = user.map(|user| {
             let units = 1 + kind.encoded_len() / limits::OPERATION_UNIT_BYTES;
-            self.group.operation_shares.charge(*user, units)
+            self.group.operation_shares().charge(*user, units)
         });
         let traced = Traced::begin(&kind);
         let call = Completion::Call(Box::new(move |outcome| {

@@ -5,16 +5,25 @@ use std::net::IpAddr;
 
 use roomcast_base::shares::{Charge, User};
 
+use super::connect::Connecting;
 use super::socket::Socket;
 use crate::client_port::{is_public, network_of};
 
 /// A user is an identity. A guest is counted by its IP address, or by its connection if the address
 /// is private and may therefore belong to a load balancer.
-pub(super) fn user_of(identity: Option<&str>, address: IpAddr, connection: impl Hash) -> User {
+fn user_of(identity: Option<&str>, address: IpAddr, connection: impl Hash) -> User {
     match identity {
         Some(identity) => User::new(("identity", identity)),
         None if is_public(address) => User::new(("address", network_of(address))),
         None => User::new(("connection", connection)),
+    }
+}
+
+impl Connecting {
+    /// Waits until the user may add one more connect to the node's queue.
+    pub(super) async fn connect_permit(&self, identity: Option<&str>) -> Charge {
+        let user = user_of(identity, self.handshake.remote.ip(), self.session.sid());
+        self.connect_queue.shares.take(user).await
     }
 }
 
@@ -30,12 +39,12 @@ impl Socket {
 
     /// Whether the user's operations fill the user's share of the queue before the log.
     pub(super) fn has_operations_backlog(&self) -> bool {
-        self.group.operation_shares.is_used_up(self.user())
+        self.group.operation_shares().is_used_up(self.user())
     }
 
     /// Waits until [`Self::has_operations_backlog`] is false.
     pub(super) async fn wait_for_operations(&self) {
-        drop(self.group.operation_shares.take(self.user()).await);
+        drop(self.group.operation_shares().take(self.user()).await);
     }
 
     /// Waits until the user may make one more call to a backend or a webhook.
@@ -73,7 +82,7 @@ mod tests {
             wire.next().await;
         }
         let user = user_of(Some("eve"), [0; 4].into(), ());
-        let shares = &node.adapter.group_of("/").operation_shares;
+        let shares = node.adapter.group_of("/").operation_shares();
         let backlog = shares.charge(user, limits::OPERATIONS_PER_USER_MAX);
         eve.send(r#"421["join","r"]"#).await;
         assert_eq!(ada.ask(r#"["join","r"]"#).await["ok"], true);

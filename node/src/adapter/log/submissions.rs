@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use prost::Message;
+use roomcast_base::shares::Shares;
 use roomcast_core::limits;
 use roomcast_proto::command::{Op, op::Kind};
 use roomcast_raft::ENTRY_BYTES_MAX;
@@ -47,6 +48,8 @@ pub(crate) struct Submissions {
     queue: mpsc::Sender<Submission>,
     /// The remaining byte capacity of the queue.
     capacity: Arc<Semaphore>,
+    /// Each user's part of the queue. Callers charge it and wait for it.
+    pub(crate) shares: Arc<Shares>,
 }
 
 impl Submissions {
@@ -54,7 +57,13 @@ impl Submissions {
     pub(crate) fn new() -> (Self, mpsc::Receiver<Submission>) {
         let (queue, submitted) = mpsc::channel(limits::SUBMISSIONS_MAX);
         let capacity = Arc::new(Semaphore::new(limits::SUBMISSION_BYTES_MAX));
-        (Self { queue, capacity }, submitted)
+        let shares = Shares::new("operations_per_user", limits::OPERATIONS_PER_USER_MAX);
+        let submissions = Self {
+            queue,
+            capacity,
+            shares,
+        };
+        (submissions, submitted)
     }
 
     /// Queues an operation with a completion. It fails immediately if it is too large or the queue
