@@ -1,6 +1,6 @@
 //! Escapes untrusted text for terminals and the server log.
 //!
-//! A character that moves the cursor, begins a line or reorders text is written as `\uXXXX`. This
+//! A character that moves the cursor, begins a line or reorders text is written like `\u001b`. This
 //! is also JSON's notation, so escaping a JSON document does not change its value.
 
 use std::fmt::{self, Write};
