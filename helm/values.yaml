@@ -163,6 +163,9 @@ tls:
   peerSecret: ""
   # optional: nodes without TLS are members, too, while a running cluster changes to it.
   peers: required
+  # A ConfigMap of yours whose key `ca.crt` has private CAs to trust for identity providers, webhooks
+  # and the trace collector. Nodes read it when they start.
+  outgoingCaConfigMap: ""
 
 # Proxies that are believed when they say who the client is: addresses and networks, for example
 # ["10.0.0.0/8"]. Their X-Forwarded-For, Forwarded and PROXY protocol headers count.
@@ -178,6 +181,10 @@ clients:
   # ["https://acme.eu.auth0.com/"], and what their tokens are for.
   issuers: []
   audience: ""
+  # Key set URLs that replace OpenID discovery: {"ISSUER": "URL"} (docs/guides/identity-providers.md).
+  jwksUrls: {}
+  # The claim that identifies a user. Empty: sub.
+  identityClaim: ""
   # Or a Secret of yours whose key `secrets` has what your own server signs with, a line each
   # (openssl rand -hex 32). It may change while nodes run.
   tokenSecret: ""

@@ -60,6 +60,7 @@ tls:
   apiSecret: api-certificate
   peerSecret: node-certificate
   peers: optional
+  outgoingCaConfigMap: private-cas
 trustedProxies: [10.0.0.7, "fd00::/8"]
 forwardedHeader: x-forwarded-for
 restore:
@@ -67,6 +68,8 @@ restore:
 clients:
   origins: ["https://app.example.com"]
   issuers: ["https://login.example.com/"]
+  jwksUrls: {"https://login.example.com/": "https://keys.example.com/certs"}
+  identityClaim: sub
   audience: rooms.example.com
   tokenSecret: client-secrets
   policy: |

@@ -186,6 +186,14 @@ groups:
         annotations:
           summary: "the changed file for {{ $labels.key }} is invalid: its previous contents stay in effect"
           description: "look up the error in the node's server log, and correct the file; see docs/guides/settings.md"
+      - alert: RoomcastTokenKeysMissing
+        expr: "roomcast_provider_keys < 1"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "this node has no keys of the token provider {{ $labels.issuer }}: clients with its tokens cannot connect"
+          description: "look up the reason in the node's server log; check jwt-issuers, jwt-jwks-urls, outgoing-ca-file and HTTPS_PROXY; see docs/guides/identity-providers.md#outages"
       - alert: RoomcastTokenProviderAway
         expr: "increase(roomcast_token_checks_total{outcome=\"later\"}[5m]) > 0 or (roomcast_token_checks_total{outcome=\"later\"} unless roomcast_token_checks_total{outcome=\"later\"} offset 5m) > 0 and on (instance) roomcast_build_info offset 5m"
         for: 5m
@@ -193,7 +201,15 @@ groups:
           severity: critical
         annotations:
           summary: "a provider of client tokens is unreachable: new clients with its tokens must wait"
-          description: "check that the nodes can reach the URLs in jwt-issuers; see docs/guides/permissions.md#tokens"
+          description: "check that the nodes can reach the URLs in jwt-issuers; see docs/guides/identity-providers.md#outages"
+      - alert: RoomcastTokenKeysStale
+        expr: "roomcast_provider_unreachable > 0"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "this node cannot fetch the keys of the token provider {{ $labels.issuer }}"
+          description: "look up the reason in the node's server log; keys expire one hour after a node last fetched them; see docs/guides/identity-providers.md#outages"
       - alert: RoomcastDiskFilling
         expr: "roomcast_disk_reserve_bytes / roomcast_disk_free_bytes > 0.5"
         for: 15m

@@ -63,6 +63,18 @@
 - --jwt-issuers
 - {{ join "," . | quote }}
 {{- end }}
+{{- with .Values.clients.jwksUrls }}
+- --jwt-jwks-urls
+- {{ include "roomcast.pairs" . | quote }}
+{{- end }}
+{{- with .Values.clients.identityClaim }}
+- --jwt-identity-claim
+- {{ . | quote }}
+{{- end }}
+{{- if .Values.tls.outgoingCaConfigMap }}
+- --outgoing-ca-file
+- /etc/roomcast/outgoing-ca/ca.crt
+{{- end }}
 {{- with .Values.clients.audience }}
 - --jwt-audience
 - {{ . | quote }}

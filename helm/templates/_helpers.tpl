@@ -136,6 +136,11 @@ disk finds an existing cluster at any scale. The list does not depend on the sca
 {{- if and .Values.api.open (not .Values.api.tokenSecret) -}}
 {{- fail "api.open: needs api.tokenSecret, or nobody could open what it closes" -}}
 {{- end -}}
+{{- range .Values.clients.issuers -}}
+{{- if not (or (regexMatch "^https?://" .) (hasKey (default dict $.Values.clients.jwksUrls) .)) -}}
+{{- fail (printf "clients.issuers: `%s` is not a URL, so it needs an entry in clients.jwksUrls" .) -}}
+{{- end -}}
+{{- end -}}
 {{- if and .Values.clients.issuers (not .Values.clients.audience) -}}
 {{- fail "clients.audience: required with clients.issuers, or other applications' tokens are good" -}}
 {{- end -}}

@@ -166,6 +166,12 @@ exec:
     secretName: {{ . | quote }}
 {{- end }}
 {{- end }}
+{{- with .Values.tls.outgoingCaConfigMap }}
+outgoing-ca:
+  path: /etc/roomcast/outgoing-ca
+  configMap:
+    name: {{ . | quote }}
+{{- end }}
 {{- with include "roomcast.policyName" . }}
 policy:
   path: /etc/roomcast/policy

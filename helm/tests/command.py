@@ -135,6 +135,7 @@ POLICY = '["/"]\n"lobby" = "join publish"\n'
 GIVEN = {
     **{f"/etc/roomcast/tls/{port}/tls.{kind}": CERTIFICATE
        for port in ("client", "api", "peer") for kind in ("crt", "key")},
+    "/etc/roomcast/outgoing-ca/ca.crt": CERTIFICATE,
     "/etc/roomcast/tls/peer/ca.crt": CERTIFICATE,
     "/etc/roomcast/api/tokens":
         "a-token-of-thirty-two-characters\nchat backend a-token-for-one-program\n",

@@ -41,6 +41,7 @@ mod partitions;
 mod polling;
 mod presence;
 mod presence_chain;
+mod providers;
 mod python_backend;
 mod real_clients;
 mod refused_connect;

@@ -8,7 +8,7 @@ use roomcast_base::files::Watched;
 use roomcast_base::shutdown::Tasks;
 
 use crate::auth::Authenticator;
-use crate::auth::tokens::TokenVerifier;
+use crate::auth::tokens::{KeyStore, TokenVerifier};
 use crate::config::{Mode, Permissions, ServeConfig};
 use crate::pubsub::Authorizer;
 
@@ -16,7 +16,7 @@ use crate::pubsub::Authorizer;
 pub(super) struct ClientAccess {
     /// The permission policy, if a policy file is configured.
     pub(super) permits: Option<Authorizer>,
-    tokens: Option<Arc<TokenVerifier>>,
+    pub(super) tokens: Option<Arc<TokenVerifier>>,
     recheck: Option<Duration>,
     is_development: bool,
     /// The namespace of the Socket.IO Admin UI, which has its own password.
@@ -37,7 +37,10 @@ impl ClientAccess {
             Ok::<_, io::Error>(Authorizer::new(file, is_development))
         };
         let tokens = match config.jwt.is_given() {
-            true => Some(TokenVerifier::open(&config.jwt).map_err(|wrong| other("jwt", &wrong))?),
+            true => Some(
+                TokenVerifier::open(&config.jwt, config.providers())
+                    .map_err(|wrong| other("jwt", &wrong))?,
+            ),
             false => None,
         };
         Ok(Self {
@@ -50,12 +53,12 @@ impl ClientAccess {
     }
 
     /// Starts watching the files and refreshing the issuers' keys.
-    pub(super) fn start(&self, tasks: &Tasks) {
+    pub(super) fn start(&self, store: impl KeyStore + 'static, tasks: &Tasks) {
         if let Some(permits) = self.permits.clone() {
             tasks.spawn(permits.watch(tasks.token()));
         }
         if let Some(tokens) = &self.tokens {
-            tokens.start(tasks);
+            tokens.start(Arc::new(store), tasks);
         }
     }
 

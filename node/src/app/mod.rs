@@ -3,6 +3,7 @@
 //! - `server`: the public `Server`, its builder, and the order of startup.
 //! - `api_port`: the API port's routes and authorization.
 //! - `clients`: client authentication and the permission policy.
+//! - `provider_keys`: copies of the identity providers' keys, on disk and on other nodes.
 //! - `dispatch`: chooses between the built-in handler and a backend.
 //! - `secrets`: reloadable API tokens and webhook secrets.
 //! - `tls`: the ports' certificates.
@@ -18,6 +19,7 @@ mod dispatch;
 pub(crate) mod logging;
 mod observing;
 mod page;
+mod provider_keys;
 mod secrets;
 mod server;
 mod tls;
@@ -88,7 +90,7 @@ pub enum ServeError {
         wrong: &'static str,
     },
     /// A webhook's URL needs TLS, and this machine has no root certificates.
-    #[error("webhooks: {0}; install ca-certificates, or set SSL_CERT_FILE")]
+    #[error("webhooks: {0}; install ca-certificates, or set outgoing-ca-file")]
     Webhooks(#[source] std::io::Error),
     /// Metrics cannot be recorded.
     #[error(transparent)]
@@ -227,12 +229,16 @@ struct Node {
 }
 
 impl Node {
-    fn new(config: &ServeConfig, metrics: Metrics, tls: PortTls) -> Self {
+    fn new(config: &ServeConfig, metrics: Metrics, tls: PortTls, clients: &ClientAccess) -> Self {
         let backends = BackendDoor::default();
         let service = backends.clone();
         let list_backends = move || service.backends().map_or(Vec::new(), Backends::status);
         Self {
-            handle: Arc::new(NodeHandle::new(config, list_backends)),
+            handle: Arc::new(NodeHandle::new(
+                config,
+                clients.tokens.clone(),
+                list_backends,
+            )),
             diagnostics: Arc::new(Diagnostics::new(config.node_id, metrics.clone())),
             operations: Arc::default(),
             metrics,
@@ -242,12 +248,15 @@ impl Node {
     }
 
     /// Connects status and diagnostics to the cluster, and starts serving forwarded API requests.
-    fn joined_cluster(&self, adapter: &Arc<Adapter>) {
+    fn joined_cluster(&self, adapter: &Arc<Adapter>, clients: &ClientAccess) {
         self.handle.adapter_started(adapter);
         let sampled = Arc::clone(adapter);
         self.diagnostics
             .unlock(adapter, move || sampler::sample_health(&sampled));
-        let forwarded = ForwardedRequests(api_port::services(self).for_forwarded());
+        let forwarded = provider_keys::Responder {
+            tokens: clients.tokens.clone(),
+            next: ForwardedRequests(api_port::services(self).for_forwarded()),
+        };
         adapter.serve_api_requests(self.diagnostics.responder(forwarded));
     }
 }

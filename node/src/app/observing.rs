@@ -16,7 +16,8 @@ use crate::socketio::Namespaces;
 pub(super) fn trace(config: &ServeConfig, tasks: &Tasks) -> io::Result<()> {
     let observing = &config.observing;
     if let Some(endpoint) = &observing.trace_endpoint {
-        let exporter = traces::start(endpoint, observing.trace_one_in, config.node_id)?;
+        let ca_file = config.providers().ca_file.as_deref();
+        let exporter = traces::start(endpoint, ca_file, observing.trace_one_in, config.node_id)?;
         tasks.spawn(tasks.token().run_until_cancelled_owned(exporter));
     }
     Ok(())

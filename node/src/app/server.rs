@@ -15,6 +15,7 @@ use roomcast_core::limits;
 use roomcast_engine::{Forbidden, Handshake};
 
 use super::clients::ClientAccess;
+use super::provider_keys::DiskAndPeers;
 use super::{
     ClientSide, Node, PortTls, ServeError, adapter_start, backends, listen, observing,
     own_settings, secrets, serve_api, shut_down,
@@ -219,7 +220,7 @@ impl ServerBuilder {
         let api_addr = api.local_addr()?;
         let tasks = Tasks::new();
         tls.watch(&tasks);
-        let node = Node::new(&config, metrics, tls);
+        let node = Node::new(&config, metrics, tls, &clients);
         let auth = serve_api(&config, &node, api, &tasks)?;
         exposure::log(&config, &clients.permissions());
         tracing::info!(node = config.node_id, client = %config.client_addr, api = %api_addr,
@@ -245,8 +246,8 @@ impl ServerBuilder {
         client_side.port.engine().set_node(config.node_id);
         observing::trace(&config, &tasks)?;
         adapter.keep_settings(own_settings(&config), remembered);
-        node.joined_cluster(&adapter);
-        clients.start(&tasks);
+        node.joined_cluster(&adapter, &clients);
+        clients.start(DiskAndPeers::new(&config, &adapter), &tasks);
         let backends = backends(&config, &adapter, &clients);
         let opened = open_to(&backends, opened, opens_all);
         node.backends.unlock(&backends);
@@ -343,7 +344,8 @@ fn open_webhooks(
     opened: Namespaces,
 ) -> Result<Namespaces, ServeError> {
     let signing = secrets::of_webhooks(config, tasks)?;
-    let opened = webhook::open_signed(&config.webhooks, signing, opened);
+    let ca_file = config.providers().ca_file.as_deref();
+    let opened = webhook::open_signed(&config.webhooks, signing, ca_file, opened);
     opened.map_err(ServeError::Webhooks)
 }
 

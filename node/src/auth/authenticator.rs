@@ -96,12 +96,18 @@ impl Authenticator {
         }
     }
 
-    /// Returns the unverified `sub` of a client's token. It may be shown to operators but must
+    /// The claim that identifies a token's user.
+    pub(crate) fn identity_claim(&self) -> &str {
+        self.tokens.identity_claim()
+    }
+
+    /// Returns the unverified identity in a client's token. It may be shown to operators but must
     /// never be trusted.
     pub(crate) fn unverified_subject(&self, auth: &Value, handshake: &Handshake) -> Option<String> {
         let token = self.tokens.find_token(auth, handshake).ok()??;
         UnverifiedToken::read(&token)
             .ok()?
+            .identified_by(self.identity_claim())
             .unverified_claims()
             .subject()
             .map(str::to_owned)

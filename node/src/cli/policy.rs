@@ -45,6 +45,8 @@ struct CheckArgs {
     /// Client token to evaluate. Its signature is not verified [default: a guest]
     #[arg(long, value_name = "TOKEN")]
     token: Option<String>,
+    #[command(flatten)]
+    identity_claim: super::token::IdentityClaim,
     /// Show only this namespace [default: all namespaces in the file]
     #[arg(long, value_name = "NAME")]
     namespace: Option<String>,
@@ -61,6 +63,7 @@ pub(super) fn run(args: &Args) -> Result<String, PolicyError> {
         Some(token) => {
             let token = UnverifiedToken::read(token)
                 .map_err(|error| invalid_flag(TOKEN, format!("is invalid: {}", error.message)))?;
+            let token = token.identified_by(&args.identity_claim.name);
             Some(token.unverified_claims().clone())
         }
         None => None,
@@ -109,7 +112,7 @@ fn describe_client(claims: Option<&Claims>) -> String {
     };
     let subject = claims
         .subject()
-        .unwrap_or("unknown user: the token has no `sub` claim");
+        .unwrap_or("unknown user: the token lacks the claim that --identity-claim names");
     let now_s = unix_time().as_secs();
     let ends_s = claims.all().get("exp").and_then(serde_json::Value::as_u64);
     match ends_s {

@@ -7,7 +7,7 @@ use roomcast_base::clock::unix_time;
 use serde_json::{Map, Value, json};
 
 use crate::auth::jwt;
-use crate::config::{jwt_signing_secret, parse};
+use crate::config::{identity_claim, jwt_signing_secret, parse};
 
 const SECRET_FILE: &str = "secret-file";
 const CLAIM: &str = "claim";
@@ -29,6 +29,22 @@ pub struct TokenError {
     expected: String,
 }
 
+// The flag that `roomcast token` and `roomcast policy check` share.
+#[derive(Debug, clap::Args)]
+pub(super) struct IdentityClaim {
+    /// The node's --jwt-identity-claim
+    #[arg(
+        id = "identity-claim",
+        long = "identity-claim",
+        value_name = "CLAIM",
+        env = "ROOMCAST_JWT_IDENTITY_CLAIM",
+        hide_env_values = true,
+        default_value = jwt::SUBJECT,
+        value_parser = |text: &str| identity_claim(text).map_err(|(problem, _)| problem)
+    )]
+    pub(super) name: String,
+}
+
 /// Sign and print a token (JWT) that a client can connect with
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
@@ -42,9 +58,11 @@ pub(super) struct Args {
         hide_env_values = true
     )]
     secret_file: String,
-    /// User that the token identifies (the sub claim)
+    /// User that the token identifies (the sub claim and the identity claim)
     #[arg(long, value_name = "USER")]
     sub: String,
+    #[command(flatten)]
+    identity_claim: IdentityClaim,
     /// Lifetime of the token
     #[arg(long, value_name = "TIME", default_value = "1h")]
     ttl: String,
@@ -79,6 +97,7 @@ fn claims(args: &Args, now: Duration) -> Result<Map<String, Value>, TokenError> 
     }
     let mut claims = Map::new();
     claims.insert("sub".to_owned(), args.sub.clone().into());
+    claims.insert(args.identity_claim.name.clone(), args.sub.clone().into());
     claims.insert("iat".to_owned(), now.as_secs().into());
     claims.insert("exp".to_owned(), (now + ttl).as_secs().into());
     match args.aud.as_slice() {
@@ -150,6 +169,7 @@ mod tests {
             "--sub",
             "u42",
             "--ttl=2h",
+            "--identity-claim=uid",
             "--aud",
             "rooms",
             "--claim",
@@ -171,7 +191,7 @@ mod tests {
         claims.retain(|name, _| name != "exp" && name != "iat");
         let expected = json!({
             "sub": "u42", "aud": "rooms", "teams": ["red", "blue"], "plan": "free", "tags": ["one"],
-            "data": { "name": "Ada" },
+            "data": { "name": "Ada" }, "uid": "u42",
         });
         assert_eq!(Value::Object(claims), expected);
     }

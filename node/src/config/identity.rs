@@ -32,6 +32,8 @@ pub struct InitialCluster {
     /// `--peer-round-trip`, unless it has its default. It is stored here because a new field of
     /// `ServeConfig` would break programs that list all of its fields.
     pub(super) round_trip: Option<Duration>,
+    /// Settings for identity providers, which are stored here for the same reason.
+    pub(super) providers: super::ProviderConfig,
     /// `--feature-level-max`, which is stored here for the same reason.
     pub(super) feature_level_max: Option<u32>,
 }
@@ -84,6 +86,7 @@ impl InitialCluster {
         Ok(Self {
             members,
             round_trip: None,
+            providers: super::ProviderConfig::default(),
             feature_level_max: None,
         })
     }

@@ -1,10 +1,7 @@
 //! Settings for verifying client tokens (JWT).
 
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-
-use http::Uri;
 
 use super::http::{CorsOrigins, cookie};
 use super::reader::{Invalid, Reader};
@@ -14,8 +11,6 @@ use crate::auth::jwt::{Expected, Keys, secret_lines};
 
 /// With a longer `jwt-recheck`, token expiry would have little effect.
 const RECHECK_MAX: Duration = Duration::from_secs(86_400);
-const ISSUERS_FORM: &str = "URLs separated by commas, each exactly equal to the `iss` claim of \
-    its tokens (a trailing slash matters), for example https://acme.eu.auth0.com/";
 const AUDIENCE_FORM: &str = "the `aud` claim of the tokens, or CLAIM=VALUE if the provider uses \
     another claim, for example rooms.acme.example or azp=https://app.acme.example";
 const SECRET_FORM: &str = "a file with one secret of at least 32 bytes per line; to create one: \
@@ -57,7 +52,12 @@ impl JwtConfig {
         !self.issuers.is_empty() || self.secret_file.is_some() || self.key_file.is_some()
     }
 
-    pub(crate) fn read(reader: &mut Reader, mode: Mode, cors: Option<&CorsOrigins>) -> Self {
+    pub(crate) fn read(
+        reader: &mut Reader,
+        issuers: Vec<String>,
+        mode: Mode,
+        cors: Option<&CorsOrigins>,
+    ) -> Self {
         let origins = match (cors, mode) {
             (None, Mode::Development) => None,
             (Some(CorsOrigins::Listed(origins)), _) => Some(origins.clone()),
@@ -66,10 +66,11 @@ impl JwtConfig {
         };
         let secret_file =
             |path: &str| jwt_signing_secret(Path::new(path)).map(|_| PathBuf::from(path));
-        let key_file = |path: &str| jwt_public_keys(Path::new(path)).map(|_| PathBuf::from(path));
+        let key_file =
+            |path: &str| keys(Path::new(path), KEY_FORM, Keys::public).map(|_| PathBuf::from(path));
         let name = reader.optional("jwt-cookie", cookie);
         let config = Self {
-            issuers: reader.optional("jwt-issuers", issuers).unwrap_or_default(),
+            issuers,
             audience: reader
                 .optional("jwt-audience", audience)
                 .unwrap_or_default(),
@@ -122,9 +123,9 @@ pub(crate) fn jwt_signing_secret(path: &Path) -> Result<String, Invalid> {
     secret.map_err(|problem| invalid_file(path, problem, SECRET_FORM))
 }
 
-/// The keys of `jwt-key-file`.
+/// The keys of `jwt-key-file`. A running node accepts a file that withdraws its last key.
 pub(crate) fn jwt_public_keys(path: &Path) -> Result<Keys, Invalid> {
-    keys(path, KEY_FORM, Keys::public)
+    keys(path, KEY_FORM, Keys::public_or_withdrawn)
 }
 
 fn keys(path: &Path, form: &str, read: fn(&str) -> Result<Keys, String>) -> Result<Keys, Invalid> {
@@ -138,44 +139,6 @@ fn invalid_file(path: &Path, problem: String, form: &str) -> Invalid {
         format!("`{path}` {problem}"),
         form.replace("FILE", &path.to_string()),
     )
-}
-
-/// Whether keys can be fetched from `url` without risk of tampering: over TLS or from loopback.
-pub(crate) fn is_safe_source(url: &Uri) -> bool {
-    let host = url.host().unwrap_or_default();
-    match url.scheme_str() {
-        Some("https") => !host.is_empty(),
-        Some("http") => is_loopback(host),
-        _ => false,
-    }
-}
-
-fn is_loopback(host: &str) -> bool {
-    let address = host.trim_start_matches('[').trim_end_matches(']');
-    let is_address = address.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-    is_address || host == "localhost"
-}
-
-fn issuers(text: &str) -> Result<Vec<String>, Invalid> {
-    let mut issuers: Vec<String> = Vec::new();
-    for issuer in pairs::items(text) {
-        let reject = |problem: String| Err((problem, ISSUERS_FORM.to_owned()));
-        match issuer.parse::<Uri>() {
-            Ok(url) if !issuer.contains(['?', '#', '@']) && is_safe_source(&url) => {}
-            Ok(url) if url.scheme_str() == Some("http") => {
-                return reject(format!("has `{issuer}`, which does not use HTTPS"));
-            }
-            _ => return reject(format!("has `{issuer}`, which is not a valid issuer URL")),
-        }
-        if issuers.iter().any(|known| known == issuer) {
-            return reject(format!("lists `{issuer}` twice"));
-        }
-        issuers.push(issuer.to_owned());
-    }
-    match issuers.is_empty() {
-        true => Err(("is empty".to_owned(), ISSUERS_FORM.to_owned())),
-        false => Ok(issuers),
-    }
 }
 
 fn audience(text: &str) -> Result<Vec<Expected>, Invalid> {

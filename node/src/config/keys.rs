@@ -77,6 +77,11 @@ keys_table! {
     Node "jwt-issuers" "URL,…"
         "Identity providers whose client tokens are accepted. Their keys are fetched through \
          OpenID discovery";
+    Node "jwt-jwks-urls" "[ISSUER=]URL,…"
+        "URL of an issuer's key set (JWKS), which replaces OpenID discovery. With several issuers, \
+         write ISSUER=URL";
+    Node "jwt-identity-claim" "CLAIM" = "sub"
+        "Claim of a client token that identifies the user. Its value is a string or an integer";
     Node "jwt-audience" "AUDIENCE,…"
         "Accepted audiences of client tokens: a value of the aud claim, or CLAIM=VALUE for \
          another claim. A token must match one of them";
@@ -145,6 +150,9 @@ keys_table! {
         "How long a client waits for a backend in a namespace with the policy wait";
     Node "backend-call-timeout" "TIME" = "20s"
         "Timeout for one call to a backend";
+    Node "outgoing-ca-file" "FILE"
+        "PEM file with CAs to trust for identity providers, webhooks and the trace collector, in \
+         addition to the system's CAs";
     Node "trace-endpoint" "URL"
         "OpenTelemetry collector (OTLP over HTTP) that receives event traces. Example: \
          http://127.0.0.1:4318";

@@ -15,6 +15,7 @@
 //! - `http`, `proxies`, `rates`, `tls`: ports, trusted proxies, rate limits and certificates.
 //! - `backends`, `webhooks`: namespaces that applications serve.
 //! - `jwt`: verification of client tokens.
+//! - `providers`: issuers, key set URLs, the identity claim and private CAs.
 //! - `api_open`, `scopes`, `tokens`: access to the API port.
 //! - `observing`: traces and the Admin UI.
 //!
@@ -60,6 +61,7 @@ mod tls;
 
 mod backends;
 mod jwt;
+mod providers;
 mod webhooks;
 
 mod observing;
@@ -81,10 +83,11 @@ pub use http::{CLIENT_BUNDLE_FILES, CorsOrigins, HttpConfig};
 pub(crate) use identity::NodeIdentity;
 pub use identity::{InitialCluster, Member, NodeIdentity as Place};
 pub use jwt::{JwtConfig, TokenCookie};
-pub(crate) use jwt::{is_safe_source, jwt_public_keys, jwt_secrets, jwt_signing_secret};
+pub(crate) use jwt::{jwt_public_keys, jwt_secrets, jwt_signing_secret};
 pub use observing::ObservingConfig;
 #[doc(hidden)]
 pub use offline::RecoverConfig;
+pub(crate) use providers::{ProviderConfig, identity_claim, is_safe_source};
 pub(crate) use proxies::ForwardedHeader;
 pub use proxies::TrustedProxies;
 pub use rates::{CountedAddresses, RatesConfig};

@@ -1,12 +1,16 @@
 //! Settings for traces and the Socket.IO Admin UI.
 
+use std::fmt;
+
 use http::Uri;
+use roomcast_base::https::redacted;
 use roomcast_core::limits;
 
+use super::providers::is_http;
 use super::reader::{Invalid, Reader};
 
 /// Settings for traces and the Socket.IO Admin UI.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct ObservingConfig {
     /// The collector that receives event traces, by OTLP over HTTP.
     pub trace_endpoint: Option<Uri>,
@@ -14,6 +18,20 @@ pub struct ObservingConfig {
     pub trace_one_in: u32,
     /// The namespace to which Socket.IO's Admin UI connects.
     pub admin_ui: Option<String>,
+}
+
+/// Hides the credentials in the collector's URL.
+impl fmt::Debug for ObservingConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ObservingConfig")
+            .field(
+                "trace_endpoint",
+                &self.trace_endpoint.as_ref().map(redacted),
+            )
+            .field("trace_one_in", &self.trace_one_in)
+            .field("admin_ui", &self.admin_ui)
+            .finish()
+    }
 }
 
 impl ObservingConfig {
@@ -27,10 +45,10 @@ impl ObservingConfig {
 }
 
 fn endpoint(text: &str) -> Result<Uri, Invalid> {
-    let url = text.parse::<Uri>().ok().filter(|url| {
-        let scheme = url.scheme_str().unwrap_or_default();
-        ["http", "https"].contains(&scheme) && url.host().is_some() && url.query().is_none()
-    });
+    let url = text
+        .parse::<Uri>()
+        .ok()
+        .filter(|url| is_http(url) && url.query().is_none());
     url.ok_or_else(|| {
         let expected = "the address of a collector, for example http://127.0.0.1:4318".to_owned();
         (format!("`{text}` is not a valid URL"), expected)

@@ -5,6 +5,8 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use roomcast_base::https::redacted;
+
 use super::error::{ConfigError, ConfigErrors, Origin};
 use super::keys::{KEYS, Key, Section};
 use super::parse;
@@ -61,7 +63,16 @@ impl Reader {
     }
 
     /// Records an error for a key.
-    pub(crate) fn reject(&mut self, flag: &'static str, (problem, expected): Invalid) {
+    pub(crate) fn reject(&mut self, flag: &'static str, (mut problem, expected): Invalid) {
+        if known(flag).value.contains("URL") {
+            // Errors quote values between backticks.
+            let parts = problem.split('`').zip([false, true].into_iter().cycle());
+            let parts = parts.map(|(part, is_value)| match is_value {
+                true => redacted(part),
+                false => part.to_owned(),
+            });
+            problem = parts.collect::<Vec<_>>().join("`");
+        }
         let origin = self.origin(flag);
         let key = known(flag).path();
         self.sources.errors.push(ConfigError {

@@ -15,6 +15,7 @@ use super::identity::{InitialCluster, NodeIdentity};
 use super::jwt::JwtConfig;
 use super::keys::Section;
 use super::observing::ObservingConfig;
+use super::providers::ProviderConfig;
 use super::proxies::TrustedProxies;
 use super::rates::RatesConfig;
 use super::reader::{Invalid, Reader};
@@ -120,6 +121,11 @@ impl ServeConfig {
         given.unwrap_or(limits::REGIONAL_ROUND_TRIP)
     }
 
+    /// The settings for identity providers that `jwt` does not have.
+    pub(crate) fn providers(&self) -> &ProviderConfig {
+        &self.initial_cluster.providers
+    }
+
     /// The highest feature level that this node agrees to.
     pub(crate) fn supported_level(&self) -> u32 {
         let given = self.initial_cluster.feature_level_max;
@@ -192,6 +198,7 @@ impl ServeConfig {
         let cluster = ClusterSettings::read(reader);
         let http = HttpConfig::read(reader);
         let (policy_file, permissions) = reader.optional("policy-file", policy_file).unzip();
+        let (providers, issuers) = ProviderConfig::read(reader);
         let mut config = Self {
             node_id: identity.node_id,
             data_dir: identity.data_dir,
@@ -210,7 +217,7 @@ impl ServeConfig {
             groups: reader.small("groups", 1..=256),
             mode,
             api_tokens: reader.optional("api-token-file", ApiTokens::read),
-            jwt: JwtConfig::read(reader, mode, http.cors_origins.as_ref()),
+            jwt: JwtConfig::read(reader, issuers, mode, http.cors_origins.as_ref()),
             policy_file,
             api_open: ApiOpen::read(reader),
             tls: TlsConfig::read(reader),
@@ -228,6 +235,7 @@ impl ServeConfig {
             backends: BackendConfig::read(reader),
             observing: ObservingConfig::read(reader),
         };
+        config.initial_cluster.providers = providers;
         config.read_added_settings(reader);
         config.extend_default_lease();
         config.reject_equal_ports(reader);

@@ -21,6 +21,10 @@ fn decode(bytes: &[u8]) -> Result<String, String> {
         // No byte-order mark. These files start with ASCII, which has a zero byte in UTF-16.
         [1..=255, 0, ..] => utf16(bytes, u16::from_le_bytes)?,
         [0, 1..=255, ..] => utf16(bytes, u16::from_be_bytes)?,
+        // Every DER file begins with a sequence, and a key's has a nested tag or a long length.
+        [0x30, 0x81 | 0x82, ..] | [0x30, _, 0x30, _, 0x06, ..] => {
+            return Err("is binary (DER), not text; convert a key to PEM with openssl".to_owned());
+        }
         _ => utf8(bytes)?,
     };
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
@@ -77,6 +81,7 @@ mod tests {
         assert_eq!(latin, "is not UTF-8 in line 2: save it as UTF-8");
         let cut = decode(b"\xff\xfea\0b").unwrap_err();
         assert!(cut.contains("UTF-16"), "{cut}");
+        assert!(decode(b"\x30\x82\x01\x22").unwrap_err().contains("DER"));
         let endless = read(Path::new("/dev/zero")).unwrap_err();
         assert_eq!(endless, "is larger than 1024 KiB");
         let missing = read(Path::new("nowhere")).unwrap_err();

@@ -5,7 +5,7 @@ use std::hint::black_box;
 use std::path::Path;
 use std::sync::Arc;
 
-use roomcast_base::files::credential_lines;
+use roomcast_base::files::{credential_lines, credential_warnings, wrapped_credential};
 
 use super::reader::Invalid;
 use super::scopes::{Scope, Scopes};
@@ -63,7 +63,13 @@ impl ApiTokens {
     /// Reads the file of a running node. It may have only comments, so that commenting out the last
     /// token withdraws it.
     pub(crate) fn reload(path: &str) -> Result<Self, Invalid> {
-        Self::read_with(path, Self::parse_lines)
+        Self::read_with(path, |text| {
+            let tokens = Self::parse_lines(text)?;
+            for warning in credential_warnings(&credential_lines(text)?) {
+                tracing::warn!(warning, "api-token-file may contain a mistake");
+            }
+            Ok(tokens)
+        })
     }
 
     fn read_with(path: &str, parse: fn(&str) -> Result<Self, String>) -> Result<Self, Invalid> {
@@ -96,8 +102,12 @@ impl ApiTokens {
             return Err(format!("has more than {TOKENS_MAX} tokens"));
         }
         let mut known: Vec<ApiToken> = Vec::new();
-        for (line, number) in lines {
-            let next = read_line(line, number)?;
+        for (line, number) in lines.iter().copied() {
+            let next =
+                read_line(line, number).map_err(|problem| match wrapped_credential(&lines) {
+                    Some(wrapped) => format!("{problem}; {wrapped}"),
+                    None => problem,
+                })?;
             // Duplicate plain lines are harmless. If either has a name, the token is ambiguous.
             let mut same = known.iter().filter(|known| known.token == next.token);
             if same.any(|known| !(known.is_plain && next.is_plain)) {
@@ -145,7 +155,11 @@ impl ApiTokens {
 
 fn read_line(line: &str, number: u32) -> Result<ApiToken, String> {
     let fields: Vec<&str> = line.split_whitespace().collect();
+    let invalid_token = |why: &str| Err(format!("has an invalid token in line {number}: {why}"));
     let (name, scopes, token) = match fields[..] {
+        [_, comment, ..] | [_, _, _, comment, ..] if comment.starts_with('#') => {
+            return invalid_token("a comment needs a line of its own");
+        }
         [token] => (format!("line {number}"), Scopes::ALL, token),
         [name, scopes, token] => {
             if !is_name(name) {
@@ -155,11 +169,13 @@ fn read_line(line: &str, number: u32) -> Result<ApiToken, String> {
             let scopes = scopes.ok_or_else(|| format!("has invalid scopes in line {number}"))?;
             (name.to_owned(), scopes, token)
         }
-        _ => return Err(format!("has an invalid token in line {number}")),
+        _ => return invalid_token(&format!("the line has {} words", fields.len())),
     };
-    let lengths = TOKEN_BYTES_MIN..=TOKEN_BYTES_MAX;
-    if !token.bytes().all(|byte| byte.is_ascii_graphic()) || !lengths.contains(&token.len()) {
-        return Err(format!("has an invalid token in line {number}"));
+    if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return invalid_token("a character is not visible ASCII");
+    }
+    if !(TOKEN_BYTES_MIN..=TOKEN_BYTES_MAX).contains(&token.len()) {
+        return invalid_token(&format!("it has {} characters", token.len()));
     }
     Ok(ApiToken {
         token: token.to_owned(),
@@ -239,20 +255,30 @@ mod tests {
             (" \n\n", "has no token"),
             (
                 "0123456789abcdef\nshort\n",
-                "has an invalid token in line 2",
+                "has an invalid token in line 2: it has 5 characters",
             ),
             (
                 "0123456789abcdef 0123456789abcdef",
-                "has an invalid token in line 1",
+                "has an invalid token in line 1: the line has 2 words",
             ),
-            ("0123456789abcdeü", "has an invalid token in line 1"),
-            ("a read short", "has an invalid token in line 1"),
+            (
+                "0123456789abcdeü",
+                "has an invalid token in line 1: a character is not visible ASCII",
+            ),
+            (
+                "a read short",
+                "has an invalid token in line 1: it has 5 characters",
+            ),
+            (
+                "0123456789abcdef # old",
+                "has an invalid token in line 1: a comment needs a line of its own",
+            ),
             ("a write 0123456789abcdef", "has invalid scopes in line 1"),
             ("a 0123456789abcdef read", "has invalid scopes in line 1"),
             ("ä read 0123456789abcdef", "has an invalid name in line 1"),
             (
                 "a read, publish 0123456789abcdef",
-                "has an invalid token in line 1",
+                "has an invalid token in line 1: the line has 4 words",
             ),
             (
                 "0123456789abcdef\na read 0123456789abcdef",

@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::Uri;
-use roomcast_base::files::credential_lines;
+use roomcast_base::files::{credential_lines, wrapped_credential};
+use roomcast_base::https::redacted;
 use roomcast_proto::engineio::base64;
 
 use super::backends::NamespacePattern;
+use super::providers::is_http;
 use super::reader::{Invalid, Reader};
 use super::serve::Mode;
 use super::{pairs, parse, text};
@@ -39,12 +41,22 @@ pub struct WebhooksConfig {
 }
 
 /// One webhook endpoint.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Webhook {
     /// The namespaces that the endpoint serves.
     pub namespaces: NamespacePattern,
     /// The endpoint's `http` or `https` URL.
     pub url: Uri,
+}
+
+/// Hides the credentials in the URL.
+impl fmt::Debug for Webhook {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Webhook")
+            .field("namespaces", &self.namespaces)
+            .field("url", &redacted(&self.url))
+            .finish()
+    }
 }
 
 /// A signing key. Its `Debug` output hides the value.
@@ -120,11 +132,7 @@ fn hook(namespaces: &str, url: &str) -> Result<Webhook, String> {
     let namespaces = NamespacePattern::parse(namespaces)
         .map_err(|problem| format!("has `{namespaces}`, which {problem}"))?;
     let problem = || format!("has `{url}`, which is not an HTTP or HTTPS URL");
-    let url: Uri = url.parse().map_err(|_| problem())?;
-    let known = matches!(url.scheme_str(), Some("http" | "https"));
-    if !known || url.host().is_none_or(str::is_empty) {
-        return Err(problem());
-    }
+    let url = url.parse().ok().filter(is_http).ok_or_else(problem)?;
     Ok(Webhook { namespaces, url })
 }
 
@@ -135,6 +143,9 @@ pub(crate) fn secrets(path: &str) -> Result<Vec<WebhookSecret>, Invalid> {
     let text = text.map_err(|problem| (format!("`{path}` {problem}"), expected()))?;
     let lines =
         credential_lines(&text).map_err(|problem| (format!("`{path}` {problem}"), expected()))?;
+    if let Some(wrapped) = wrapped_credential(&lines) {
+        return Err((format!("`{path}`: {wrapped}"), expected()));
+    }
     let secrets = lines.into_iter().zip(1..).map(|((line, _), number)| {
         // Do not print the line, because it may be a real secret in the wrong format.
         secret(line).ok_or_else(|| {

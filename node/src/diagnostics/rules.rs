@@ -334,15 +334,41 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
+        what: "this node has no keys of the token provider {issuer}: clients with its tokens \
+             cannot connect",
+        help: "look up the reason in the node's server log; check jwt-issuers, jwt-jwks-urls, \
+             outgoing-ca-file and HTTPS_PROXY",
+        see: "guides/identity-providers.md#outages",
+        local_effects: &["TokenProviderAway", "TokenKeysStale"],
+        ..rule(
+            "TokenKeysMissing",
+            "roomcast_provider_keys",
+            Condition::Below(1.0),
+        )
+    },
+    Rule {
         label: Some(("outcome", "later")),
         what: "a provider of client tokens is unreachable: new clients with its tokens must wait",
         help: "check that the nodes can reach the URLs in jwt-issuers",
-        see: "guides/permissions.md#tokens",
+        see: "guides/identity-providers.md#outages",
         minutes: 5,
         ..rule(
             "TokenProviderAway",
             "roomcast_token_checks_total",
             Condition::Increased(0.0),
+        )
+    },
+    Rule {
+        level: Level::Warning,
+        what: "this node cannot fetch the keys of the token provider {issuer}",
+        help: "look up the reason in the node's server log; keys expire one hour after a node \
+             last fetched them",
+        see: "guides/identity-providers.md#outages",
+        minutes: 5,
+        ..rule(
+            "TokenKeysStale",
+            "roomcast_provider_unreachable",
+            Condition::Above(0.0),
         )
     },
     Rule {

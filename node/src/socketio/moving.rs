@@ -276,8 +276,9 @@ fn token_to_wire(session_token: &SessionToken) -> MovedToken {
 }
 
 fn token_from_wire(moved: MovedToken, authenticator: Authenticator) -> Option<SessionToken> {
+    let all = serde_json::from_slice(&moved.claims).ok()?;
     let token = VerifiedToken {
-        claims: Arc::new(Claims::new(serde_json::from_slice(&moved.claims).ok()?)),
+        claims: Arc::new(Claims::identified_by(all, authenticator.identity_claim())),
         expires_s: moved.expires_s,
         issued_s: moved.issued_s,
         id: moved.id,

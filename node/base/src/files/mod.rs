@@ -12,7 +12,7 @@ mod read;
 mod replace;
 mod watched;
 
-pub use credentials::credential_lines;
+pub use credentials::{credential_lines, credential_warnings, wrapped_credential};
 pub use read::read_limited;
 pub use replace::{replace_file, replace_json};
 pub use watched::Watched;

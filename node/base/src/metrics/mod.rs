@@ -158,6 +158,10 @@ metrics_table! {
         "Seconds by which a token's issue time was ahead of this node's clock (clock skew)";
     Counter key_fetches(outcome) "roomcast_key_fetches_total"
         "Requests for an identity provider's signing keys, by outcome: fetched, failed";
+    Gauge provider_keys(issuer) "roomcast_provider_keys"
+        "Signing keys of an identity provider that this node trusts";
+    Gauge provider_unreachable(issuer) "roomcast_provider_unreachable"
+        "1 if the last request for an identity provider's signing keys failed";
 
     // TLS.
     Gauge certificate_remaining_seconds(port) "roomcast_certificate_remaining_seconds"

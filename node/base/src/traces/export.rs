@@ -1,34 +1,40 @@
 //! Exports spans to a collector in batches, using OTLP over HTTP.
 //!
-//! If the collector is slow or unreachable, spans are dropped. Events are never affected.
+//! Temporary failures are retried. If the collector stays slow or unreachable, spans are dropped.
+//! Events are never affected.
 
 use std::io;
+use std::path::Path;
 use std::sync::OnceLock;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use http::{Request, Uri, header};
-use http_body_util::Full;
-use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::{self, connect::HttpConnector};
-use hyper_util::rt::TokioExecutor;
 use prost::Message;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::otlp::{Attribute, Resource, ResourceSpans, Scope, ScopeSpans, Span, Traces};
 use super::trace;
-use crate::https;
-use crate::logging::{LogThrottle, with_causes};
+use crate::https::{self, Proxies};
+use crate::logging::LogThrottle;
 use crate::metrics;
 
-/// The path that is appended to the collector's URL.
+/// The path that is appended to the collector's URL, unless the URL already ends with it.
 const PATH: &str = "/v1/traces";
 /// How long a batch waits for more spans.
 const BATCH_DELAY: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// The attempts for one batch. After the last one, its spans count as failed.
+const ATTEMPTS_MAX: u32 = 4;
+/// The first delay between attempts. Each later delay doubles.
+const PAUSE_MIN: Duration = Duration::from_millis(500);
+/// The longest delay that `Retry-After` can request.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// The statuses that OTLP defines as retryable.
+const RETRYABLE: [u16; 4] = [429, 502, 503, 504];
 
 static SPANS: OnceLock<mpsc::Sender<Span>> = OnceLock::new();
 static FAILED: LogThrottle = LogThrottle::new();
@@ -50,19 +56,13 @@ pub(super) fn send(span: Span) {
 /// The endpoint uses HTTPS and this machine has no root certificates.
 pub fn start(
     endpoint: &Uri,
+    ca_file: Option<&Path>,
     one_in: u32,
     node: NodeId,
 ) -> io::Result<impl Future<Output = ()> + Send + 'static> {
-    let uses_tls = endpoint.scheme_str() == Some("https");
-    let connector = https::connector(uses_tls, REQUEST_TIMEOUT)?;
+    let collector = Collector::new(endpoint, ca_file, Proxies::from_env(), node)?;
     let (spans, waiting) = mpsc::channel(limits::SPANS_WAITING_MAX);
     let is_first = SPANS.set(spans).is_ok();
-    let base = endpoint.to_string();
-    let collector = Collector {
-        http: legacy::Client::builder(TokioExecutor::new()).build(connector),
-        url: format!("{}{PATH}", base.trim_end_matches('/')),
-        node,
-    };
     if is_first {
         trace::enable(one_in);
     }
@@ -74,12 +74,25 @@ pub fn start(
 }
 
 struct Collector {
-    http: legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
-    url: String,
+    http: https::Client,
+    url: Uri,
     node: NodeId,
 }
 
 impl Collector {
+    fn new(
+        endpoint: &Uri,
+        ca_file: Option<&Path>,
+        proxies: Proxies,
+        node: NodeId,
+    ) -> io::Result<Self> {
+        let base = endpoint.to_string();
+        let base = base.trim_end_matches('/').trim_end_matches(PATH);
+        let url = format!("{base}{PATH}").parse().map_err(io::Error::other)?;
+        let http = https::Client::new(https::uses_tls(&url), ca_file, proxies, REQUEST_TIMEOUT)?;
+        Ok(Self { http, url, node })
+    }
+
     async fn run(self, mut waiting: mpsc::Receiver<Span>) {
         let mut batch = Vec::new();
         while let Some(first) = waiting.recv().await {
@@ -100,7 +113,8 @@ impl Collector {
                 Ok(()) => metrics::spans("sent").increment(count),
                 Err(why) => {
                     metrics::spans("failed").increment(count);
-                    FAILED.count(&format!("{}: {why}", self.url), |what, count| {
+                    let what = format!("{}: {why}", self.http.describe(&self.url));
+                    FAILED.count(&what, |what, count| {
                         tracing::warn!(what, count, "cannot export traces to the collector");
                     });
                 }
@@ -130,16 +144,77 @@ impl Collector {
                 }],
             }],
         };
-        let request = Request::post(&self.url)
-            .header(header::CONTENT_TYPE, "application/x-protobuf")
-            .body(Full::new(traces.encode_to_vec().into()))
-            .map_err(|error| error.to_string())?;
-        let response = timeout(REQUEST_TIMEOUT, self.http.request(request)).await;
-        let response = response.map_err(|_| "request timed out".to_owned())?;
-        let response = response.map_err(|error| with_causes(&error))?;
-        match response.status().is_success() {
-            true => Ok(()),
-            false => Err(format!("status {}", response.status())),
+        self.post(traces.encode_to_vec().into()).await
+    }
+
+    async fn post(&self, body: Bytes) -> Result<(), String> {
+        let (mut attempt, mut pause) = (1, PAUSE_MIN);
+        loop {
+            let request = Request::post(&self.url)
+                .header(header::CONTENT_TYPE, "application/x-protobuf")
+                .body(body.clone())
+                .map_err(|error| error.to_string())?;
+            let (why, delay) = match timeout(REQUEST_TIMEOUT, self.http.send(request)).await {
+                Ok(Ok(response)) if response.status().is_success() => return Ok(()),
+                Ok(Ok(response)) => {
+                    let why = format!("status {}", response.status());
+                    if !RETRYABLE.contains(&response.status().as_u16()) {
+                        return Err(why);
+                    }
+                    (
+                        why,
+                        https::retry_after(response.headers(), SystemTime::now()),
+                    )
+                }
+                Ok(Err(why)) => (why, None),
+                // The collector may have the spans, and more waiting would overflow the queue.
+                Err(_) => return Err("request timed out".to_owned()),
+            };
+            if attempt == ATTEMPTS_MAX {
+                return Err(why);
+            }
+            let jittered = pause.mul_f64(rand::random_range(0.5..1.0));
+            sleep(delay.unwrap_or(jittered).min(PAUSE_MAX)).await;
+            (attempt, pause) = (attempt + 1, pause * 2);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_temporary_failures_are_retried_and_the_path_is_added_once() {
+        for (path, statuses, error) in [
+            ("", &[503, 429, 200][..], None),
+            ("/v1/traces", &[400, 200], Some("status 400 Bad Request")),
+            (
+                "/v1/traces/",
+                &[503, 503, 503, 502, 200],
+                Some("status 502 Bad Gateway"),
+            ),
+        ] {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let url = format!("http://{}{path}", listener.local_addr().unwrap());
+            tokio::spawn(async move {
+                for status in statuses {
+                    let (mut stream, _) = listener.accept().await.unwrap();
+                    let mut head = Vec::new();
+                    while !head.ends_with(b"\r\n\r\n") {
+                        head.push(stream.read_u8().await.unwrap());
+                    }
+                    assert!(head.starts_with(b"POST /v1/traces "));
+                    let response = format!("HTTP/1.0 {status} X\r\nretry-after: 0\r\n\r\n");
+                    stream.write_all(response.as_bytes()).await.unwrap();
+                }
+            });
+            let collector = Collector::new(&url.parse().unwrap(), None, Proxies::none(), 1);
+            let posted = collector.unwrap().post(Bytes::new()).await;
+            assert_eq!(posted.err().as_deref(), error);
         }
     }
 }

@@ -389,7 +389,7 @@ pub const WEBHOOKS_RUNNING_MAX: usize = 256;
 pub const WEBHOOK_RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 /// Bytes of a webhook response. A larger one counts as a failed attempt.
 pub const WEBHOOK_ANSWER_BYTES_MAX: usize = 1024 * 1024;
-/// How long an idle webhook connection is kept open.
+/// How long an idle connection to a webhook or another external server is kept open.
 pub const WEBHOOK_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a disconnect webhook is retried. Nothing waits for it.
 pub const WEBHOOK_NOTICE_DEADLINE: Duration = Duration::from_secs(300);

@@ -10,6 +10,7 @@ use tokio::sync::Notify;
 use super::admin::AdminError;
 use crate::adapter::Adapter;
 use crate::api::messages::BackendReport;
+use crate::auth::tokens::TokenVerifier;
 use crate::client_port::Readiness;
 use crate::config::ServeConfig;
 
@@ -22,11 +23,13 @@ pub(crate) struct NodeHandle {
     pub(super) backends: Box<dyn Fn() -> Vec<BackendReport> + Send + Sync>,
     pub(super) drain: Notify,
     waits: Waits,
+    tokens: Option<Arc<TokenVerifier>>,
 }
 
 impl NodeHandle {
     pub(crate) fn new(
         config: &ServeConfig,
+        tokens: Option<Arc<TokenVerifier>>,
         backends: impl Fn() -> Vec<BackendReport> + Send + Sync + 'static,
     ) -> Self {
         Self {
@@ -36,6 +39,7 @@ impl NodeHandle {
             backends: Box::new(backends),
             drain: Notify::new(),
             waits: Waits::default(),
+            tokens,
         }
     }
 
@@ -75,6 +79,7 @@ impl Readiness for NodeHandle {
             let other = other.filter(|other| *other != reason);
             let other = other.map(|other| format!("; {other}"));
             reason + &missing.chain(other).collect::<String>()
-        })
+        })?;
+        self.tokens.as_ref().map_or(Ok(()), |tokens| tokens.ready())
     }
 }

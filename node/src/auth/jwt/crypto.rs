@@ -1,154 +1,161 @@
-//! A crypto provider for `jsonwebtoken` that uses `ring`, which TLS already depends on.
+//! Maps the signature algorithms of JWS (RFC 7518, 8037 and 9864) to `ring` and `p521`.
 
-use std::sync::Once;
+use p521::ecdsa::signature::Verifier;
+use ring::agreement::{self, EphemeralPrivateKey, agree_ephemeral};
+use ring::hmac;
+use ring::rand::SystemRandom;
+use ring::signature::{self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey};
 
-use jsonwebtoken::crypto::{CryptoProvider, JwtSigner, JwtVerifier, KeyUtils};
-use jsonwebtoken::errors::{ErrorKind, Result, new_error};
-use jsonwebtoken::signature::{Error, Signer, Verifier};
-use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind, EncodingKey};
-use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
-use ring::{hmac, signature::RsaParameters};
+/// The length of an RSA modulus: from 2048 bits (RFC 7518, 3.3) to `ring`'s limit of 8192.
+const RSA_BYTES: std::ops::RangeInclusive<usize> = 256..=1024;
 
-static PROVIDER: CryptoProvider = CryptoProvider {
-    signer_factory: signer,
-    verifier_factory: verifier,
-    // Only needed to create JWKs, which this crate never does.
-    key_utils: KeyUtils::new_unimplemented(),
-};
+pub(super) const UNSUPPORTED_KEY: &str = "is not an RSA, P-256, P-384, P-521 or Ed25519 key";
 
-/// Installs the provider. Must be called before any signing or verification.
-///
-/// A process has a single provider, and this one cannot sign with private keys. So if the
-/// application has installed its own, that one stays.
-pub(super) fn install() {
-    static ONCE: Once = Once::new();
-    ONCE.call_once(|| {
-        if CryptoProvider::try_get_default().is_none() && PROVIDER.install_default().is_err() {
-            tracing::debug!("another JWT crypto provider was installed first");
+/// The value of `alg`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Algorithm {
+    Hmac(hmac::Algorithm),
+    Rsa(RsaScheme),
+    Curve(Curve),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum RsaScheme {
+    Rs256,
+    Rs384,
+    Rs512,
+    Ps256,
+    Ps384,
+    Ps512,
+}
+
+/// An elliptic curve. Each has exactly one algorithm.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Curve {
+    P256,
+    P384,
+    P521,
+    Ed25519,
+}
+
+impl Algorithm {
+    pub(super) fn named(name: &str) -> Option<Self> {
+        Some(match name {
+            "HS256" => Self::Hmac(hmac::HMAC_SHA256),
+            "HS384" => Self::Hmac(hmac::HMAC_SHA384),
+            "HS512" => Self::Hmac(hmac::HMAC_SHA512),
+            "RS256" => Self::Rsa(RsaScheme::Rs256),
+            "RS384" => Self::Rsa(RsaScheme::Rs384),
+            "RS512" => Self::Rsa(RsaScheme::Rs512),
+            "PS256" => Self::Rsa(RsaScheme::Ps256),
+            "PS384" => Self::Rsa(RsaScheme::Ps384),
+            "PS512" => Self::Rsa(RsaScheme::Ps512),
+            "ES256" => Self::Curve(Curve::P256),
+            "ES384" => Self::Curve(Curve::P384),
+            "ES512" => Self::Curve(Curve::P521),
+            "EdDSA" | "Ed25519" => Self::Curve(Curve::Ed25519),
+            _ => return None,
+        })
+    }
+}
+
+impl RsaScheme {
+    fn parameters(self) -> &'static RsaParameters {
+        match self {
+            Self::Rs256 => &signature::RSA_PKCS1_2048_8192_SHA256,
+            Self::Rs384 => &signature::RSA_PKCS1_2048_8192_SHA384,
+            Self::Rs512 => &signature::RSA_PKCS1_2048_8192_SHA512,
+            Self::Ps256 => &signature::RSA_PSS_2048_8192_SHA256,
+            Self::Ps384 => &signature::RSA_PSS_2048_8192_SHA384,
+            Self::Ps512 => &signature::RSA_PSS_2048_8192_SHA512,
         }
-    });
+    }
 }
 
-/// Signs and verifies with a shared secret. The server never signs with a private key.
-struct Hmac {
-    algorithm: Algorithm,
-    key: hmac::Key,
-}
-
-impl Hmac {
-    fn new(algorithm: Algorithm, family: AlgorithmFamily, secret: &[u8]) -> Result<Self> {
-        let hash = match algorithm {
-            Algorithm::HS256 => hmac::HMAC_SHA256,
-            Algorithm::HS384 => hmac::HMAC_SHA384,
-            Algorithm::HS512 => hmac::HMAC_SHA512,
-            _ => return Err(new_error(ErrorKind::UnsupportedAlgorithm)),
+impl Curve {
+    fn has_point(self, point: &[u8]) -> bool {
+        let curve = match self {
+            Self::P256 => &agreement::ECDH_P256,
+            Self::P384 => &agreement::ECDH_P384,
+            Self::P521 => return p521::ecdsa::VerifyingKey::from_sec1_bytes(point).is_ok(),
+            Self::Ed25519 => return point.len() == 32,
         };
-        if family != AlgorithmFamily::Hmac {
-            return Err(new_error(ErrorKind::InvalidKeyFormat));
-        }
-        let key = hmac::Key::new(hash, secret);
-        Ok(Self { algorithm, key })
+        // `ring` validates a point only when it uses the point.
+        let point = agreement::UnparsedPublicKey::new(curve, point);
+        EphemeralPrivateKey::generate(curve, &SystemRandom::new())
+            .and_then(|own| agree_ephemeral(own, &point, |_| ()))
+            .is_ok()
     }
-}
 
-impl Signer<Vec<u8>> for Hmac {
-    fn try_sign(&self, message: &[u8]) -> std::result::Result<Vec<u8>, Error> {
-        Ok(hmac::sign(&self.key, message).as_ref().to_vec())
-    }
-}
-
-impl Verifier<Vec<u8>> for Hmac {
-    fn verify(&self, message: &[u8], signature: &Vec<u8>) -> std::result::Result<(), Error> {
-        hmac::verify(&self.key, message, signature).map_err(|_| Error::new())
-    }
-}
-
-impl JwtSigner for Hmac {
-    fn algorithm(&self) -> Algorithm {
-        self.algorithm
-    }
-}
-
-impl JwtVerifier for Hmac {
-    fn algorithm(&self) -> Algorithm {
-        self.algorithm
-    }
-}
-
-/// Verifies with a public key.
-struct Public {
-    algorithm: Algorithm,
-    key: PublicKey,
-}
-
-enum PublicKey {
-    Curve(UnparsedPublicKey<Vec<u8>>),
-    Rsa(&'static RsaParameters, RsaPublicKeyComponents<Vec<u8>>),
-}
-
-impl Verifier<Vec<u8>> for Public {
-    fn verify(&self, message: &[u8], signature: &Vec<u8>) -> std::result::Result<(), Error> {
-        let verified = match &self.key {
-            PublicKey::Curve(key) => key.verify(message, signature),
-            PublicKey::Rsa(parameters, key) => key.verify(parameters, message, signature),
+    fn verifies(self, point: &[u8], message: &[u8], signature: &[u8]) -> bool {
+        let key = match self {
+            Self::P256 => UnparsedPublicKey::new(&signature::ECDSA_P256_SHA256_FIXED, point),
+            Self::P384 => UnparsedPublicKey::new(&signature::ECDSA_P384_SHA384_FIXED, point),
+            Self::Ed25519 => UnparsedPublicKey::new(&signature::ED25519, point),
+            Self::P521 => {
+                let key = p521::ecdsa::VerifyingKey::from_sec1_bytes(point);
+                let signature = p521::ecdsa::Signature::from_slice(signature);
+                return key.and_then(|key| key.verify(message, &signature?)).is_ok();
+            }
         };
-        verified.map_err(|_| Error::new())
+        key.verify(message, signature).is_ok()
     }
 }
 
-impl JwtVerifier for Public {
-    fn algorithm(&self) -> Algorithm {
-        self.algorithm
-    }
+/// A secret or a public key. The constructors' errors continue a sentence about the key.
+#[derive(PartialEq, Eq)]
+pub(super) enum Material {
+    Secret(Vec<u8>),
+    Rsa { n: Vec<u8>, e: Vec<u8> },
+    Point(Curve, Vec<u8>),
 }
 
-fn signer(algorithm: &Algorithm, key: &EncodingKey) -> Result<Box<dyn JwtSigner>> {
-    Ok(Box::new(Hmac::new(
-        *algorithm,
-        key.family(),
-        key.as_bytes(),
-    )?))
-}
-
-fn verifier(algorithm: &Algorithm, key: &DecodingKey) -> Result<Box<dyn JwtVerifier>> {
-    let algorithm = *algorithm;
-    if algorithm.family() != key.family() {
-        return Err(new_error(ErrorKind::InvalidAlgorithm));
-    }
-    let curve: &'static dyn VerificationAlgorithm = match algorithm {
-        Algorithm::ES256 => &signature::ECDSA_P256_SHA256_FIXED,
-        Algorithm::ES384 => &signature::ECDSA_P384_SHA384_FIXED,
-        Algorithm::EdDSA => &signature::ED25519,
-        Algorithm::RS256 => return rsa(algorithm, key, &signature::RSA_PKCS1_2048_8192_SHA256),
-        Algorithm::RS384 => return rsa(algorithm, key, &signature::RSA_PKCS1_2048_8192_SHA384),
-        Algorithm::RS512 => return rsa(algorithm, key, &signature::RSA_PKCS1_2048_8192_SHA512),
-        Algorithm::PS256 => return rsa(algorithm, key, &signature::RSA_PSS_2048_8192_SHA256),
-        Algorithm::PS384 => return rsa(algorithm, key, &signature::RSA_PSS_2048_8192_SHA384),
-        Algorithm::PS512 => return rsa(algorithm, key, &signature::RSA_PSS_2048_8192_SHA512),
-        _ => {
-            let secret = key.try_get_as_bytes()?;
-            return Ok(Box::new(Hmac::new(algorithm, key.family(), secret)?));
+impl Material {
+    pub(super) fn rsa(modulus: &[u8], exponent: &[u8]) -> Result<Self, &'static str> {
+        // Some encoders add a leading zero as a sign byte, which `ring` rejects.
+        let [n, e] = [modulus, exponent]
+            .map(|number| Vec::from_iter(number.iter().copied().skip_while(|byte| *byte == 0)));
+        let is_odd = |number: &[u8]| number.last().is_some_and(|byte| byte % 2 == 1);
+        if !RSA_BYTES.contains(&n.len()) {
+            return Err("is an RSA key of fewer than 2048 or more than 8192 bits");
         }
-    };
-    let key = UnparsedPublicKey::new(curve, key.try_get_as_bytes()?.to_vec());
-    let key = PublicKey::Curve(key);
-    Ok(Box::new(Public { algorithm, key }))
-}
+        match is_odd(&n) && is_odd(&e) {
+            true => Ok(Self::Rsa { n, e }),
+            false => Err("has an invalid RSA modulus or exponent"),
+        }
+    }
 
-fn rsa(
-    algorithm: Algorithm,
-    key: &DecodingKey,
-    parameters: &'static RsaParameters,
-) -> Result<Box<dyn JwtVerifier>> {
-    let DecodingKeyKind::RsaModulusExponent { n, e } = key.kind() else {
-        return Err(new_error(ErrorKind::InvalidKeyFormat));
-    };
-    // Some encoders add a leading zero as a sign byte, which `ring` rejects.
-    let unsigned = |number: &[u8]| {
-        let zeros = number.iter().take_while(|byte| **byte == 0).count();
-        number[zeros..].to_vec()
-    };
-    let (n, e) = (unsigned(n), unsigned(e));
-    let key = PublicKey::Rsa(parameters, RsaPublicKeyComponents { n, e });
-    Ok(Box::new(Public { algorithm, key }))
+    pub(super) fn point(curve: Curve, point: &[u8]) -> Result<Self, &'static str> {
+        match curve.has_point(point) {
+            true => Ok(Self::Point(curve, point.to_vec())),
+            false => Err("is not an uncompressed point on its curve"),
+        }
+    }
+
+    /// Whether this key can verify signatures of `algorithm`.
+    pub(super) fn supports(&self, algorithm: Algorithm) -> bool {
+        match self {
+            Self::Secret(_) => matches!(algorithm, Algorithm::Hmac(_)),
+            Self::Rsa { .. } => matches!(algorithm, Algorithm::Rsa(_)),
+            Self::Point(curve, _) => algorithm == Algorithm::Curve(*curve),
+        }
+    }
+
+    /// Whether this key signed `message`. An algorithm for another type of key never verifies, so
+    /// a token cannot make a public key serve as an HMAC secret.
+    pub(super) fn verifies(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
+        match (self, algorithm) {
+            (Self::Secret(secret), Algorithm::Hmac(hash)) => {
+                hmac::verify(&hmac::Key::new(hash, secret), message, signature).is_ok()
+            }
+            (Self::Rsa { n, e }, Algorithm::Rsa(scheme)) => {
+                let key = RsaPublicKeyComponents { n, e };
+                key.verify(scheme.parameters(), message, signature).is_ok()
+            }
+            (Self::Point(own, point), Algorithm::Curve(curve)) if *own == curve => {
+                curve.verifies(point, message, signature)
+            }
+            _ => false,
+        }
+    }
 }

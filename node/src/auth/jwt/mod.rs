@@ -2,7 +2,7 @@
 //!
 //! - `keys`: the keys that verify tokens, and the algorithms that each allows.
 //! - `jwks`: parses JSON Web Key Sets.
-//! - `der`: parses DER-encoded public keys.
+//! - `pem`: parses PEM-encoded public keys.
 //! - `crypto`: the signature algorithms.
 //!
 //! This module does no I/O and reads no clock. Callers supply the keys and the time. A token starts
@@ -10,9 +10,9 @@
 //! signature has been verified.
 
 mod crypto;
-mod der;
 mod jwks;
 mod keys;
+mod pem;
 #[cfg(test)]
 pub(crate) mod testing;
 #[cfg(test)]
@@ -20,13 +20,13 @@ mod tests;
 
 use std::sync::Arc;
 
-use jsonwebtoken::errors::ErrorKind;
-use jsonwebtoken::{
-    Algorithm, AlgorithmFamily, EncodingKey, Header, Validation, dangerous, decode, decode_header,
-    encode,
-};
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use crypto::Algorithm;
 pub(crate) use keys::{Keys, secret_lines};
+use ring::hmac;
 use roomcast_core::limits;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 /// The maximum token size. A larger token is rejected before parsing. Tokens with very many roles
@@ -35,15 +35,63 @@ const TOKEN_BYTES_MAX: usize = 16 * 1024;
 
 const NOT_A_JWT: &str = "the token is not a JWT; request it with an audience, because providers \
     otherwise issue opaque tokens that only they can read";
-const UNSUPPORTED_ALGORITHM: &str = "its `alg` is not supported; expected: HS, RS or PS with \
-    256, 384 or 512, ES256, ES384 or EdDSA";
+const UNSUPPORTED_ALGORITHM: &str = "its `alg` is not supported; expected: HS, RS, PS or ES with \
+    256, 384 or 512, EdDSA or Ed25519";
+
+/// The default identity claim.
+pub(crate) const SUBJECT: &str = "sub";
+/// The `typ` of tokens that a provider signs for purposes other than login (RFC 8725, 3.11).
+const OTHER_TYPES: [&str; 3] = ["logout+jwt", "secevent+jwt", "token-introspection+jwt"];
+/// The member of `events` that marks a logout token, whose `typ` is optional.
+const LOGOUT_EVENT: &str = "http://schemas.openid.net/event/backchannel-logout";
+/// The years 2001 to 2128 in milliseconds. The values that issuers use for "never", such as the
+/// year 9999 or the largest integer, are outside this range.
+const MILLISECONDS: std::ops::Range<u64> = 1_000_000_000_000..5_000_000_000_000;
+
+/// The relevant fields of a token's header (RFC 7515, 4.1).
+#[derive(Deserialize)]
+struct Header {
+    alg: String,
+    kid: Option<String>,
+    typ: Option<String>,
+    crit: Option<Vec<String>>,
+}
+
+impl Header {
+    /// Rejects a token that this server must not use for a login, whichever key signed it.
+    fn check_purpose(&self, claims: &Claims) -> Result<(), InvalidToken> {
+        if self.crit.as_ref().is_some_and(|names| !names.is_empty()) {
+            return Err(InvalidToken::invalid(
+                "it requires an unsupported extension (`crit`)",
+            ));
+        }
+        let kind = self.typ.as_deref().unwrap_or_default().to_ascii_lowercase();
+        let logout = claims
+            .get("events")
+            .and_then(|events| events.get(LOGOUT_EVENT));
+        if logout.is_some() || OTHER_TYPES.contains(&kind.trim_start_matches("application/")) {
+            let why = "it is a logout token or another message of its issuer; expected: an access \
+                token or an ID token";
+            return Err(InvalidToken::invalid(why));
+        }
+        Ok(())
+    }
+}
+
+/// Decodes the header or the payload of a token.
+fn decode_part<T: DeserializeOwned>(part: &str) -> Option<T> {
+    serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(part).ok()?).ok()
+}
 
 /// A parsed token whose signature has not been verified.
 ///
 /// Its claims may be used to select keys or to reject it. Only
 /// [`UnverifiedToken::verify_signature`] returns claims that can be trusted.
 pub(crate) struct UnverifiedToken<'a> {
-    text: &'a str,
+    /// The encoded header and payload, which the signature covers.
+    message: &'a str,
+    signature: &'a str,
+    identity_claim: &'a str,
     algorithm: Algorithm,
     key_id: Option<String>,
     claims: Claims,
@@ -80,23 +128,35 @@ impl<'a> UnverifiedToken<'a> {
             return Err(InvalidToken::invalid(format!("it has more than {max} KiB")));
         }
         let is_token_byte = |b: u8| b.is_ascii_alphanumeric() || b"-_.".contains(&b);
-        if text.split('.').count() != 3 || !text.bytes().all(is_token_byte) {
-            return Err(InvalidToken::with_message(NOT_A_JWT));
-        }
-        let header = decode_header(text).map_err(|error| match error.kind() {
-            ErrorKind::Json(error) if error.is_data() => {
-                InvalidToken::invalid(UNSUPPORTED_ALGORITHM)
-            }
-            _ => InvalidToken::with_message(NOT_A_JWT),
-        })?;
-        let claims = dangerous::insecure_decode_claims::<Map<String, Value>>(text);
-        let claims = claims.map_err(|_| InvalidToken::with_message(NOT_A_JWT))?;
+        let not_a_jwt = || InvalidToken::with_message(NOT_A_JWT);
+        let parts = text
+            .rsplit_once('.')
+            .filter(|_| text.bytes().all(is_token_byte));
+        let (message, signature) = parts.ok_or_else(not_a_jwt)?;
+        let (header, payload) = message.split_once('.').ok_or_else(not_a_jwt)?;
+        let header: Header = decode_part(header).ok_or_else(not_a_jwt)?;
+        let claims = Claims::new(decode_part(payload).ok_or_else(not_a_jwt)?);
+        let algorithm = Algorithm::named(&header.alg);
+        let algorithm = algorithm.ok_or_else(|| InvalidToken::invalid(UNSUPPORTED_ALGORITHM))?;
+        header.check_purpose(&claims)?;
         Ok(Self {
-            text,
-            algorithm: header.alg,
+            message,
+            signature,
+            identity_claim: SUBJECT,
+            algorithm,
             key_id: header.kid,
-            claims: Claims::new(claims),
+            claims,
         })
+    }
+
+    /// Takes the user's identity from this claim instead of `sub`.
+    pub(crate) fn identified_by(self, identity_claim: &'a str) -> Self {
+        let claims = Claims::identified_by(self.claims.all, identity_claim);
+        Self {
+            identity_claim,
+            claims,
+            ..self
+        }
     }
 
     /// Returns the unverified claims. They may be displayed but must never be trusted.
@@ -112,32 +172,45 @@ impl<'a> UnverifiedToken<'a> {
 
     /// Whether the header names an HMAC algorithm.
     pub(crate) fn uses_secret(&self) -> bool {
-        self.algorithm.family() == AlgorithmFamily::Hmac
+        matches!(self.algorithm, Algorithm::Hmac(_))
     }
 
-    /// Validates the times and the audience.
+    /// Validates the identity, the times and the audience.
     ///
     /// This runs before the signature is verified, because it is cheaper, and so that an expired
     /// token is reported as expired even after its key has been removed.
     pub(crate) fn check(&self, expected: &[Expected], now_s: u64) -> Result<(), InvalidToken> {
+        self.check_identity()?;
         Times::read(&self.claims)?.check(now_s)?;
         Expected::check(expected, &self.claims)
     }
 
+    fn check_identity(&self) -> Result<(), InvalidToken> {
+        let (name, bytes_max) = (self.identity_claim, limits::IDENTITY_BYTES_MAX);
+        let why = match self.claims.subject() {
+            None if self.claims.get(name).is_some() => {
+                format!("its `{name}` is not a string or a 64-bit integer")
+            }
+            None | Some("") => {
+                format!("it has no `{name}` claim to identify its user (see jwt-identity-claim)")
+            }
+            Some(identity) if identity.len() > bytes_max => {
+                format!("its `{name}` has more than {bytes_max} bytes")
+            }
+            Some(_) => return Ok(()),
+        };
+        Err(InvalidToken::invalid(why))
+    }
+
     /// Verifies the signature against `keys`.
     pub(crate) fn verify_signature(&self, keys: &Keys) -> SignatureCheck {
-        crypto::install();
-        let mut only_signature = Validation::new(self.algorithm);
-        only_signature.required_spec_claims.clear();
-        only_signature.validate_exp = false;
-        only_signature.validate_aud = false;
-        let id = self.key_id.as_deref();
-        for key in keys.candidates(id, self.algorithm) {
-            let decoded = decode::<Map<String, Value>>(self.text, &key.key, &only_signature);
-            let claims = decoded.map(|token| Claims::new(token.claims));
-            if let Some(verified) = claims.ok().and_then(VerifiedToken::read) {
-                return SignatureCheck::Valid(verified);
-            }
+        let (id, message) = (self.key_id.as_deref(), self.message.as_bytes());
+        let mut candidates = keys.candidates(id, self.algorithm);
+        if let Ok(signature) = BASE64_URL_SAFE_NO_PAD.decode(self.signature)
+            && candidates.any(|key| key.material.verifies(self.algorithm, message, &signature))
+            && let Some(verified) = VerifiedToken::read(self.claims.clone())
+        {
+            return SignatureCheck::Valid(verified);
         }
         match id.is_some_and(|id| keys.has_id(id)) {
             true => SignatureCheck::Invalid,
@@ -171,25 +244,37 @@ impl VerifiedToken {
 
 /// The claims of a verified token.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Claims(Map<String, Value>);
+pub struct Claims {
+    all: Map<String, Value>,
+    identity: Option<String>,
+}
 
 impl Claims {
-    /// Wraps the payload of a token.
+    /// Wraps the payload of a token whose `sub` claim identifies its user.
     #[must_use]
     pub fn new(all: Map<String, Value>) -> Self {
-        Self(all)
+        Self::identified_by(all, SUBJECT)
+    }
+
+    /// Wraps the payload of a token whose user is identified by the claim `name`.
+    pub(crate) fn identified_by(all: Map<String, Value>, name: &str) -> Self {
+        // Parsing rounds a fraction or a very large integer, so two users could get one identity.
+        let claim = find_claim(&all, name).filter(|claim| !claim.is_f64());
+        let identity = claim.and_then(text);
+        Self { all, identity }
     }
 
     /// Returns all claims.
     #[must_use]
     pub fn all(&self) -> &Map<String, Value> {
-        &self.0
+        &self.all
     }
 
-    /// Returns the `sub` claim, which identifies the token's user.
+    /// Returns the identity of the token's user: the `sub` claim, or the claim that the setting
+    /// `jwt_identity_claim` names. An integer is returned in decimal.
     #[must_use]
     pub fn subject(&self) -> Option<&str> {
-        self.0.get("sub")?.as_str()
+        self.identity.as_deref()
     }
 
     /// Returns a claim by name.
@@ -198,7 +283,7 @@ impl Claims {
     /// Otherwise dots select nested fields, as in `realm_access.roles`.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Value> {
-        find_claim(&self.0, name)
+        find_claim(&self.all, name)
     }
 
     /// Returns a claim as strings: one for a string or a number, and one per item for a list. Other
@@ -286,7 +371,7 @@ impl Times {
     /// Reads the time claims. Also rejects a token that lacks a required claim or has a registered
     /// claim of the wrong type.
     fn read(claims: &Claims) -> Result<Self, InvalidToken> {
-        for name in ["sub", "iss", "jti"] {
+        for name in ["iss", "jti"] {
             if claims
                 .all()
                 .get(name)
@@ -296,15 +381,6 @@ impl Times {
                     "its `{name}` is not a string"
                 )));
             }
-        }
-        if claims.subject().is_none_or(str::is_empty) {
-            let why = "it has no `sub` claim to identify its user";
-            return Err(InvalidToken::invalid(why));
-        }
-        let bytes_max = limits::IDENTITY_BYTES_MAX;
-        if claims.subject().is_some_and(|sub| sub.len() > bytes_max) {
-            let why = format!("its `sub` has more than {bytes_max} bytes");
-            return Err(InvalidToken::invalid(why));
         }
         let expires_s = time_claim(claims, "exp")?.ok_or_else(|| {
             InvalidToken::invalid("it has no `exp` claim, and tokens must expire")
@@ -346,6 +422,10 @@ fn time_claim(claims: &Claims, name: &str) -> Result<Option<u64>, InvalidToken> 
             return Err(InvalidToken::invalid(why));
         }
     };
+    if MILLISECONDS.contains(&seconds) {
+        let why = format!("its `{name}` is in milliseconds; expected: seconds since 1970");
+        return Err(InvalidToken::invalid(why));
+    }
     Ok(Some(seconds))
 }
 
@@ -382,11 +462,11 @@ impl Expected {
 
 /// Creates a token with these claims and signs it with a secret (HS256), as an application's server
 /// would.
-///
-/// # Panics
-/// If the secret is empty.
 pub(crate) fn sign(claims: &Map<String, Value>, secret: &str) -> String {
-    crypto::install();
-    let key = EncodingKey::from_secret(secret.as_bytes()).expect("the secret is not empty");
-    encode(&Header::new(Algorithm::HS256), claims, &key).expect("claims are JSON")
+    let header = BASE64_URL_SAFE_NO_PAD.encode(r#"{"typ":"JWT","alg":"HS256"}"#);
+    let payload = serde_json::to_vec(claims).expect("claims are JSON");
+    let message = format!("{header}.{}", BASE64_URL_SAFE_NO_PAD.encode(payload));
+    let key = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
+    let signature = hmac::sign(&key, message.as_bytes());
+    format!("{message}.{}", BASE64_URL_SAFE_NO_PAD.encode(signature))
 }

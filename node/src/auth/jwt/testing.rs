@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use ring::hmac;
 use ring::rand::SystemRandom;
 use ring::signature::{
@@ -102,8 +103,5 @@ fn part(value: &Value) -> String {
 }
 
 fn url_safe(bytes: &[u8]) -> String {
-    let text = roomcast_proto::engineio::base64::encode(bytes);
-    text.trim_end_matches('=')
-        .replace('+', "-")
-        .replace('/', "_")
+    BASE64_URL_SAFE_NO_PAD.encode(bytes)
 }

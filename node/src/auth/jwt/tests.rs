@@ -1,5 +1,7 @@
 //! Tests which tokens are accepted, and the errors for the others.
 
+mod key_files;
+
 use serde_json::{Value, json};
 
 use super::testing::{NOW_S, SECRET, claims, file, token, token_by_secret};
@@ -69,6 +71,46 @@ fn every_kind_of_key_verifies_what_it_signed_and_nothing_else() {
     }
 }
 
+#[test]
+fn tokens_of_another_implementation_verify_until_a_part_changes() {
+    let names = ["rsa", "p256", "p384", "p521", "ed25519"];
+    let pem = names.map(|name| file(&format!("{name}.public.pem")));
+    let (public, secrets) = (Keys::public(&pem.concat()).unwrap(), secrets());
+    let tokens: Map<String, Value> = serde_json::from_str(&file("tokens.json")).unwrap();
+    let other = BASE64_URL_SAFE_NO_PAD.encode(claims(json!({})).to_string());
+    for (algorithm, text) in &tokens {
+        let keys = if algorithm.starts_with("HS") {
+            &secrets
+        } else {
+            &public
+        };
+        let text = text.as_str().unwrap();
+        check(text, keys, &[]).expect(algorithm);
+        let parts: Vec<&str> = text.split('.').collect();
+        let zeros = "A".repeat(parts[2].len());
+        for (old, new) in [(parts[1], &*other), (parts[2], &zeros), (parts[2], "")] {
+            let error = check(&text.replace(old, new), keys, &[]).expect_err(algorithm);
+            assert_eq!(error, "UnknownKey");
+        }
+    }
+}
+
+#[test]
+fn a_token_for_another_purpose_is_no_login() {
+    for (typ, is_login) in [
+        ("at+jwt", true),
+        ("application/Logout+JWT", false),
+        ("secevent+jwt", false),
+    ] {
+        let text = token(
+            &json!({ "alg": "HS256", "typ": typ }),
+            &claims(json!({})),
+            SECRET,
+        );
+        assert_eq!(check(&text, &secrets(), &[]).is_ok(), is_login, "{typ}");
+    }
+}
+
 /// Algorithm confusion: anyone knows the public key, so it must not work as an HMAC secret.
 #[test]
 fn the_key_decides_the_algorithm_and_never_the_header() {
@@ -87,7 +129,7 @@ fn the_key_decides_the_algorithm_and_never_the_header() {
     }
     let text = token(&json!({ "alg": "RS256" }), &claims(json!({})), "rsa");
     assert_eq!(check(&text, &secrets(), &[]).unwrap_err(), "UnknownKey");
-    for algorithm in ["none", "None", "ES512", ""] {
+    for algorithm in ["none", "None", "ES256K", ""] {
         let text = token(&json!({ "alg": algorithm }), &claims(json!({})), "");
         let refused = check(&text, &secrets(), &[]).unwrap_err();
         assert!(
@@ -141,7 +183,16 @@ fn a_refusal_says_what_is_wrong_and_nothing_of_the_token() {
         (json!({ "nbf": [] }), "its `nbf` is not a time"),
         (json!({ "sub": null }), "it has no `sub`"),
         (json!({ "sub": "" }), "it has no `sub`"),
-        (json!({ "sub": 42 }), "its `sub` is not a string"),
+        (json!({ "sub": 1e30 }), "its `sub` is not a string or"),
+        (json!({ "sub": ["a"] }), "its `sub` is not a string or"),
+        (
+            json!({ "exp": NOW_S * 1000 }),
+            "its `exp` is in milliseconds",
+        ),
+        (
+            json!({ "events": { LOGOUT_EVENT: {} } }),
+            "it is a logout token",
+        ),
         (
             json!({ "sub": "s".repeat(257) }),
             "its `sub` has more than 256 bytes",
@@ -158,20 +209,9 @@ fn a_refusal_says_what_is_wrong_and_nothing_of_the_token() {
         ),
         (json!({ "aud": null }), "its `aud` or `azp` does not match"),
     ] {
-        let mut all = claims(json!({ "aud": "rooms" }));
-        for (name, value) in claims(more.clone()).as_object().unwrap() {
-            if more.get(name).is_some() {
-                all[name] = value.clone();
-            }
-        }
-        for name in more
-            .as_object()
-            .unwrap()
-            .iter()
-            .filter(|(_, value)| value.is_null())
-        {
-            all.as_object_mut().unwrap().remove(name.0);
-        }
+        let mut all = more.as_object().unwrap().clone();
+        all.entry("aud").or_insert(json!("rooms"));
+        let all = claims(all.into());
         let text = token_by_secret(&all);
         let refused = check(&text, &secrets(), &audience).unwrap_err();
         assert!(refused.contains(words), "{more}: {refused}");
@@ -192,6 +232,7 @@ fn clocks_may_differ_and_one_audience_is_enough() {
         json!({ "aud": "rooms", "exp": NOW_S - 29, "nbf": NOW_S + 30, "iat": NOW_S + 30 }),
         json!({ "aud": ["others", "rooms"], "exp": NOW_S as f64 + 0.5 }),
         json!({ "azp": "https://app.example" }),
+        json!({ "aud": "rooms", "sub": 42, "exp": u64::MAX }),
     ] {
         check(&token_by_secret(&claims(more)), &secrets(), &audience).unwrap();
     }

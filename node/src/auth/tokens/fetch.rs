@@ -6,19 +6,14 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{ACCEPT, USER_AGENT};
+use http::header::ACCEPT;
 use http::{Request, StatusCode, Uri};
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
-use roomcast_base::https;
-use roomcast_base::logging::with_causes;
+use http_body_util::{BodyExt, Limited};
+use roomcast_base::https::{self, Proxies, redacted, uses_tls};
 use serde::Deserialize;
 
 use crate::auth::jwt::Keys;
-use crate::config::is_safe_source;
+use crate::config::{ProviderConfig, is_safe_source};
 
 const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
 /// The maximum size of a response. Providers send 1 to 10 KB.
@@ -26,12 +21,12 @@ const RESPONSE_BYTES_MAX: usize = 512 * 1024;
 /// The maximum number of characters from a provider that an error quotes.
 const QUOTED_CHARS_MAX: usize = 200;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-const AGENT: &str = concat!("roomcast/", env!("CARGO_PKG_VERSION"));
 
 /// The HTTP client for all providers.
 #[derive(Debug)]
 pub(super) struct Client {
-    http: legacy::Client<HttpsConnector<HttpConnector>, Empty<Bytes>>,
+    http: https::Client,
+    config: ProviderConfig,
 }
 
 /// The relevant fields of a provider's discovery document.
@@ -43,37 +38,52 @@ struct DiscoveryDocument {
 
 impl Client {
     /// Creates the client. Fails if an issuer uses TLS and this machine has no root certificates.
-    pub(super) fn new(issuers: &[String]) -> io::Result<Self> {
-        let is_secured = issuers.iter().any(|issuer| issuer.starts_with("https:"));
-        let http = legacy::Client::builder(TokioExecutor::new())
-            // The next request is five minutes away, so idle connections are not kept.
-            .pool_max_idle_per_host(0)
-            .build(https::connector(is_secured, CONNECT_TIMEOUT)?);
-        Ok(Self { http })
-    }
-
-    /// Fetches the keys of an issuer.
-    pub(super) async fn keys(&self, issuer: &str) -> Result<Keys, String> {
-        let base = issuer.strip_suffix('/').unwrap_or(issuer);
-        let text = self.get(&format!("{base}{DISCOVERY_PATH}"), issuer).await?;
-        let address = find_jwks_uri(&text, issuer)?;
-        let text = self.get(&address, issuer).await?;
-        Keys::set(&text).map_err(|problem| format!("{} {problem}", quoted(&address)))
-    }
-
-    async fn get(&self, address: &str, issuer: &str) -> Result<String, String> {
-        let problem = |why: &str| format!("{} {why}", quoted(address));
-        let url: Uri = address.parse().map_err(|_| problem("is not a valid URL"))?;
-        if !may_fetch(&url, issuer) {
-            return Err(problem("does not use TLS, so keys are not fetched from it"));
+    pub(super) fn new(issuers: &[String], config: &ProviderConfig) -> io::Result<Self> {
+        let mut needs_tls = false;
+        for issuer in issuers {
+            let url = config.jwks_url(issuer);
+            needs_tls |= url.map_or(issuer.starts_with("https:"), uses_tls);
+            if let Some(url) = url.filter(|url| !is_safe_source(url)) {
+                tracing::warn!(
+                    url = redacted(url),
+                    "a key set is fetched without TLS: an attacker on that network can forge tokens"
+                );
+            }
         }
+        let ca_file = config.ca_file.as_deref();
+        let http = https::Client::new(needs_tls, ca_file, Proxies::from_env(), CONNECT_TIMEOUT)?;
+        Ok(Self {
+            http,
+            config: config.clone(),
+        })
+    }
+
+    /// Fetches the keys of an issuer. Also returns the key set's JSON.
+    pub(super) async fn keys(&self, issuer: &str) -> Result<(Keys, String), String> {
+        let url = match self.config.jwks_url(issuer) {
+            Some(url) => url.clone(),
+            None => {
+                let base = issuer.strip_suffix('/').unwrap_or(issuer);
+                let url = checked_url(&format!("{base}{DISCOVERY_PATH}"), issuer)?;
+                checked_url(&find_jwks_uri(&self.get(&url).await?, issuer)?, issuer)?
+            }
+        };
+        let text = self.get(&url).await?;
+        let keys = Keys::set(&text).map_err(|why| self.problem(&url, &why))?;
+        Ok((keys, text))
+    }
+
+    fn problem(&self, url: &Uri, why: &str) -> String {
+        format!("{} {why}", quoted(&self.http.describe(url)))
+    }
+
+    async fn get(&self, url: &Uri) -> Result<String, String> {
+        let problem = |why: &str| self.problem(url, why);
         let request = Request::get(url)
-            .header(ACCEPT, "application/json")
-            .header(USER_AGENT, AGENT)
-            .body(Empty::new())
+            .header(ACCEPT, "application/json, application/jwk-set+json")
+            .body(Bytes::new())
             .map_err(|error| error.to_string())?;
-        let response = self.http.request(request).await;
-        let response = response.map_err(|error| problem(&with_causes(&error)))?;
+        let response = self.http.send(request).await.map_err(|why| problem(&why))?;
         match response.status() {
             StatusCode::OK => {}
             status if status.is_redirection() => {
@@ -88,11 +98,20 @@ impl Client {
     }
 }
 
+/// Parses a URL of the discovery process, and checks that it may be fetched.
+fn checked_url(address: &str, issuer: &str) -> Result<Uri, String> {
+    let why = match address.parse() {
+        Ok(url) if may_fetch(&url, issuer) => return Ok(url),
+        Ok(_) => "does not use TLS, so keys are not fetched from it",
+        Err(_) => "is not a valid URL",
+    };
+    Err(format!("{} {why}", quoted(&redacted(address))))
+}
+
 /// Whether an issuer's keys may be fetched from `url`. A remote issuer must not be able to make
 /// this node send requests to its own machine.
 fn may_fetch(url: &Uri, issuer: &str) -> bool {
-    let is_secured = url.scheme_str() == Some("https");
-    is_safe_source(url) && (is_secured || issuer.starts_with("http:"))
+    is_safe_source(url) && (uses_tls(url) || issuer.starts_with("http:"))
 }
 
 /// Returns the `jwks_uri` of a discovery document, after checking the document's issuer.
@@ -102,7 +121,8 @@ pub(super) fn find_jwks_uri(configuration: &str, issuer: &str) -> Result<String,
     if document.issuer != issuer {
         let name = quoted(&document.issuer);
         return Err(format!(
-            "the provider's issuer is {name}: use exactly that value in jwt-issuers"
+            "the provider's issuer is {name}: use exactly that value in jwt-issuers, and set \
+             jwt-jwks-urls if discovery does not work at that address"
         ));
     }
     Ok(document.jwks_uri)

@@ -2,9 +2,11 @@
 //!
 //! - `provider`: keeps an OpenID provider's keys up to date.
 //! - `fetch`: fetches those keys over HTTP.
+//! - `copies`: copies of those keys, for use while the provider is unreachable.
 //!
 //! [`TokenVerifier`] only establishes that a token is authentic. The policy decides what it allows.
 
+mod copies;
 mod fetch;
 mod provider;
 
@@ -16,6 +18,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
+pub(crate) use copies::{FoundCopies, KeyCopy, KeyStore};
 use fetch::Client;
 use http::Uri;
 use http::header::{AUTHORIZATION, COOKIE, HOST, ORIGIN};
@@ -30,16 +33,15 @@ use roomcast_engine::Handshake;
 use serde_json::Value;
 
 use crate::auth::jwt::{
-    Expected, InvalidToken, Keys, LEEWAY_S, SignatureCheck, UnverifiedToken, VerifiedToken,
+    Expected, InvalidToken, Keys, LEEWAY_S, SUBJECT, SignatureCheck, UnverifiedToken, VerifiedToken,
 };
-use crate::config::{JwtConfig, TokenCookie, jwt_public_keys, jwt_secrets};
+use crate::config::{JwtConfig, ProviderConfig, TokenCookie, jwt_public_keys, jwt_secrets};
 
 const NO_SECRET: &str =
     "it is signed with a secret (HS256), but this server has no jwt-secret-file";
-const NO_ISSUER: &str = "its issuer (`iss`) is not in this server's jwt-issuers; the values must \
-    match exactly, including any trailing slash";
+const NO_ISSUER: &str = "its issuer (`iss`) is not in this server's jwt-issuers";
 const ROOT_CERTIFICATES_HINT: &str =
-    "install ca-certificates, or set SSL_CERT_FILE to a file of root certificates";
+    "install ca-certificates, or set outgoing-ca-file to a file of root certificates";
 const BAD_SIGNATURE: &str = "its signature matches no key of this server";
 
 /// Verifies clients' tokens against the configured secrets, public keys and providers.
@@ -49,6 +51,7 @@ pub(crate) struct TokenVerifier {
     public: Option<Watched<Keys>>,
     providers: Vec<Arc<Provider>>,
     audience: Vec<Expected>,
+    identity_claim: Option<String>,
     cookie: Option<TokenCookie>,
     cache: TokenCache,
 }
@@ -78,11 +81,11 @@ impl TokenVerifier {
     ///
     /// # Errors
     /// If a file is invalid, or if this machine has no root certificates to reach a provider.
-    pub(crate) fn open(config: &JwtConfig) -> Result<Arc<Self>, String> {
+    pub(crate) fn open(config: &JwtConfig, added: &ProviderConfig) -> Result<Arc<Self>, String> {
         let providers = match config.issuers.is_empty() {
             true => Vec::new(),
             false => {
-                let client = Client::new(&config.issuers);
+                let client = Client::new(&config.issuers, added);
                 let client =
                     Arc::new(client.map_err(|error| {
                         format!("jwt-issuers: {error}; {ROOT_CERTIFICATES_HINT}")
@@ -96,6 +99,7 @@ impl TokenVerifier {
             public: watch_keys("jwt-key-file", config.key_file.as_ref(), jwt_public_keys)?,
             providers,
             audience: config.audience.clone(),
+            identity_claim: added.identity_claim.clone(),
             cookie: config.cookie.clone(),
             cache: TokenCache::default(),
         }))
@@ -104,26 +108,48 @@ impl TokenVerifier {
     /// Creates a verifier that uses only a file of secrets.
     #[cfg(test)]
     pub(crate) fn from_secrets(path: &Path) -> Result<Arc<Self>, String> {
-        Self::open(&JwtConfig {
+        let config = JwtConfig {
             issuers: Vec::new(),
             audience: Vec::new(),
             secret_file: Some(path.to_owned()),
             key_file: None,
             cookie: None,
             recheck: None,
-        })
+        };
+        Self::open(&config, &ProviderConfig::default())
     }
 
     /// Starts the tasks that reload the key files and fetch the providers' keys. A provider's
     /// tokens cannot be verified before this call.
-    pub(crate) fn start(self: &Arc<Self>, tasks: &Tasks) {
+    pub(crate) fn start(self: &Arc<Self>, store: Arc<dyn KeyStore>, tasks: &Tasks) {
         for file in [&self.secrets, &self.public].into_iter().flatten() {
             let (file, stop) = (file.clone(), tasks.token());
             tasks.spawn(async move { file.watch(stop, |_| ()).await });
         }
         for provider in &self.providers {
-            tasks.spawn(Arc::clone(provider).run(tasks.token()));
+            tasks.spawn(Arc::clone(provider).run(Arc::clone(&store), tasks.token()));
         }
+    }
+
+    /// The claim that identifies a token's user.
+    pub(crate) fn identity_claim(&self) -> &str {
+        self.identity_claim.as_deref().unwrap_or(SUBJECT)
+    }
+
+    /// Fails while this node is still searching for the first keys of a provider.
+    pub(crate) fn ready(&self) -> Result<(), String> {
+        match self.providers.iter().find(|it| !it.is_settled()) {
+            Some(provider) => Err(format!(
+                "this node is waiting for the keys of the token provider {}",
+                provider.issuer()
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the providers' latest known responses, for other nodes.
+    pub(crate) fn key_copies(&self) -> Vec<KeyCopy> {
+        self.providers.iter().filter_map(|it| it.copy()).collect()
     }
 
     /// Returns the token of a connect request, if it has one.
@@ -153,7 +179,7 @@ impl TokenVerifier {
             verified.check(now_s)?;
             return Ok(verified);
         }
-        let token = UnverifiedToken::read(text)?;
+        let token = UnverifiedToken::read(text)?.identified_by(self.identity_claim());
         token.check(&self.audience, now_s)?;
         let (verified, keys) = self.verify_signature(&token).await?;
         let ahead_s = verified.issued_s.unwrap_or_default().saturating_sub(now_s);
@@ -182,14 +208,32 @@ impl TokenVerifier {
                 return provider.verify_signature(token).await;
             }
             let public = self.public.as_ref();
-            public.ok_or_else(|| InvalidToken::invalid(NO_ISSUER))?
+            public.ok_or_else(|| self.rejection(token, NO_ISSUER))?
         };
         let keys = file.get();
         match token.verify_signature(&keys) {
             SignatureCheck::Valid(verified) => Ok((verified, keys)),
             SignatureCheck::Invalid | SignatureCheck::UnknownKey => {
-                Err(InvalidToken::invalid(BAD_SIGNATURE).into())
+                Err(self.rejection(token, BAD_SIGNATURE).into())
             }
+        }
+    }
+
+    /// Rejects a token for `why`, unless a trailing slash kept it from its provider's keys.
+    fn rejection(&self, token: &UnverifiedToken<'_>, why: &str) -> InvalidToken {
+        let issuer = token.issuer().filter(|_| !token.uses_secret());
+        let remedy = self.providers.iter().find_map(|provider| {
+            let (listed, issuer) = (provider.issuer(), issuer?);
+            if listed.strip_suffix('/') == Some(issuer) {
+                return Some("remove the trailing slash from");
+            }
+            (issuer.strip_suffix('/') == Some(listed)).then_some("add a trailing slash to")
+        });
+        match remedy {
+            Some(remedy) => InvalidToken::invalid(format!(
+                "{NO_ISSUER}; to accept it, {remedy} the listed issuer"
+            )),
+            None => InvalidToken::invalid(why),
         }
     }
 }
@@ -206,8 +250,14 @@ fn watch_keys(
         return Ok(None);
     };
     let paths = vec![path.clone()];
-    let read =
-        move || read(&path).map_err(|(wrong, right)| format!("{key} {wrong}; expected: {right}"));
+    let read = move || {
+        let keys =
+            read(&path).map_err(|(wrong, right)| format!("{key} {wrong}; expected: {right}"))?;
+        for warning in &keys.warnings {
+            tracing::warn!(warning, "{key} may contain a mistake");
+        }
+        Ok(keys)
+    };
     Watched::open(key, paths, read).map(Some)
 }
 

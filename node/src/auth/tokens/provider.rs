@@ -3,12 +3,16 @@
 //! Keys are trusted for ten minutes, so a withdrawn key soon stops working. While the provider is
 //! unreachable, its last keys are used for up to an hour. A single task does the fetching, so a
 //! client that disconnects does not cancel a fetch that other clients wait for.
+//!
+//! After a failed fetch, the node adopts the newest copy from its disk or from another node. A copy
+//! keeps its age, so the limit of an hour holds across restarts.
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use roomcast_base::clock::unix_ms;
 use roomcast_base::logging::LogThrottle;
 use roomcast_base::metrics;
 use tokio::sync::{Notify, watch};
@@ -16,6 +20,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::VerifyError;
+use super::copies::{KeyCopy, KeyStore};
 use super::fetch::Client;
 use crate::auth::jwt::{InvalidToken, Keys, SignatureCheck, UnverifiedToken, VerifiedToken};
 
@@ -23,7 +28,8 @@ use crate::auth::jwt::{InvalidToken, Keys, SignatureCheck, UnverifiedToken, Veri
 const REFRESH: Duration = Duration::from_secs(5 * 60);
 /// The interval after a failed fetch.
 const RETRY: Duration = Duration::from_secs(30);
-/// The minimum interval when tokens name an unknown key. Anyone can create such a token.
+/// The minimum interval. It applies while the node has no keys, and when tokens name an unknown
+/// key. Anyone can create such a token.
 const REFRESH_MIN: Duration = Duration::from_secs(10);
 /// How long keys are trusted while the provider responds.
 const TRUSTED: Duration = Duration::from_secs(10 * 60);
@@ -38,7 +44,9 @@ const BAD_SIGNATURE: &str = "its signature matches no key of its issuer";
 
 static FETCH_FAILED: LogThrottle = LogThrottle::new();
 
-type Fetch = dyn Fn() -> BoxFuture<'static, Result<Keys, String>> + Send + Sync;
+/// The keys, and the JSON from which they were parsed.
+type Fetched = Result<(Keys, String), String>;
+type Fetch = dyn Fn() -> BoxFuture<'static, Fetched> + Send + Sync;
 
 pub(super) struct Provider {
     /// The `iss` claim of the provider's tokens.
@@ -55,6 +63,11 @@ struct KeyState {
     keys: Option<Arc<Keys>>,
     /// When the fetch that returned `keys` started.
     since: Option<Instant>,
+    /// The provider's latest known response. If there are `keys`, they came from it.
+    copy: Option<Arc<KeyCopy>>,
+    /// Whether this node has had keys, or has found that no running node has any. Never reset,
+    /// because a long outage would otherwise make all nodes unready at once.
+    is_settled: bool,
     /// Whether the last fetch failed.
     is_unreachable: bool,
     /// Whether a fetch is in progress.
@@ -80,7 +93,7 @@ impl Provider {
 
     pub(super) fn fetching(
         issuer: &str,
-        fetch: impl Fn() -> BoxFuture<'static, Result<Keys, String>> + Send + Sync + 'static,
+        fetch: impl Fn() -> BoxFuture<'static, Fetched> + Send + Sync + 'static,
     ) -> Arc<Self> {
         Arc::new(Self {
             issuer: issuer.to_owned(),
@@ -92,6 +105,16 @@ impl Provider {
 
     pub(super) fn issuer(&self) -> &str {
         &self.issuer
+    }
+
+    /// Whether the search for the first keys has ended.
+    pub(super) fn is_settled(&self) -> bool {
+        self.state.borrow().is_settled
+    }
+
+    /// Returns the provider's latest known response.
+    pub(super) fn copy(&self) -> Option<KeyCopy> {
+        self.state.borrow().copy.as_deref().cloned()
     }
 
     /// Verifies a token's signature. Returns its contents and the keys that verified it.
@@ -107,10 +130,10 @@ impl Provider {
             SignatureCheck::UnknownKey => self.next_fetch().await,
         }
         let state = self.state.borrow().clone();
-        let keys = state.keys.filter(|_| !state.is_unreachable);
-        let keys = keys.ok_or(VerifyError::Unavailable)?;
+        let keys = state.trusted().ok_or(VerifyError::Unavailable)?;
         match token.verify_signature(&keys) {
             SignatureCheck::Valid(verified) => Ok((verified, keys)),
+            SignatureCheck::UnknownKey if state.is_unreachable => Err(VerifyError::Unavailable),
             SignatureCheck::Invalid | SignatureCheck::UnknownKey => {
                 Err(InvalidToken::invalid(BAD_SIGNATURE).into())
             }
@@ -153,16 +176,21 @@ impl Provider {
     }
 
     /// Fetches keys periodically until `stop` is cancelled.
-    pub(super) async fn run(self: Arc<Self>, stop: CancellationToken) {
+    pub(super) async fn run(self: Arc<Self>, store: Arc<dyn KeyStore>, stop: CancellationToken) {
+        // Peers can have the saved copy immediately. This node uses it only after a failed fetch.
+        let saved = stop.run_until_cancelled(store.load(&self.issuer)).await;
+        self.state
+            .send_modify(|state| state.copy = saved.flatten().map(Arc::new));
         loop {
             let started = Instant::now();
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = self.refresh(started) => {}
+                () = self.refresh(started, &*store) => {}
             }
-            let pause = match self.state.borrow().is_unreachable {
-                true => RETRY,
-                false => REFRESH,
+            let pause = match &*self.state.borrow() {
+                state if state.keys.is_none() => REFRESH_MIN,
+                state if state.is_unreachable => RETRY,
+                _ => REFRESH,
             };
             let refresh_wanted = async {
                 self.refresh_wanted.notified().await;
@@ -176,22 +204,45 @@ impl Provider {
         }
     }
 
-    async fn refresh(&self, started: Instant) {
+    async fn refresh(&self, started: Instant, store: &dyn KeyStore) {
+        let (issuer, fetched_ms, saved) = (&self.issuer, unix_ms(), self.copy());
         self.state.send_modify(|state| state.is_fetching = true);
         let fetched = timeout(FETCH_TIMEOUT, (self.fetch)()).await;
         let fetched = fetched.unwrap_or_else(|_| Err("the request timed out".to_owned()));
         let outcome = if fetched.is_ok() { "fetched" } else { "failed" };
         metrics::key_fetches(outcome).increment(1);
-        if let Err(error) = &fetched {
-            FETCH_FAILED.count(&format!("{}: {error}", self.issuer), |issuer, count| {
-                tracing::warn!(issuer, count, "cannot fetch the keys of a token provider");
-            });
+        // Only this task changes the state.
+        let mut state = self.state.borrow().clone();
+        state.is_unreachable = fetched.is_err();
+        match fetched {
+            Ok((keys, jwks)) => {
+                let copy = KeyCopy {
+                    issuer: issuer.clone(),
+                    fetched_ms,
+                    jwks,
+                };
+                state.install(keys, copy, started);
+            }
+            Err(error) => {
+                FETCH_FAILED.count(&format!("{issuer}: {error}"), |issuer, count| {
+                    tracing::warn!(issuer, count, "cannot fetch the keys of a token provider");
+                });
+                let found = store.ask_peers().await;
+                let copies = found.copies.into_iter().chain(saved.clone());
+                state.adopt_newest(copies.filter(|copy| copy.issuer == *issuer));
+                state.is_settled |= !found.is_partial;
+                state.keys = state.trusted();
+            }
         }
-        self.state.send_modify(|state| {
-            state.update(fetched, started);
-            state.is_fetching = false;
-            state.fetch_count += 1;
-        });
+        let count = state.keys.as_deref().map_or(0, Keys::count);
+        metrics::provider_keys(issuer.clone()).set(count as f64);
+        metrics::provider_unreachable(issuer.clone()).set(u8::from(state.is_unreachable));
+        state.is_fetching = false;
+        state.fetch_count += 1;
+        self.state.send_replace(state);
+        if let Some(copy) = self.copy().filter(|copy| Some(copy) != saved.as_ref()) {
+            store.save(copy).await;
+        }
     }
 }
 
@@ -206,19 +257,39 @@ impl KeyState {
         self.keys.clone().filter(|_| is_trusted)
     }
 
-    fn update(&mut self, fetched: Result<Keys, String>, started: Instant) {
-        self.is_unreachable = fetched.is_err();
-        match fetched {
-            Ok(keys) => {
-                self.since = Some(started);
-                // Keep the `Arc` if the keys are unchanged, so that cached tokens stay valid.
-                if self.keys.as_deref() != Some(&keys) {
-                    self.keys = Some(Arc::new(keys));
-                }
-            }
-            Err(_) if self.trusted().is_none() => self.keys = None,
-            Err(_) => {}
+    /// Uses the newest of the copies that are valid and still trusted.
+    fn adopt_newest(&mut self, copies: impl Iterator<Item = KeyCopy>) {
+        // Keys that were in use are replaced only by newer keys, even after they have expired.
+        let used_ms = self.since.and(self.copy.as_ref()).map(|own| own.fetched_ms);
+        let usable = copies
+            .filter(|copy| Some(copy.fetched_ms) > used_ms)
+            .filter_map(|copy| {
+                let age = copy.age().filter(|age| *age < TRUSTED_WHILE_UNREACHABLE)?;
+                Some((
+                    Keys::set(&copy.jwks).ok()?,
+                    copy,
+                    Instant::now().checked_sub(age)?,
+                ))
+            });
+        if let Some((keys, copy, since)) = usable.max_by_key(|(_, copy, _)| copy.fetched_ms) {
+            let (issuer, age_s) = (&copy.issuer, since.elapsed().as_secs());
+            tracing::info!(issuer, age_s, "using a copy of a token provider's keys");
+            self.install(keys, copy, since);
         }
+    }
+
+    fn install(&mut self, keys: Keys, copy: KeyCopy, since: Instant) {
+        // Keep the `Arc` if the keys are unchanged, so that cached tokens stay valid.
+        if self.keys.as_deref() != Some(&keys) {
+            if keys.count() == 0 {
+                let (issuer, skipped) = (&copy.issuer, keys.warnings.join("; "));
+                tracing::warn!(issuer, skipped, "a token provider publishes no usable key");
+            }
+            self.keys = Some(Arc::new(keys));
+        }
+        self.copy = Some(Arc::new(copy));
+        self.since = Some(since);
+        self.is_settled = true;
     }
 }
 

@@ -5,6 +5,7 @@ mod source;
 
 use serde_json::json;
 
+use super::copies::MemoryStore;
 use super::*;
 use crate::auth::jwt::testing::{NOW_S, SECRET, claims, file, path, token, token_by_secret};
 use crate::auth::tokens::fetch::find_jwks_uri;
@@ -22,12 +23,16 @@ fn config() -> JwtConfig {
     }
 }
 
+fn open(config: &JwtConfig) -> Result<Arc<TokenVerifier>, String> {
+    TokenVerifier::open(config, &ProviderConfig::default())
+}
+
 /// Creates a verifier whose provider responds immediately with these keys.
 fn with_provider(config: &JwtConfig, issuer: &str, keys: impl Into<String>) -> Arc<TokenVerifier> {
-    let mut tokens = TokenVerifier::open(config).unwrap();
+    let mut tokens = open(config).unwrap();
     let keys = keys.into();
     let provider = Provider::fetching(issuer, move || {
-        let keys = Keys::set(&keys);
+        let keys = Keys::set(&keys).map(|parsed| (parsed, keys.clone()));
         Box::pin(async { keys })
     });
     Arc::get_mut(&mut tokens).unwrap().providers.push(provider);
@@ -62,7 +67,7 @@ async fn tokens_of_known_providers_verify() {
         };
         let tokens = with_provider(&config, issuer, known["keys"].to_string());
         let tasks = Tasks::new();
-        tokens.start(&tasks);
+        tokens.start(Arc::new(MemoryStore::default()), &tasks);
 
         let key = if name == "supabase" { "p256" } else { "rsa" };
         let text = token(&known["header"], &claims(known["claims"].clone()), key);
@@ -88,7 +93,7 @@ async fn only_who_may_have_signed_a_token_is_asked() {
     };
     let tokens = with_provider(&config, ISSUER, file("set.json"));
     let tasks = Tasks::new();
-    tokens.start(&tasks);
+    tokens.start(Arc::new(MemoryStore::default()), &tasks);
     let signed = |algorithm: &str, issuer: Value, key: &str| {
         token(
             &json!({ "alg": algorithm }),
@@ -107,7 +112,7 @@ async fn only_who_may_have_signed_a_token_is_asked() {
     }
     for forged in [
         signed("RS256", Value::Null, "rsa"),
-        signed("RS256", json!("https://a.example"), "rsa"),
+        signed("RS256", json!("https://b.example"), "rsa"),
         signed("RS256", issuer(), "rsa-next"),
         signed("HS256", issuer(), &file("rsa.public.pem")),
     ] {
@@ -129,7 +134,7 @@ async fn a_token_is_verified_once_until_its_time_or_its_key_is_over() {
         secret_file,
         ..config()
     };
-    let tokens = TokenVerifier::open(&config).unwrap();
+    let tokens = open(&config).unwrap();
     let text = token_by_secret(&claims(json!({})));
     let first = tokens.verify_at(&text, NOW_S).await.unwrap();
     let second = tokens.verify_at(&text, NOW_S + 3629).await.unwrap();
@@ -144,7 +149,7 @@ async fn a_token_is_verified_once_until_its_time_or_its_key_is_over() {
     ));
 
     let tasks = Tasks::new();
-    tokens.start(&tasks);
+    tokens.start(Arc::new(MemoryStore::default()), &tasks);
     std::fs::write(secrets.path(), "another secret, from now on the only one").unwrap();
     let start = std::time::Instant::now();
     while tokens.verify_at(&text, NOW_S).await.is_ok() {
@@ -160,14 +165,14 @@ async fn a_token_is_verified_once_until_its_time_or_its_key_is_over() {
 
 #[tokio::test]
 async fn a_server_without_such_keys_says_which_it_would_need() {
-    let tokens = TokenVerifier::open(&config()).unwrap();
+    let tokens = open(&config()).unwrap();
     let refused = refusal(&tokens, &token_by_secret(&claims(json!({})))).await;
     assert!(refused.contains("jwt-secret-file"), "{refused}");
     let text = token(&json!({ "alg": "RS256" }), &claims(json!({})), "rsa");
     let refused = refusal(&tokens, &text).await;
     assert!(refused.contains("jwt-issuers"), "{refused}");
     let secret_file = Some("nowhere".into());
-    let missing = TokenVerifier::open(&JwtConfig {
+    let missing = open(&JwtConfig {
         secret_file,
         ..config()
     })
@@ -176,4 +181,45 @@ async fn a_server_without_such_keys_says_which_it_would_need() {
         missing.contains("openssl rand -hex 32 > nowhere"),
         "{missing}"
     );
+}
+
+#[tokio::test]
+async fn an_issuer_that_differs_by_a_slash_is_rejected_with_the_remedy() {
+    let bare = "https://a.example";
+    for (listed, iss, remedy) in [(ISSUER, bare, "remove the"), (bare, ISSUER, "add a")] {
+        let tokens = with_provider(&config(), listed, file("set.json"));
+        let text = token(
+            &json!({ "alg": "RS256" }),
+            &claims(json!({ "iss": iss })),
+            "rsa",
+        );
+        let error = refusal(&tokens, &text).await;
+        assert!(
+            error.contains(&format!("{remedy} trailing slash")),
+            "{error}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn the_identity_claim_replaces_sub_without_a_fallback() {
+    let mut added = ProviderConfig::default();
+    added.identity_claim = Some("user.id".to_owned());
+    let key_file = Some(path("p256.public.pem"));
+    let tokens = TokenVerifier::open(
+        &JwtConfig {
+            key_file,
+            ..config()
+        },
+        &added,
+    )
+    .unwrap();
+    let signed = |more| token(&json!({ "alg": "ES256" }), &claims(more), "p256");
+    for sub in [json!("other"), Value::Null] {
+        let text = signed(json!({ "sub": sub, "user": { "id": 7 } }));
+        let verified = tokens.verify_at(&text, NOW_S).await.unwrap();
+        assert_eq!(verified.claims.subject(), Some("7"));
+    }
+    let error = refusal(&tokens, &signed(json!({}))).await;
+    assert!(error.contains("it has no `user.id` claim"), "{error}");
 }

@@ -1,19 +1,16 @@
 //! The HTTP client for webhooks. It signs requests and retries temporary failures until a deadline.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use http::{HeaderMap, Method, Request, StatusCode, Uri, header};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
+use http::{Method, Request, StatusCode, Uri, header};
+use http_body_util::{BodyExt, Limited};
 use rand::Rng;
 use roomcast_base::clock::unix_time;
-use roomcast_base::https;
-use roomcast_base::logging::{LogThrottle, with_causes};
+use roomcast_base::https::{self, Proxies, retry_after};
+use roomcast_base::logging::LogThrottle;
 use roomcast_base::metrics;
 use roomcast_core::limits;
 use tokio::sync::{Semaphore, watch};
@@ -22,7 +19,6 @@ use tokio::time::Instant;
 use super::signature::Signer;
 use crate::config::{WebhookSecret, WebhooksConfig};
 
-const USER_AGENT: &str = concat!("roomcast/", env!("CARGO_PKG_VERSION"));
 /// The first delay between attempts. Each later delay doubles.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -51,7 +47,7 @@ struct Response {
 /// Sends the requests of all webhooks of a node.
 #[derive(Debug)]
 pub(super) struct Client {
-    http: legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    http: https::Client,
     /// The current signing secrets.
     secrets: watch::Receiver<Vec<WebhookSecret>>,
     timeout: Duration,
@@ -65,13 +61,10 @@ impl Client {
     pub(super) fn new(
         config: &WebhooksConfig,
         secrets: watch::Receiver<Vec<WebhookSecret>>,
+        ca_file: Option<&Path>,
     ) -> std::io::Result<Self> {
-        let secured = |hook: &crate::config::Webhook| hook.url.scheme_str() == Some("https");
-        let is_secured = config.hooks.iter().any(secured);
-        let http = legacy::Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(limits::WEBHOOK_IDLE_TIMEOUT)
-            .build(https::connector(is_secured, config.timeout)?);
+        let needs_tls = config.hooks.iter().any(|hook| https::uses_tls(&hook.url));
+        let http = https::Client::new(needs_tls, ca_file, Proxies::from_env(), config.timeout)?;
         Ok(Self {
             http,
             secrets,
@@ -125,7 +118,8 @@ impl Client {
                 Err(_) => ("no response in time".to_owned(), None),
             };
             metrics::webhook_retries().increment(1);
-            FAILED.count(&format!("{url}: {why}"), |webhook, count| {
+            let what = format!("{}: {why}", self.http.describe(url));
+            FAILED.count(&what, |webhook, count| {
                 tracing::warn!(webhook, count, "webhook requests failed");
             });
             // Add jitter, so that a restarted application does not get all retries at once.
@@ -145,17 +139,12 @@ impl Client {
             .method(Method::POST)
             .uri(url)
             .header(header::CONTENT_TYPE, "application/json")
-            .header(header::USER_AGENT, USER_AGENT)
-            .body(Full::new(body.clone()))
+            .body(body.clone())
             .map_err(|error| error.to_string())?;
         let now_s = unix_time().as_secs();
         let signed = Signer::new(&self.secrets.borrow()).headers(id, now_s, body);
         request.headers_mut().extend(signed);
-        let response = self
-            .http
-            .request(request)
-            .await
-            .map_err(|error| with_causes(&error))?;
+        let response = self.http.send(request).await?;
         let status = response.status();
         let retry_after = retry_after(response.headers(), SystemTime::now());
         let body = Limited::new(response.into_body(), limits::WEBHOOK_ANSWER_BYTES_MAX);
@@ -168,44 +157,8 @@ impl Client {
     }
 }
 
-/// Parses `Retry-After` as seconds or as a date (RFC 9110, 10.2.3). Other values are ignored.
-fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
-    let delay = headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim();
-    if let Ok(seconds) = delay.parse() {
-        return Some(Duration::from_secs(seconds));
-    }
-    let date = httpdate::parse_http_date(delay).ok()?;
-    Some(date.duration_since(now).unwrap_or_default())
-}
-
 /// Whether a retry would get the same status. Overload, timeouts and server errors are temporary.
 fn is_final(status: StatusCode) -> bool {
     let passing = [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS];
     !status.is_server_error() && !passing.contains(&status)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::UNIX_EPOCH;
-
-    use super::*;
-
-    #[test]
-    fn a_time_to_come_again_is_seconds_or_a_date() {
-        let now = UNIX_EPOCH + Duration::from_secs(784_111_777);
-        for (delay, expected) in [
-            ("2", Some(2)),
-            ("0", Some(0)),
-            ("Sun, 06 Nov 1994 08:50:07 GMT", Some(30)),
-            ("Sun, 06 Nov 1994 08:49:07 GMT", Some(0)),
-            ("soon", None),
-            ("-1", None),
-        ] {
-            let mut headers = HeaderMap::new();
-            headers.insert(header::RETRY_AFTER, delay.parse().unwrap());
-            let expected = expected.map(Duration::from_secs);
-            assert_eq!(retry_after(&headers, now), expected, "{delay}");
-        }
-        assert_eq!(retry_after(&HeaderMap::new(), now), None);
-    }
 }

@@ -16,6 +16,7 @@ mod response;
 
 mod operations;
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -25,6 +26,7 @@ use client::{Client, DeliveryError};
 use http::{StatusCode, Uri};
 use message::{ConnectResponse, EventResponse, HandshakeInfo, Message, Reject, SocketInfo};
 use response::ResponseBody;
+use roomcast_base::https::redacted;
 use roomcast_base::logging::LogThrottle;
 use roomcast_base::metrics;
 use roomcast_base::shares::Shares;
@@ -50,20 +52,21 @@ static DISCONNECTS_LOST: LogThrottle = LogThrottle::new();
 /// A webhook uses HTTPS and this machine has no root certificates.
 pub fn open(config: &WebhooksConfig, namespaces: Namespaces) -> std::io::Result<Namespaces> {
     let secrets = watch::channel(config.secrets.clone()).1;
-    open_signed(config, secrets, namespaces)
+    open_signed(config, secrets, None, namespaces)
 }
 
 /// Like [`open`], but signs with reloadable `secrets` instead of those in `config`.
 pub(crate) fn open_signed(
     config: &WebhooksConfig,
     secrets: watch::Receiver<Vec<WebhookSecret>>,
+    ca_file: Option<&Path>,
     mut namespaces: Namespaces,
 ) -> std::io::Result<Namespaces> {
     if config.hooks.is_empty() {
         return Ok(namespaces);
     }
-    let client = Arc::new(Client::new(config, secrets)?);
     let notice_shares = Shares::new("notices_per_user", limits::WEBHOOK_NOTICES_PER_USER_MAX);
+    let client = Arc::new(Client::new(config, secrets, ca_file)?);
     let notices = Arc::new(AtomicUsize::new(0));
     for Hook {
         namespaces: pattern,
@@ -108,17 +111,20 @@ impl Webhook {
             Ok(ResponseBody::Contents(contents)) => Ok(contents),
             Ok(ResponseBody::Receipt) => {
                 metrics::webhook_receipts().increment(1);
-                RECEIPTS.count(&format!("{} {kind}", self.url), |webhook, count| {
-                    tracing::warn!(
-                        webhook,
-                        count,
-                        "webhook responses are not JSON and are treated as empty"
-                    );
-                });
+                RECEIPTS.count(
+                    &format!("{} {kind}", redacted(&self.url)),
+                    |webhook, count| {
+                        tracing::warn!(
+                            webhook,
+                            count,
+                            "webhook responses are not JSON and are treated as empty"
+                        );
+                    },
+                );
                 Ok(T::default())
             }
             Err(error) => {
-                let what = format!("{} {kind}: {error}", self.url);
+                let what = format!("{} {kind}: {error}", redacted(&self.url));
                 UNPARSABLE.count(&what, |webhook, count| {
                     tracing::warn!(webhook, count, "webhook responses cannot be parsed");
                 });
@@ -228,8 +234,9 @@ impl Handler for Webhook {
             let deadline = Instant::now() + limits::WEBHOOK_NOTICE_DEADLINE;
             let delivered = self.client.deliver(&self.url, kind, body, deadline).await;
             if let Err(error) = delivered {
-                tracing::debug!(url = %self.url, ?error, "a disconnect webhook was not delivered");
-                DISCONNECTS_LOST.count(&self.url.to_string(), |webhook, count| {
+                let url = redacted(&self.url);
+                tracing::debug!(url, ?error, "a disconnect webhook was not delivered");
+                DISCONNECTS_LOST.count(&url, |webhook, count| {
                     tracing::warn!(webhook, count, "disconnect webhooks were not delivered");
                 });
             }

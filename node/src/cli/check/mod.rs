@@ -16,6 +16,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use roomcast_base::files::credential_lines;
+use roomcast_base::https::redacted;
 use roomcast_base::process::EndSignals;
 pub use round_trip::round_trip;
 pub use tally::Tally;
@@ -141,9 +142,10 @@ async fn check(args: &Args, target: &Target) -> Result<String, CheckCommandError
         return Ok(tally.to_string());
     }
     match round_trip(target).await {
-        Err(rejection @ CheckError::Refused { .. }) if args.accept_rejection => {
-            Ok(format!("{} is reachable: {rejection}", target.url))
-        }
+        Err(rejection @ CheckError::Refused { .. }) if args.accept_rejection => Ok(format!(
+            "{} is reachable: {rejection}",
+            redacted(&target.url)
+        )),
         outcome => Ok(outcome?),
     }
 }
@@ -154,8 +156,7 @@ fn read_token(path: &str) -> Result<String, CheckCommandError> {
         wrong: format!("`{path}` {wrong}"),
         right: "a file with a client token".to_owned(),
     };
-    let token = std::fs::read_to_string(Path::new(path));
-    let token = token.map_err(|error| invalid_flag(format!("cannot be read: {error}")))?;
+    let token = crate::config::text::read(Path::new(path)).map_err(invalid_flag)?;
     match credential_lines(&token).map_err(invalid_flag)?.first() {
         None => Err(invalid_flag("is empty".to_owned())),
         Some((token, _)) => Ok((*token).to_owned()),

@@ -6,11 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, Request, header};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
+use http_body_util::{BodyExt, Limited};
 use roomcast_base::https;
 use roomcast_client::Endpoint;
 use roomcast_proto::engineio::{self, OpenPacket, payload};
@@ -26,7 +22,7 @@ const RESPONSE_BYTES_MAX: usize = 8 << 20;
 const PACKETS_MAX: usize = 10_000;
 
 pub(super) struct Polling {
-    http: legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    http: https::Client,
     /// The request URL. After the handshake it includes the session ID.
     url: String,
     namespace: Namespace,
@@ -45,9 +41,10 @@ impl Polling {
         // The endpoint is displayed as `ws://…` or `wss://…`.
         let endpoint = endpoint.to_string().replacen("ws", "http", 1);
         let is_secured = endpoint.starts_with("https");
-        let connector = https::connector(is_secured, CONNECT_TIMEOUT).map_err(broken)?;
+        // Like the WebSocket client, this client tests the direct path to the cluster.
+        let http = https::Client::new(is_secured, None, https::Proxies::none(), CONNECT_TIMEOUT);
         let mut polling = Self {
-            http: legacy::Client::builder(TokioExecutor::new()).build(connector),
+            http: http.map_err(broken)?,
             url: format!("{endpoint}?EIO=4&transport=polling"),
             namespace: Namespace::new(&target.namespace).map_err(broken)?,
             id: 0,
@@ -177,10 +174,10 @@ impl Polling {
             .method(method)
             .uri(&self.url)
             .header(header::CONTENT_TYPE, "text/plain;charset=UTF-8")
-            .body(Full::new(body.unwrap_or_default()))
+            .body(body.unwrap_or_default())
             .map_err(broken)?;
         let exchange = async {
-            let response = self.http.request(request).await.map_err(causes)?;
+            let response = self.http.send(request).await.map_err(broken)?;
             let status = response.status();
             let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX);
             let body = body.collect().await.map_err(broken)?.to_bytes();
@@ -207,10 +204,6 @@ fn broken(why: impl ToString) -> CheckError {
         transport: "long-polling",
         why: why.to_string(),
     }
-}
-
-fn causes(error: legacy::Error) -> CheckError {
-    broken(roomcast_base::logging::with_causes(&error))
 }
 
 fn invalid_protocol(error: roomcast_proto::DecodeError) -> CheckError {

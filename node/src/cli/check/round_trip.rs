@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use roomcast_base::https::redacted;
 use roomcast_client::{Inbox, Notice};
 use serde_json::{Value, json};
 
@@ -34,7 +35,7 @@ pub async fn round_trip(target: &Target) -> Result<String, CheckError> {
     outcome?;
     Ok(format!(
         "{} is healthy: joined, published and received over long-polling and WebSocket in {} ms",
-        target.url,
+        redacted(&target.url),
         started.elapsed().as_millis()
     ))
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use rand::Rng;
+use roomcast_base::https::redacted;
 use roomcast_client::{Client, ClientError, ClientOptions, Inbox, Notice, Socket, SocketOptions};
 use serde_json::{Value, json};
 
@@ -31,7 +32,7 @@ pub struct Target {
 #[derive(Debug, thiserror::Error)]
 pub enum CheckError {
     /// The URL is invalid.
-    #[error("flag --url: {0}")]
+    #[error("flag --url: {}", without_credentials(.0))]
     Url(#[from] ClientError),
     /// The server did not respond, or violated the protocol.
     #[error("{transport} failed: {why}")]
@@ -60,6 +61,14 @@ pub enum CheckError {
     /// Events were not delivered exactly once and in order.
     #[error("{0}")]
     Wrong(Tally),
+}
+
+fn without_credentials(error: &ClientError) -> String {
+    let message = error.to_string();
+    match error {
+        ClientError::Endpoint { endpoint, .. } => message.replace(endpoint, &redacted(endpoint)),
+        _ => message,
+    }
 }
 
 impl CheckError {

@@ -1,9 +1,13 @@
 //! Tests the syntax of issuers and audiences, and the keys that depend on each other.
 
 use super::*;
-use crate::config::{ServeConfig, Sources};
+use crate::config::{ProviderConfig, ServeConfig, Sources};
 
 fn check(flags: &[(&'static str, &str)]) -> Result<JwtConfig, String> {
+    serve(flags).map(|config| config.jwt)
+}
+
+fn serve(flags: &[(&'static str, &str)]) -> Result<ServeConfig, String> {
     let node = [
         ("node-id", "1"),
         ("data-dir", "roomcast-test-data"),
@@ -12,13 +16,12 @@ fn check(flags: &[(&'static str, &str)]) -> Result<JwtConfig, String> {
     let flags = node.iter().chain(flags);
     let flags: Vec<_> = flags.map(|(k, v)| (*k, (*v).to_owned())).collect();
     let config = ServeConfig::check(Sources::collect(&flags, &|_| None));
-    config
-        .map(|config| config.jwt)
-        .map_err(|errors| errors.to_string())
+    config.map_err(|errors| errors.to_string())
 }
 
 #[test]
 fn a_provider_is_reached_by_tls_or_on_this_machine() {
+    let issuers = |text| ProviderConfig::default().issuers(text);
     for issuer in [
         "https://acme.eu.auth0.com/",
         "https://id.acme.example:8443/realms/acme",
@@ -91,4 +94,44 @@ fn tokens_are_off_until_there_is_a_key() {
         "{refused}"
     );
     assert_eq!(check(&[("jwt-recheck", "off")]).unwrap().recheck, None);
+}
+
+#[test]
+fn a_key_set_url_belongs_to_exactly_one_issuer() {
+    let url = "http://keys.example/certs?p=1";
+    let read = |issuers, urls: &str| {
+        let config = serve(&[
+            ("jwt-issuers", issuers),
+            ("jwt-audience", "r"),
+            ("jwt-jwks-urls", urls),
+        ])?;
+        assert_eq!(config.providers().jwks_url("https://b.example"), None);
+        Ok::<_, String>(config.providers().jwks_url("a").unwrap().to_string())
+    };
+    let two = "a,https://b.example";
+    assert_eq!(read("a", url).unwrap(), url);
+    assert_eq!(read(two, &format!("a = {url}")).unwrap(), url);
+    assert!(read(two, url).unwrap_err().contains("without an issuer"));
+    assert!(
+        read("a", &format!("{url},{url}"))
+            .unwrap_err()
+            .contains("two URLs")
+    );
+}
+
+#[test]
+fn neither_errors_nor_debug_output_show_the_credentials_of_a_url() {
+    for (scheme, is_valid) in [("https", true), ("htps", false)] {
+        let url = format!("{scheme}://u:hunter2@a.example/");
+        let config = serve(&[
+            ("mode", "development"),
+            ("jwt-issuers", "a"),
+            ("jwt-audience", "r"),
+            ("jwt-jwks-urls", &url),
+            ("trace-endpoint", &url),
+            ("webhooks", &format!("/={url}?code=hunter2")),
+        ]);
+        assert_eq!(config.is_ok(), is_valid);
+        assert!(!format!("{config:?}").contains("hunter2"), "{config:?}");
+    }
 }

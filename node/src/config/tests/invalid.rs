@@ -90,6 +90,9 @@ jwt-issuers | acme.eu.auth0.com | has `acme.eu.auth0.com`, which is not a valid 
 jwt-issuers | http://a.example | has `http://a.example`, which does not use HTTPS => URL
 jwt-issuers | https://a.example | requires jwt-audience, or tokens issued for other applications \
     would be accepted => the
+jwt-jwks-urls | a=https://b.example | has `a`, which is not in jwt-issuers => the URL of the key set
+jwt-identity-claim | aud | `aud` is not a claim that identifies a user => the name of one claim
+outgoing-ca-file | src | `src` cannot be read: Is a directory (os error 21) => a PEM file
 jwt-audience | rooms | is set, but token verification is not configured => jwt-issuers, or \
     jwt-secret
 jwt-secret-file | nowhere | `nowhere` cannot be read: No such file or directory (os error 2) => a

@@ -57,8 +57,8 @@ fn good(path: &str, base: &str) -> (&'static str, String) {
 
 async fn keys(site: Site, path: &str) -> Result<Keys, String> {
     let issuer = provider(site).await + path;
-    let client = Client::new(std::slice::from_ref(&issuer)).unwrap();
-    client.keys(&issuer).await
+    let client = Client::new(std::slice::from_ref(&issuer), &ProviderConfig::default()).unwrap();
+    client.keys(&issuer).await.map(|(keys, _)| keys)
 }
 
 #[tokio::test]
@@ -109,14 +109,14 @@ async fn a_provider_that_does_wrong_gives_no_keys() {
                 (
                     "200 OK",
                     if is_keys {
-                        r#"{"keys":[]}"#.into()
+                        r#"{"error":"busy"}"#.into()
                     } else {
                         document.to_string()
                     },
                 )
             },
             "",
-            "/keys has no public key",
+            "/keys is not a valid key set",
         ),
         (
             |_, base| ("200 OK", json!({ "issuer": base }).to_string()),

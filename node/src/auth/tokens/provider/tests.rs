@@ -8,7 +8,9 @@ use serde_json::json;
 
 use super::*;
 use crate::auth::jwt::testing::{claims, file, token};
+use crate::auth::tokens::copies::{FoundCopies, MemoryStore};
 
+const NO_KEYS: &str = r#"{"keys":[]}"#;
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// A provider whose response the test controls: a public key file, or a failure.
@@ -22,6 +24,10 @@ struct Scene {
 impl Scene {
     /// Each response takes one second.
     fn new(key: Option<&'static str>) -> Self {
+        Self::with_copies(key, FoundCopies::default())
+    }
+
+    fn with_copies(key: Option<&'static str>, found: FoundCopies) -> Self {
         let (key, asked) = (Arc::new(Mutex::new(key)), Arc::new(AtomicUsize::new(0)));
         let (own, count) = (Arc::clone(&key), Arc::clone(&asked));
         let provider = Provider::fetching("https://a.example", move || {
@@ -30,11 +36,15 @@ impl Scene {
             Box::pin(async move {
                 tokio::time::sleep(Duration::from_secs(1)).await;
                 let name = key.ok_or("it is down")?;
-                Keys::public(&file(&format!("{name}.public.pem")))
+                let keys = match name {
+                    NO_KEYS => Keys::set(NO_KEYS),
+                    _ => Keys::public(&file(&format!("{name}.public.pem"))),
+                };
+                Ok((keys?, String::new()))
             })
         });
         let stop = CancellationToken::new();
-        tokio::spawn(Arc::clone(&provider).run(stop.clone()));
+        tokio::spawn(Arc::clone(&provider).run(Arc::new(MemoryStore::new(found)), stop.clone()));
         Self {
             provider,
             key,
@@ -140,7 +150,7 @@ async fn the_last_keys_serve_for_an_hour_while_the_provider_is_away() {
 async fn a_provider_that_never_answers_makes_nobody_wait_long() {
     let provider = Provider::fetching("https://a.example", || Box::pin(std::future::pending()));
     let stop = CancellationToken::new();
-    tokio::spawn(Arc::clone(&provider).run(stop.clone()));
+    tokio::spawn(Arc::clone(&provider).run(Arc::new(MemoryStore::default()), stop.clone()));
     let text = token(&json!({ "alg": "RS256" }), &claims(json!({})), "rsa");
     let token = UnverifiedToken::read(&text).unwrap();
     let start = Instant::now();
@@ -150,4 +160,66 @@ async fn a_provider_that_never_answers_makes_nobody_wait_long() {
     );
     assert!(start.elapsed() <= FETCH_TIMEOUT + Duration::from_millis(1));
     stop.cancel();
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_empty_key_set_withdraws_the_keys() {
+    let scene = Scene::new(Some("rsa"));
+    scene.verify_signature("rsa").await.unwrap();
+    *scene.key.lock() = Some(NO_KEYS);
+    tokio::time::sleep(REFRESH + MINUTE).await;
+    assert_eq!(scene.verify_signature("rsa").await, Err(forged()));
+}
+
+fn copy(age_minutes: i64, jwks: &str) -> KeyCopy {
+    KeyCopy {
+        issuer: "https://a.example".to_owned(),
+        fetched_ms: unix_ms().saturating_add_signed(-age_minutes * 60_000),
+        jwks: jwks.to_owned(),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_newest_valid_copy_serves_for_the_rest_of_its_hour() {
+    let set = file("set.json");
+    let foreign = KeyCopy {
+        issuer: "https://b.example".to_owned(),
+        ..copy(1, &set)
+    };
+    for (copies, verifies) in [
+        (vec![copy(50, &set), copy(55, NO_KEYS), copy(1, "{")], true),
+        (vec![copy(50, &set), copy(45, NO_KEYS)], false),
+        (vec![copy(61, &set), copy(-30, &set), foreign], false),
+    ] {
+        let scene = Scene::with_copies(
+            None,
+            FoundCopies {
+                copies,
+                is_partial: false,
+            },
+        );
+        assert_eq!(scene.verify_signature("rsa").await.is_ok(), verifies);
+        tokio::time::sleep(11 * MINUTE).await;
+        assert!(scene.verify_signature("rsa").await.is_err());
+        assert!(scene.provider.is_settled());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_without_keys_is_unready_only_while_another_node_may_have_them() {
+    for is_partial in [false, true] {
+        let scene = Scene::with_copies(
+            None,
+            FoundCopies {
+                copies: Vec::new(),
+                is_partial,
+            },
+        );
+        assert!(!scene.provider.is_settled());
+        tokio::time::sleep(MINUTE).await;
+        assert_eq!(scene.provider.is_settled(), !is_partial);
+        *scene.key.lock() = Some("rsa");
+        tokio::time::sleep(MINUTE).await;
+        assert!(scene.provider.is_settled());
+    }
 }

@@ -1,0 +1,128 @@
+//! Keeps copies of the identity providers' keys on disk, and shares them between nodes.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures_util::future::join_all;
+use roomcast_base::edge;
+use roomcast_base::files::replace_json;
+use roomcast_core::limits::ASK_ALL_TIMEOUT;
+use roomcast_proto::peer::AskResponse;
+use tokio::time::{sleep, timeout};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::adapter::{Adapter, ApiRequestHandler, NodeRequestError};
+use crate::auth::tokens::{FoundCopies, KeyCopy, KeyStore, TokenVerifier};
+use crate::config::{Role, ServeConfig};
+
+/// The request for a node's copies. Only the peer port serves it.
+const PATH: &str = "/peer/provider-keys";
+/// A slow disk delays the next fetch by at most this time.
+const DISK_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a search waits for this node to reach its cluster.
+const CLUSTER_TIMEOUT: Duration = Duration::from_secs(10);
+const CLUSTER_POLL: Duration = Duration::from_millis(100);
+
+/// This node's data directory and the cluster's other members.
+pub(super) struct DiskAndPeers {
+    adapter: Arc<Adapter>,
+    /// A gateway has no data directory.
+    directory: Option<PathBuf>,
+}
+
+impl DiskAndPeers {
+    pub(super) fn new(config: &ServeConfig, adapter: &Arc<Adapter>) -> Self {
+        Self {
+            adapter: Arc::clone(adapter),
+            directory: (config.role != Role::Gateway).then(|| config.data_dir.clone()),
+        }
+    }
+
+    /// Calls `access` with the directory and the name of an issuer's file. Logs a failure.
+    async fn with_file<T: Send + 'static>(
+        &self,
+        issuer: &str,
+        access: impl FnOnce(&Path, &str) -> io::Result<T> + Send + 'static,
+    ) -> Option<T> {
+        let directory = self.directory.clone()?;
+        let name = format!("provider-keys-{:016x}.json", xxh3_64(issuer.as_bytes()));
+        let task = edge::spawn_blocking(move || access(&directory, &name));
+        let error = match timeout(DISK_TIMEOUT, task).await {
+            Ok(Ok(Ok(value))) => return Some(value),
+            Ok(Ok(Err(error))) => error,
+            _ => io::ErrorKind::TimedOut.into(),
+        };
+        if error.kind() != io::ErrorKind::NotFound {
+            tracing::warn!(issuer, %error, "cannot use the disk copy of a token provider's keys");
+        }
+        None
+    }
+}
+
+#[async_trait]
+impl KeyStore for DiskAndPeers {
+    async fn save(&self, copy: KeyCopy) {
+        let issuer = copy.issuer.clone();
+        let write = move |directory: &Path, name: &str| replace_json(directory, name, &copy);
+        self.with_file(&issuer, write).await;
+    }
+
+    async fn load(&self, issuer: &str) -> Option<KeyCopy> {
+        let read = |directory: &Path, name: &str| {
+            let bytes = std::fs::read(directory.join(name))?;
+            Ok(serde_json::from_slice::<KeyCopy>(&bytes)?)
+        };
+        self.with_file(issuer, read).await
+    }
+
+    async fn ask_peers(&self) -> FoundCopies {
+        let adapter = &self.adapter;
+        // A node that has just started may not know or reach its peers yet.
+        let connected = timeout(CLUSTER_TIMEOUT, async {
+            while adapter.ready().is_err() {
+                sleep(CLUSTER_POLL).await;
+            }
+        });
+        let mut is_partial = connected.await.is_err();
+        let members = adapter.consensus().members().into_iter();
+        let requests = members
+            .filter(|member| member.id != adapter.consensus().node_id())
+            .map(|member| adapter.request_node(member.id, PATH.to_owned(), None, ASK_ALL_TIMEOUT));
+        let mut copies = Vec::new();
+        for response in join_all(requests).await {
+            match response.map(|it| serde_json::from_slice::<Vec<KeyCopy>>(&it.body)) {
+                Ok(Ok(received)) => copies.extend(received),
+                // The node runs an earlier version, and would lose its keys in a restart.
+                Ok(Err(_)) | Err(NodeRequestError::Unsupported(_)) => is_partial = true,
+                Err(NodeRequestError::Unknown(_) | NodeRequestError::NoResponse(..)) => {}
+            }
+        }
+        FoundCopies { copies, is_partial }
+    }
+}
+
+/// Sends this node's copies to other nodes, and passes all other requests to `next`.
+pub(super) struct Responder<H> {
+    pub(super) tokens: Option<Arc<TokenVerifier>>,
+    pub(super) next: H,
+}
+
+#[async_trait]
+impl<H: ApiRequestHandler> ApiRequestHandler for Responder<H> {
+    async fn respond(&self, path: String, body: Option<Bytes>) -> AskResponse {
+        if path != PATH {
+            return self.next.respond(path, body).await;
+        }
+        let copies = self.tokens.as_ref().map(|tokens| tokens.key_copies());
+        let body = serde_json::to_vec(&copies.unwrap_or_default()).expect("copies are JSON");
+        AskResponse {
+            status: 200,
+            content_type: "application/json".to_owned(),
+            body: body.into(),
+        }
+    }
+}
