@@ -106,7 +106,7 @@ async function checkEvents(window, clients) {
   clients[0].on("chat", (words) => received.push(words));
   await show(window, "room");
   await soon("the room's page is live", async () => (await shown(window)).includes("live"));
-  for (const words of ["one", "<b>two</b>", "three"]) {
+  for (const words of ["one", "<b>two</b>", "three\u202e"]) {
     await clients[0].emitWithAck("publish", HOSTILE, "chat", words);
   }
   await soon("events appear as they come, each once, as its member got them", async () => {
@@ -114,6 +114,7 @@ async function checkEvents(window, clients) {
       .map((line) => JSON.parse(line.textContent)).reverse()`);
     return received.length === 3 && lines.join() === received.join();
   });
+  claim("a bidirectional override is escaped", !(await shown(window)).includes("\u202e"));
   await press(window, "Pause");
   await clients[0].emitWithAck("publish", HOSTILE, "chat", "four");
   await pause(1000);

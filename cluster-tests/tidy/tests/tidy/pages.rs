@@ -243,6 +243,10 @@ fn every_test_and_metric_that_a_page_names_exists() {
     let metrics = &metrics.unwrap().text;
     let keys = sources.iter().find(|s| s.path == "node/src/config/keys.rs");
     let keys = &keys.unwrap().text;
+    let is_limit_label = |word: &str| {
+        let quoted = format!("\"{word}\"");
+        word.contains("_per_") && sources.iter().any(|s| s.text.contains(&quoted))
+    };
     let is_key = |word: &str| keys.contains(&format!("\"{}\"", word.replace('_', "-")));
     let mut missing = Vec::new();
     let mut found = 0;
@@ -252,7 +256,7 @@ fn every_test_and_metric_that_a_page_names_exists() {
                 && !CRATES.iter().any(|(name, _)| *name == word)
             {
                 true => metrics.contains(&format!("\"{word}\"")),
-                false if !is_claim(word) => true,
+                false if !is_claim(word) || is_limit_label(word) => true,
                 false => tests.contains(word) || is_key(word) || FOREIGN.contains(&word),
             };
             found += usize::from(tests.contains(word));
