@@ -245,6 +245,12 @@ fn in_revocations() -> Vec<Row> {
         bad(r#"{"token":""}"#, "empty"),
         bad(r#"{"token":"t","for":"ever"}"#, "not a valid duration"),
         bad(r#"{"token":"t","for":"367d"}"#, "366 days"),
+        bad(r#"{"token":"eyJhbGciOiJIUzI1NiJ9.e30.c2ln"}"#, "`jti`"),
+        bad(
+            r#"{"identity":"eyJhbGciOiJIUzI1NiJ9.e30.c2ln"}"#,
+            "is a JWT",
+        ),
+        row(get("GET /v1/revocations?after=u"), 400, "invalid", "`next`"),
     ]
 }
 

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use jsonwebtoken::dangerous::insecure_decode_claims;
 use roomcast_base::clock::unix_time;
 use roomcast_core::limits;
 use roomcast_proto::command::Revoke;
 use roomcast_proto::command::revoke::Whose;
+use serde_json::{Map, Value};
 
 /// Selects the tokens to revoke, and how long the revocation lasts.
 ///
@@ -26,12 +28,13 @@ pub struct Revocation {
 }
 
 impl Revocation {
-    /// Selects all tokens of an identity that were issued in the current second or earlier.
+    /// Selects all tokens of an identity that were issued in the current second or earlier, and
+    /// the tokens of all its sessions.
     pub fn of_identity(identity: impl Into<String>) -> Self {
         Self::new(Whose::Identity(identity.into()))
     }
 
-    /// Selects one token by its `jti` claim.
+    /// Selects one token by its `jti` claim. A whole JWT stands for its `jti`.
     pub fn of_token(id: impl Into<String>) -> Self {
         Self::new(Whose::TokenId(id.into()))
     }
@@ -41,7 +44,7 @@ impl Revocation {
         Self { whose, retention }
     }
 
-    /// Sets how long the cluster remembers the revocation. The default is 30 days.
+    /// Sets how long the cluster remembers the revocation: by default 30 days, at most 366 days.
     ///
     /// It must be at least the lifetime of a token. A token that outlives its revocation is
     /// accepted again.
@@ -50,12 +53,79 @@ impl Revocation {
         self
     }
 
+    /// Returns the identity or the token's ID, or the reason why the name would revoke nothing. The
+    /// reason never quotes the name, which may be a credential.
+    pub(crate) fn target(&self) -> Result<Whose, &'static str> {
+        let (Whose::Identity(name) | Whose::TokenId(name)) = &self.whose;
+        if name.is_empty() {
+            return Err("identity or token is empty");
+        }
+        // A pasted token may come with `Bearer`, a cookie's name, quotes or a line break.
+        let mut words = name.split(|c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c));
+        let Some(jwt) = words.find(|word| is_jwt(word)) else {
+            return Ok(self.whose.clone());
+        };
+        if matches!(self.whose, Whose::Identity(_)) {
+            return Err(
+                "identity is a JWT; expected: the user's identity, such as the `sub` claim",
+            );
+        }
+        match claims_of(jwt).and_then(|mut claims| claims.remove("jti")) {
+            Some(Value::String(id)) if !id.is_empty() => Ok(Whose::TokenId(id)),
+            _ => Err("token is a JWT without a readable `jti` claim; revoke its identity instead"),
+        }
+    }
+
     /// Returns the log command. It covers the tokens that were issued up to now.
-    pub(crate) fn into_command(self) -> Revoke {
-        Revoke {
-            whose: Some(self.whose),
+    pub(crate) fn into_command(self) -> Result<Revoke, &'static str> {
+        Ok(Revoke {
+            whose: Some(self.target()?),
             issued_s: unix_time().as_secs(),
             kept_ms: u64::try_from(self.retention.as_millis()).unwrap_or(u64::MAX),
+        })
+    }
+}
+
+/// The signature does not matter, because the caller could name any ID.
+fn claims_of(jwt: &str) -> Option<Map<String, Value>> {
+    insecure_decode_claims(jwt).ok()
+}
+
+/// Whether a word is a JWT, or a JWT that was cut off. `eyJ` is the start of a JSON object.
+fn is_jwt(word: &str) -> bool {
+    (word.starts_with("eyJ") && word.contains(".eyJ")) || claims_of(word).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn jwt(claims: &str) -> String {
+        crate::auth::jwt::sign(&serde_json::from_str(claims).unwrap(), &"s".repeat(32))
+    }
+
+    #[test]
+    fn a_whole_token_stands_for_its_id_or_is_rejected() {
+        let whole = jwt(r#"{"sub":"ada","jti":"b3f1"}"#);
+        for (given, id) in [
+            (whole.clone(), "b3f1"),
+            (format!("Bearer {whole}\r\n"), "b3f1"),
+            (format!("session={whole}; Path=/"), "b3f1"),
+            ("at.1.b3f1".to_owned(), "at.1.b3f1"),
+        ] {
+            assert_eq!(
+                Revocation::of_token(given).target(),
+                Ok(Whose::TokenId(id.to_owned()))
+            );
         }
+        for given in [
+            &jwt(r#"{"sub":"ada"}"#),
+            &jwt(r#"{"jti":""}"#),
+            &whole[..50],
+            "",
+        ] {
+            assert!(Revocation::of_token(given).target().is_err(), "{given}");
+        }
+        assert!(Revocation::of_identity(whole).target().is_err());
     }
 }

@@ -69,8 +69,6 @@ pub(crate) fn check(from: impl Read) -> Result<Header, FileError> {
 
 /// Summarizes a backup for operators.
 pub(crate) fn describe(header: &Header) -> String {
-    // An HTTP date has a four-digit year.
-    let taken = UNIX_EPOCH + Duration::from_millis(header.taken_ms.min(LAST_DATE_MS));
     let sum =
         |count: fn(&Group) -> u64| header.groups.iter().map(count).fold(0, u64::saturating_add);
     format!(
@@ -79,8 +77,28 @@ pub(crate) fn describe(header: &Header) -> String {
         sum(|group| group.sessions),
         header.groups.len(),
         header.cluster_id,
-        httpdate::fmt_http_date(taken)
+        date(header.taken_ms)
     )
+}
+
+/// Tells operators which revocations and deletions a restore may have undone.
+pub(crate) fn describe_undone(header: &Header) -> String {
+    // The header is written after the node has caught up with every group.
+    let catch_up_ms = roomcast_core::limits::BACKUP_CATCH_UP_DEADLINE.as_millis() as u64;
+    let since = match header.of_a_disk {
+        true => format!("node {} last heard from its cluster", header.node_id),
+        false => date(header.taken_ms.saturating_sub(catch_up_ms)),
+    };
+    format!(
+        "token revocations made after {since} may be lost, and so may later lifts and event \
+         deletions: repeat them\nthe server logs of the old nodes name them, and GET \
+         /v1/revocations lists the revocations that were kept"
+    )
+}
+
+fn date(unix_ms: u64) -> String {
+    // An HTTP date has a four-digit year.
+    httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_millis(unix_ms.min(LAST_DATE_MS)))
 }
 
 /// Bootstraps a new cluster from a stopped node's data, in the same directory. Blocks.

@@ -180,7 +180,8 @@ keys_table! {
     Cluster "key-window" "TIME" = "5m"
         "How long an idempotency key is remembered";
     Cluster "keys-max" "N" = "100000"
-        "Maximum number of idempotency keys per namespace. The oldest key is evicted first";
+        "Maximum number of idempotency keys per namespace, for the server and again for all \
+         clients. The identity with the most keys loses its oldest first";
     Cluster "event-bytes-max" "BYTES" = "1MB"
         "Maximum size of an event, including binary attachments; at most 4MB";
     Cluster "rooms-per-socket-max" "N" = "2000"
@@ -189,7 +190,7 @@ keys_table! {
         "Maximum length of a room name, in bytes";
     Cluster "namespaces-max" "N" = "10000"
         "Maximum number of namespaces per Raft group. Beyond it, connecting to a new namespace is \
-         rejected";
+         rejected. One identity can create half of them";
     Cluster "subscriber-window" "TIME" = "7d"
         "How long a durable subscriber can stay disconnected before it expires";
     Cluster "subscriber-events" "N" = "10000"
@@ -199,7 +200,8 @@ keys_table! {
         "Maximum size of the events retained for one durable subscriber. A subscriber that needs \
          more expires";
     Cluster "subscribers-max" "N" = "1000"
-        "Maximum number of durable subscribers per namespace. Further subscribers are rejected";
+        "Maximum number of durable subscribers per namespace. Further subscribers are rejected. \
+         One identity can have half of them";
     Cluster "sessions-per-identity-max" "N" = "0"
         "Maximum number of sessions per identity and namespace, across the cluster; 0 means \
          unlimited";

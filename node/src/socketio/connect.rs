@@ -592,10 +592,16 @@ impl Connecting {
     fn fail(&self, error: &AttachError, identity: Option<String>) {
         match *error {
             AttachError::NamespacesFull(limit) => {
-                self.reject(&full("namespaces", "namespaces_max", limit), identity);
+                self.reject(
+                    &full("namespaces", "namespaces_max", limit, identity.is_some()),
+                    identity,
+                );
             }
             AttachError::SubscribersFull(limit) => {
-                self.reject(&full("subscribers", "subscribers_max", limit), identity);
+                self.reject(
+                    &full("subscribers", "subscribers_max", limit, identity.is_some()),
+                    identity,
+                );
             }
             AttachError::TooManySessions(limit) => self.reject(&too_many_sessions(limit), identity),
             AttachError::TooManyRooms(limit) => self.reject(&too_many_rooms(limit), identity),
@@ -650,9 +656,14 @@ pub(super) fn connection_full() -> Rejection {
 
 /// A cluster limit has been reached. The operator must raise it, or the client must use an existing
 /// name.
-fn full(what: &str, limit_name: &str, limit: u32) -> Rejection {
+fn full(what: &str, limit_name: &str, limit: u32, has_identity: bool) -> Rejection {
+    let share = if has_identity {
+        ", and each identity gets only a share"
+    } else {
+        ""
+    };
     Rejection {
-        message: format!("too many {what}: {limit_name} is {limit}"),
+        message: format!("too many {what}: {limit_name} is {limit}{share}"),
         data: Some(json!({ "code": format!("{what}_full"), limit_name: limit })),
     }
 }
@@ -679,7 +690,8 @@ fn too_many_rooms(limit: u32) -> Rejection {
 /// The client needs a fresh token.
 fn token_revoked() -> Rejection {
     Rejection {
-        message: "the token was revoked: sign in again".to_owned(),
+        message: "the token was revoked: sign in again; a revoked identity needs a later `iat`"
+            .to_owned(),
         data: Some(json!({ "code": "token_revoked" })),
     }
 }

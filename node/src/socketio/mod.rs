@@ -19,7 +19,8 @@
 //! - `query`: reads sockets, rooms, members and history.
 //! - `follow`: streams events and lifecycle records.
 //! - `roster`: room snapshots for presence.
-//! - `revocation`: revokes tokens across the cluster.
+//! - `revocation`: makes, lists and lifts revocations across the cluster.
+//! - `deletion`: deletes published events.
 //! - `server_side`: events between the application's instances.
 //!
 //! How packets reach a handler:
@@ -43,6 +44,7 @@ mod namespaces;
 
 mod ack;
 mod broadcast;
+mod deletion;
 mod extensions;
 mod follow;
 mod io;
@@ -102,6 +104,7 @@ pub use operation::{Operation, OperationError};
 pub use query::{HistoryFrom, HistoryPage, RemoteSocket};
 pub(crate) use refusal::error_ack;
 pub use refusal::{Code, Refusal};
+pub use revocation::ActiveRevocation;
 pub(crate) use roster::RosterMember;
 pub(crate) use slot::Incoming;
 pub(crate) use socket::WeakSocket;

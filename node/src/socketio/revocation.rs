@@ -1,59 +1,168 @@
-//! Revokes clients' tokens across the cluster (docs/internals/design.md, "Revocation").
+//! Makes, lists and lifts revocations across the cluster (docs/internals/design.md, "Revocation").
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::join_all;
+use roomcast_base::clock::unix_time;
 use roomcast_proto::command::op::Kind;
-use roomcast_state::LEVEL_OF_RIGHTS;
+use roomcast_proto::command::revoke::Whose;
+use roomcast_proto::command::{LiftRevocation, lift_revocation};
+use roomcast_state::{GroupState, LEVEL_OF_RIGHTS, LEVEL_OF_UNTRUSTED_USERS, Revoked};
 
 use super::io::Io;
 use super::operation::{Operation, OperationError, OperationResult};
 use crate::auth::Revocation;
 
+/// How often one call submits a revocation until all groups cover the same tokens.
+const ROUNDS_MAX: usize = 4;
+
+/// A revocation that is in effect. Exactly one of `identity` and `token` is set.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ActiveRevocation {
+    /// The revoked identity.
+    pub identity: Option<String>,
+    /// The `jti` of the revoked token.
+    pub token: Option<String>,
+    /// For an identity: its tokens are revoked up to and including this `iat`, in Unix seconds.
+    pub issued_through: Option<u64>,
+    /// How much longer the cluster remembers the revocation.
+    pub expires_in: Duration,
+    /// False if the Raft groups disagree, because a call is in progress or has failed.
+    pub complete: bool,
+}
+
 impl Io {
     /// Revokes tokens in all namespaces of the cluster.
     ///
-    /// Sessions that connected with these tokens end, including disconnected ones. So do sessions
-    /// of the identity that connected without a token. A connected client loses its connection,
-    /// reconnects automatically, and is rejected until it sends a newer token.
+    /// All sessions of the identity or the token end, including disconnected ones. A connected
+    /// client loses its connection, reconnects automatically, and is rejected until it sends a
+    /// newer token.
     ///
-    /// On success, the revocation is committed in every Raft group. The call is idempotent, and
-    /// must be retried if it fails.
+    /// On success, the revocation is committed in every Raft group. The call must be retried if it
+    /// fails.
     ///
     /// # Errors
     /// The usual errors of an operation, and also:
     /// - `UnknownOutcome` if only some groups have applied the revocation.
     /// - `Overloaded` if the limit of active revocations has been reached.
-    /// - `Invalid` if the name is empty, or if more than 100,000 sessions would end in one group.
+    /// - `Invalid` for an empty name, an identity that is a JWT, or a JWT without `jti`.
     pub async fn revoke(&self, revocation: Revocation) -> Result<(), OperationError> {
-        let groups = self.adapter.groups();
-        let knows = |level: u32| level >= LEVEL_OF_RIGHTS;
-        if !groups
-            .iter()
-            .all(|group| knows(group.view().feature_level()))
-        {
-            tracing::warn!(
-                "nothing was revoked: not every node is known to run a version that supports \
-                 revocation"
-            );
-            return Err(OperationError::Unavailable);
+        let mut revoke = revocation.into_command().or(Err(OperationError::Invalid))?;
+        self.require_level(LEVEL_OF_RIGHTS)?;
+        // An operator needs these lines to repeat revocations after a restore.
+        let of = revoke.whose.as_ref().map(tracing::field::debug);
+        tracing::info!(of, kept_ms = revoke.kept_ms, "revoking tokens");
+        let mut results = Vec::new();
+        for _ in 0..ROUNDS_MAX {
+            results.extend(self.submit_to_all(Kind::Revoke(revoke.clone())).await);
+            combine(&results)?;
+            let Some(Whose::Identity(identity)) = &revoke.whose else {
+                return Ok(());
+            };
+            // Each group has extended the revocation to the tokens of its own sessions.
+            let revoked = Revoked::Identity(identity.as_str().into());
+            let groups = self.adapter.groups().iter();
+            let stored = groups.filter_map(|group| group.with_state(|it| it.revocation(&revoked)));
+            let times: Vec<u64> = stored.map(|stored| stored.issued_s).collect();
+            revoke.issued_s = times.iter().copied().max().unwrap_or(0);
+            if times.iter().all(|time| *time == revoke.issued_s) {
+                return Ok(());
+            }
         }
-        let revoke = revocation.into_command();
-        let everywhere = groups.iter().map(|group| {
-            let kind = Kind::Revoke(revoke.clone());
-            Operation::new(Arc::clone(group), None, kind).start()
-        });
-        combine(&join_all(everywhere).await)
+        Err(OperationError::UnknownOutcome)
+    }
+
+    /// Makes revoked tokens valid again. Returns false if there is no such revocation.
+    ///
+    /// An identity and each of its tokens are revoked and lifted separately.
+    ///
+    /// # Errors
+    /// As for [`Io::revoke`]. The call must be retried if it fails.
+    pub async fn lift_revocation(&self, revocation: Revocation) -> Result<bool, OperationError> {
+        let whose = match revocation.target().or(Err(OperationError::Invalid))? {
+            Whose::Identity(identity) => lift_revocation::Whose::Identity(identity),
+            Whose::TokenId(id) => lift_revocation::Whose::TokenId(id),
+        };
+        self.require_level(LEVEL_OF_UNTRUSTED_USERS)?;
+        tracing::info!(of = ?whose, "lifting a revocation");
+        let lift = LiftRevocation { whose: Some(whose) };
+        let mut results = self.submit_to_all(Kind::LiftRevocation(lift)).await;
+        results.retain(|result| *result != Err(OperationError::Gone));
+        combine(&results).map(|()| !results.is_empty())
+    }
+
+    /// Lists the revocations that this node knows: first identities, then tokens, sorted by name.
+    #[must_use]
+    pub fn revocations(&self) -> Vec<ActiveRevocation> {
+        self.revocations_after(None, usize::MAX)
+    }
+
+    /// Returns one page of [`Io::revocations`].
+    pub(crate) fn revocations_after(
+        &self,
+        after: Option<&Revoked>,
+        limit: usize,
+    ) -> Vec<ActiveRevocation> {
+        let groups = self.adapter.groups();
+        // The issue time and the remaining microseconds in each group.
+        let mut found: BTreeMap<Revoked, Vec<(u64, u64)>> = BTreeMap::new();
+        for group in groups {
+            let view = group.view();
+            let now_us = view.log_time_at(unix_time().as_millis() as u64);
+            let all = view.revocations(after.cloned());
+            for (revoked, stored) in all.filter(|(_, it)| it.until_us > now_us).take(limit) {
+                let copies = found.entry(revoked.clone()).or_default();
+                copies.push((stored.issued_s, stored.until_us - now_us));
+            }
+        }
+        let merge = |(revoked, copies): (Revoked, Vec<(u64, u64)>)| {
+            let (issued_s, left_us) = copies.iter().copied().min().unwrap_or_default();
+            let (identity, token) = match revoked {
+                Revoked::Identity(identity) => (Some(identity.to_string()), None),
+                Revoked::Token(id) => (None, Some(id.to_string())),
+            };
+            ActiveRevocation {
+                issued_through: identity.is_some().then_some(issued_s),
+                identity,
+                token,
+                expires_in: Duration::from_micros(left_us),
+                complete: copies.iter().filter(|it| it.0 == issued_s).count() == groups.len(),
+            }
+        };
+        found.into_iter().take(limit).map(merge).collect()
+    }
+
+    /// Fails unless every group has reached a feature level.
+    pub(crate) fn require_level(&self, level: u32) -> Result<(), OperationError> {
+        let mut groups = self.adapter.groups().iter();
+        if groups.all(|group| group.with_state(GroupState::feature_level) >= level) {
+            return Ok(());
+        }
+        tracing::warn!(
+            needed = level,
+            "an operation was rejected: the cluster's feature level is too low"
+        );
+        Err(OperationError::Unavailable)
+    }
+
+    async fn submit_to_all(&self, kind: Kind) -> Vec<OperationResult> {
+        let groups = self.adapter.groups().iter();
+        join_all(groups.map(|it| Operation::new(Arc::clone(it), None, kind.clone()).start())).await
     }
 }
 
-/// Combines the results of all groups. The error says "not applied" only if no group has applied
-/// the revocation.
+/// Combines the results of all groups. The error says "not applied" only if no group can have
+/// applied the operation.
 fn combine(results: &[OperationResult]) -> Result<(), OperationError> {
     let failed = results.iter().find_map(|result| result.as_ref().err());
+    let is_rejected =
+        |it: &OperationResult| it.is_err_and(|it| it != OperationError::UnknownOutcome);
     match failed {
         None => Ok(()),
-        Some(error) if results.iter().all(Result::is_err) => Err(*error),
+        Some(error) if results.iter().all(is_rejected) => Err(*error),
         Some(OperationError::Invalid) => Err(OperationError::Invalid),
         Some(_) => Err(OperationError::UnknownOutcome),
     }
@@ -85,6 +194,8 @@ mod tests {
             combine(&[unavailable(), unavailable()]),
             Err(OperationError::Unavailable)
         );
+        let unknown = Err(OperationError::UnknownOutcome);
+        assert_eq!(combine(&[unavailable(), unknown]), unknown.map(|_| ()));
         let invalid = Err(OperationError::Invalid);
         assert_eq!(combine(&[done(), invalid]), invalid.map(|_| ()));
     }

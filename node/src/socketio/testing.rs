@@ -43,20 +43,34 @@ impl Node {
 
     /// Like `start`, with the given parser.
     pub(crate) async fn start_speaking(parser: Parser, namespaces: Namespaces) -> Self {
-        Self::start_as(parser, namespaces, EngineConfig::standard()).await
+        Self::start_as(parser, namespaces, EngineConfig::standard(), 1).await
     }
 
     /// Like `start`, with the given Engine.IO settings.
     pub(crate) async fn start_with(namespaces: Namespaces, config: EngineConfig) -> Self {
-        Self::start_as(Parser::Json, namespaces, config).await
+        Self::start_as(Parser::Json, namespaces, config, 1).await
     }
 
-    async fn start_as(parser: Parser, namespaces: Namespaces, config: EngineConfig) -> Self {
+    /// Like `start`, with several Raft groups.
+    pub(crate) async fn start_with_groups(namespaces: Namespaces, groups: u32) -> Self {
+        let node = Self::start_as(Parser::Json, namespaces, EngineConfig::standard(), groups).await;
+        let has_all = |node: &Self| node.adapter.groups().iter().all(|it| it.holds_lease());
+        node.until("all leases", has_all).await;
+        node
+    }
+
+    async fn start_as(
+        parser: Parser,
+        namespaces: Namespaces,
+        config: EngineConfig,
+        groups: u32,
+    ) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let peer = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let entropy = Entropy::from_seed(1);
         let mut start = Start::single_node(dir.path(), peer);
         start.parser = parser;
+        start.consensus.groups = groups;
         start.settings.event_bytes_max = EVENT_BYTES_MAX as u32;
         start.entropy = entropy.clone();
         start.consensus.entropy = entropy.clone();

@@ -156,6 +156,19 @@ fn a_publish_to_a_room_is_applied() {
 }
 
 #[test]
+fn a_publish_to_a_full_namespace_is_applied() {
+    let mut group = Group::with_settings(Some(command::Settings {
+        retention_count: OPERATIONS as u64,
+        ..command::Settings::default()
+    }));
+    let entries = [group.batches(connect), group.batches(publish)].concat();
+    group.apply(&entries);
+    let publishes = group.batches(|n| publish(n % ROOM));
+    counted(|| group.apply(&publishes));
+    assert_eq!(group.state.counts().events, OPERATIONS);
+}
+
+#[test]
 fn a_resume_is_applied() {
     let mut group = Group::new();
     for kind in [connect as fn(usize) -> Kind, publish, away] {

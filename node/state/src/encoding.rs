@@ -380,6 +380,8 @@ pub(super) fn read_event(
         at_us: from.past_time()?,
         bytes: from.int32()?,
         rooms: from.list(|from| read_room(from, names))?.into(),
+        owner: None,
+        is_deleted: false,
     })
 }
 

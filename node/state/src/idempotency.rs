@@ -8,6 +8,8 @@ use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command::Publish;
 use xxhash_rust::xxh3::Xxh3;
 
+use crate::fair_queue::{Capacity, FairQueue, Item, Owner, in_log_order};
+
 /// The publisher that a key belongs to (docs/internals/design.md, "P12: once in the log").
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum KeyScope {
@@ -17,6 +19,17 @@ pub(super) enum KeyScope {
     Identity(Arc<str>),
     /// A session without an identity.
     Session(SocketId),
+}
+
+impl KeyScope {
+    /// Returns the account that the publisher's keys and events are charged to.
+    pub(super) fn owner(&self) -> Owner {
+        match self {
+            Self::Server => None,
+            Self::Identity(identity) => Some(Arc::clone(identity)),
+            Self::Session(_) => Some(Arc::default()),
+        }
+    }
 }
 
 /// A key within its scope.
@@ -37,12 +50,29 @@ pub(super) struct KeyRecord {
     pub(super) at_us: u64,
 }
 
+/// A key and the position of its first publish.
+type QueuedKey = (Position, KeyName);
+
+impl Item for QueuedKey {
+    fn position(&self) -> Position {
+        self.0
+    }
+
+    fn bytes(&self) -> u64 {
+        0
+    }
+
+    fn owner(&self) -> Owner {
+        self.1.scope.owner()
+    }
+}
+
 /// The keys of a namespace.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Keys {
     by_name: OrdMap<KeyName, KeyRecord>,
-    /// Keys by the position of their first publish, for evicting the oldest.
-    order: OrdMap<Position, KeyName>,
+    of_server: FairQueue<QueuedKey>,
+    pub(super) of_clients: FairQueue<QueuedKey>,
 }
 
 impl Keys {
@@ -50,17 +80,30 @@ impl Keys {
         self.by_name.get(name)
     }
 
-    /// Inserts a new key, and evicts the oldest keys beyond `keys_max`.
-    pub(super) fn insert(&mut self, name: KeyName, record: KeyRecord, keys_max: u32) {
-        self.order.insert(record.first, name.clone());
+    /// Inserts a new key, whose position must be the highest.
+    pub(super) fn insert(&mut self, name: KeyName, record: KeyRecord) {
+        self.queue_of(&name).push_back((record.first, name.clone()));
         self.by_name.insert(name, record);
-        self.shrink(keys_max);
     }
 
-    /// Evicts the oldest keys beyond `keys_max`.
-    pub(super) fn shrink(&mut self, keys_max: u32) {
-        while self.order.len() > keys_max as usize {
-            self.drop_oldest();
+    /// Evicts the server's keys beyond `keys_max`, and the clients' keys beyond `keys_max`.
+    /// `charges_max` is `None` in a group without shares, where all keys count together.
+    pub(super) fn shrink(&mut self, keys_max: u32, charges_max: Option<usize>) {
+        let Some(charges_max) = charges_max else {
+            while self.len() > keys_max as usize {
+                self.drop_oldest();
+            }
+            return;
+        };
+        let capacity = Capacity {
+            count: keys_max.into(),
+            bytes: u64::MAX,
+        };
+        self.of_clients.charge_overflow(capacity, charges_max);
+        for queue in [&mut self.of_server, &mut self.of_clients] {
+            while let Some((_, name)) = queue.evict(capacity) {
+                self.by_name.remove(&name);
+            }
         }
     }
 
@@ -73,27 +116,39 @@ impl Keys {
 
     /// Returns the log time of the oldest key, in microseconds.
     pub(super) fn oldest_us(&self) -> Option<u64> {
-        let (_, name) = self.order.get_min()?;
-        self.by_name.get(name).map(|record| record.at_us)
+        self.by_name.get(self.oldest()?).map(|record| record.at_us)
     }
 
     pub(super) fn len(&self) -> usize {
-        self.order.len()
+        self.of_server.len() + self.of_clients.len()
     }
 
     /// Iterates over the keys, oldest first.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&KeyName, &KeyRecord)> {
-        self.order
-            .values()
-            .filter_map(|name| self.by_name.get_key_value(name))
+        in_log_order(self.of_server.iter(), self.of_clients.iter())
+            .filter_map(|(_, name)| self.by_name.get_key_value(name))
+    }
+
+    fn oldest(&self) -> Option<&KeyName> {
+        let (_, name) = match (self.of_server.front(), self.of_clients.front()) {
+            (Some(server), Some(client)) => server.min(client),
+            (server, client) => server.or(client)?,
+        };
+        Some(name)
+    }
+
+    fn queue_of(&mut self, name: &KeyName) -> &mut FairQueue<QueuedKey> {
+        match name.scope {
+            KeyScope::Server => &mut self.of_server,
+            _ => &mut self.of_clients,
+        }
     }
 
     fn drop_oldest(&mut self) {
-        let Some((first, name)) = self.order.get_min().cloned() else {
-            return;
-        };
-        self.order.remove(&first);
-        self.by_name.remove(&name);
+        if let Some(name) = self.oldest().cloned() {
+            self.queue_of(&name).pop_front();
+            self.by_name.remove(&name);
+        }
     }
 }
 

@@ -4,12 +4,13 @@
 //! - `effect`: what applying an entry reports.
 //! - `settings`, `overrides`: the replicated settings.
 //! - `bucket`: maps namespaces to groups.
-//! - `namespace`, `room`, `members`: namespaces, their rooms and their events.
+//! - `namespace`, `room`, `members`, `positions`: namespaces, their rooms and their events.
 //! - `session`, `session_index`: sessions, and their index by identity and token.
 //! - `producer`: the nodes that write to the log, and their batch sequence numbers.
 //! - `cursors`: how far sessions have acknowledged events.
 //! - `subscribers`: durable subscribers.
 //! - `idempotency`: idempotency keys.
+//! - `fair_queue`: holds events and keys, and chooses which of them to evict.
 //! - `records`: lifecycle records.
 //! - `revocations`, `allowed_rooms`: revoked tokens, and the rooms that a resume may keep.
 //! - `tombstones`, `age_map`: the last dropped positions of deleted rooms and namespaces.
@@ -36,12 +37,14 @@ mod codec;
 mod cursors;
 mod effect;
 mod encoding;
+mod fair_queue;
 mod group;
 mod idempotency;
 mod lineage;
 mod members;
 mod namespace;
 mod overrides;
+mod positions;
 mod producer;
 mod records;
 mod revocations;
@@ -69,6 +72,7 @@ pub use group::{
 };
 pub use overrides::{RetentionOverride, RetentionOverrides};
 pub use records::{LifecycleKind, LifecycleRecord};
+pub use revocations::{Revocation, Revoked};
 pub use session::{Presence, Session};
 pub use settings::{CrowdPolicy, Settings};
 pub use subscribers::SubscriberLimit;

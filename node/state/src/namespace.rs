@@ -1,5 +1,5 @@
 //! One namespace: its sessions, rooms, replayable events and idempotency keys. Retention has one
-//! low-water mark per namespace: every event at or before it has left retention.
+//! low-water mark per namespace: no event after it has left retention.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use imbl::{OrdMap, Vector};
 use roomcast_core::ids::{Position, SocketId};
 
 use crate::cursors::Cursors;
+use crate::fair_queue::{Capacity, FairQueue, Item, Owner, in_log_order};
 use crate::idempotency::Keys;
 use crate::members::Members;
 use crate::room::{Room, Track};
@@ -26,6 +27,24 @@ pub(super) struct EventMeta {
     pub(super) bytes: u32,
     /// The target rooms, without duplicates. Empty for the whole namespace.
     pub(super) rooms: Arc<[Arc<str>]>,
+    /// The publisher. Events from before the group had shares count as the server's.
+    pub(super) owner: Owner,
+    /// A deleted event is retained, pinned and dropped like any other, but no reader sees it.
+    pub(super) is_deleted: bool,
+}
+
+impl Item for EventMeta {
+    fn position(&self) -> Position {
+        self.position
+    }
+
+    fn bytes(&self) -> u64 {
+        u64::from(self.bytes)
+    }
+
+    fn owner(&self) -> Owner {
+        self.owner.clone()
+    }
 }
 
 /// The state of one namespace.
@@ -33,6 +52,8 @@ pub(super) struct EventMeta {
 pub(super) struct Namespace {
     /// The name, with its leading slash.
     pub(super) name: Arc<str>,
+    /// The identity whose connect created the namespace; `None` again once it is empty.
+    pub(super) creator: Option<Arc<str>>,
     /// All sessions, including away ones.
     pub(super) sessions: Members,
     /// The cursors of all sessions except durable subscribers.
@@ -44,9 +65,7 @@ pub(super) struct Namespace {
     /// Events for the whole namespace, tracked like a room that every session joins on connect.
     pub(super) broadcasts: Track,
     /// Events within retention, oldest first.
-    pub(super) events: Vector<EventMeta>,
-    /// The bytes charged for `events`.
-    pub(super) bytes: u64,
+    pub(super) events: FairQueue<EventMeta>,
     /// Events that have just left retention and are yet to be pinned or dropped. Empty between
     /// operations; see [`crate::subscribers`].
     pub(super) leaving: Vector<EventMeta>,
@@ -54,7 +73,9 @@ pub(super) struct Namespace {
     pub(super) pinned: OrdMap<Position, PinnedEvent>,
     /// The bytes charged for the pinned events.
     pub(super) pinned_bytes: u64,
-    /// The low-water mark: the last event that has left retention.
+    /// How many of the retained and pinned events are deleted.
+    deleted_count: usize,
+    /// The low-water mark: the newest event that has left retention.
     pub(super) low_water_mark: Position,
     /// Last dropped positions of deleted rooms.
     pub(super) tombstones: Tombstones,
@@ -82,16 +103,17 @@ impl Namespace {
         Self {
             retention: settings.retention_of(&name),
             name,
+            creator: None,
             sessions: Members::default(),
             cursors: Cursors::default(),
             subscribers: Subscribers::default(),
             rooms: OrdMap::new(),
             broadcasts: Track::starting_at(low_water_mark),
-            events: Vector::new(),
-            bytes: 0,
+            events: FairQueue::default(),
             leaving: Vector::new(),
             pinned: OrdMap::new(),
             pinned_bytes: 0,
+            deleted_count: 0,
             low_water_mark,
             tombstones: Tombstones::starting_at(low_water_mark),
             keys: Keys::default(),
@@ -112,28 +134,61 @@ impl Namespace {
     /// Returns the oldest replayable event.
     pub(super) fn oldest(&self) -> Option<Position> {
         let pinned = self.pinned.get_min().map(|(position, _)| *position);
-        pinned.or_else(|| self.events.front().map(|event| event.position))
+        let retained = self.events.front().map(|event| event.position);
+        pinned.into_iter().chain(retained).min()
     }
 
     /// Returns the newest replayable event.
     pub(super) fn newest(&self) -> Option<Position> {
         let retained = self.events.back().map(|event| event.position);
-        retained.or_else(|| self.pinned.get_max().map(|(position, _)| *position))
+        retained.max(self.pinned.get_max().map(|(position, _)| *position))
     }
 
     /// Returns the first replayable event after `after`.
     pub(super) fn first_after(&self, after: Position) -> Option<&EventMeta> {
         let later = (Bound::Excluded(after), Bound::Unbounded);
-        if let Some((_, pinned)) = self.pinned.range(later).next() {
-            return Some(&pinned.event);
+        let pinned = self.pinned.range(later).map(|(_, pinned)| &pinned.event);
+        in_log_order(pinned, self.events.after(after)).next()
+    }
+
+    /// Iterates over the pinned and the retained events, in log order.
+    pub(super) fn all_events(&self) -> impl Iterator<Item = &EventMeta> {
+        let pinned = self.pinned.values().map(|pinned| &pinned.event);
+        in_log_order(pinned, self.events.iter())
+    }
+
+    /// Iterates over the events whose payloads the log must keep, in log order.
+    pub(super) fn readable_events(&self) -> impl Iterator<Item = &EventMeta> {
+        self.all_events().filter(|event| !event.is_deleted)
+    }
+
+    /// Counts [`Self::readable_events`].
+    pub(super) fn readable_count(&self) -> usize {
+        self.events.len() + self.pinned.len() - self.deleted_count
+    }
+
+    /// Looks up a pinned or retained event.
+    pub(super) fn event(&self, position: Position) -> Option<&EventMeta> {
+        let pinned = || self.pinned.get(&position).map(|pinned| &pinned.event);
+        self.events.get(position).or_else(pinned)
+    }
+
+    /// Marks an event as deleted, and hides it in its rooms.
+    pub(super) fn delete(&mut self, position: Position) {
+        let pinned = self.pinned.get_mut(&position).map(|it| &mut it.event);
+        let Some(event) = pinned.or_else(|| self.events.get_mut(position)) else {
+            return;
+        };
+        self.deleted_count += usize::from(!event.is_deleted);
+        event.is_deleted = true;
+        if event.rooms.is_empty() {
+            self.broadcasts.hide(position);
         }
-        let found = self
-            .events
-            .binary_search_by(|event| event.position.cmp(&after));
-        self.events.get(match found {
-            Ok(index) => index + 1,
-            Err(index) => index,
-        })
+        for name in event.rooms.iter() {
+            if let Some(room) = self.rooms.get_mut(name) {
+                room.track.hide(position);
+            }
+        }
     }
 
     /// Returns an upper bound on the last dropped position of a room.
@@ -174,8 +229,8 @@ impl Namespace {
         last_event
     }
 
-    /// Adds a replayable event, and drops the events that now exceed the limits.
-    pub(super) fn record(&mut self, event: EventMeta, settings: &Settings) {
+    /// Adds a replayable event. The caller must then call [`Self::enforce_size`].
+    pub(super) fn record(&mut self, event: EventMeta) {
         if event.rooms.is_empty() {
             self.broadcasts.push(event.position);
         }
@@ -186,17 +241,16 @@ impl Namespace {
                 None => self.room_mut(name).track.push(event.position),
             }
         }
-        self.bytes += u64::from(event.bytes);
         self.events.push_back(event);
-        self.enforce_size(settings);
     }
 
-    /// Drops the oldest events until the count and byte limits are met.
-    pub(super) fn enforce_size(&mut self, settings: &Settings) {
-        while self.bytes > settings.retention_bytes
-            || self.events.len() as u64 > settings.retention_count
-        {
-            self.drop_oldest();
+    /// Evicts events until the count and byte limits are met. `charges_max` is `None` in a group
+    /// without shares, which evicts the oldest events.
+    pub(super) fn enforce_size(&mut self, capacity: Capacity, charges_max: Option<usize>) {
+        self.events
+            .charge_overflow(capacity, charges_max.unwrap_or(0));
+        while let Some(event) = self.events.evict(capacity) {
+            self.leave_retention(event);
         }
     }
 
@@ -213,11 +267,13 @@ impl Namespace {
 
     /// Moves the oldest event out of retention. It may still be pinned for a durable subscriber.
     pub(super) fn drop_oldest(&mut self) {
-        let Some(event) = self.events.pop_front() else {
-            return;
-        };
-        self.bytes -= u64::from(event.bytes);
-        self.low_water_mark = event.position;
+        if let Some(event) = self.events.pop_front() {
+            self.leave_retention(event);
+        }
+    }
+
+    fn leave_retention(&mut self, event: EventMeta) {
+        self.low_water_mark = self.low_water_mark.max(event.position);
         if self.subscribers.by_name.is_empty() {
             self.forget_event(&event);
         } else {
@@ -227,6 +283,7 @@ impl Namespace {
 
     /// Removes an event that is no longer replayable from its rooms.
     pub(super) fn forget_event(&mut self, event: &EventMeta) {
+        self.deleted_count -= usize::from(event.is_deleted);
         if event.rooms.is_empty() {
             self.broadcasts.drop_event(event.position);
         }

@@ -1,5 +1,6 @@
 //! Tokens that were revoked before their expiry (docs/internals/design.md, "Revocation").
 
+use std::ops::Bound;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
@@ -15,7 +16,7 @@ const REVOCATIONS_MAX: usize = 100_000;
 
 /// The tokens that a revocation applies to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Revoked {
+pub enum Revoked {
     /// The tokens of this identity.
     Identity(Arc<str>),
     /// The token with this id.
@@ -24,11 +25,11 @@ pub(super) enum Revoked {
 
 /// The extent of a revocation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Revocation {
+pub struct Revocation {
     /// Tokens issued at or before this Unix second are revoked.
-    pub(super) issued_s: u64,
+    pub issued_s: u64,
     /// The log time at which the revocation expires, in microseconds.
-    pub(super) until_us: u64,
+    pub until_us: u64,
 }
 
 /// All revocations of a group.
@@ -61,6 +62,24 @@ impl Revocations {
         self.by_end.insert((reaches.until_us, revoked.clone()));
         self.of.insert(revoked, reaches);
         Ok(())
+    }
+
+    pub(super) fn get(&self, revoked: &Revoked) -> Option<Revocation> {
+        self.of.get(revoked).copied()
+    }
+
+    pub(super) fn after(
+        &self,
+        after: Option<Revoked>,
+    ) -> impl Iterator<Item = (&Revoked, &Revocation)> {
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        self.of.range((start, Bound::Unbounded))
+    }
+
+    pub(super) fn remove(&mut self, revoked: Revoked) -> Option<Revocation> {
+        let revocation = self.of.remove(&revoked)?;
+        self.by_end.remove(&(revocation.until_us, revoked));
+        Some(revocation)
     }
 
     /// Removes the expired revocations.

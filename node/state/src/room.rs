@@ -2,20 +2,28 @@
 
 use std::sync::Arc;
 
-use imbl::{OrdSet, Vector};
+use imbl::OrdSet;
 use roomcast_core::ids::{Position, SocketId};
 
 use crate::members::Members;
+use crate::positions::Positions;
 
 /// The replayable events of a room, or of a whole namespace, by position.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Track {
     /// The positions of replayable events in ascending order, or `None` if there are none. Every
     /// replica keeps a private room for every session, and most of those never get an event.
-    positions: Option<Arc<Vector<Position>>>,
+    positions: Option<Arc<Events>>,
     /// The last event that is no longer replayable; zero if there is none. Earlier events may still
-    /// be pinned; see [`crate::subscribers`].
+    /// be retained or pinned; see [`crate::subscribers`].
     pub(super) last_dropped: Position,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct Events {
+    readable: Positions,
+    /// The events that were deleted and have not been dropped yet.
+    deleted: OrdSet<Position>,
 }
 
 /// One room of a namespace.
@@ -50,28 +58,34 @@ impl Track {
             self.last_event() < position,
             "events are appended in log order"
         );
-        self.positions_mut().push_back(position);
+        self.positions_mut().readable.push(position);
     }
 
     /// Restores an event from a snapshot. Returns false if it is out of order.
     pub(super) fn restore(&mut self, position: Position) -> bool {
         let is_next = self.newest().is_none_or(|last| last < position);
         if is_next {
-            self.positions_mut().push_back(position);
+            self.positions_mut().readable.push(position);
         }
         is_next
     }
 
-    /// Drops the event at `position`. It is the oldest, unless older events are pinned for a
-    /// durable subscriber.
+    /// Hides a deleted event from readers.
+    pub(super) fn hide(&mut self, position: Position) {
+        let events = self.positions_mut();
+        events.readable.remove(position);
+        events.deleted.insert(position);
+    }
+
+    /// Drops the event at `position`.
     pub(super) fn drop_event(&mut self, position: Position) {
-        let positions = self.positions_mut();
-        if positions.front() == Some(&position) {
-            positions.pop_front();
-        } else if let Ok(index) = positions.binary_search(&position) {
-            positions.remove(index);
+        let events = self.positions_mut();
+        if events.deleted.remove(&position).is_none() {
+            events.readable.remove(position);
         }
-        self.positions.take_if(|positions| positions.is_empty());
+        if events.readable.len() == 0 && events.deleted.is_empty() {
+            self.positions = None;
+        }
         self.last_dropped = self.last_dropped.max(position);
     }
 
@@ -83,27 +97,28 @@ impl Track {
     /// Returns the index of the first replayable event after `after`.
     pub(super) fn index_after(&self, after: Position) -> usize {
         let positions = self.positions.as_ref();
-        match positions.map_or(Err(0), |positions| positions.binary_search(&after)) {
-            Ok(index) => index + 1,
-            Err(index) => index,
-        }
+        positions.map_or(0, |events| events.readable.count_through(after))
     }
 
     /// Counts the replayable events.
     pub(super) fn len(&self) -> usize {
-        self.positions.as_deref().map_or(0, Vector::len)
+        self.positions.as_deref().map_or(0, |it| it.readable.len())
     }
 
     /// Returns a replayable event by index.
     pub(super) fn get(&self, index: usize) -> Option<Position> {
-        self.positions.as_ref()?.get(index).copied()
+        self.positions.as_ref()?.readable.get(index)
     }
 
     fn newest(&self) -> Option<Position> {
-        self.positions.as_ref()?.back().copied()
+        let events = self.positions.as_ref()?;
+        events
+            .readable
+            .last()
+            .max(events.deleted.get_max().copied())
     }
 
-    fn positions_mut(&mut self) -> &mut Vector<Position> {
+    fn positions_mut(&mut self) -> &mut Events {
         Arc::make_mut(self.positions.get_or_insert_default())
     }
 }
@@ -128,6 +143,6 @@ impl Room {
 
     /// Whether the room holds nothing except its last dropped position.
     pub(super) fn is_empty(&self) -> bool {
-        self.members.is_empty() && self.track.len() == 0
+        self.members.is_empty() && self.track.positions.is_none()
     }
 }

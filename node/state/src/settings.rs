@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 
 use roomcast_proto::command;
 
+use crate::fair_queue::Capacity;
 use crate::group::LEVEL_OF_RIGHTS;
 use crate::overrides::RetentionOverrides;
 
@@ -35,7 +36,7 @@ pub struct Settings {
     pub resume_window_ms: u64,
     /// How long an idempotency key is remembered, in milliseconds of log time.
     pub key_window_ms: u64,
-    /// Idempotency keys stored per namespace. The oldest is evicted first.
+    /// Idempotency keys stored per namespace, for the server and again for all clients.
     pub keys_max: u32,
     /// Largest event, with its attachments (P11: 4 MB at most).
     pub event_bytes_max: u32,
@@ -254,6 +255,14 @@ impl Settings {
         Retention {
             max_us: max_ms.saturating_mul(1000),
             min_us: min_ms.saturating_mul(1000),
+        }
+    }
+
+    /// Returns the limits on the events of a namespace.
+    pub(super) fn event_capacity(&self) -> Capacity {
+        Capacity {
+            count: self.retention_count,
+            bytes: self.retention_bytes,
         }
     }
 

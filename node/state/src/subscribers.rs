@@ -19,7 +19,7 @@
 
 use std::sync::Arc;
 
-use imbl::{OrdMap, OrdSet, Vector};
+use imbl::{OrdMap, OrdSet};
 use roomcast_core::ids::{Position, SocketId};
 
 use crate::age_map::AgeMap;
@@ -46,7 +46,7 @@ pub(super) struct Subscription {
     /// name. A client that resumes with its pid but no offset has received nothing since.
     pub(super) start: Position,
     /// The events pinned for it, oldest first. All are after its cursor.
-    pub(super) pinned: Vector<Position>,
+    pub(super) pinned: OrdSet<Position>,
     /// The bytes charged for those events.
     pub(super) pinned_bytes: u64,
 }
@@ -98,7 +98,7 @@ impl Subscription {
         Self {
             name,
             start,
-            pinned: Vector::new(),
+            pinned: OrdSet::new(),
             pinned_bytes: 0,
         }
     }

@@ -320,6 +320,8 @@ pub const IDENTITY_BYTES_MAX: usize = 256;
 /// The default time for which a token revocation is stored. It exceeds the usual lifetime of a
 /// token.
 pub const REVOCATION_KEPT: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+/// The most revocations on one page of the API. A request for more is rejected.
+pub const REVOCATIONS_PAGE_MAX: usize = 1_000;
 /// The longest time for which a token revocation is stored.
 pub const REVOCATION_KEPT_MAX: Duration = Duration::from_secs(366 * 24 * 60 * 60);
 /// Bytes of a durable subscriber's name. A connect with a longer name is rejected. Part of the

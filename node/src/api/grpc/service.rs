@@ -7,12 +7,13 @@ use futures_util::stream::{self, BoxStream};
 use roomcast_base::metrics;
 use roomcast_proto::api::api_server::Api;
 use roomcast_proto::api::{
-    DisconnectSocketsRequest, EmitWithAckRequest, EmitWithAckResponse, FetchSocketsRequest,
-    FetchSocketsResponse, FollowRequest, Followed, HistoryRequest, HistoryResponse, MembersRequest,
+    DeleteEventRequest, DeleteEventResponse, DisconnectSocketsRequest, EmitWithAckRequest,
+    EmitWithAckResponse, FetchSocketsRequest, FetchSocketsResponse, FollowRequest, Followed,
+    HistoryRequest, HistoryResponse, LiftRevocationRequest, LiftRevocationResponse, MembersRequest,
     MembersResponse, OperationResponse, PublishBatchRequest, PublishBatchResponse, PublishRequest,
-    PublishResponse, RevokeRequest, RevokeResponse, RoomsRequest, RoomsResponse,
-    ServerSideEmitRequest, ServerSideEmitResponse, SetDataRequest, SocketsJoinRequest,
-    SocketsLeaveRequest, StatusRequest, StatusResponse,
+    PublishResponse, RevocationsRequest, RevocationsResponse, RevokeRequest, RevokeResponse,
+    RoomsRequest, RoomsResponse, ServerSideEmitRequest, ServerSideEmitResponse, SetDataRequest,
+    SocketsJoinRequest, SocketsLeaveRequest, StatusRequest, StatusResponse,
 };
 use tonic::{Code, Request, Response, Status};
 
@@ -98,6 +99,30 @@ impl Api for Service {
     async fn revoke(&self, request: Request<RevokeRequest>) -> GrpcResult<RevokeResponse> {
         let revoked = self.operations.revoke(request.into_inner());
         respond("Revoke", revoked.await)
+    }
+
+    async fn revocations(
+        &self,
+        request: Request<RevocationsRequest>,
+    ) -> GrpcResult<RevocationsResponse> {
+        let page = self.operations.revocations(request.get_ref());
+        respond("Revocations", page)
+    }
+
+    async fn lift_revocation(
+        &self,
+        request: Request<LiftRevocationRequest>,
+    ) -> GrpcResult<LiftRevocationResponse> {
+        let lifted = self.operations.lift_revocation(request.into_inner());
+        respond("LiftRevocation", lifted.await)
+    }
+
+    async fn delete_event(
+        &self,
+        request: Request<DeleteEventRequest>,
+    ) -> GrpcResult<DeleteEventResponse> {
+        let deleted = self.operations.delete_event(request.into_inner());
+        respond("DeleteEvent", deleted.await)
     }
 
     async fn fetch_sockets(

@@ -1,21 +1,26 @@
 //! The application operations that HTTP and gRPC share.
 //!
+//! - `delete`: deletes an event.
 //! - `emit`: emits with acknowledgement, and server-side emits.
 //! - `follow`: streams a namespace.
 //! - `publish`: publishes single events and batches.
 //! - `read`: lists sockets, room members, rooms and history.
-//! - `revoke`: revokes client tokens.
+//! - `revoke`: revokes client tokens, and lists and lifts revocations.
 //! - `sockets`: joins, leaves, disconnects and socket data.
 //!
 //! Each operation takes and returns protobuf messages. The HTTP routes convert JSON to and from
 //! them.
 
+mod delete;
 mod emit;
 mod follow;
 mod publish;
 mod read;
 mod revoke;
 mod sockets;
+
+#[cfg(test)]
+mod tests;
 
 use roomcast_base::late::Late;
 
@@ -53,6 +58,14 @@ impl Operations {
         }
         Ok(io)
     }
+}
+
+/// Rejects an operation that some node of the cluster may not support yet.
+fn check_level(io: &Io, level: u32) -> Result<(), Refusal> {
+    io.require_level(level).map_err(|_| {
+        let message = format!("this operation needs feature level {level}: finish the upgrade");
+        Refusal::new(Code::Unavailable, message)
+    })
 }
 
 /// Checks the length of the target's room names.

@@ -1,12 +1,17 @@
-//! Revokes client tokens.
+//! Revokes client tokens, and lists and lifts revocations.
 
 use std::time::Duration;
 
 use roomcast_core::limits;
 use roomcast_proto::api::revoke_request::Whose;
-use roomcast_proto::api::{RevokeRequest, RevokeResponse};
+use roomcast_proto::api::{
+    ActiveRevocation, LiftRevocationRequest, LiftRevocationResponse, RevocationsRequest,
+    RevocationsResponse, RevokeRequest, RevokeResponse, lift_revocation_request as lift,
+};
+use roomcast_state::{LEVEL_OF_UNTRUSTED_USERS, Revoked};
 
-use super::{Operations, to_refusal};
+use super::{Operations, check_level, to_refusal};
+use crate::api::messages;
 use crate::socketio::{Refusal, Revocation};
 
 /// The reason why the state machine rejects a revocation that passed validation here.
@@ -16,13 +21,11 @@ impl Operations {
     /// Revokes tokens in the whole cluster. A failed call is safe to retry.
     pub(crate) async fn revoke(&self, request: RevokeRequest) -> Result<RevokeResponse, Refusal> {
         let revocation = match request.whose {
-            Some(Whose::Identity(name) | Whose::Token(name)) if name.is_empty() => {
-                return Err(Refusal::invalid("identity or token is empty"));
-            }
             Some(Whose::Identity(identity)) => Revocation::of_identity(identity),
             Some(Whose::Token(id)) => Revocation::of_token(id),
             None => return Err(Refusal::invalid("identity or token is missing")),
         };
+        revocation.target().map_err(Refusal::invalid)?;
         let retention = match request.for_s {
             0 => limits::REVOCATION_KEPT,
             seconds => Duration::from_secs(seconds),
@@ -35,5 +38,56 @@ impl Operations {
             Ok(()) => Ok(RevokeResponse {}),
             Err(error) => Err(to_refusal(&io, error, INVALID)),
         }
+    }
+
+    /// Lifts a revocation in the whole cluster. Fails with `not_found` if it is not in effect.
+    pub(crate) async fn lift_revocation(
+        &self,
+        request: LiftRevocationRequest,
+    ) -> Result<LiftRevocationResponse, Refusal> {
+        let revocation = match request.whose {
+            Some(lift::Whose::Identity(identity)) => Revocation::of_identity(identity),
+            Some(lift::Whose::Token(id)) => Revocation::of_token(id),
+            None => return Err(Refusal::invalid("identity or token is missing")),
+        };
+        revocation.target().map_err(Refusal::invalid)?;
+        let io = self.io(String::new())?;
+        check_level(&io, LEVEL_OF_UNTRUSTED_USERS)?;
+        match io.lift_revocation(revocation).await {
+            Ok(true) => Ok(LiftRevocationResponse {}),
+            Ok(false) => Err(messages::not_found("there is no such revocation")),
+            Err(error) => Err(io.refusal(error)),
+        }
+    }
+
+    /// Returns a page of the revocations in effect.
+    pub(crate) fn revocations(
+        &self,
+        request: &RevocationsRequest,
+    ) -> Result<RevocationsResponse, Refusal> {
+        let limit = messages::limit(request.limit, limits::REVOCATIONS_PAGE_MAX)?;
+        let after = match request.after.split_once(':') {
+            _ if request.after.is_empty() => None,
+            Some(("identity", identity)) => Some(Revoked::Identity(identity.into())),
+            Some(("token", id)) => Some(Revoked::Token(id.into())),
+            _ => return Err(Refusal::invalid("after must be the `next` of a page")),
+        };
+        let io = self.io(String::new())?;
+        let page = io.revocations_after(after.as_ref(), limit + 1);
+        let last = page.get(limit - 1).filter(|_| page.len() > limit);
+        let next = match last.map(|last| (&last.identity, &last.token)) {
+            Some((Some(identity), _)) => format!("identity:{identity}"),
+            Some((_, Some(id))) => format!("token:{id}"),
+            _ => String::new(),
+        };
+        let page = page.into_iter().take(limit).map(|it| ActiveRevocation {
+            identity: it.identity,
+            token: it.token,
+            issued_through: it.issued_through,
+            expires_in_s: it.expires_in.as_secs(),
+            complete: it.complete,
+        });
+        let revocations = page.collect();
+        Ok(RevocationsResponse { revocations, next })
     }
 }

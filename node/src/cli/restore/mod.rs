@@ -162,7 +162,8 @@ pub(super) fn describe_cluster(restored: &Restored, new_cluster: &NewCluster) ->
              be missing",
         );
     }
-    output.push_str("\ntoken revocations made after this state was saved are lost: repeat them");
+    output.push('\n');
+    output.push_str(&backup::describe_undone(&restored.header));
     if restored.lacking > 0 {
         let lacking = restored.lacking;
         output.push_str(&format!(

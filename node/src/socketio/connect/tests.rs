@@ -105,6 +105,30 @@ async fn a_revoked_token_is_refused_and_a_newer_one_is_not() {
 }
 
 #[tokio::test]
+async fn a_token_from_a_fast_clock_is_revoked_in_every_group() {
+    let node = Node::start_with_groups(Namespaces::closed(), 2).await;
+    let io = Io::new(Arc::clone(&node.adapter), "/".into());
+    let fast = ann(1 << 40, "");
+    let Ok((socket, ..)) = connect(&node, &fast, None).await else {
+        panic!("nothing was revoked");
+    };
+    io.revoke(Revocation::of_identity("ann")).await.unwrap();
+    assert_eq!(socket.session.closing().await, CloseReason::TokenRevoked);
+    let listed = io.revocations().remove(0);
+    assert_eq!(
+        (listed.issued_through, listed.complete),
+        (Some(1 << 40), true)
+    );
+    assert_eq!(outcome(&connect(&node, &fast, None).await), "token_revoked");
+    for existed in [true, false] {
+        let lifted = io.lift_revocation(Revocation::of_identity("ann")).await;
+        assert_eq!(lifted, Ok(existed));
+    }
+    assert_eq!(outcome(&connect(&node, &fast, None).await), "new");
+    node.end().await;
+}
+
+#[tokio::test]
 async fn a_resume_leaves_the_rooms_that_its_client_has_lost() {
     let node = Node::start(Namespaces::closed()).await;
     let Ok((socket, group, _)) = connect(&node, &ann(1, ""), None).await else {

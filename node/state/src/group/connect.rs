@@ -42,12 +42,14 @@ impl GroupState {
         self.check_room_count(rooms.len())?;
         self.check_namespace_count(&connect.namespace)?;
         let identity = connect.identity.as_deref();
+        self.check_namespace_share(&connect.namespace, identity)?;
         let token = self.check_token(identity, connect.token.as_ref())?;
         let replaced = self.replaced_subscriber(&connect)?;
         let evicted = self.choose_evictions(identity, &connect.namespace, replaced)?;
         let subscriber = self.claim_subscriber_name(ctx.position, &connect, effects)?;
         self.evict(ctx.position, &evicted, effects);
 
+        self.charge_namespace(&connect.namespace, identity);
         let namespace = self.namespace_mut(&connect.namespace);
         let name = Arc::clone(&namespace.name);
         namespace.sessions.insert(id);
@@ -83,15 +85,10 @@ impl GroupState {
             self.pids.insert(pid, id);
         }
         self.own(&id);
-        let OpContext {
-            position,
-            incarnation: owner,
-            ..
-        } = ctx;
         effects.push(Effect::Joined {
-            position,
+            position: ctx.position,
             socket: id,
-            owner,
+            owner: ctx.incarnation,
             namespace: name,
             rooms,
         });
@@ -207,7 +204,7 @@ impl GroupState {
         self.sessions.get(id).map(AsRef::as_ref)
     }
 
-    /// Rejects an invalid name, or a new subscriber beyond `subscribers_max`.
+    /// Rejects an invalid name, or a new subscriber beyond `subscribers_max` or its share.
     fn check_subscriber(&self, namespace: &str, name: &SubscriberName) -> Result<(), Refusal> {
         if name.name.is_empty() || name.name.len() > SUBSCRIBER_NAME_BYTES_MAX {
             return Err(Refusal::Invalid);
@@ -215,7 +212,7 @@ impl GroupState {
         let known = self.namespaces.get(namespace);
         let is_full = known.is_some_and(|namespace| {
             let by_name = &namespace.subscribers.by_name;
-            by_name.len() >= self.settings.subscribers_max as usize && !by_name.contains_key(name)
+            !by_name.contains_key(name) && !self.fits_subscriber(namespace, name)
         });
         if is_full {
             return Err(Refusal::SubscribersFull);
@@ -656,16 +653,18 @@ fn lost_after(
             let Some(last_inside) = interval.last_inside else {
                 return false;
             };
-            let last_dropped = if namespace.low_water_mark >= last_inside {
-                if pinned_after.is_some_and(|cursor| cursor < last_inside) {
-                    // The event is pinned, so `lost_through` covers the drops of this interval.
-                    return false;
-                }
-                last_inside
-            } else {
+            let last_dropped = if namespace.low_water_mark < last_inside {
                 // The room's last drop is at most the low-water mark, so it is not after the
                 // interval.
                 namespace.last_dropped(&interval.room)
+            } else if namespace.events.get(last_inside).is_some() {
+                // Later events of another publisher have left retention first.
+                namespace.last_dropped(&interval.room).min(last_inside)
+            } else if pinned_after.is_some_and(|cursor| cursor < last_inside) {
+                // The event is pinned, so `lost_through` covers the drops of this interval.
+                return false;
+            } else {
+                last_inside
             };
             last_dropped > start.max(interval.from)
         })

@@ -4,6 +4,8 @@
 //! - `sessions`: how sessions go away and end, and their lifecycle records.
 //! - `rooms`: join, leave, publish, and the server's operations on many sockets.
 //! - `retention`: timers, acknowledgements, and dropping or pinning events.
+//! - `shares`: each identity's share of the durable subscribers and namespaces.
+//! - `moderation`: deleting events, and listing and lifting revocations.
 //! - `query`: reads of sessions, rooms, members and counts.
 //! - `replay`: reads of event sequences, for replays, history and stream consumers.
 //! - `snapshot`: encoding, decoding, and restoring from a backup.
@@ -13,11 +15,13 @@
 //! records are stored. Each operation of a batch is applied whole or rejected whole.
 
 mod connect;
+mod moderation;
 mod query;
 mod replay;
 mod retention;
 mod rooms;
 mod sessions;
+mod shares;
 mod snapshot;
 
 use std::sync::Arc;
@@ -169,6 +173,8 @@ pub struct GroupState {
     /// Empty namespaces that once had events, ordered by low-water mark; at most `DORMANT_MAX`.
     /// They are kept so that history pages know what their rooms dropped.
     dormant: OrdSet<(Position, Arc<str>)>,
+    /// The creator and the name of each namespace that has a creator.
+    creators: OrdSet<(Arc<str>, Arc<str>)>,
     /// The low-water marks of deleted namespaces.
     tombstones: Tombstones,
     /// Recent lifecycle records.
@@ -242,6 +248,7 @@ impl GroupState {
             over_limit: OrdSet::new(),
             namespaces: OrdMap::new(),
             dormant: OrdSet::new(),
+            creators: OrdSet::new(),
             tombstones: Tombstones::default(),
             records: Records::default(),
             timers: Timers::default(),
@@ -384,12 +391,13 @@ impl GroupState {
         }
         let names: Vec<_> = self.namespaces.keys().cloned().collect();
         for name in names {
-            let settings = &self.settings;
+            let (settings, has_shares) = (&self.settings, self.has_shares());
             if let Some(namespace) = self.namespaces.get_mut(&name) {
                 let namespace = Arc::make_mut(namespace);
                 namespace.retention = settings.retention_of(&name);
-                namespace.enforce_size(settings);
-                namespace.keys.shrink(settings.keys_max);
+                let charges_max = has_shares.then_some(usize::MAX);
+                namespace.enforce_size(settings.event_capacity(), charges_max);
+                namespace.keys.shrink(settings.keys_max, charges_max);
             }
             self.reconcile_namespace(&name);
         }
@@ -565,6 +573,8 @@ impl GroupState {
             }
             Kind::SetStatus(set) => self.set_status(ctx, &set),
             Kind::SetData(set) => self.set_data(ctx, &set),
+            Kind::DeleteEvent(delete) => self.delete_event(&delete),
+            Kind::LiftRevocation(lift) => self.lift_revocation(&lift),
             Kind::Revoke(revoke) => self.revoke(ctx, &revoke, effects),
         };
         result.unwrap_or_else(OpResult::Refused)

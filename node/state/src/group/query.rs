@@ -263,8 +263,8 @@ impl GroupState {
         };
         for namespace in self.namespaces.values() {
             counts.rooms += namespace.rooms.len();
-            counts.events += namespace.events.len() + namespace.pinned.len();
-            counts.event_bytes += namespace.bytes + namespace.pinned_bytes;
+            counts.events += namespace.readable_count();
+            counts.event_bytes += namespace.events.bytes() + namespace.pinned_bytes;
             counts.spared += namespace.pinned.len();
             counts.subscribers += namespace.subscribers.by_name.len();
             counts.keys += namespace.keys.len();
@@ -279,8 +279,8 @@ impl GroupState {
         let oldest = self
             .namespaces
             .values()
-            .filter_map(|namespace| namespace.oldest());
-        oldest.map(|position| position.index).min()
+            .filter_map(|namespace| namespace.readable_events().next());
+        oldest.map(|event| event.position.index).min()
     }
 
     /// Returns the replayable events in a range of entries, in log order.
@@ -292,12 +292,10 @@ impl GroupState {
         for namespace in self.namespaces.values() {
             let pinned = namespace.pinned.range(first..=last);
             let pinned = pinned.map(|(_, pinned)| &pinned.event);
-            let events = &namespace.events;
-            let found = events.binary_search_by(|event| event.position.cmp(&first));
-            let from = found.unwrap_or_else(|from| from);
-            let retained = (from..events.len()).map_while(|at| events.get(at));
+            let retained = namespace.events.starting_at(first);
             let retained = retained.take_while(|event| event.position <= last);
-            payloads.extend(pinned.chain(retained).map(|event| Payload {
+            let events = pinned.chain(retained).filter(|event| !event.is_deleted);
+            payloads.extend(events.map(|event| Payload {
                 position: event.position,
                 bytes: event.logged_bytes(&namespace.name),
             }));
@@ -309,11 +307,8 @@ impl GroupState {
     /// Returns the entries that hold a replayable payload, in ascending order.
     #[must_use]
     pub fn needed_entries(&self) -> Vec<u64> {
-        let positions = self.namespaces.values().flat_map(|namespace| {
-            let events = namespace.events.iter().map(|event| &event.position);
-            events.chain(namespace.pinned.keys())
-        });
-        let mut needed: Vec<u64> = positions.map(|position| position.index).collect();
+        let events = self.namespaces.values().flat_map(|it| it.readable_events());
+        let mut needed: Vec<u64> = events.map(|event| event.position.index).collect();
         needed.sort_unstable();
         needed.dedup();
         needed
@@ -322,8 +317,12 @@ impl GroupState {
     /// Returns the position of the latest event, dropped or not, in any existing namespace.
     #[must_use]
     pub fn last_event(&self) -> Position {
-        let last =
-            |namespace: &Arc<Namespace>| namespace.newest().unwrap_or(namespace.low_water_mark);
+        let last = |namespace: &Arc<Namespace>| {
+            namespace
+                .newest()
+                .unwrap_or_default()
+                .max(namespace.low_water_mark)
+        };
         self.namespaces.values().map(last).max().unwrap_or_default()
     }
 
@@ -599,11 +598,11 @@ impl GroupState {
     /// Whether an event can still be replayed.
     #[must_use]
     pub fn is_kept(&self, namespace: &str, position: Position) -> bool {
-        self.namespaces.get(namespace).is_some_and(|namespace| {
-            let events = &namespace.events;
-            let found = events.binary_search_by(|event| event.position.cmp(&position));
-            found.is_ok() || namespace.pinned.contains_key(&position)
-        })
+        let event = self
+            .namespaces
+            .get(namespace)
+            .and_then(|it| it.event(position));
+        event.is_some_and(|event| !event.is_deleted)
     }
 
     /// Counts, up to `limit`, the events addressed to a session after a position. Events that
@@ -661,8 +660,8 @@ impl GroupState {
                 connected,
                 away: sessions - connected,
                 rooms: namespace.rooms.len().saturating_sub(sessions),
-                events: namespace.events.len() + namespace.pinned.len(),
-                event_bytes: namespace.bytes + namespace.pinned_bytes,
+                events: namespace.readable_count(),
+                event_bytes: namespace.events.bytes() + namespace.pinned_bytes,
             }
         })
     }

@@ -146,12 +146,7 @@ impl Namespace {
         after: Position,
     ) -> Box<dyn Iterator<Item = &EventMeta> + '_> {
         if query.rooms.is_empty() {
-            let found = self
-                .events
-                .binary_search_by(|event| event.position.cmp(&after));
-            let first = found.map_or_else(|index| index, |index| index + 1);
-            let count = self.events.len();
-            return Box::new((first..count).filter_map(|index| self.events.get(index)));
+            return Box::new(self.events.after(after).filter(|event| !event.is_deleted));
         }
         let mut positions = BTreeSet::new();
         for room in query
@@ -164,17 +159,6 @@ impl Namespace {
             positions.extend((first..end).filter_map(|index| room.track.get(index)));
         }
         Box::new(positions.into_iter().filter_map(|at| self.event(at)))
-    }
-
-    /// Looks up a replayable event.
-    fn event(&self, position: Position) -> Option<&EventMeta> {
-        let found = self
-            .events
-            .binary_search_by(|event| event.position.cmp(&position));
-        match found {
-            Ok(index) => self.events.get(index),
-            Err(_) => self.pinned.get(&position).map(|pinned| &pinned.event),
-        }
     }
 }
 

@@ -74,10 +74,8 @@ impl GroupState {
     /// Rejects a new namespace beyond `namespaces_max`. Dormant namespaces do not count: they hold
     /// only last dropped positions and have their own limit.
     pub(super) fn check_namespace_count(&self, name: &str) -> Result<(), Refusal> {
-        let known = self.namespaces.get(name);
-        let exists = known.is_some_and(|namespace| namespace.dormant_at.is_none());
         let count = self.namespaces.len() - self.dormant.len();
-        if exists || count < self.settings.namespaces_max as usize {
+        if count < self.settings.namespaces_max as usize || self.is_in_use(name) {
             Ok(())
         } else {
             Err(Refusal::NamespacesFull)
@@ -138,6 +136,9 @@ impl GroupState {
             namespace.keys_due_us = keys;
             namespace.check_due_us = next_check;
             namespace.dormant_at = dormant;
+            if let Some(creator) = namespace.creator.take_if(|_| dormant.is_some()) {
+                self.creators.remove(&(creator, Arc::clone(&name)));
+            }
         }
         let (timers, drop_checks) = (&mut self.timers, &mut self.drop_checks);
         timers.rearm(old.0, retention, TimerKey::Retention(Arc::clone(&name)));
@@ -368,6 +369,7 @@ impl GroupState {
             return;
         }
         let leaving = std::mem::take(&mut Arc::make_mut(namespace).leaving);
+        let mut before_pinned = Vec::new();
         for event in leaving {
             let pending = self.pending_subscribers(name, &event);
             let (position, bytes) = (event.position, u64::from(event.bytes));
@@ -376,6 +378,13 @@ impl GroupState {
             };
             if pending.is_empty() {
                 namespace.forget_event(&event);
+                if namespace
+                    .pinned
+                    .get_max()
+                    .is_some_and(|(last, _)| *last > position)
+                {
+                    before_pinned.push(event);
+                }
                 continue;
             }
             namespace.pinned_bytes += bytes;
@@ -386,7 +395,7 @@ impl GroupState {
                 .insert(position, PinnedEvent { event, pin_count });
             for id in pending {
                 if let Some(subscription) = &mut self.session_mut(&id).subscription {
-                    subscription.pinned.push_back(position);
+                    subscription.pinned.insert(position);
                     subscription.pinned_bytes += bytes;
                 }
                 if self.pinning.insert(id).is_none() {
@@ -397,6 +406,7 @@ impl GroupState {
                 }
             }
         }
+        self.record_later_drops(name, &before_pinned);
     }
 
     /// Records in a subscriber what its rooms have dropped before its first pinned event. A room
@@ -417,7 +427,7 @@ impl GroupState {
         }
     }
 
-    /// Records dropped events that were pinned, in their subscribers that still have pinned events.
+    /// Records dropped events in their subscribers that still have pinned events.
     /// One entry can release a long backlog, so each subscriber is visited once for all events.
     pub(super) fn record_later_drops(&mut self, name: &str, events: &[EventMeta]) {
         if events.is_empty() || self.pinning.is_empty() {
@@ -516,8 +526,12 @@ impl GroupState {
             return;
         };
         let mut released = Vec::new();
-        while subscription.pinned.front().is_some_and(|at| *at <= through) {
-            released.extend(subscription.pinned.pop_front());
+        while subscription
+            .pinned
+            .get_min()
+            .is_some_and(|at| *at <= through)
+        {
+            released.extend(subscription.pinned.remove_min());
         }
         if !released.is_empty() {
             self.unpin_events(id, released);

@@ -28,6 +28,10 @@ const EVENT_BYTES: u64 = 64;
 /// in the event's list and one in the room's track. Part of the format.
 const NAME_BYTES: u64 = 32;
 
+/// A publish charges at most this many times the keys and events that it can displace. That spreads
+/// the work for a namespace that was full when its group got shares. Part of the format.
+const CHARGE_RATE: usize = 2;
+
 /// The size of a publish in the log, excluding payload and names.
 const LOGGED_BYTES: u64 = 24;
 
@@ -224,7 +228,9 @@ impl GroupState {
         self.check_targets(&publish)?;
         self.check_namespace_count(&publish.namespace)?;
 
-        let settings = self.settings.clone();
+        let (capacity, keys_max) = (self.settings.event_capacity(), self.settings.keys_max);
+        let has_shares = self.has_shares();
+        let owner = if has_shares { scope.owner() } else { None };
         let at_us = self.log_time_us;
         let position = ctx.position;
         let namespace = self.namespace_mut(&publish.namespace);
@@ -238,35 +244,31 @@ impl GroupState {
                 first: position,
                 at_us,
             };
-            if let Some(first) = remember_key(namespace, name, record, settings.keys_max)? {
+            if let Some(first) = remember_key(namespace, name, record)? {
                 return Ok(OpResult::Duplicate { first });
             }
+            namespace
+                .keys
+                .shrink(keys_max, has_shares.then_some(CHARGE_RATE));
         }
         let name = Arc::clone(&namespace.name);
-        let rooms = distinct(&publish.rooms, |_| true);
-        let rooms: Vec<Arc<str>> = rooms
-            .into_iter()
-            .map(|room| namespace.intern(room))
-            .collect();
-        let except = distinct(&publish.except, |_| true);
-        let except: Vec<Arc<str>> = except
-            .into_iter()
-            .map(|room| namespace.intern(room))
-            .collect();
+        let rooms = intern_all(namespace, &publish.rooms);
+        let except = intern_all(namespace, &publish.except);
         if publish.request.is_none() {
             let names = rooms.iter().chain(&except);
             let bytes = payload_bytes(&publish) + charge(names);
             let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
             let rooms: Arc<[Arc<str>]> = rooms.as_slice().into();
-            namespace.record(
-                EventMeta {
-                    position,
-                    at_us,
-                    bytes,
-                    rooms,
-                },
-                &settings,
-            );
+            namespace.record(EventMeta {
+                position,
+                at_us,
+                bytes,
+                rooms,
+                owner,
+                is_deleted: false,
+            });
+            let displaced = bytes.div_ceil(EVENT_BYTES as u32) as usize;
+            namespace.enforce_size(capacity, has_shares.then_some(CHARGE_RATE * displaced));
         }
         self.reconcile_namespace(&name);
         let request = publish.request.map(|number| AckRequest {
@@ -491,6 +493,12 @@ pub(super) fn distinct<'a>(rooms: &'a [String], passes: impl Fn(&str) -> bool) -
     names
 }
 
+/// Returns the shared copies of room names, without duplicates.
+fn intern_all(namespace: &Namespace, rooms: &[String]) -> Vec<Arc<str>> {
+    let rooms = distinct(rooms, |_| true).into_iter();
+    rooms.map(|room| namespace.intern(room)).collect()
+}
+
 /// Returns the size of the payload, which `event_bytes_max` limits.
 pub(super) fn payload_bytes(publish: &command::Publish) -> u64 {
     if let Some(omitted) = &publish.omitted {
@@ -512,13 +520,12 @@ fn remember_key(
     namespace: &mut Namespace,
     name: KeyName,
     record: KeyRecord,
-    keys_max: u32,
 ) -> Result<Option<Position>, Refusal> {
     match namespace.keys.get(&name) {
         Some(known) if known.body == record.body => Ok(Some(known.first)),
         Some(_) => Err(Refusal::KeyReused),
         None => {
-            namespace.keys.insert(name, record, keys_max);
+            namespace.keys.insert(name, record);
             Ok(None)
         }
     }

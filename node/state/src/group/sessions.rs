@@ -9,7 +9,7 @@ use roomcast_proto::command;
 use roomcast_proto::command::revoke::Whose;
 
 use super::rooms::AFFECTED_MAX;
-use super::{GroupState, LEVEL_OF_RIGHTS, OpContext};
+use super::{GroupState, LEVEL_OF_RIGHTS, LEVEL_OF_UNTRUSTED_USERS, OpContext};
 use crate::effect::{Effect, ExpiredSession, OpResult, Refusal};
 use crate::producer::Gateway;
 use crate::records::{LifecycleKind, LifecycleRecord};
@@ -162,13 +162,15 @@ impl GroupState {
         if self.feature_level < LEVEL_OF_RIGHTS || revoke.kept_ms == 0 {
             return Err(Refusal::Invalid);
         }
-        let (revoked, ended) = self.resolve_revocation(whose, revoke.issued_s)?;
-        if ended.len() > AFFECTED_MAX {
+        let issued_s = revoke.issued_s.max(self.newest_token_s(whose));
+        let (revoked, ended) = self.resolve_revocation(whose, issued_s)?;
+        // A user must not escape a revocation by opening many sessions.
+        if ended.len() > AFFECTED_MAX && self.feature_level < LEVEL_OF_UNTRUSTED_USERS {
             return Err(Refusal::Limit);
         }
         let retention_us = revoke.kept_ms.min(REVOCATION_MS_MAX) * 1000;
         let revocation = Revocation {
-            issued_s: revoke.issued_s,
+            issued_s,
             until_us: self.log_time_us.saturating_add(retention_us),
         };
         self.revocations.add(revoked, revocation)?;
@@ -187,6 +189,19 @@ impl GroupState {
             self.end_session(ctx.position, &socket, ending, effects);
         }
         Ok(OpResult::Done)
+    }
+
+    /// Returns the latest issue time among the tokens of an identity's sessions. These tokens
+    /// precede the revocation, even if their issuer's clock is ahead.
+    fn newest_token_s(&self, whose: &Whose) -> u64 {
+        match whose {
+            Whose::Identity(identity) if self.feature_level >= LEVEL_OF_UNTRUSTED_USERS => {
+                let sessions = self.session_index.of_identity(identity);
+                let tokens = sessions.filter_map(|id| self.sessions.get(&id)?.token.as_ref());
+                tokens.map(|token| token.issued_s).max().unwrap_or(0)
+            }
+            _ => 0,
+        }
     }
 
     /// Returns the target of a revocation and the sessions that it ends. Revoking an identity also

@@ -1,8 +1,12 @@
 //! Encodes the state as a snapshot, decodes it, and continues it as a new log after a restore.
 //!
+//! - `events`: the events of a namespace.
+//!
 //! A snapshot is the same on every replica. Derived data (room members, events by room, timers and
 //! indexes) is not written but rebuilt. A restore is as deterministic as apply, so nodes that
 //! restore the same backup start with equal states.
+
+mod events;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,15 +15,15 @@ use bytes::Bytes;
 use roomcast_core::ids::{Incarnation, Pid, Position, SocketId};
 use xxhash_rust::xxh3::Xxh3;
 
+use self::events::{read_events, write_events};
 use super::{
     FEATURE_LEVEL, GivenNode, GroupState, LEVEL_OF_GATEWAYS, LEVEL_OF_RIGHTS,
     LEVEL_OF_UNTRUSTED_USERS, LOG_TIME_MAX_US, OpContext,
 };
 use crate::codec::{Reader, Writer};
 use crate::encoding::{
-    read_event, read_identity, read_key, read_producer, read_session, read_settings,
-    read_tombstones, write_identity, write_key, write_producer, write_session, write_settings,
-    write_tombstones,
+    read_identity, read_key, read_producer, read_session, read_settings, read_tombstones,
+    write_identity, write_key, write_producer, write_session, write_settings, write_tombstones,
 };
 use crate::lineage::{Ancestor, Lineage};
 use crate::namespace::{EventMeta, Namespace};
@@ -27,7 +31,7 @@ use crate::records::Records;
 use crate::revocations::Revocations;
 use crate::room::{Room, Track};
 use crate::session::{Presence, Session};
-use crate::subscribers::{EndedByLimit, PinnedEvent};
+use crate::subscribers::EndedByLimit;
 use crate::timers::TimerKey;
 
 const MAGIC: &[u8; 4] = b"RCGS";
@@ -232,18 +236,11 @@ impl GroupState {
             out.position(room.track.last_dropped);
             out.flag(room.private);
         }
-        out.count(namespace.pinned.len());
-        out.count(namespace.pinned.len() + namespace.events.len());
-        let pinned = namespace.pinned.values().map(|pinned| &pinned.event);
-        for event in pinned.chain(&namespace.events) {
-            out.position(event.position);
-            out.int(event.at_us);
-            out.int(u64::from(event.bytes));
-            out.count(event.rooms.len());
-            event
-                .rooms
-                .iter()
-                .for_each(|room| out.count(numbers[&**room]));
+        write_events(out, self.format(), namespace, &numbers);
+        if self.format() >= FORMAT_OF_UNTRUSTED_USERS {
+            out.count(namespace.events.charged_count());
+            out.count(namespace.keys.of_clients.charged_count());
+            out.option(namespace.creator.as_deref(), Writer::text);
         }
         out.count(namespace.sessions.len());
         for session in namespace
@@ -263,13 +260,14 @@ impl GroupState {
         }
         namespace.broadcasts.last_dropped = from.position()?;
         namespace.tombstones = read_tombstones(from)?;
+        let mut last_key = None;
         for (name, record) in from.list(read_key)? {
-            let (is_known, count) = (namespace.keys.get(&name).is_some(), namespace.keys.len());
-            namespace.keys.insert(name, record, u32::MAX);
             // Each key has its own name and its own position.
-            if is_known || namespace.keys.len() == count {
+            if namespace.keys.get(&name).is_some() || last_key >= Some(record.first) {
                 return Err(SnapshotError::Invalid("idempotency key"));
             }
+            last_key = Some(record.first);
+            namespace.keys.insert(name, record);
         }
         let names = from.list(|from| {
             let name = from.text()?;
@@ -282,10 +280,14 @@ impl GroupState {
             namespace.rooms.insert(Arc::clone(&name), room);
             Ok(name)
         })?;
-        let pinned = if version > 3 { from.count()? } else { 0 };
-        let events = from.list(|from| read_event(from, &names))?;
-        for (number, event) in events.into_iter().enumerate() {
-            restore_event(&mut namespace, event, number < pinned)?;
+        read_events(from, version, &mut namespace, &names)?;
+        if version >= FORMAT_OF_UNTRUSTED_USERS {
+            namespace.events.charge(from.count()?);
+            namespace.keys.of_clients.charge(from.count()?);
+            namespace.creator = from.option(Reader::text)?;
+        }
+        if let Some(creator) = namespace.creator.clone() {
+            self.creators.insert((creator, Arc::clone(&name)));
         }
         let sessions = from.list(|from| read_session(from, version, &name, &names))?;
         for session in sessions {
@@ -412,14 +414,12 @@ impl GroupState {
     }
 
     fn lose_events(&mut self, name: &str, entries: &BTreeSet<u64>) {
-        let is_lost = |event: &EventMeta| entries.contains(&event.position.index);
+        let is_lost =
+            |event: &EventMeta| !event.is_deleted && entries.contains(&event.position.index);
         let Some(namespace) = self.namespaces.get(name) else {
             return;
         };
-        let pinned = namespace.pinned.values().map(|pinned| &pinned.event);
-        let lost = pinned
-            .chain(&namespace.events)
-            .filter(|event| is_lost(event));
+        let lost = namespace.all_events().filter(|event| is_lost(event));
         let lost: Vec<EventMeta> = lost.cloned().collect();
         for event in &lost {
             // The rooms record the drop for ordinary sessions. A durable subscriber relies on its
@@ -436,10 +436,8 @@ impl GroupState {
         }
         self.change_namespace(name, |namespace| {
             for event in &lost {
-                let bytes = u64::from(event.bytes);
-                match namespace.pinned.remove(&event.position) {
-                    Some(_) => namespace.pinned_bytes -= bytes,
-                    None => namespace.bytes -= bytes,
+                if namespace.pinned.remove(&event.position).is_some() {
+                    namespace.pinned_bytes -= u64::from(event.bytes);
                 }
             }
             namespace.events.retain(|event| !is_lost(event));
@@ -454,10 +452,9 @@ impl GroupState {
             let Some(subscription) = &mut self.session_mut(&id).subscription else {
                 continue;
             };
-            let Ok(at) = subscription.pinned.binary_search(&event.position) else {
+            if subscription.pinned.remove(&event.position).is_none() {
                 continue;
-            };
-            subscription.pinned.remove(at);
+            }
             subscription.pinned_bytes -= u64::from(event.bytes);
             if subscription.pinned.is_empty() {
                 self.pinning.remove(&id);
@@ -487,48 +484,6 @@ impl GroupState {
     /// Whether a position came from the backup that this log was restored from.
     pub(super) fn is_from_backup(&self, position: Position) -> bool {
         position.index < self.lineage.restored_at
-    }
-}
-
-fn restore_event(
-    namespace: &mut Namespace,
-    event: EventMeta,
-    is_pinned: bool,
-) -> Result<(), SnapshotError> {
-    let is_in_order = namespace.newest() < Some(event.position);
-    let has_left = event.position <= namespace.low_water_mark;
-    if !is_in_order || is_pinned != has_left {
-        return Err(SnapshotError::Invalid("event position"));
-    }
-    if event.rooms.is_empty() {
-        restore_position(&mut namespace.broadcasts, &event)?;
-    }
-    for name in event.rooms.iter() {
-        let room = namespace
-            .rooms
-            .get_mut(name)
-            .ok_or(SnapshotError::Invalid("room"))?;
-        restore_position(&mut room.track, &event)?;
-    }
-    let bytes = u64::from(event.bytes);
-    if is_pinned {
-        namespace.pinned_bytes += bytes;
-        let (position, pin_count) = (event.position, 0);
-        namespace
-            .pinned
-            .insert(position, PinnedEvent { event, pin_count });
-    } else {
-        namespace.bytes += bytes;
-        namespace.events.push_back(event);
-    }
-    Ok(())
-}
-
-fn restore_position(track: &mut Track, event: &EventMeta) -> Result<(), SnapshotError> {
-    if track.restore(event.position) {
-        Ok(())
-    } else {
-        Err(SnapshotError::Invalid("event position"))
     }
 }
 

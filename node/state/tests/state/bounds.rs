@@ -439,3 +439,33 @@ fn records_are_bounded_by_their_bytes_too() {
         "{charged}"
     );
 }
+
+#[test]
+fn guests_leave_one_share_of_the_namespaces_to_identities() {
+    let mut group = Group::new();
+    group.line("level 6");
+    group.line("configure namespaces_max=64");
+    let mut connect = |n: u8, who: &str| {
+        group.ops(&[&format!("connect s{n} pid=p{n} /n{n} {who}")]) == [OpResult::Done]
+    };
+    assert_eq!((0..64).filter(|n| connect(*n, "")).count(), 62);
+    assert!(connect(64, "as=ada"));
+}
+
+#[test]
+fn a_namespace_that_was_full_before_level_6_gets_shares_gradually() {
+    let mut group = Group::new();
+    group.line("configure retention_count=100");
+    group.ops(&["connect s1 pid=p1 / as=eve", "connect s2 pid=p2 / as=ada"]);
+    let flood = ["publish s1#1 / to=loud x"; 300];
+    group.ops(&flood);
+    group.line("level 6");
+    group.ops(&["publish s2#1 / to=quiet x"]);
+    assert!(GroupState::decode(&group.state.encode()).unwrap() == group.state);
+    group.ops(&flood);
+    assert_eq!(group.state.counts().events, 100);
+    let page = group
+        .state
+        .room_events("/", "quiet", HistoryFrom::Oldest, 9);
+    assert_eq!((page.positions.len(), page.complete), (1, true));
+}

@@ -31,7 +31,7 @@ impl World {
         for room in ROOMS {
             self.check_members(room);
         }
-        let kept = self.model.events.iter().filter(|event| !event.dropped);
+        let kept = self.model.events.iter().filter(|event| event.is_readable());
         assert_eq!(
             self.state.first_needed_index(),
             kept.map(|e| e.position.index).min()
@@ -51,7 +51,7 @@ impl World {
     }
 
     fn check_payloads(&self, salt: u64) {
-        let kept = self.model.events.iter().filter(|event| !event.dropped);
+        let kept = self.model.events.iter().filter(|event| event.is_readable());
         let mut kept: Vec<Position> = kept.map(|event| event.position).collect();
         kept.sort_unstable();
         let payloads = |indexes| -> Vec<Position> {
@@ -102,7 +102,7 @@ impl World {
                 .expect("current");
         }
         positions.append(&mut owed.positions);
-        let kept = |event: &&ModelEvent| event.position > after && !event.dropped;
+        let kept = |event: &&ModelEvent| event.position > after && event.is_readable();
         let events = self
             .model
             .events
@@ -124,14 +124,15 @@ impl World {
                 let of_room = |event: &&ModelEvent| {
                     event.namespace == namespace && event.rooms.iter().any(|name| name == room)
                 };
-                let all: Vec<_> = self.model.events.iter().filter(of_room).collect();
+                let mut all: Vec<_> = self.model.events.iter().filter(of_room).collect();
+                all.retain(|event| event.dropped || !event.deleted);
                 let later = |position: Position| all.iter().filter(move |e| e.position > position);
                 for (from, start) in [
                     (HistoryFrom::After(after), after),
                     (HistoryFrom::Oldest, Position::ZERO),
                 ] {
                     let page = self.state.room_events(namespace, room, from, 100);
-                    let kept = later(start).filter(|event| !event.dropped);
+                    let kept = later(start).filter(|event| event.is_readable());
                     assert_eq!(page.positions, kept.map(|e| e.position).collect::<Vec<_>>());
                     assert_eq!(page.complete, !later(start).any(|event| event.dropped));
                     assert!(!page.more);

@@ -68,7 +68,7 @@ impl World {
         let gap = Some(complete_after).filter(|complete| *complete > after);
         let start = gap.unwrap_or(after);
         let mut items: Vec<_> = events
-            .filter(|event| event.position > start)
+            .filter(|event| event.position > start && !event.deleted)
             .map(|event| (event.position, "event".to_owned()))
             .collect();
         let concerns = |record: &&ModelRecord| {

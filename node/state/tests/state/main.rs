@@ -11,6 +11,7 @@ mod model_cursors;
 mod model_identities;
 mod model_operations;
 mod model_records;
+mod model_shares;
 mod model_sockets;
 mod print;
 mod properties;

@@ -8,6 +8,7 @@ use roomcast_proto::command;
 use roomcast_state::Settings;
 
 use crate::model_records::ModelRecords;
+use crate::model_shares::Charge;
 
 /// A session and all its memberships.
 #[derive(Debug, Clone)]
@@ -49,6 +50,8 @@ pub(crate) struct ModelEvent {
     pub(crate) except: Vec<String>,
     pub(crate) at_us: u64,
     pub(crate) bytes: u64,
+    pub(crate) charge: Charge,
+    pub(crate) deleted: bool,
     pub(crate) dropped: bool,
     /// It left retention by an early drop.
     pub(crate) early: bool,
@@ -62,6 +65,7 @@ pub(crate) struct ModelEvent {
 #[derive(Debug, Clone)]
 pub(crate) struct ModelKey {
     pub(crate) name: (String, String, String),
+    pub(crate) charge: Charge,
     pub(crate) body: Vec<u8>,
     pub(crate) first: Position,
     pub(crate) at_us: u64,
@@ -92,6 +96,8 @@ pub(crate) struct Model {
     pub(crate) limited: BTreeSet<(String, Option<String>, String)>,
     pub(crate) events: Vec<ModelEvent>,
     pub(crate) keys: Vec<ModelKey>,
+    /// The identity that last created each namespace.
+    pub(crate) creators: BTreeMap<String, Option<String>>,
     /// The current entry.
     pub(crate) index: u64,
     pub(crate) records: ModelRecords,
@@ -99,6 +105,12 @@ pub(crate) struct Model {
     pub(crate) noted: Option<BTreeMap<SocketId, ModelSession>>,
     /// Revocations, with their expiry in log time.
     pub(crate) revoked: Vec<(command::Revoke, u64)>,
+}
+
+impl ModelEvent {
+    pub(crate) fn is_readable(&self) -> bool {
+        !self.dropped && !self.deleted
+    }
 }
 
 impl ModelSession {
@@ -157,6 +169,7 @@ impl Model {
             limited: BTreeSet::new(),
             events: Vec::new(),
             keys: Vec::new(),
+            creators: BTreeMap::new(),
             index: 0,
             records: ModelRecords::default(),
             noted: None,
@@ -258,8 +271,30 @@ impl Model {
         sessions.map(|session| session.cursor).min()
     }
 
+    /// A conservative case: if a left room has already dropped a later event when a subscriber's
+    /// first event is pinned, the subscriber cannot resume from before its cursor.
+    fn note_first_pins(&mut self) {
+        let events = &self.events;
+        for (id, session) in &mut self.sessions {
+            let mut pins = events.iter().filter_map(|event| event.pinned_by.as_ref());
+            let is_overtaken = |interval: &(String, Position, Option<Position>)| {
+                let last = last_inside(events, session, interval);
+                let last =
+                    last.filter(|it| interval.1 < session.cursor && session.cursor < it.position);
+                last.is_some_and(|last| has_later_drop(events, last, &interval.0))
+            };
+            if has_pinned(events, session)
+                && !pins.any(|pins| pins.contains(id))
+                && session.intervals.iter().any(is_overtaken)
+            {
+                session.before_pinned = session.before_pinned.max(session.cursor);
+            }
+        }
+    }
+
     /// Updates which subscribers pin each event that has left retention.
     pub(crate) fn judge(&mut self) {
+        self.note_first_pins();
         let sessions = &self.sessions;
         let open = self.events.iter_mut().filter(|e| e.beyond && !e.dropped);
         for event in open {
@@ -374,47 +409,17 @@ impl Model {
 
     /// Drops what is outside the limits.
     pub(crate) fn enforce(&mut self) {
-        let (now, settings) = (self.now_us, self.settings.clone());
-        let namespaces: BTreeSet<String> = self
-            .events
-            .iter()
-            .map(|event| event.namespace.clone())
-            .collect();
-        for namespace in namespaces {
-            let (_, retention_us) = self.retention_us(&namespace);
-            let mut kept: Vec<&mut ModelEvent> = self
-                .events
-                .iter_mut()
-                .filter(|event| event.namespace == namespace && !event.beyond)
-                .collect();
-            let mut bytes: u64 = kept.iter().map(|event| event.bytes).sum();
-            let mut count = kept.len() as u64;
-            for event in &mut kept {
-                let old = event.at_us + retention_us <= now;
-                if !old && bytes <= settings.retention_bytes && count <= settings.retention_count {
-                    break;
-                }
-                event.beyond = true;
-                bytes -= event.bytes;
-                count -= 1;
+        self.evict();
+        let now = self.now_us;
+        for namespace in crate::steps::NAMESPACES {
+            let (_, retention_us) = self.retention_us(namespace);
+            for event in &mut self.events {
+                event.beyond |= event.namespace == namespace && event.at_us + retention_us <= now;
             }
         }
         self.judge();
-        self.keys
-            .retain(|key| key.at_us + settings.key_window_ms * 1000 > now);
-        let namespaces: BTreeSet<String> = self.keys.iter().map(|key| key.name.0.clone()).collect();
-        for namespace in namespaces {
-            while self
-                .keys
-                .iter()
-                .filter(|key| key.name.0 == namespace)
-                .count()
-                > settings.keys_max as usize
-            {
-                let oldest = self.keys.iter().position(|key| key.name.0 == namespace);
-                self.keys.remove(oldest.expect("there are too many"));
-            }
-        }
+        let window_us = self.settings.key_window_ms * 1000;
+        self.keys.retain(|key| key.at_us + window_us > now);
     }
 
     pub(crate) fn register(&mut self, node: u64, incarnation: u64) {
@@ -450,12 +455,18 @@ impl Model {
 
     /// Whether an event addressed to the session after `start` was dropped. It includes the
     /// documented conservative cases: exclusions are ignored, and a left room counts as dropped
-    /// once its last event in the interval has left retention, even if that is pinned for others.
+    /// once its last event in the interval has left retention, even if that is pinned for others,
+    /// or once the room has dropped a later event.
     pub(crate) fn lost(&self, session: &ModelSession, start: Position) -> bool {
         let last_left = |interval| {
             let is_kept = |at| session.subscriber.is_some() && at > session.cursor;
             let last = last_inside(&self.events, session, interval);
-            last.is_some_and(|last| last.beyond && last.position > start && !is_kept(last.position))
+            last.filter(|last| last.position > start)
+                .is_some_and(|last| match last.beyond {
+                    true => !is_kept(last.position),
+                    false if session.subscriber.is_some() && session.cursor <= start => false,
+                    false => has_later_drop(&self.events, last, &interval.0),
+                })
         };
         if session.before_pinned > start || session.intervals.iter().any(last_left) {
             return true;
@@ -481,6 +492,12 @@ fn has_pinned(events: &[ModelEvent], session: &ModelSession) -> bool {
         event.beyond && event.position > session.cursor && session.reached_by(event)
     };
     session.subscriber.is_some() && events.iter().any(is_pinned)
+}
+
+/// Whether a room has dropped an event that is later than the given one.
+fn has_later_drop(events: &[ModelEvent], than: &ModelEvent, room: &String) -> bool {
+    let mut later = events.iter().filter(|event| event.position > than.position);
+    later.any(|it| it.dropped && it.namespace == than.namespace && it.rooms.contains(room))
 }
 
 /// The last event of a membership that has ended.

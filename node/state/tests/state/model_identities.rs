@@ -35,19 +35,17 @@ impl Model {
         at: Position,
         revoke: &command::Revoke,
     ) -> Result<OpResult, Refusal> {
-        let mut ended = Vec::new();
+        let (mut ended, mut revoke) = (Vec::new(), revoke.clone());
         for (id, session) in &self.sessions {
             let token = session.token.as_ref();
             let is_meant = match revoke.whose.as_ref().expect("whose") {
-                Whose::Identity(of) => {
-                    session.identity.as_ref() == Some(of)
-                        && token.is_none_or(|token| token.issued_s <= revoke.issued_s)
-                }
+                Whose::Identity(of) => session.identity.as_ref() == Some(of),
                 Whose::TokenId(revoked) => token.is_some_and(|token| token.id == *revoked),
             };
             if is_meant {
                 let by_identity = matches!(revoke.whose, Some(Whose::Identity(_)));
                 let age = by_identity.then_some((session.namespace.clone(), session.connect));
+                revoke.issued_s = revoke.issued_s.max(token.map_or(0, |it| it.issued_s));
                 ended.push((age, *id));
             }
         }
@@ -55,9 +53,8 @@ impl Model {
         for (_, id) in ended {
             self.end(at, id, "disconnected (token revoked)");
         }
-        let until_us = self.now_us + revoke.kept_ms * 1000;
+        let mut until_us = self.now_us + revoke.kept_ms * 1000;
         // Two revocations of the same tokens merge to the later issue time and the later expiry.
-        let (mut revoke, mut until_us) = (revoke.clone(), until_us);
         let now_us = self.now_us;
         self.revoked.retain(|(before, before_until_us)| {
             let is_same = before.whose == revoke.whose && *before_until_us > now_us;
@@ -68,6 +65,17 @@ impl Model {
             !is_same
         });
         self.revoked.push((revoke, until_us));
+        Ok(OpResult::Done)
+    }
+
+    pub(crate) fn lift(&mut self, lift: &command::LiftRevocation) -> Result<OpResult, Refusal> {
+        let whose = lift.whose.clone().map(|whose| match whose {
+            command::lift_revocation::Whose::Identity(identity) => Whose::Identity(identity),
+            command::lift_revocation::Whose::TokenId(id) => Whose::TokenId(id),
+        });
+        let mut all = self.revoked.iter();
+        let found = all.position(|(it, until_us)| it.whose == whose && *until_us > self.now_us);
+        self.revoked.remove(found.ok_or(Refusal::Stale)?);
         Ok(OpResult::Done)
     }
 

@@ -8,6 +8,7 @@ use roomcast_state::{OpResult, Refusal, ResumeRefusal, Verdict};
 
 use crate::model::{Model, ModelEvent, ModelKey, ModelSession};
 use crate::model_records::ending;
+use crate::model_shares::Charge;
 
 /// Namespace, identity and name of a durable subscriber.
 type Key = (String, Option<String>, String);
@@ -29,6 +30,8 @@ impl Model {
                     Err(reason) => Ok(OpResult::Resume(Verdict::NotRecovered(reason))),
                 })
             }
+            Kind::DeleteEvent(delete) => self.delete(delete),
+            Kind::LiftRevocation(lift) => self.lift(lift),
             Kind::Revoke(revoke) => self.revoke(at, revoke),
             Kind::Join(join) => self.join(incarnation, at, join),
             Kind::Leave(leave) => self.leave(incarnation, at, leave),
@@ -104,10 +107,7 @@ impl Model {
             name.clone(),
         );
         let known = self.subscriber(&key);
-        let all = self.sessions.values().filter(|session| {
-            session.namespace == connect.namespace && session.subscriber.is_some()
-        });
-        let is_full = all.count() >= self.settings.subscribers_max as usize;
+        let is_full = !self.fits_subscriber(&connect.namespace, &connect.identity);
         if is_full && known.is_none() && !connect.end_subscriber {
             return Err(Refusal::SubscribersFull);
         }
@@ -162,6 +162,9 @@ impl Model {
             return Err(Refusal::Limit);
         }
         self.check_namespace_count(&connect.namespace)?;
+        if !self.fits_namespace(&connect.namespace, &connect.identity) {
+            return Err(Refusal::NamespacesFull);
+        }
         self.check_token(&connect.identity, &connect.token)?;
         let (namespace, identity) = (&connect.namespace, &connect.identity);
         let name = connect.subscriber.clone();
@@ -180,6 +183,7 @@ impl Model {
         for id in crowded {
             self.end(at, id, "disconnected (too many sessions)");
         }
+        self.create(namespace, identity.clone());
         rooms.insert(id.to_string());
         let session = ModelSession {
             pid,
@@ -207,12 +211,16 @@ impl Model {
     }
 
     /// A namespace exists while it is not empty.
-    fn check_namespace_count(&self, name: &str) -> Result<(), Refusal> {
+    pub(crate) fn namespaces(&self) -> BTreeSet<&String> {
         let sessions = self.sessions.values().map(|session| &session.namespace);
         let events = self.events.iter().filter(|event| !event.dropped);
         let keys = self.keys.iter().map(|key| &key.name.0);
         let events = events.map(|event| &event.namespace);
-        let existing: BTreeSet<&String> = sessions.chain(events).chain(keys).collect();
+        sessions.chain(events).chain(keys).collect()
+    }
+
+    fn check_namespace_count(&self, name: &str) -> Result<(), Refusal> {
+        let existing = self.namespaces();
         let is_full = existing.len() >= self.settings.namespaces_max as usize;
         if is_full && !existing.contains(&name.to_owned()) {
             return Err(Refusal::NamespacesFull);
@@ -264,30 +272,53 @@ impl Model {
         Ok(OpResult::Done)
     }
 
+    fn delete(&mut self, delete: &command::DeleteEvent) -> Result<OpResult, Refusal> {
+        let offset = delete.offset.filter(|offset| self.has_offset(offset));
+        let at = offset.map(|offset| Position::new(offset.index, offset.op));
+        let mut events = self.events.iter_mut().filter(|event| !event.dropped);
+        let event = events.find(|it| Some(it.position) == at && it.namespace == delete.namespace);
+        event.ok_or(Refusal::Stale)?.deleted = true;
+        Ok(OpResult::Done)
+    }
+
+    /// Returns the scope of a publisher's keys, and the account of its keys and events.
+    fn publisher(
+        &self,
+        incarnation: u64,
+        publish: &command::Publish,
+    ) -> Result<(String, String), Refusal> {
+        if publish.socket.is_none() {
+            return Ok(("server".to_owned(), "server".to_owned()));
+        }
+        let id = self.owned(incarnation, &publish.socket)?;
+        let session = &self.sessions[&id];
+        if session.namespace != publish.namespace {
+            return Err(Refusal::Invalid);
+        }
+        Ok(match &session.identity {
+            Some(identity) => (format!("identity {identity}"), identity.clone()),
+            None => (format!("session {id}"), "guests".to_owned()),
+        })
+    }
+
     fn publish(
         &mut self,
         incarnation: u64,
         at: Position,
         publish: &command::Publish,
     ) -> Result<OpResult, Refusal> {
-        let mut scope = "server".to_owned();
-        if publish.socket.is_some() {
-            let id = self.owned(incarnation, &publish.socket)?;
-            let session = &self.sessions[&id];
-            if session.namespace != publish.namespace {
-                return Err(Refusal::Invalid);
-            }
-            scope = match &session.identity {
-                Some(identity) => format!("identity {identity}"),
-                None => format!("session {id}"),
-            };
-        }
+        let (scope, owner) = self.publisher(incarnation, publish)?;
         let attached: usize = publish.attachments.iter().map(|bytes| bytes.len()).sum();
         let bytes = (publish.event.len() + attached) as u64;
         if bytes > u64::from(self.settings.event_bytes_max) {
             return Err(Refusal::TooLarge);
         }
         self.check_namespace_count(&publish.namespace)?;
+        self.create(&publish.namespace, None);
+        let charge = Charge {
+            owner,
+            is_charged: false,
+        };
         if let Some(key) = &publish.key {
             let name = (publish.namespace.clone(), scope, key.clone());
             let body = format!(
@@ -308,6 +339,7 @@ impl Model {
                 None => self.keys.push(ModelKey {
                     name,
                     body,
+                    charge: charge.clone(),
                     first: at,
                     at_us: self.now_us,
                 }),
@@ -324,6 +356,8 @@ impl Model {
                 except: publish.except.clone(),
                 at_us: self.now_us,
                 bytes: bytes + 64 + names.map(|name| 32 + name.len() as u64).sum::<u64>(),
+                charge,
+                deleted: false,
                 dropped: false,
                 early: false,
                 beyond: false,

@@ -246,6 +246,16 @@ fn server_operation(name: &str, words: &mut Words<'_>) -> Kind {
             namespace: words.word().to_owned(),
             data: Bytes::from(words.word().to_owned()),
         }),
+        "delete" => Kind::DeleteEvent(command::DeleteEvent {
+            namespace: words.word().to_owned(),
+            offset: Some(offset(words.word())),
+        }),
+        "lift" => {
+            use command::lift_revocation::Whose;
+            let identity = words.value("identity").map(|it| Whose::Identity(it.into()));
+            let whose = identity.or(words.value("token").map(|it| Whose::TokenId(it.into())));
+            Kind::LiftRevocation(command::LiftRevocation { whose })
+        }
         "revoke" => {
             let identity = words.value("identity").map(str::to_owned);
             let token = words.value("token").map(str::to_owned);

@@ -19,7 +19,7 @@ pub(crate) const SETTINGS: Settings = Settings {
     retention_count: 6,
     resume_window_ms: 4_000,
     key_window_ms: 3_000,
-    keys_max: 2,
+    keys_max: 3,
     event_bytes_max: 20,
     rooms_per_socket_max: 3,
     namespaces_max: 2,
@@ -89,7 +89,7 @@ pub(crate) struct Act {
 pub(crate) fn act() -> impl Strategy<Value = Act> {
     let some = || prop::collection::vec(0..5usize, 1..3);
     (
-        0..28u8,
+        0..29u8,
         0..12usize,
         some(),
         some(),
@@ -185,6 +185,8 @@ impl World {
                 by_client: act.number.is_multiple_of(2),
             }),
             27 if act.number < 250 => revoke(act),
+            28 if act.number < 400 => lift(act),
+            28 => self.delete(act),
             24..=26 => {
                 let namespace = picked.map_or("/".to_owned(), |(_, session)| session.namespace);
                 sockets(act, namespace, (rooms, except), shared)
@@ -232,6 +234,20 @@ impl World {
             more,
         });
         command::Op { kind: Some(kind) }
+    }
+
+    /// Deletes one of the last events, which may have been dropped.
+    fn delete(&self, act: &Act) -> Kind {
+        let event = self.model.events.iter().rev().nth(act.pick);
+        let at = event.map(|event| event.position).unwrap_or_default();
+        Kind::DeleteEvent(command::DeleteEvent {
+            namespace: NAMESPACES[usize::from(act.odd)].to_owned(),
+            offset: Some(command::Offset {
+                epoch: self.some_epoch(act),
+                index: at.index,
+                op: at.op,
+            }),
+        })
     }
 
     fn connect(&mut self, act: &Act) -> Kind {
@@ -351,6 +367,14 @@ fn token(number: u64) -> Option<command::Token> {
     };
     let issued_s = number % 7;
     Some(command::Token { issued_s, id })
+}
+
+fn lift(act: &Act) -> Kind {
+    let whose = match act.number % 2 {
+        0 => command::lift_revocation::Whose::Identity("alice".to_owned()),
+        _ => command::lift_revocation::Whose::TokenId(format!("t{}", act.pick)),
+    };
+    Kind::LiftRevocation(command::LiftRevocation { whose: Some(whose) })
 }
 
 fn revoke(act: &Act) -> Kind {

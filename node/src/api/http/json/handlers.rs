@@ -93,7 +93,30 @@ pub(super) async fn revoke(
     body: Body<requests::Revoke>,
 ) -> JsonResult<responses::Done> {
     let Object(revoke) = body?;
-    respond(operations.revoke(revoke.try_into()?).await)
+    respond(operations.revoke(revoke.try_into()?).await.map(drop))
+}
+
+pub(super) async fn lift_revocation(
+    State(operations): State<Shared>,
+    body: Body<requests::LiftRevocation>,
+) -> JsonResult<responses::Done> {
+    let Object(lift) = body?;
+    respond(operations.lift_revocation(lift.try_into()?).await.map(drop))
+}
+
+pub(super) async fn delete_event(
+    State(operations): State<Shared>,
+    body: Body<requests::DeleteEvent>,
+) -> JsonResult<responses::Done> {
+    let Object(delete) = body?;
+    respond(operations.delete_event(delete.into()).await.map(drop))
+}
+
+pub(super) async fn revocations(
+    State(operations): State<Shared>,
+    raw_query: RawQuery,
+) -> JsonResult<responses::Revocations> {
+    respond(operations.revocations(&query::revocations(raw_query)?))
 }
 
 pub(super) async fn sockets(

@@ -114,6 +114,16 @@ pub(super) fn members(given: RawQuery) -> Result<api::MembersRequest, HttpError>
     Ok(request)
 }
 
+pub(super) fn revocations(given: RawQuery) -> Result<api::RevocationsRequest, HttpError> {
+    let mut query = Parameters::of(given)?;
+    let request = api::RevocationsRequest {
+        after: query.text("after")?,
+        limit: query.limit()?,
+    };
+    query.end()?;
+    Ok(request)
+}
+
 pub(super) fn rooms(given: RawQuery) -> Result<api::RoomsRequest, HttpError> {
     let mut query = Parameters::of(given)?;
     let request = api::RoomsRequest {

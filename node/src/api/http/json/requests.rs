@@ -127,6 +127,26 @@ pub(super) struct Revoke {
     kept: Option<String>,
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct LiftRevocation {
+    identity: Option<String>,
+    token: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct DeleteEvent {
+    #[serde(default)]
+    namespace: String,
+    offset: String,
+}
+
+fn whose<T>(identity: Option<T>, token: Option<T>) -> Result<T, Refusal> {
+    let whose = identity.xor(token);
+    whose.ok_or_else(|| Refusal::invalid("exactly one of identity and token is required"))
+}
+
 fn event(
     name: String,
     args: Option<Raw>,
@@ -217,15 +237,10 @@ impl TryFrom<Revoke> for api::RevokeRequest {
     type Error = Refusal;
 
     fn try_from(revoke: Revoke) -> Result<Self, Refusal> {
-        let whose = match (revoke.identity, revoke.token) {
-            (Some(identity), None) => Whose::Identity(identity),
-            (None, Some(token)) => Whose::Token(token),
-            _ => {
-                return Err(Refusal::invalid(
-                    "exactly one of identity and token is required",
-                ));
-            }
-        };
+        let whose = whose(
+            revoke.identity.map(Whose::Identity),
+            revoke.token.map(Whose::Token),
+        )?;
         let for_s = match revoke.kept.as_deref().map(parse::duration) {
             None => 0,
             Some(Some(time)) if time.as_secs() > 0 => time.as_secs(),
@@ -239,6 +254,22 @@ impl TryFrom<Revoke> for api::RevokeRequest {
             whose: Some(whose),
             for_s,
         })
+    }
+}
+
+impl TryFrom<LiftRevocation> for api::LiftRevocationRequest {
+    type Error = Refusal;
+
+    fn try_from(lift: LiftRevocation) -> Result<Self, Refusal> {
+        use api::lift_revocation_request::Whose::{Identity, Token};
+        let whose = whose(lift.identity.map(Identity), lift.token.map(Token))?;
+        Ok(Self { whose: Some(whose) })
+    }
+}
+
+impl From<DeleteEvent> for api::DeleteEventRequest {
+    fn from(DeleteEvent { namespace, offset }: DeleteEvent) -> Self {
+        Self { namespace, offset }
     }
 }
 

@@ -45,6 +45,22 @@ pub(super) struct Done {
 }
 
 #[derive(Serialize)]
+pub(super) struct Revocations {
+    ok: bool,
+    revocations: Vec<Revocation>,
+    next: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Revocation {
+    identity: Option<String>,
+    token: Option<String>,
+    issued_through: Option<u64>,
+    expires_in_s: u64,
+    complete: bool,
+}
+
+#[derive(Serialize)]
 pub(super) struct Answers {
     ok: bool,
     answers: Vec<Answer>,
@@ -178,8 +194,25 @@ impl From<api::OperationResponse> for Applied {
     }
 }
 
-impl From<api::RevokeResponse> for Done {
-    fn from(_: api::RevokeResponse) -> Self {
+impl From<api::RevocationsResponse> for Revocations {
+    fn from(page: api::RevocationsResponse) -> Self {
+        let revocations = page.revocations.into_iter().map(|it| Revocation {
+            identity: it.identity,
+            token: it.token,
+            issued_through: it.issued_through,
+            expires_in_s: it.expires_in_s,
+            complete: it.complete,
+        });
+        Self {
+            ok: true,
+            revocations: revocations.collect(),
+            next: non_empty(page.next),
+        }
+    }
+}
+
+impl From<()> for Done {
+    fn from((): ()) -> Self {
         Self { ok: true }
     }
 }

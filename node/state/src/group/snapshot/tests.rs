@@ -214,7 +214,9 @@ fn a_snapshot_with_an_impossible_value_is_rejected() {
         }),
         ("log time", |state| state.log_time_us = u64::MAX),
         ("log time", |state| {
-            state.namespace_mut("/").events[0].at_us = 1 << 60;
+            let events = &mut state.namespace_mut("/").events;
+            let first = events.front().unwrap().position;
+            events.get_mut(first).unwrap().at_us = 1 << 60;
         }),
         ("position", |state| {
             state.namespace_mut("/").broadcasts.last_dropped.index = 99;
@@ -227,7 +229,7 @@ fn a_snapshot_with_an_impossible_value_is_rejected() {
             let (name, record) = keys.iter().next().unwrap();
             let (name, mut record) = (name.clone(), *record);
             record.first.op += 1;
-            keys.insert(name, record, 9);
+            keys.insert(name, record);
         }),
         // A repeated batch would produce four billion effects.
         ("operation count", |state| {

@@ -1,0 +1,27 @@
+//! Deletes an event.
+
+use roomcast_proto::api::{DeleteEventRequest, DeleteEventResponse};
+use roomcast_state::LEVEL_OF_UNTRUSTED_USERS;
+
+use super::{Operations, check_level};
+use crate::api::messages;
+use crate::socketio::Refusal;
+
+impl Operations {
+    /// Removes an event from history and replay. Fails with `not_found` if it is not retained.
+    pub(crate) async fn delete_event(
+        &self,
+        request: DeleteEventRequest,
+    ) -> Result<DeleteEventResponse, Refusal> {
+        let io = self.io(request.namespace)?;
+        let offset = messages::offset("offset", &request.offset)?;
+        check_level(&io, LEVEL_OF_UNTRUSTED_USERS)?;
+        match io.delete_event(offset).await {
+            Ok(true) => Ok(DeleteEventResponse {}),
+            Ok(false) => Err(messages::not_found(
+                "the namespace retains no event at this offset",
+            )),
+            Err(error) => Err(io.refusal(error)),
+        }
+    }
+}

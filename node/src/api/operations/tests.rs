@@ -1,0 +1,58 @@
+//! Tests the moderation operations on a node.
+
+use std::sync::Arc;
+
+use roomcast_proto::api::{DeleteEventRequest, RevocationsRequest};
+
+use super::*;
+use crate::socketio::testing::Node;
+use crate::socketio::{FollowOptions, HistoryFrom, Namespaces, Revocation, What};
+
+async fn start() -> (Node, Io, Operations) {
+    let node = Node::start_with_groups(Namespaces::closed(), 2).await;
+    let io = Io::new(Arc::clone(&node.adapter), "/".into());
+    let operations = Operations::default();
+    operations.unlock(io.clone());
+    (node, io, operations)
+}
+
+#[tokio::test]
+async fn pages_list_each_revocation_once() {
+    let (node, io, operations) = start().await;
+    for name in ["token:b", "a"] {
+        io.revoke(Revocation::of_token(name)).await.unwrap();
+        io.revoke(Revocation::of_identity(name)).await.unwrap();
+    }
+    let mut after = String::new();
+    for next in ["identity:a", "identity:token:b", "token:a", ""] {
+        let request = RevocationsRequest { after, limit: 1 };
+        let page = operations.revocations(&request).unwrap();
+        assert_eq!((page.revocations.len(), &*page.next), (1, next));
+        assert!(page.revocations[0].complete);
+        after = page.next;
+    }
+    node.end().await;
+}
+
+#[tokio::test]
+async fn a_deleted_event_is_in_no_history_and_no_replay() {
+    let (node, io, operations) = start().await;
+    let first = io.to("r").emit("first", ()).await.unwrap();
+    let spam = io.to("r").emit("spam", ()).await.unwrap();
+    let last = io.to("r").emit("last", ()).await.unwrap();
+    for (namespace, error) in [("/other", Some("not_found")), ("/", None), ("/", None)] {
+        let (namespace, offset) = (namespace.to_owned(), spam.to_string());
+        let deleted = operations.delete_event(DeleteEventRequest { namespace, offset });
+        assert_eq!(deleted.await.err().map(|it| it.code.word()), error);
+    }
+    let page = io.history("r", HistoryFrom::Oldest, 9).await.unwrap();
+    assert_eq!((page.events.len(), page.complete), (2, true));
+    let options = FollowOptions {
+        after: Some(first),
+        ..FollowOptions::default()
+    };
+    let mut follow = io.follow(options).unwrap();
+    assert!(matches!(follow.next().await.unwrap().what, What::Mark));
+    assert_eq!(follow.next().await.unwrap().offset, last);
+    node.end().await;
+}

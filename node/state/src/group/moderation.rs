@@ -1,0 +1,60 @@
+//! Deletes events, and lists and lifts revocations.
+
+use roomcast_core::ids::Position;
+use roomcast_proto::command;
+use roomcast_proto::command::lift_revocation::Whose;
+
+use super::{GroupState, LEVEL_OF_UNTRUSTED_USERS};
+use crate::effect::{OpResult, Refusal};
+use crate::revocations::{Revocation, Revoked};
+use crate::session_index::token_id;
+
+impl GroupState {
+    /// Hides an event from all readers (docs/internals/design.md, "Deleting an event"). The
+    /// operation is stale if the namespace retains no event at the offset.
+    pub(super) fn delete_event(
+        &mut self,
+        delete: &command::DeleteEvent,
+    ) -> Result<OpResult, Refusal> {
+        let is_supported = self.feature_level >= LEVEL_OF_UNTRUSTED_USERS;
+        let offset = delete.offset.filter(|_| is_supported);
+        let offset = offset.ok_or(Refusal::Invalid)?;
+        let position = Position::new(offset.index, offset.op);
+        let namespace = self.namespaces.get(delete.namespace.as_str());
+        let event = namespace.and_then(|namespace| namespace.event(position));
+        if event.is_none() || !self.has_offset(offset.epoch, offset.index) {
+            return Err(Refusal::Stale);
+        }
+        self.namespace_mut(&delete.namespace).delete(position);
+        Ok(OpResult::Done)
+    }
+
+    /// Removes a revocation. The operation is stale if no such revocation is in effect.
+    pub(super) fn lift_revocation(
+        &mut self,
+        lift: &command::LiftRevocation,
+    ) -> Result<OpResult, Refusal> {
+        let is_supported = self.feature_level >= LEVEL_OF_UNTRUSTED_USERS;
+        let revoked = match lift.whose.as_ref().filter(|_| is_supported) {
+            Some(Whose::Identity(identity)) => Revoked::Identity(identity.as_str().into()),
+            Some(Whose::TokenId(id)) => Revoked::Token(token_id(id)),
+            None => return Err(Refusal::Invalid),
+        };
+        let lifted = self.revocations.remove(revoked);
+        lifted.map(|_| OpResult::Done).ok_or(Refusal::Stale)
+    }
+
+    /// Returns the revocation of an identity or a token.
+    #[must_use]
+    pub fn revocation(&self, revoked: &Revoked) -> Option<Revocation> {
+        self.revocations.get(revoked)
+    }
+
+    /// Iterates over the revocations that follow `after`: first identities, then tokens, by name.
+    pub fn revocations(
+        &self,
+        after: Option<Revoked>,
+    ) -> impl Iterator<Item = (&Revoked, &Revocation)> {
+        self.revocations.after(after)
+    }
+}

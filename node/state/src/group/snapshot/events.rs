@@ -1,0 +1,131 @@
+//! Encodes and decodes the pinned and retained events of a namespace, in log order.
+//!
+//! Up to format 8, the pinned events come first. From format 9 on, each event has flags and the
+//! number of its owner. An owner's name follows the first use of its number.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::{FORMAT_OF_UNTRUSTED_USERS, SnapshotError};
+use crate::codec::{Reader, Writer};
+use crate::encoding::read_event;
+use crate::fair_queue::Owner;
+use crate::namespace::{EventMeta, Namespace};
+use crate::room::Track;
+use crate::subscribers::PinnedEvent;
+
+pub(super) fn write_events(
+    out: &mut Writer,
+    version: u8,
+    namespace: &Namespace,
+    rooms: &BTreeMap<&str, usize>,
+) {
+    if version < FORMAT_OF_UNTRUSTED_USERS {
+        out.count(namespace.pinned.len());
+    }
+    out.count(namespace.pinned.len() + namespace.events.len());
+    let mut owners: BTreeMap<&Owner, usize> = BTreeMap::new();
+    for event in namespace.all_events() {
+        out.position(event.position);
+        out.int(event.at_us);
+        out.int(u64::from(event.bytes));
+        out.count(event.rooms.len());
+        event
+            .rooms
+            .iter()
+            .for_each(|room| out.count(rooms[&**room]));
+        if version >= FORMAT_OF_UNTRUSTED_USERS {
+            out.flag(namespace.pinned.contains_key(&event.position));
+            out.flag(event.is_deleted);
+            let next = owners.len();
+            let number = *owners.entry(&event.owner).or_insert(next);
+            out.count(number);
+            if number == next {
+                out.option(event.owner.as_deref(), Writer::text);
+            }
+        }
+    }
+}
+
+pub(super) fn read_events(
+    from: &mut Reader<'_>,
+    version: u8,
+    namespace: &mut Namespace,
+    rooms: &[Arc<str>],
+) -> Result<(), SnapshotError> {
+    let has_flags = version >= FORMAT_OF_UNTRUSTED_USERS;
+    let pinned = match version {
+        4..FORMAT_OF_UNTRUSTED_USERS => from.count()?,
+        _ => 0,
+    };
+    let mut owners = Vec::new();
+    for number in 0..from.count()? {
+        let mut event = read_event(from, rooms)?;
+        let (mut is_pinned, mut is_deleted) = (number < pinned, false);
+        if has_flags {
+            (is_pinned, is_deleted) = (from.flag()?, from.flag()?);
+            event.owner = read_owner(from, &mut owners)?;
+        }
+        let position = event.position;
+        let is_possible = match position > namespace.low_water_mark {
+            true => !is_pinned,
+            false => is_pinned || has_flags,
+        };
+        if !is_possible {
+            return Err(SnapshotError::Invalid("event position"));
+        }
+        restore_event(namespace, event, is_pinned)?;
+        if is_deleted {
+            namespace.delete(position);
+        }
+    }
+    Ok(())
+}
+
+fn read_owner(from: &mut Reader<'_>, known: &mut Vec<Owner>) -> Result<Owner, SnapshotError> {
+    let number = from.count()?;
+    if number == known.len() {
+        known.push(from.option(Reader::text)?);
+    }
+    let owner = known.get(number).cloned();
+    owner.ok_or(SnapshotError::Invalid("event owner"))
+}
+
+fn restore_event(
+    namespace: &mut Namespace,
+    event: EventMeta,
+    is_pinned: bool,
+) -> Result<(), SnapshotError> {
+    if namespace.newest() >= Some(event.position) {
+        return Err(SnapshotError::Invalid("event position"));
+    }
+    if event.rooms.is_empty() {
+        restore_position(&mut namespace.broadcasts, &event)?;
+    }
+    for name in event.rooms.iter() {
+        let room = namespace
+            .rooms
+            .get_mut(name)
+            .ok_or(SnapshotError::Invalid("room"))?;
+        restore_position(&mut room.track, &event)?;
+    }
+    let bytes = u64::from(event.bytes);
+    if is_pinned {
+        namespace.pinned_bytes += bytes;
+        let (position, pin_count) = (event.position, 0);
+        namespace
+            .pinned
+            .insert(position, PinnedEvent { event, pin_count });
+    } else {
+        namespace.events.push_back(event);
+    }
+    Ok(())
+}
+
+fn restore_position(track: &mut Track, event: &EventMeta) -> Result<(), SnapshotError> {
+    if track.restore(event.position) {
+        Ok(())
+    } else {
+        Err(SnapshotError::Invalid("event position"))
+    }
+}

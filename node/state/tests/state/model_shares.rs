@@ -1,0 +1,105 @@
+//! The reference model of the identities' shares of events, keys and durable subscribers.
+
+use std::cmp::Reverse;
+
+use crate::model::Model;
+use crate::steps::NAMESPACES;
+
+/// The part of an event or a key that decides its eviction.
+#[derive(Debug, Clone)]
+pub(crate) struct Charge {
+    pub(crate) owner: String,
+    pub(crate) is_charged: bool,
+}
+
+/// Charges the items outside the newest half of the limits, and returns the index of the item to
+/// evict. The items are in log order, each with its bytes.
+fn victim(
+    mut items: Vec<(usize, u64, &mut Charge)>,
+    count_max: u64,
+    bytes_max: u64,
+) -> Option<usize> {
+    let (mut count, mut bytes) = (0, 0);
+    for (_, size, charge) in items.iter_mut().rev() {
+        (count, bytes) = (count + 1, bytes + *size);
+        charge.is_charged |= count > count_max / 2 || bytes > bytes_max / 2;
+    }
+    items.retain(|(.., charge)| charge.is_charged && (count > count_max || bytes > bytes_max));
+    let held_by = |owner: &str| -> u64 {
+        let own = items.iter().filter(|(.., charge)| charge.owner == owner);
+        own.map(|(_, size, _)| if bytes > bytes_max { *size } else { 1 })
+            .sum()
+    };
+    let ranks = items
+        .iter()
+        .map(|(index, _, charge)| (Reverse(held_by(&charge.owner)), *index));
+    ranks.min().map(|(_, index)| index)
+}
+
+impl Model {
+    /// Evicts events and keys until every namespace is within its limits.
+    pub(crate) fn evict(&mut self) {
+        for namespace in NAMESPACES {
+            while let Some(index) = self.event_to_evict(namespace) {
+                self.events[index].beyond = true;
+                self.judge();
+            }
+            for of_server in [true, false] {
+                while let Some(index) = self.key_to_evict(namespace, of_server) {
+                    self.keys.remove(index);
+                }
+            }
+        }
+    }
+
+    fn event_to_evict(&mut self, namespace: &str) -> Option<usize> {
+        let events = self.events.iter_mut().enumerate();
+        let events = events.filter(|(_, event)| event.namespace == namespace && !event.beyond);
+        let items = events.map(|(index, event)| (index, event.bytes, &mut event.charge));
+        victim(
+            items.collect(),
+            self.settings.retention_count,
+            self.settings.retention_bytes,
+        )
+    }
+
+    fn key_to_evict(&mut self, namespace: &str, of_server: bool) -> Option<usize> {
+        let keys = self.keys.iter_mut().enumerate();
+        let keys = keys
+            .filter(|(_, key)| key.name.0 == namespace && (key.name.1 == "server") == of_server);
+        let items = keys.map(|(index, key)| (index, 0, &mut key.charge));
+        victim(items.collect(), self.settings.keys_max.into(), 0)
+    }
+
+    pub(crate) fn fits_subscriber(&self, namespace: &str, identity: &Option<String>) -> bool {
+        let all = self.sessions.values();
+        let all = all.filter(|it| it.namespace == namespace && it.subscriber.is_some());
+        let own = all
+            .clone()
+            .filter(|it| identity.is_some() && it.identity == *identity);
+        let (all, own, limit) = (
+            all.count(),
+            own.count(),
+            self.settings.subscribers_max as usize,
+        );
+        all < limit && (2 * all < limit || 32 * own < limit)
+    }
+
+    /// Whether an identity may connect to a namespace, given the namespaces that it has created.
+    pub(crate) fn fits_namespace(&self, namespace: &String, identity: &Option<String>) -> bool {
+        let all = self.namespaces();
+        let own = all
+            .iter()
+            .filter(|name| identity.is_some() && self.creators[**name] == *identity);
+        let limit = self.settings.namespaces_max as usize;
+        all.contains(namespace) || 2 * all.len() < limit || 32 * own.count() < limit
+    }
+
+    /// Records the creator of a namespace, if the namespace does not exist yet.
+    pub(crate) fn create(&mut self, namespace: &String, identity: Option<String>) {
+        self.judge();
+        if !self.namespaces().contains(namespace) {
+            self.creators.insert(namespace.clone(), identity);
+        }
+    }
+}
