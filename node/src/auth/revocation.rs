@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use jsonwebtoken::dangerous::insecure_decode_claims;
 use roomcast_base::clock::unix_time;
 use roomcast_core::limits;
 use roomcast_proto::command::Revoke;
 use roomcast_proto::command::revoke::Whose;
 use serde_json::{Map, Value};
+
+use super::jwt::UnverifiedToken;
 
 /// Selects the tokens to revoke, and how long the revocation lasts.
 ///
@@ -88,7 +89,8 @@ impl Revocation {
 
 /// The signature does not matter, because the caller could name any ID.
 fn claims_of(jwt: &str) -> Option<Map<String, Value>> {
-    insecure_decode_claims(jwt).ok()
+    let token = UnverifiedToken::read(jwt).ok()?;
+    Some(token.unverified_claims().all().clone())
 }
 
 /// Whether a word is a JWT, or a JWT that was cut off. `eyJ` is the start of a JSON object.
