@@ -98,7 +98,7 @@ mod tests {
                 0 => Kind::Join(Join {
                     socket: socket(),
                     rooms: vec!["r".to_owned()],
-                    by_server: false,
+                    ..Join::default()
                 }),
                 _ => Kind::Publish(publish(number)),
             }),

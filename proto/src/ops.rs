@@ -127,7 +127,7 @@ mod tests {
                 0 => Kind::Join(Join {
                     socket: None,
                     rooms: vec![format!("room {number}")],
-                    by_server: false,
+                    ..Join::default()
                 }),
                 _ => Kind::Publish(Publish {
                     event: vec![7; number * 40].into(),

@@ -76,6 +76,21 @@ impl Pid {
 }
 
 impl SocketId {
+    /// Whether a node generated this id. This tells a private room from an ordinary room with a
+    /// similar name, such as a UUID in base64, even after the session has ended.
+    #[must_use]
+    pub fn is_generated(self) -> bool {
+        self == self.with_check_value()
+    }
+
+    /// Replaces the last four bytes with the FNV-1a hash of the others.
+    fn with_check_value(mut self) -> Self {
+        let mix = |hash: u32, byte: &u8| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193);
+        let hash = self.0[..12].iter().fold(0x811c_9dc5, mix);
+        self.0[12..].copy_from_slice(&hash.to_be_bytes());
+        self
+    }
+
     /// Parses the text form. Returns `None` if it is not a valid socket id.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
@@ -146,10 +161,10 @@ impl Entropy {
         rand::Rng::random_range(&mut *self.0.lock(), 1..=u64::MAX)
     }
 
-    /// A fresh socket id.
+    /// A fresh socket id: 96 random bits and their check value.
     #[must_use]
     pub fn socket_id(&self) -> SocketId {
-        SocketId(self.bits128())
+        SocketId(self.bits128()).with_check_value()
     }
 
     /// A fresh private session id.

@@ -23,6 +23,7 @@ use roomcast_state::{Event, bucket_of};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::delivery::replica::{Applied, Replica};
+use super::delivery::source::Source;
 use super::delivery::unlogged::UnloggedClass;
 use super::group::{Group, GroupSetup};
 use super::log::renewal;
@@ -450,12 +451,12 @@ impl Adapter {
     }
 
     /// Emits an unlogged event on every node, or only on this node if its class is local.
-    pub(crate) fn emit(&self, group: &Group, event: Event, class: UnloggedClass) {
+    pub(crate) fn emit(&self, group: &Group, event: Event, source: Source, class: UnloggedClass) {
         let event = Arc::new(event);
         if class != UnloggedClass::Local {
-            self.relay.emit(group.id, &event, class);
+            self.relay.emit(group.id, &event, &source, class);
         }
-        group.emit(event, class);
+        group.emit(event, source, class);
     }
 
     /// The number of open relay links.

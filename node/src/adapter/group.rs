@@ -22,6 +22,7 @@ use super::delivery::index::Index;
 use super::delivery::recent_requests::RecentRequests;
 use super::delivery::replica::{Applied, Replica};
 use super::delivery::socket::{CatchUps, LocalSocket};
+use super::delivery::source::Source;
 use super::delivery::unlogged::UnloggedClass;
 use super::log::completion::{Completion, Failure};
 use super::log::disconnection::Disconnection;
@@ -301,10 +302,10 @@ impl Group {
     }
 
     /// Delivers an unlogged event to this node's sockets. Drops it if the fan-out's queue is full.
-    pub(crate) fn emit(&self, event: Arc<Event>, class: UnloggedClass) {
+    pub(crate) fn emit(&self, event: Arc<Event>, source: Source, class: UnloggedClass) {
         if self
             .inbox
-            .try_send(FanoutRequest::Emit(event, class))
+            .try_send(FanoutRequest::Emit(event, source, class))
             .is_err()
         {
             class.count_dropped(1);

@@ -24,10 +24,12 @@ pub(crate) mod testing;
 
 pub use adapter::{Adapter, Start};
 pub(crate) use delivery::encoded::offset;
+pub(crate) use delivery::meta::MetaView;
 pub use delivery::socket::LocalSocket;
 pub(crate) use delivery::socket::{
     ChangedChannels, DisconnectListener, Frozen, PACKET_REQUEST, PendingAck,
 };
+pub(crate) use delivery::source::Source;
 pub(crate) use delivery::unlogged::{Stamped, UnloggedClass};
 pub use group::Group;
 pub(crate) use log::completion::{Attach, Attached, Completion, Opening};

@@ -89,6 +89,7 @@ impl CatchUps for Begun {
 /// Socket `n` of namespace `/`, owned by incarnation 7, with recovery unless `n` is above 99.
 pub(super) fn identity(n: u8) -> SocketInfo {
     SocketInfo {
+        meta: None,
         id: id(n),
         pid: Pid([n; 16]),
         namespace: "/".into(),

@@ -11,7 +11,8 @@ use roomcast_proto::command;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::jwt::{Claims, EXPIRED, LEEWAY_S, UnverifiedToken, VerifiedToken};
+use super::jwt::{Claims, EXPIRED, InvalidToken, LEEWAY_S, UnverifiedToken, VerifiedToken};
+use super::room_token::{self, ROOM_GRANT_CLAIM};
 use super::tokens::{TokenVerifier, VerifyError};
 
 /// Whether a namespace admits clients without a token.
@@ -78,7 +79,7 @@ impl Authenticator {
         }
         let is_from_handshake = auth.get("token").is_none_or(Value::is_null);
         match self.tokens.find_token(auth, handshake)? {
-            Some(token) => match self.tokens.verify(&token).await {
+            Some(token) => match self.verify_login(&token).await {
                 Err(VerifyError::Rejected { code: EXPIRED, .. })
                     if is_reused && is_from_handshake =>
                 {
@@ -99,6 +100,16 @@ impl Authenticator {
     /// The claim that identifies a token's user.
     pub(crate) fn identity_claim(&self) -> &str {
         self.tokens.identity_claim()
+    }
+
+    /// Verifies the token of a connect, a resume or a renewal.
+    async fn verify_login(&self, token: &str) -> Result<Arc<VerifiedToken>, VerifyError> {
+        let token = self.tokens.verify(token).await?;
+        if token.claims.all().contains_key(ROOM_GRANT_CLAIM) {
+            let why = "it is a room token; pass it to `join`, and connect with a login token";
+            return Err(InvalidToken::invalid(why).into());
+        }
+        Ok(token)
     }
 
     /// Returns the unverified identity in a client's token. It may be shown to operators but must
@@ -178,36 +189,55 @@ impl SessionToken {
         Some(earliest.max(Instant::now() + left))
     }
 
-    /// Replaces the token with a fresh one for the same subject.
-    pub(crate) async fn renew(
+    /// Verifies a fresh token for the same user.
+    pub(crate) async fn verify_fresh(
         &self,
         token: &str,
-        is_revoked: impl FnOnce(&command::Token) -> bool,
-    ) -> Result<(), VerifyError> {
-        let token = self.authenticator.tokens.verify(token).await?;
-        if is_revoked(&revocation_key(&token)) {
-            return Err(VerifyError::Rejected {
-                code: "token_revoked",
-                message: "the token was revoked".to_owned(),
-            });
-        }
-        let mut checked = self.checked.lock();
-        if token.claims.subject() != checked.token.claims.subject() {
-            let message = "the token has a different `sub`: disconnect, and connect with it";
-            return Err(VerifyError::Rejected {
-                code: "forbidden",
-                message: message.to_owned(),
-            });
-        }
-        *checked = Checked {
+    ) -> Result<Arc<VerifiedToken>, VerifyError> {
+        let token = self.authenticator.verify_login(token).await?;
+        self.check_user(&token)?;
+        Ok(token)
+    }
+
+    /// Replaces the token with one that [`Self::verify_fresh`] returned.
+    pub(crate) fn replace(&self, token: Arc<VerifiedToken>) {
+        *self.checked.lock() = Checked {
             token,
             at: Instant::now(),
         };
-        Ok(())
+    }
+
+    /// Verifies that a room token was issued to this user for this room, and returns its grant.
+    pub(crate) async fn verify_room_token(
+        &self,
+        token: &str,
+        namespace: &str,
+        room: &str,
+    ) -> Result<command::RoomGrant, VerifyError> {
+        let token = match self.authenticator.tokens.verify(token).await {
+            Err(VerifyError::Rejected { code: EXPIRED, .. }) => Err(VerifyError::Rejected {
+                code: EXPIRED,
+                message: "the room token has expired: request a new one".to_owned(),
+            }),
+            verified => verified,
+        }?;
+        self.check_user(&token)?;
+        room_token::grant(&token, namespace, room)
+    }
+
+    fn check_user(&self, token: &VerifiedToken) -> Result<(), VerifyError> {
+        if token.claims.subject() == self.claims().subject() {
+            return Ok(());
+        }
+        Err(VerifyError::Rejected {
+            code: "forbidden",
+            message: "the token belongs to another user than this connection".to_owned(),
+        })
     }
 }
 
-fn revocation_key(token: &VerifiedToken) -> command::Token {
+/// Returns the fields by which the log can revoke a token.
+pub(crate) fn revocation_key(token: &VerifiedToken) -> command::Token {
     command::Token {
         issued_s: token.issued_s.unwrap_or_default(),
         id: token.id.clone().unwrap_or_default(),

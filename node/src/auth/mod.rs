@@ -4,6 +4,7 @@
 //! - `tokens`: finds a client's token, and selects the keys that verify it.
 //! - `jwt`: validates a token's claims and verifies its signature.
 //! - `policy`: turns verified claims into rights in rooms.
+//! - `room_token`: reads a token that grants rights in one room.
 //! - `revocation`: describes which tokens to revoke.
 //!
 //! This module knows nothing about sockets or handlers. `socketio` and `pubsub` call it.
@@ -21,13 +22,15 @@
 //! 6. `socketio::connect` writes the session to the log, with the token's `jti` and `iat`. The
 //!    state machine rejects a revoked token there.
 //! 7. The socket holds a [`SessionToken`]. `socketio::token_renewal` closes the connection when the
-//!    token expires or is revoked, and accepts fresh tokens before that.
+//!    token expires or is revoked, and accepts fresh tokens before that. A fresh token passes
+//!    steps 3, 5 and 6 too.
 
 mod authenticator;
 pub mod jwt;
 pub(crate) mod policy;
 mod revocation;
+mod room_token;
 pub(crate) mod tokens;
 
-pub(crate) use authenticator::{Authenticator, SessionToken};
+pub(crate) use authenticator::{Authenticator, SessionToken, revocation_key};
 pub use revocation::Revocation;

@@ -1,4 +1,5 @@
-//! `roomcast policy check`: prints the permissions that a policy file grants to a token.
+//! `roomcast policy check`: prints the permissions that a policy file grants to a token, or
+//! explains one action.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -6,10 +7,19 @@ use std::path::Path;
 use roomcast_base::clock::unix_time;
 
 use crate::auth::jwt::{Claims, UnverifiedToken};
-use crate::config::Permissions;
+use crate::auth::policy::{Action, Permissions, Right, Rights, Room};
 
 const POLICY: &str = "policy";
 const TOKEN: &str = "token";
+const ACTIONS: [&str; 7] = [
+    "join",
+    "publish",
+    "members",
+    "history",
+    "presence",
+    "sender",
+    "subscribe",
+];
 
 /// An invalid flag of `roomcast policy check`.
 #[derive(Debug, thiserror::Error)]
@@ -31,7 +41,7 @@ enum Command {
     Check(CheckArgs),
 }
 
-/// Print a client's permissions in each namespace and room
+/// Print a client's permissions in each namespace and room, or explain one action
 #[derive(Debug, clap::Args)]
 struct CheckArgs {
     /// The node's --policy-file
@@ -50,6 +60,72 @@ struct CheckArgs {
     /// Show only this namespace [default: all namespaces in the file]
     #[arg(long, value_name = "NAME")]
     namespace: Option<String>,
+    /// Say which lines allow or deny this action in --namespace, or in /
+    #[arg(long, value_name = "ACTION", value_parser = ACTIONS)]
+    action: Option<String>,
+    /// Room of the action. `{socket}` stands for a private message
+    #[arg(long, value_name = "NAME", requires = "action")]
+    room: Option<String>,
+    /// Name of the event to publish
+    #[arg(long, value_name = "NAME", requires = "action")]
+    event: Option<String>,
+    /// Size of the event to publish, in bytes
+    #[arg(long, value_name = "COUNT", requires = "event")]
+    bytes: Option<usize>,
+}
+
+impl CheckArgs {
+    fn explain(
+        &self,
+        action: &str,
+        permissions: &Permissions,
+        claims: Option<&Claims>,
+    ) -> Result<String, PolicyError> {
+        let namespace = self.namespace.as_deref().unwrap_or("/");
+        let explained = permissions.explain(namespace, claims, self.action(action)?);
+        let explained = explained.map_err(|too_many| PolicyError {
+            flag: TOKEN,
+            problem: format!("is invalid: {too_many}"),
+        })?;
+        let verdict = if explained.is_allowed {
+            "allowed"
+        } else {
+            "denied"
+        };
+        let reasons = [
+            explained.reasons,
+            permissions.ignored_values(namespace, claims),
+        ];
+        let (client, reasons) = (describe_client(claims), reasons.concat().join("\n  "));
+        Ok(format!("{client}\n\n{verdict}\n  {reasons}"))
+    }
+
+    fn action(&self, name: &str) -> Result<Action<'_>, PolicyError> {
+        // Every other action is the name of a right.
+        let Ok(wanted) = Rights::parse(name) else {
+            return Ok(Action::Subscribe);
+        };
+        let room = match self.room.as_deref() {
+            Some("{socket}") => Room::Private,
+            Some(room) => Room::Named(room),
+            None => {
+                return Err(PolicyError {
+                    flag: "room",
+                    problem: format!("is needed for the action `{name}`"),
+                });
+            }
+        };
+        match &self.event {
+            None => Ok(Action::Use(wanted, room)),
+            Some(event) if wanted.has(Right::Publish) => {
+                Ok(Action::Publish(room, event, self.bytes.unwrap_or_default()))
+            }
+            Some(_) => Err(PolicyError {
+                flag: "event",
+                problem: "applies only to the action `publish`".to_owned(),
+            }),
+        }
+    }
 }
 
 pub(super) fn run(args: &Args) -> Result<String, PolicyError> {
@@ -68,6 +144,9 @@ pub(super) fn run(args: &Args) -> Result<String, PolicyError> {
         }
         None => None,
     };
+    if let Some(action) = &args.action {
+        return args.explain(action, &permissions, claims.as_ref());
+    }
     let listed: Vec<&str> = match args.namespace.as_deref() {
         Some(namespace) => vec![namespace],
         None => permissions.namespaces().collect(),
@@ -100,6 +179,9 @@ pub(super) fn run(args: &Args) -> Result<String, PolicyError> {
         for claim in missing.unwrap_or_default() {
             write!(output, "\n  (the token has no claim `{claim}`)")
                 .expect("writing to a String cannot fail");
+        }
+        for note in permissions.ignored_values(namespace, claims.as_ref()) {
+            write!(output, "\n  ({note})").expect("writing to a String cannot fail");
         }
     }
     Ok(output)
@@ -134,6 +216,79 @@ mod tests {
         let matches = crate::cli::command().try_get_matches_from(line).unwrap();
         let (_, matches) = matches.subcommand().unwrap();
         crate::cli::policy(matches).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn it_names_the_lines_that_allow_or_deny_an_action() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let rules = r#"["/"]
+durable_subscribers = { when = { role = "worker" } }
+"news" = [
+  "join",
+  { allow = "publish", when = { role = "mod" }, events = ["note"], bytes_max = 99 },
+]
+"org:{role}:*" = "join"
+"#;
+        std::fs::write(file.path(), rules).unwrap();
+        let path = file.path().to_str().unwrap();
+        let publish = "publish --room news --event";
+        for (role, action, verdict, reason) in [
+            (
+                "user",
+                "join --room news",
+                "allowed",
+                r#"line 4 ("news") allows it"#,
+            ),
+            ("user", "join --room other", "denied", "no line matches"),
+            (
+                "user",
+                "publish --room news",
+                "denied",
+                r#"the claim `role` must be "mod""#,
+            ),
+            (
+                "mod",
+                &format!("{publish} note"),
+                "allowed",
+                r#"line 5 ("news") allows it"#,
+            ),
+            (
+                "mod",
+                &format!("{publish} chat"),
+                "denied",
+                r#"name must be "note""#,
+            ),
+            (
+                "mod",
+                &format!("{publish} note --bytes 100"),
+                "denied",
+                "at most 99 bytes",
+            ),
+            (
+                "mod",
+                &format!("{publish} roomcast:x"),
+                "denied",
+                "reserved",
+            ),
+            ("mod", "subscribe", "denied", "line 2"),
+            ("worker", "subscribe", "allowed", "line 2"),
+            (
+                "a:b",
+                "join --room org:a:b:c",
+                "denied",
+                r#"line 7 ignores "a:b""#,
+            ),
+        ] {
+            let claims = json!({ "sub": "ada", "exp": u32::MAX, "role": role });
+            let token = jwt::sign(claims.as_object().unwrap(), &"s".repeat(32));
+            let mut flags = vec!["--policy", path, "--token", &token, "--action"];
+            flags.extend(action.split(' '));
+            let output = run(&flags).unwrap();
+            assert_eq!(output.lines().nth(2), Some(verdict), "{action}: {output}");
+            assert!(output.contains(reason), "{action}: {output}");
+        }
+        let error = run(&["--policy", path, "--action", "join"]).unwrap_err();
+        assert_eq!(error, "flag --room is needed for the action `join`");
     }
 
     #[test]

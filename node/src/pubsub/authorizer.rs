@@ -1,35 +1,36 @@
 //! Enforces the policy file on the sockets of the built-in handler.
 //!
 //! [`Authorizer`] decides about connects, and updates the rooms of connected sockets when the file
-//! or a token changes. The `check` functions authorize single events.
+//! or a token changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use roomcast_base::files::Watched;
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
-use roomcast_proto::socketio::args;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
-use super::reply::Refusal;
+use super::checks::check_read;
 use crate::auth::jwt::Claims;
 use crate::auth::policy::{Grants, Permissions, Right};
-use crate::socketio::{Admission, Decision, Rejection, RoomSet, Socket, Target, WeakSocket};
+use crate::socketio::{
+    Decision, OperationError, Rejection, RoomSet, Socket, TokenPolicy, WeakSocket,
+};
 
 /// The event that tells a client which rooms it was removed from.
 const LEFT: &str = "left";
-/// The event that carries presence diffs.
-const PRESENCE: &str = "presence";
 /// The number of tracked sockets below which dead ones are not pruned.
 const PRUNE_MIN: usize = 1024;
 /// The interval for polling whether a socket's operations have completed.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The longest wait for a room token's expiry. The wall clock may be adjusted in the meantime.
+const EXPIRY_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// One connection of a socket. See [`Socket::connection_id`].
 pub(super) type ConnectionId = (SocketId, u64);
@@ -42,6 +43,8 @@ pub(crate) struct Authorizer {
     /// mode.
     allows_unlisted: bool,
     tracked: Arc<Mutex<TrackedSockets>>,
+    /// Held while a socket is updated, so that older rights never overwrite newer ones.
+    syncing: Arc<Mutex<()>>,
 }
 
 /// The sockets of this node that the policy applies to.
@@ -72,64 +75,14 @@ struct CachedGrants {
     grants: Arc<Grants>,
 }
 
-impl Authorizer {
-    pub(crate) fn new(file: Watched<Permissions>, allows_unlisted: bool) -> Self {
-        Self {
-            file,
-            allows_unlisted,
-            tracked: Arc::default(),
-        }
-    }
+/// The task that updates a socket when its next room token expires. It ends with the connection.
+#[derive(Clone)]
+struct ExpiryTimer {
+    _task: Arc<AbortOnDropHandle<()>>,
+}
 
-    /// Reloads the file until `stop` is cancelled. Rights that a change removes are withdrawn from
-    /// connected clients immediately.
-    pub(crate) async fn watch(self, stop: CancellationToken) {
-        let changed = |_: &Arc<Permissions>| {
-            let tracked: Vec<WeakSocket> = self.tracked.lock().sockets.values().cloned().collect();
-            for socket in tracked.iter().filter_map(WeakSocket::upgrade) {
-                match self.lists(socket.namespace()) {
-                    true => self.sync_rooms(&socket),
-                    // The client reconnects and is then rejected with the reason.
-                    false => socket.close_for_retry(),
-                }
-            }
-        };
-        self.file.watch(stop, changed).await;
-    }
-
-    /// Returns the current policy.
-    pub(crate) fn permissions(&self) -> Arc<Permissions> {
-        self.file.get()
-    }
-
-    /// Whether the policy lists a namespace.
-    pub(crate) fn lists(&self, namespace: &str) -> bool {
-        self.file.get().lists(namespace)
-    }
-
-    /// Whether the policy admits clients without a token to a namespace.
-    pub(crate) fn takes_guests(&self, namespace: &str) -> bool {
-        self.file.get().takes_guests(namespace)
-    }
-
-    /// Starts to enforce the policy on a socket.
-    pub(super) fn track(&self, socket: &Socket) {
-        if self.allows_unlisted && !self.file.get().lists(socket.namespace()) {
-            return;
-        }
-        self.tracked.lock().add(socket);
-        notify_left(socket, socket.lost_rooms());
-        // A recovered session keeps its old rooms, but its new token may grant more.
-        self.sync_rooms(socket);
-    }
-
-    pub(super) fn untrack(&self, socket: &Socket) {
-        self.tracked.lock().sockets.remove(&socket.connection_id());
-    }
-
-    /// Decides whether a client may connect. Returns `None` if the policy does not apply to the
-    /// namespace.
-    pub(super) fn decide(
+impl TokenPolicy for Authorizer {
+    fn decide(
         &self,
         namespace: &str,
         claims: Option<&Claims>,
@@ -152,11 +105,84 @@ impl Authorizer {
         };
         let (names, beginnings) = grants.may_be_in();
         Ok(Some(Decision {
-            admission: Admission::default(),
+            senders: grants.sender_rooms(),
+            denies_subscriber: !permissions.allows_subscriber(namespace, claims),
             rooms: grants.joined().map(str::to_owned).collect(),
             may_stay: Some(RoomSet { names, beginnings }),
             ..Decision::default()
         }))
+    }
+}
+
+impl Authorizer {
+    pub(crate) fn new(file: Watched<Permissions>, allows_unlisted: bool) -> Self {
+        Self {
+            file,
+            allows_unlisted,
+            tracked: Arc::default(),
+            syncing: Arc::default(),
+        }
+    }
+
+    /// Reloads the file until `stop` is cancelled. Rights that a change removes are withdrawn from
+    /// connected clients immediately.
+    pub(crate) async fn watch(self, stop: CancellationToken) {
+        self.file.watch(stop, |_| self.recheck_all()).await;
+    }
+
+    pub(super) fn recheck_all(&self) {
+        let tracked: Vec<WeakSocket> = self.tracked.lock().sockets.values().cloned().collect();
+        for socket in tracked.iter().filter_map(WeakSocket::upgrade) {
+            self.recheck(&socket);
+        }
+    }
+
+    /// Returns the current policy.
+    pub(crate) fn permissions(&self) -> Arc<Permissions> {
+        self.file.get()
+    }
+
+    /// Whether the policy lists a namespace.
+    pub(crate) fn lists(&self, namespace: &str) -> bool {
+        self.file.get().lists(namespace)
+    }
+
+    /// Whether the policy admits clients without a token to a namespace.
+    pub(crate) fn takes_guests(&self, namespace: &str) -> bool {
+        self.file.get().takes_guests(namespace)
+    }
+
+    /// Starts to enforce the policy on a socket.
+    pub(super) fn track(&self, socket: &Socket) {
+        let policy: Arc<dyn TokenPolicy> = Arc::new(self.clone());
+        socket.extensions().insert(policy);
+        self.tracked.lock().add(socket);
+        notify_left(socket, socket.lost_rooms());
+        // The file may have changed since the decision, and a recovered session may lack rooms
+        // that its new token grants.
+        self.recheck(socket);
+    }
+
+    /// Whether the policy is enforced on a socket when the file or a token changes.
+    pub(super) fn is_tracked(socket: &Socket) -> bool {
+        socket.extensions().get::<Arc<dyn TokenPolicy>>().is_some()
+    }
+
+    /// Applies the current policy and token to a connected socket.
+    pub(super) fn recheck(&self, socket: &Socket) {
+        match socket.check_admission(socket.claims().as_deref()) {
+            // In development mode, a namespace that left the file is open to a new connection.
+            Ok(()) if !self.lists(socket.namespace()) && self.grants(socket).is_some() => {
+                socket.close_for_retry()
+            }
+            Ok(()) => self.sync_rooms(socket),
+            // The client reconnects and is then rejected with the reason.
+            Err(_) => socket.close_for_retry(),
+        }
+    }
+
+    pub(super) fn untrack(&self, socket: &Socket) {
+        self.tracked.lock().sockets.remove(&socket.connection_id());
     }
 
     /// Returns what a socket may do. `None` allows everything, because the application's own code
@@ -164,13 +190,7 @@ impl Authorizer {
     pub(super) fn grants(&self, socket: &Socket) -> Option<Arc<Grants>> {
         let permissions = self.file.get();
         let cached: Option<CachedGrants> = socket.extensions().get();
-        let is_tracked = || {
-            self.tracked
-                .lock()
-                .sockets
-                .contains_key(&socket.connection_id())
-        };
-        let is_covered = cached.is_some() || is_tracked();
+        let is_covered = cached.is_some() || !self.allows_unlisted && Self::is_tracked(socket);
         if !is_covered && !permissions.lists(socket.namespace()) {
             return None;
         }
@@ -222,11 +242,22 @@ impl Authorizer {
     /// Updates the socket's rooms once. If leaving fails, the connection is closed and session
     /// recovery removes the rooms.
     fn sync_rooms_once(&self, socket: &Socket) {
+        let _syncing = self.syncing.lock();
         let Some(grants) = self.grants(socket) else {
             return;
         };
-        let is_gone =
-            |room: &String| !socket.is_socket_room(room) && !grants.rights(room).may_be_in();
+        if let Some(access) = &socket.local.meta {
+            access.set_by_policy(grants.sender_rooms());
+        }
+        self.watch_expiry(socket);
+        // A backend with channels addresses a socket through a room that ends with its ID.
+        let has_channel = socket.local.channel().is_some();
+        let is_own = |room: &str| room == socket.id() || has_channel && room.ends_with(socket.id());
+        let is_gone = |room: &String| {
+            !grants.rights(room).may_be_in()
+                && !is_own(room)
+                && !socket.room_token_rights(room).may_be_in()
+        };
         let mut gone = socket.rooms_by_right();
         gone.retain(is_gone);
         if !gone.is_empty() {
@@ -239,11 +270,39 @@ impl Authorizer {
             });
         }
         let rooms = socket.rooms();
-        let is_new = |room: &&str| !rooms.iter().any(|joined| joined == room);
+        let is_new = |room: &&str| {
+            rooms
+                .binary_search_by(|joined| joined.as_str().cmp(room))
+                .is_err()
+        };
         let new: Vec<String> = grants.joined().filter(is_new).map(str::to_owned).collect();
         if !new.is_empty() {
-            socket.join_by_right(new).forget();
+            let (joined, socket) = (socket.join_by_right(new.clone()).start(), socket.clone());
+            tokio::spawn(async move {
+                match joined.await {
+                    Ok(_) => {}
+                    // The client's own joins have used up `rooms_per_socket_max`.
+                    Err(OperationError::Invalid) => notify_left(&socket, new),
+                    Err(_) => socket.close_for_retry(),
+                }
+            });
         }
+    }
+
+    fn watch_expiry(&self, socket: &Socket) {
+        let Some(wait) = socket.next_room_token_expiry() else {
+            return;
+        };
+        let (authorizer, weak) = (self.clone(), socket.downgrade());
+        let task = tokio::spawn(async move {
+            sleep(wait.min(EXPIRY_WAIT_MAX)).await;
+            if let Some(socket) = weak.upgrade() {
+                authorizer.sync_rooms_once(&socket);
+            }
+        });
+        socket.extensions().insert(ExpiryTimer {
+            _task: Arc::new(AbortOnDropHandle::new(task)),
+        });
     }
 
     /// Whether a client may read a room's members, presence or history. Private rooms can never be
@@ -258,70 +317,4 @@ fn notify_left(socket: &Socket, rooms: Vec<String>) {
     if !rooms.is_empty() {
         socket.emit(LEFT, (rooms,)).forget();
     }
-}
-
-/// Checks that a client may publish an event with this name. Other clients trust that `left` and
-/// `presence` come from the server.
-pub(super) fn check_name(grants: Option<&Grants>, event: &Bytes) -> Result<(), Refusal> {
-    let name = args::event_name(event).unwrap_or_default();
-    match grants.is_some() && [LEFT, PRESENCE].contains(&name.as_str()) {
-        true => Err(Refusal::forbidden(format!(
-            "the event name {name:?} is reserved for the server"
-        ))),
-        false => Ok(()),
-    }
-}
-
-/// Checks that a client has a right in a room. Without grants, everything is allowed.
-pub(super) fn check(grants: Option<&Grants>, room: &str, right: Right) -> Result<(), Refusal> {
-    let Some(grants) = grants else { return Ok(()) };
-    match grants.allows(room, right) {
-        true => Ok(()),
-        false => Err(forbidden(right, room)),
-    }
-}
-
-/// Checks that a client may read a room's members, presence or history. This is never allowed for a
-/// session's private room.
-pub(super) fn check_read(
-    grants: Option<&Grants>,
-    socket: &Socket,
-    room: &str,
-    right: Right,
-) -> Result<(), Refusal> {
-    match grants.is_some() && socket.is_private_room(room) {
-        true => Err(forbidden(right, room)),
-        false => check(grants, room, right),
-    }
-}
-
-/// Checks that a client may leave a room. It may not leave a room that it joins automatically.
-pub(super) fn check_leave(grants: Option<&Grants>, room: &str) -> Result<(), Refusal> {
-    match grants.is_some_and(|grants| grants.allows(room, Right::Joined)) {
-        true => Err(Refusal::forbidden(format!(
-            "this client cannot leave {room:?}: the policy keeps it in that room"
-        ))),
-        false => Ok(()),
-    }
-}
-
-/// Checks that a client may publish to all rooms of a target.
-pub(super) fn check_target(
-    grants: Option<&Grants>,
-    socket: &Socket,
-    target: &Target,
-) -> Result<(), Refusal> {
-    let Some(granted) = grants else { return Ok(()) };
-    for room in &target.rooms {
-        match socket.is_socket_room(room) {
-            true if granted.reaches_sockets() => {}
-            true => return Err(Refusal::forbidden("no permission for private messages")),
-            false => check(grants, room, Right::Publish)?,
-        }
-    }
-    Ok(())
-}
-
-fn forbidden(right: Right, room: &str) -> Refusal {
-    Refusal::forbidden(format!("no permission: {} {room:?}", right.word()))
 }

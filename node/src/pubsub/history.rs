@@ -7,12 +7,13 @@ use serde::Deserialize;
 
 use super::reply::{Code, Refusal, reply};
 use super::request::{argument, parse_offset, room_name};
-use crate::socketio::{Ack, Event, HistoryFrom, HistoryPage, Socket};
+use crate::socketio::{Ack, Event, HistoryEntries, HistoryFrom, HistoryQuery, Socket};
 
 #[derive(Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 struct Options {
     after: Option<String>,
+    before: Option<String>,
     last: Option<usize>,
     limit: Option<usize>,
 }
@@ -20,25 +21,26 @@ struct Options {
 /// Answers a `history` request.
 pub(crate) async fn respond(socket: &Socket, event: &Event, ack: Option<Ack>) {
     let Some(ack) = ack else { return };
-    let (room, from, limit) = match read(event) {
+    let (room, query) = match read(event) {
         Ok(request) => request,
         Err(refusal) => return reply(Some(ack), Err(refusal)),
     };
-    match socket.history(&room, from, limit).await {
+    match socket.io().read_history(&room, query).await {
         Ok(mut page) => {
             let attachments_max = match socket.local.parser {
                 Parser::Json => socket.local.session.client().attachments_max(),
                 Parser::Msgpack => usize::MAX,
             };
+            socket.hide_excluded(&mut page);
             cut(&mut page, attachments_max);
-            let (args, attachments) = page_json(&page);
+            let (args, attachments) = page_json(socket, &room, &page);
             ack.send_raw(args.as_bytes(), attachments);
         }
         Err(error) => ack.refuse(&error.into()),
     }
 }
 
-fn read(event: &Event) -> Result<(String, HistoryFrom, usize), Refusal> {
+fn read(event: &Event) -> Result<(String, HistoryQuery), Refusal> {
     let room = room_name(event)?;
     let options: Options = argument(event, 1, "the options")?.unwrap_or_default();
     let limit = options.limit.unwrap_or(limits::HISTORY_PAGE_MAX);
@@ -54,43 +56,44 @@ fn read(event: &Event) -> Result<(String, HistoryFrom, usize), Refusal> {
         (None, Some(last)) => HistoryFrom::Last(last),
         (None, None) => HistoryFrom::Oldest,
     };
-    Ok((room, from, limit))
+    let before = options.before.as_deref().map(parse_offset).transpose()?;
+    Ok((room, HistoryQuery::new(from, before, limit)?))
 }
 
 /// Shortens a page so that it fits one packet with at most `attachments_max` attachments.
 ///
 /// A text event may contain an object that looks like a placeholder. In a packet with attachments
 /// the client would treat it as one, so such an event never shares a page with a binary event.
-fn cut(page: &mut HistoryPage, attachments_max: usize) {
+fn cut(page: &mut HistoryEntries, attachments_max: usize) {
     if page
-        .events
+        .entries
         .iter()
-        .all(|(_, event)| event.attachments.is_empty())
+        .all(|(_, event, _)| event.attachments.is_empty())
     {
         return;
     }
     let (mut count, mut needs_text) = (0, false);
-    let fitting = page.events.iter().take_while(|(_, event)| {
+    page.keep_while(|event, _| {
         count += event.attachments.len();
         needs_text |=
             event.attachments.is_empty() && binary::has_false_placeholder(&event.event, 0);
         count <= attachments_max && !(needs_text && count > 0)
     });
-    let page_len = fitting.count().max(1);
-    if page_len < page.events.len() {
-        page.events.truncate(page_len);
-        page.offset.clone_from(&page.events[page_len - 1].0);
-        page.more = true;
-    }
 }
 
-fn page_json(page: &HistoryPage) -> (String, Vec<Bytes>) {
+fn page_json(socket: &Socket, room: &str, page: &HistoryEntries) -> (String, Vec<Bytes>) {
     let mut attachments = Vec::new();
-    let events = page.events.iter();
+    let events = page.entries.iter();
     let events: Vec<String> = events
-        .map(|(offset, event)| event_json(offset, event, &mut attachments))
+        .map(|(offset, event, source)| {
+            let (fields, meta) = (
+                event_fields(event, &mut attachments),
+                socket.history_meta(room, event, source),
+            );
+            format!(r#"{{"offset":"{offset}",{fields}{meta}}}"#)
+        })
         .collect();
-    let HistoryPage {
+    let HistoryEntries {
         complete,
         more,
         offset,
@@ -105,7 +108,7 @@ fn page_json(page: &HistoryPage) -> (String, Vec<Bytes>) {
 
 /// Formats one event with its original name and arguments. Its placeholders are renumbered to
 /// follow the attachments of the earlier events.
-fn event_json(offset: &str, event: &roomcast_state::Event, attachments: &mut Vec<Bytes>) -> String {
+fn event_fields(event: &roomcast_state::Event, attachments: &mut Vec<Bytes>) -> String {
     // A backend may have emitted invalid JSON, or more arguments than a client may send.
     let unreadable = |_| (Bytes::from_static(b"null"), Bytes::from_static(b"[]"));
     let (name, args) = args::apart(&event.event).unwrap_or_else(unreadable);
@@ -119,5 +122,5 @@ fn event_json(offset: &str, event: &roomcast_state::Event, attachments: &mut Vec
         String::from_utf8_lossy(&args),
     );
     let at = event.wall_ms;
-    format!(r#"{{"offset":"{offset}","event":{name},"args":{args},"at":{at}}}"#)
+    format!(r#""event":{name},"args":{args},"at":{at}"#)
 }

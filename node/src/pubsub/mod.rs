@@ -5,6 +5,8 @@
 //! - `name`: room and event names, which may be strings or numbers.
 //! - `reply`: formats acknowledgements.
 //! - `authorizer`: enforces the policy file.
+//! - `checks`: authorizes single requests.
+//! - `join`: the `join` and `leave` events.
 //! - `floods`: limits publish rates and the number of rooms.
 //! - `members`: the `members` event.
 //! - `history`: the `history` event.
@@ -22,7 +24,11 @@ mod reply;
 
 mod authorizer;
 
+mod checks;
+
 mod floods;
+
+mod join;
 
 mod members;
 
@@ -49,8 +55,8 @@ use roomcast_core::limits;
 
 use crate::auth::policy::{Grants, Right};
 use crate::socketio::{
-    Ack, AckTiming, Admission, ConnectRequest, Decision, Event, Handler, Known, Operation,
-    Rejection, Socket, Unadmitted,
+    Ack, AckTiming, Admission, ConnectRequest, Decision, Event, Handler, Known, Rejection, Socket,
+    TokenPolicy, Unadmitted,
 };
 
 /// The built-in publish/subscribe handler.
@@ -96,6 +102,17 @@ impl Pubsub {
     #[must_use]
     pub fn limited(self, floods: Floods) -> Self {
         Self { floods, ..self }
+    }
+
+    /// Decides about a client to which no policy applies. It sees senders only in development,
+    /// so that a production room is anonymous unless a policy says otherwise.
+    fn without_policy(&self) -> Decision {
+        let mut decision = Decision::default();
+        if !self.ignores_declared_identity {
+            decision.senders.prefixes.push(String::new());
+            decision.senders.private = true;
+        }
+        decision
     }
 
     /// Takes the identity and data that a client declares in `auth.identity` and `auth.data`,
@@ -146,7 +163,7 @@ impl Handler for Pubsub {
         };
         Ok(Decision {
             admission,
-            ..permitted.unwrap_or_default()
+            ..permitted.unwrap_or_else(|| self.without_policy())
         })
     }
 
@@ -158,7 +175,7 @@ impl Handler for Pubsub {
 
     async fn on_renewed(&self, socket: &Socket) {
         if let Some(authorizer) = &self.authorizer {
-            authorizer.sync_rooms(socket);
+            authorizer.recheck(socket);
         }
     }
 
@@ -171,37 +188,23 @@ impl Handler for Pubsub {
         // A malformed request is reported first, because it names no room to check.
         let may = |right| match grants {
             Some(_) => request::room_name(&event)
-                .and_then(|room| authorizer::check_read(grants, socket, &room, right)),
+                .and_then(|room| checks::check_read(grants, socket, &room, right)),
             None => Ok(()),
         };
         match event.name.as_str() {
-            "join" => {
-                let room = request::room(socket, &event);
-                let room = room.and_then(|room| {
-                    authorizer::check(grants, &room, Right::Join)?;
-                    Ok(room)
-                });
-                with(room, ack, |room, ack| {
-                    in_order(socket.join_by_right(room), ack)
-                });
-            }
-            "leave" => {
-                let room = request::room(socket, &event);
-                let room = room.and_then(|room| {
-                    authorizer::check_leave(grants, &room)?;
-                    Ok(room)
-                });
-                with(room, ack, |room, ack| in_order(socket.leave(room), ack));
-            }
+            "join" => Box::pin(self.join(socket, &event, ack)).await,
+            "leave" => join::leave(grants, socket, &event, ack),
             "publish" => {
                 let publish = Publish::read(event).and_then(|publish| {
-                    authorizer::check_target(grants, socket, &publish.target)?;
-                    authorizer::check_name(grants, &publish.event)?;
+                    publish.check_limits(socket)?;
+                    checks::check_publish(grants, socket, &publish)?;
                     Ok(publish)
                 });
                 with(publish, ack, |publish, ack| send(socket, publish, ack));
             }
-            "status" => with(status::operation(socket, &event), ack, in_order),
+            "status" => with(status::operation(socket, &event), ack, |operation, ack| {
+                drop(join::in_order(operation, socket, ack));
+            }),
             "ack" => socket.take_acknowledgement(&event, ack),
             "members" => {
                 let members = may(Right::Members);
@@ -238,20 +241,11 @@ fn with<T>(request: Result<T, Refusal>, ack: Option<Ack>, go: impl FnOnce(T, Opt
     }
 }
 
-/// Acknowledges at the operation's position in the log. The client gets no event of a room before
-/// the acknowledgement of its join, and misses none after it.
-fn in_order(operation: Operation, ack: Option<Ack>) {
-    operation.send_ack(ack, AckTiming::InOrder, |result| match result {
-        Ok((offset, _)) => ok_offset(&offset, false),
-        Err(refusal) => error_ack(&refusal),
-    });
-}
-
 fn send(socket: &Socket, publish: Publish, ack: Option<Ack>) {
     let key = publish
         .key
         .filter(|_| !is_planted("idempotency-key-ignored"));
-    let broadcast = socket.publish(publish.target).key(key);
+    let broadcast = socket.publish(publish.target).key(key).by_client();
     match broadcast.emit_as(publish.class, publish.event, publish.attachments) {
         Ok(Some(logged)) => logged.send_ack(ack, AckTiming::Immediate, |result| match result {
             Ok((offset, duplicate)) => ok_offset(&offset, duplicate),

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::{args, plain};
+use roomcast_state::{KEY_BYTES_MAX, TARGETS_MAX};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -37,7 +38,7 @@ pub(crate) fn required<T: DeserializeOwned>(
 /// Reads the room of a `join` or `leave`. Rejects the private rooms of sockets.
 pub(crate) fn room(socket: &Socket, event: &Event) -> Result<String, Refusal> {
     let room = room_name(event)?;
-    if socket.is_socket_room(&room) {
+    if socket.is_private_room(&room) {
         return Err(Refusal::new(
             Code::Forbidden,
             "this room belongs to a socket",
@@ -65,6 +66,22 @@ pub(crate) fn rooms_named(event: &Event) -> Vec<String> {
     rooms.into_iter().map(String::from).collect()
 }
 
+/// Rejects a room name that apply would reject, with a message that names the limit.
+pub(super) fn check_lengths<'a>(
+    socket: &Socket,
+    rooms: impl IntoIterator<Item = &'a String>,
+) -> Result<(), Refusal> {
+    let max = socket
+        .group
+        .with_state(|state| state.settings().room_name_bytes_max);
+    match rooms.into_iter().any(|room| room.len() > max as usize) {
+        true => Err(Refusal::invalid(format!(
+            "a room's name must have at most {max} bytes (room_name_bytes_max)"
+        ))),
+        false => Ok(()),
+    }
+}
+
 pub(crate) fn parse_offset(text: &str) -> Result<Offset, Refusal> {
     text.parse()
         .map_err(|error| Refusal::invalid(format!("the offset {text:?}: {error}")))
@@ -76,6 +93,7 @@ pub(crate) struct Publish {
     pub(crate) target: Target,
     pub(crate) key: Option<String>,
     pub(crate) class: Class,
+    pub(crate) name: String,
     /// A JSON array that starts with the event name.
     pub(crate) event: Bytes,
     pub(crate) attachments: Vec<Bytes>,
@@ -100,6 +118,26 @@ struct WireRooms {
 }
 
 impl Publish {
+    /// Checks the limits that apply has for logged events. They hold for volatile events too.
+    pub(super) fn check_limits(&self, socket: &Socket) -> Result<(), Refusal> {
+        let Target { rooms, except } = &self.target;
+        if rooms.len() + except.len() > TARGETS_MAX {
+            let message =
+                format!("rooms and except must have at most {TARGETS_MAX} names in total");
+            return Err(Refusal::invalid(message));
+        }
+        if self
+            .key
+            .as_ref()
+            .is_some_and(|key| key.len() > KEY_BYTES_MAX)
+        {
+            return Err(Refusal::invalid(format!(
+                "the key must have at most {KEY_BYTES_MAX} bytes"
+            )));
+        }
+        check_lengths(socket, rooms.iter().chain(except))
+    }
+
     pub(crate) fn read(event: Event) -> Result<Self, Refusal> {
         const FORM: &str = "the target must be a room, or {rooms, except?, key?, volatile?}";
         let Some(target) = event.args.first() else {
@@ -130,6 +168,7 @@ impl Publish {
                 true => Class::Unlogged(UnloggedClass::Volatile),
                 false => Class::Logged,
             },
+            name: named,
             event: event_json,
             attachments: event.attachments,
         })

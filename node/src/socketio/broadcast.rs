@@ -10,13 +10,14 @@ use roomcast_core::limits;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{DisconnectSockets, Publish, Selector, SocketsJoin, SocketsLeave};
 use roomcast_proto::socketio::args;
+use roomcast_state::LEVEL_OF_UNTRUSTED_USERS;
 use serde::Serialize;
 
 use super::arguments;
 use super::handler::Event;
 use super::operation::{Operation, OperationError};
 use super::target::{Origin, Rooms, Target};
-use crate::adapter::{Answers, PACKET_REQUEST, UnloggedClass, socket_ref};
+use crate::adapter::{Answers, PACKET_REQUEST, Source, UnloggedClass, socket_ref};
 
 /// The delivery class of an event, chosen by its sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,6 +52,7 @@ pub struct Broadcast {
     pub(super) target: Target,
     key: Option<String>,
     timeout: Duration,
+    source: Source,
 }
 
 impl Broadcast {
@@ -60,7 +62,18 @@ impl Broadcast {
             target,
             key: None,
             timeout: limits::ANSWER_DEADLINE,
+            source: Source::SERVER,
         }
+    }
+
+    /// Marks the event as written by the socket's client, not by the application.
+    pub(crate) fn by_client(mut self) -> Self {
+        let source = self.origin.group.with_state(|state| {
+            let session = state.session_by_id(&self.origin.socket.as_ref()?.id)?;
+            (state.feature_level() >= LEVEL_OF_UNTRUSTED_USERS).then(|| Source::client(session))
+        });
+        self.source = source.unwrap_or_default();
+        self
     }
 
     /// Adds target rooms. A socket that is in several of them gets the event once.
@@ -232,6 +245,8 @@ impl Broadcast {
             key: self.key,
             request,
             omitted: None,
+            by_server: self.source.by_server,
+            sender: self.source.sender,
         };
         Operation::new(group, socket, Kind::Publish(publish))
     }
@@ -324,7 +339,12 @@ impl Unlogged {
         attachments: Vec<Bytes>,
     ) -> Result<(), OperationError> {
         let event = event.into();
-        let Broadcast { origin, target, .. } = self.broadcast;
+        let Broadcast {
+            origin,
+            target,
+            source,
+            ..
+        } = self.broadcast;
         let Origin {
             adapter,
             group,
@@ -343,7 +363,7 @@ impl Unlogged {
             wall_ms: 0,
             request: None,
         };
-        adapter.emit(&group, event, self.class);
+        adapter.emit(&group, event, source, self.class);
         Ok(())
     }
 }

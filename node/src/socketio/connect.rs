@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use roomcast_base::clock::unix_time;
 use roomcast_base::denials::{self, DenialKind};
 use roomcast_base::edge::is_planted;
 use roomcast_base::metrics;
@@ -20,12 +21,14 @@ use roomcast_engine::{ClientKind, CloseReason, Frames, Handshake, SessionHandle}
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{Allowed, Connect, Resume, Token, resume};
 use roomcast_proto::engineio::Messages;
+use roomcast_proto::peer::SenderRooms;
 use roomcast_proto::socketio::Parser;
-use roomcast_state::{GroupState, LEVEL_OF_RIGHTS, Refusal, ResumeRefusal};
+use roomcast_state::{GroupState, LEVEL_OF_RIGHTS, Refusal, ResumeRefusal, Session};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::admission::{data_claim, too_many_rooms};
 use super::catch_panic::catch_panic;
 use super::connect_payload::{ConnectPayload, PreviousSession, Subscriber};
 use super::connect_queue::ConnectQueue;
@@ -38,7 +41,6 @@ use super::slot::Slot;
 use super::socket::Socket;
 use super::token_renewal::enforce_expiry;
 use crate::adapter::{Adapter, Attach, Attached, Completion, Failure, Group, LocalSocket, Opening};
-use crate::auth::jwt::Claims;
 use crate::auth::tokens::VerifyError;
 use crate::auth::{Authenticator, SessionToken};
 
@@ -59,9 +61,14 @@ pub(crate) struct Connecting {
 }
 
 /// The parameters of an admitted client that go into its `Connect` or `Resume` operation.
+#[derive(Default)]
 pub(super) struct ConnectParams {
     pub(super) identity: Option<String>,
     pub(super) data: Bytes,
+    /// Whether `data` is a claim of the token, and not the handler's choice.
+    pub(super) data_from_token: bool,
+    /// Set if the client receives event metadata.
+    pub(super) meta: Option<SenderRooms>,
     pub(super) recoverable: bool,
     pub(super) subscriber: Option<Subscriber>,
     pub(super) manual: bool,
@@ -100,10 +107,17 @@ impl ConnectParams {
                 rooms: rooms.names,
                 prefixes: rooms.beginnings,
             }),
-            token: None,
-            seen_index: None,
-            seen_session: None,
+            ..Self::default()
         }
+    }
+
+    /// Adds the client's token, and its data unless the handler has chosen some.
+    fn with_token(mut self, token: Option<&SessionToken>) -> Self {
+        self.token = token.map(SessionToken::revocation_key);
+        if let Some(token) = token.filter(|_| self.data.is_empty()) {
+            (self.data, self.data_from_token) = (data_claim(&token.claims()), true);
+        }
+        self
     }
 
     /// Returns the rooms that a new session with this ID starts in.
@@ -179,10 +193,7 @@ impl Connecting {
         let payload = ConnectPayload::read(auth, &self.handshake);
         let subscriber = match payload.subscriber.clone() {
             Ok(subscriber) => subscriber,
-            Err(message) => {
-                metrics::connects("rejected").increment(1);
-                return self.reject(&invalid_subscriber(message), None);
-            }
+            Err(message) => return self.reject_unadmitted(&invalid_subscriber(message), None),
         };
         let request = ConnectRequest {
             namespace: &self.namespace,
@@ -196,8 +207,7 @@ impl Connecting {
         let (token, mut decision) = match self.admit(&request, id).await {
             Ok(admitted) => admitted,
             Err(Unadmitted::Rejected(rejection)) => {
-                metrics::connects("rejected").increment(1);
-                return self.reject(&rejection, self.unverified_subject(&payload.auth));
+                return self.reject_unadmitted(&rejection, self.unverified_subject(&payload.auth));
             }
             Err(Unadmitted::Later) => {
                 metrics::connects("undecided").increment(1);
@@ -205,24 +215,24 @@ impl Connecting {
                 return self.session.close(CloseReason::Overloaded);
             }
         };
-        if let Err(rejection) = check_admission_size(&decision.admission) {
-            metrics::connects("rejected").increment(1);
-            return self.reject(&rejection, decision.admission.identity);
-        }
-        let served_by = decision.served_by.take();
         let recoverable = self.is_recoverable(&payload, decision.admission.recovery);
         let is_guest = self.authenticator.is_some() && token.is_none();
-        if let (Some(_), Some(message)) = (&subscriber, subscriber_error(recoverable, is_guest)) {
-            metrics::connects("rejected").increment(1);
-            let rejection = invalid_subscriber(message.to_owned());
-            return self.reject(&rejection, decision.admission.identity);
+        let problem = subscriber_error(recoverable, is_guest).filter(|_| subscriber.is_some());
+        let checked = match problem {
+            Some(message) => Err(invalid_subscriber(message.to_owned())),
+            None => self.check_decision(&decision, subscriber.as_ref(), id),
+        };
+        if let Err(rejection) = checked {
+            return self.reject_unadmitted(&rejection, decision.admission.identity);
         }
+        let served_by = decision.served_by.take();
         let params = ConnectParams {
-            token: token.as_ref().map(SessionToken::revocation_key),
+            meta: payload.meta.then(|| std::mem::take(&mut decision.senders)),
             seen_index,
             seen_session,
             ..ConnectParams::new(decision, recoverable, subscriber, payload.manual)
-        };
+        }
+        .with_token(token.as_ref());
         let share = self.connect_permit(params.identity.as_deref()).await;
         let deadline = Instant::now() + limits::OPERATION_DEADLINE;
         let before = self.rooms_before_resume(&params, payload.previous.as_ref());
@@ -233,9 +243,9 @@ impl Connecting {
         metrics::connects(outcome(&attached)).increment(1);
         match attached {
             Ok(attached) => {
-                let auth = payload.auth;
-                let mut connection = ConnectionState::of(auth.to_string().as_bytes(), token);
-                drop(auth);
+                let mut connection =
+                    ConnectionState::of(payload.auth.to_string().as_bytes(), token);
+                drop(payload.auth);
                 connection.lost_rooms = lost_rooms(&attached, before).into();
                 if let Some(served_by) = served_by {
                     connection.extensions.insert(served_by);
@@ -246,6 +256,28 @@ impl Connecting {
         }
     }
 
+    /// `id` is that of the session to resume, if the client has presented its `pid`.
+    fn check_decision(
+        &self,
+        decision: &Decision,
+        subscriber: Option<&Subscriber>,
+        id: SocketId,
+    ) -> Result<(), Rejection> {
+        check_admission_size(&decision.admission)?;
+        let is_own_subscriber = |of: &Session| {
+            of.subscriber().is_some()
+                && of.identity.as_deref() == decision.admission.identity.as_deref()
+        };
+        self.with_state(|state| {
+            let is_subscriber = match subscriber {
+                Some(subscriber) => !subscriber.end,
+                // A durable subscriber can resume by its `pid` alone.
+                None => state.session_by_id(&id).is_some_and(is_own_subscriber),
+            };
+            decision.check(state.settings(), is_subscriber)
+        })
+    }
+
     /// Returns the rooms of the resumed session, if the client's new rights may remove some of
     /// them.
     fn rooms_before_resume(
@@ -253,10 +285,20 @@ impl Connecting {
         params: &ConnectParams,
         previous: Option<&PreviousSession>,
     ) -> Vec<Arc<str>> {
-        let pid = previous.and_then(|previous| previous.pid);
-        let pid = pid.filter(|_| params.allowed.is_some());
-        pid.map_or_else(Vec::new, |pid| {
-            self.with_state(|state| state.rooms_by_right(&pid))
+        let Some(previous) = previous.filter(|_| params.allowed.is_some()) else {
+            return Vec::new();
+        };
+        self.with_state(|state| match (params.subscriber_name(), previous.pid) {
+            (Some(name), _) => {
+                let session =
+                    state.subscriber_named(&self.namespace, params.identity.as_deref(), &name);
+                session
+                    .into_iter()
+                    .flat_map(Session::rooms_by_right)
+                    .cloned()
+                    .collect()
+            }
+            (None, pid) => pid.map_or_else(Vec::new, |pid| state.rooms_by_right(&pid)),
         })
     }
 
@@ -309,9 +351,8 @@ impl Connecting {
         let decided = CONNECTING.scope(self.session.clone(), deciding).await;
         let mut decision = decided.unwrap_or_else(|| Err(Rejection::internal().into()))?;
         if let Some(claims) = claims {
-            let Admission { identity, data, .. } = &mut decision.admission;
+            let identity = &mut decision.admission.identity;
             *identity = identity.take().or(claims.subject().map(str::to_owned));
-            *data = data.take().or_else(|| data_claim(claims));
         }
         Ok((session_token, decision))
     }
@@ -438,6 +479,12 @@ impl Connecting {
             subscriber,
             manual: params.manual,
             allowed: params.allowed.clone(),
+            now_s: unix_time().as_secs(),
+            token_data: params
+                .token
+                .as_ref()
+                .map(|_| params.data.clone())
+                .unwrap_or_default(),
             token: params.token.clone(),
         };
         let opening = Opening::Connect {
@@ -476,6 +523,7 @@ impl Connecting {
             namespace: self.namespace.to_string(),
             identity: params.identity.clone(),
             data: params.data.clone(),
+            data_from_token: params.data_from_token,
             recoverable: params.recoverable,
             rooms: params.first_rooms(id),
             subscriber: params.subscriber.as_ref().map(|of| of.name.clone()),
@@ -574,6 +622,7 @@ impl Connecting {
             namespace: Arc::clone(&self.namespace),
             identity: params.identity.as_deref().map(Arc::from),
             recoverable: params.recoverable,
+            meta: params.meta.clone(),
             pid,
             id,
             opening,
@@ -611,6 +660,11 @@ impl Connecting {
         }
     }
 
+    fn reject_unadmitted(&self, rejection: &Rejection, identity: Option<String>) {
+        metrics::connects("rejected").increment(1);
+        self.reject(rejection, identity);
+    }
+
     fn reject(&self, rejection: &Rejection, identity: Option<String>) {
         rejection.note(&self.namespace, identity);
         let messages = rejection.messages(self.adapter.parser(), &self.namespace);
@@ -619,14 +673,6 @@ impl Connecting {
             tracing::debug!("a rejected client disconnected before the error was sent");
         }
     }
-}
-
-/// Returns the `data` claim for member lists. An oversized claim is omitted rather than rejected,
-/// because the provider set it, not the client.
-fn data_claim(claims: &Claims) -> Option<Value> {
-    let data = claims.all().get("data")?;
-    let fits = data.to_string().len() <= limits::MEMBER_DATA_BYTES_MAX;
-    fits.then(|| data.clone())
 }
 
 /// Checks the size of the identity and the data, which are replicated with the session.
@@ -673,17 +719,6 @@ fn too_many_sessions(limit: u32) -> Rejection {
     Rejection {
         message: format!("this identity already has {limit} sessions, which is the limit"),
         data: Some(json!({ "code": "too_many_sessions", "sessions_per_identity_max": limit })),
-    }
-}
-
-/// The policy or the provider's claims must change.
-fn too_many_rooms(limit: u32) -> Rejection {
-    Rejection {
-        message: format!(
-            "this token joins more rooms than a socket may be in, or a room whose name is too \
-             long: rooms_per_socket_max is {limit}"
-        ),
-        data: Some(json!({ "code": "token_invalid", "rooms_per_socket_max": limit })),
     }
 }
 

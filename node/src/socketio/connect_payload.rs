@@ -31,6 +31,8 @@ pub(super) struct ConnectPayload {
     pub(super) subscriber: Result<Option<Subscriber>, String>,
     /// Whether only the `ack` event advances the cursor.
     pub(super) manual: bool,
+    /// Whether the client asks for event metadata.
+    pub(super) meta: bool,
     /// Whether the payload has a `pid` and `"offset":null`, which only the Dart client sends.
     pub(super) is_dart: bool,
 }
@@ -120,6 +122,8 @@ impl ConnectPayload {
             preference => preference,
         };
         Self {
+            meta: auth.get("meta") == Some(&Value::Bool(true))
+                || handshake.query("meta") == Some("1"),
             auth: Value::Object(auth),
             previous,
             preference,

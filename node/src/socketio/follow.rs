@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::io::Io;
 use super::operation::OperationError;
-use crate::adapter::{Group, offset};
+use crate::adapter::{Group, Source, offset};
 
 /// The options of [`Io::follow`]. The default streams everything in the namespace, starting now.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -96,7 +96,7 @@ pub struct Follow {
     /// The read position, including the buffered `items`. `None` before the stream has started.
     cursor: Option<FollowCursor>,
     /// The rest of the current page.
-    items: VecDeque<Followed>,
+    items: VecDeque<(Followed, Source)>,
     /// The index of the last applied entry.
     applied: watch::Receiver<u64>,
     /// When the next progress marker is due.
@@ -176,6 +176,11 @@ impl Follow {
     /// `Unavailable` if this node lags behind the start offset for too long, or if neither it nor a
     /// peer can read the next events. Retry on another node from the last offset received.
     pub async fn next(&mut self) -> Result<Followed, OperationError> {
+        Ok(self.next_with_source().await?.0)
+    }
+
+    /// Like `next`, with the publisher of an event. The server is the source of all other items.
+    pub(crate) async fn next_with_source(&mut self) -> Result<(Followed, Source), OperationError> {
         loop {
             if let Some(followed) = self.items.pop_front() {
                 return Ok(followed);
@@ -264,11 +269,9 @@ impl Follow {
 
     fn push(&mut self, at: Position, what: What) {
         let offset = offset(self.epoch, at);
-        self.items.push_back(Followed {
-            offset,
-            last: true,
-            what,
-        });
+        let last = true;
+        self.items
+            .push_back((Followed { offset, last, what }, Source::SERVER));
     }
 
     /// Waits for entries after `delivered`, or queues a progress marker when one is due.
@@ -293,7 +296,7 @@ impl Follow {
         items: Vec<FollowItem>,
         is_split: bool,
         cursor: FollowCursor,
-    ) -> Result<Option<VecDeque<Followed>>, OperationError> {
+    ) -> Result<Option<VecDeque<(Followed, Source)>>, OperationError> {
         let positions: Vec<Position> = items.iter().filter_map(event_position).collect();
         let mut events = Vec::with_capacity(positions.len());
         for chunk in positions.chunks(limits::REPLAY_READ_ENTRIES) {
@@ -316,12 +319,15 @@ impl Follow {
         while let Some(item) = items.next() {
             let at = item.position();
             let last = items.peek().map_or(!is_split, |next| next.position() != at);
-            let what = match item {
-                FollowItem::Record(record) => What::Lifecycle(record),
-                FollowItem::Event(_) => What::Event(events.next().expect("one event per position")),
+            let (what, source) = match item {
+                FollowItem::Record(record) => (What::Lifecycle(record), Source::SERVER),
+                FollowItem::Event(_) => {
+                    let (event, source) = events.next().expect("one event per position");
+                    (What::Event(event), source)
+                }
             };
             let offset = offset(self.epoch, at);
-            followed.push_back(Followed { offset, last, what });
+            followed.push_back((Followed { offset, last, what }, source));
         }
         Ok(Some(followed))
     }

@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use roomcast_core::ids::SocketId;
 use roomcast_engine::Handshake;
+use roomcast_proto::peer::SenderRooms;
 use roomcast_proto::socketio::args;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -201,6 +202,10 @@ pub struct Decision {
     pub(crate) served_by: Option<ServedBy>,
     /// Set if that backend uses channels.
     pub(crate) channel: Option<ChannelOptions>,
+    /// The rooms in which the client sees who published an event.
+    pub(crate) senders: SenderRooms,
+    /// Whether the policy forbids the client to be a durable subscriber.
+    pub(crate) denies_subscriber: bool,
 }
 
 /// How the socket of a backend with channels starts.

@@ -16,7 +16,8 @@
 //! - `ack`: the acknowledgement of a client's event.
 //! - `refusal`: the error for a rejected event.
 //! - `extensions`: per-connection and application state.
-//! - `query`: reads sockets, rooms, members and history.
+//! - `query`: reads sockets, rooms and members.
+//! - `history`: reads a room's events in pages.
 //! - `follow`: streams events and lifecycle records.
 //! - `roster`: room snapshots for presence.
 //! - `revocation`: makes, lists and lifts revocations across the cluster.
@@ -27,6 +28,7 @@
 //! - `client`: reassembles a connection's packets and routes them to sockets.
 //! - `connect_payload`: parses the payload of a CONNECT packet.
 //! - `connect`: authenticates, admits and attaches a socket.
+//! - `admission`: the checks that a connect, a resume and a renewal share.
 //! - `connect_queue`: lets resuming clients go before new ones.
 //! - `slot`: passes one socket's events to its handler, in order.
 //! - `user`: a socket's user, and that user's shares of the node's queues.
@@ -34,6 +36,7 @@
 //! - `catch_panic`: contains panics in handlers.
 //! - `cursor`: the built-in `ack` event.
 //! - `token_renewal`: token expiry, and the built-in `token` event.
+//! - `room_token`: joins a room with a room token.
 //! - `moving`: moves a connection's sockets to another node.
 
 mod arguments;
@@ -47,6 +50,7 @@ mod broadcast;
 mod deletion;
 mod extensions;
 mod follow;
+mod history;
 mod io;
 mod operation;
 mod query;
@@ -57,6 +61,7 @@ mod server_side;
 mod socket;
 mod target;
 
+mod admission;
 mod catch_panic;
 mod client;
 mod connect;
@@ -65,6 +70,7 @@ mod connect_queue;
 mod cursor;
 mod event_context;
 mod moving;
+mod room_token;
 mod slot;
 mod token_renewal;
 mod user;
@@ -75,6 +81,7 @@ pub(crate) mod testing;
 mod tests;
 
 pub use ack::Ack;
+pub(crate) use admission::TokenPolicy;
 pub use arguments::{ArgumentError, Binary};
 pub(crate) use broadcast::Class;
 pub use broadcast::{Broadcast, Unlogged};
@@ -90,6 +97,8 @@ pub use handler::{
     Rejection, RoomSet, SharedHandler, Unadmitted,
 };
 pub(crate) use handler::{CONNECTING, ChannelOptions, ServedBy};
+pub(crate) use history::{HistoryEntries, HistoryQuery};
+pub use history::{HistoryFrom, HistoryPage};
 pub use io::Io;
 pub use namespace::{
     Call, Connect, ConnectHandler, ConnectNext, DisconnectHandler, EventHandler, EventNext,
@@ -101,7 +110,7 @@ pub use namespaces::Namespaces;
 pub use namespaces::Opener;
 pub(crate) use operation::{AckTiming, OperationResult};
 pub use operation::{Operation, OperationError};
-pub use query::{HistoryFrom, HistoryPage, RemoteSocket};
+pub use query::RemoteSocket;
 pub(crate) use refusal::error_ack;
 pub use refusal::{Code, Refusal};
 pub use revocation::ActiveRevocation;
@@ -111,6 +120,6 @@ pub(crate) use socket::WeakSocket;
 pub use socket::{Question, Socket};
 pub use target::{Rooms, Target};
 
-pub(crate) use crate::adapter::UnloggedClass;
 pub use crate::adapter::{Answer, Answers, ServerAnswers};
+pub(crate) use crate::adapter::{Source, UnloggedClass};
 pub use crate::auth::Revocation;

@@ -196,24 +196,13 @@ impl Connecting {
             })),
             moved: true,
             generation: moved.generation,
-            seen_index: None,
-            subscriber: None,
-            manual: false,
-            allowed: None,
-            token: None,
+            ..Resume::default()
         };
         let params = ConnectParams {
             identity: moved.identity,
-            data: Bytes::new(),
             recoverable: moved.recoverable,
-            subscriber: None,
-            manual: false,
-            rooms: Vec::new(),
-            channel: None,
-            allowed: None,
-            token: None,
-            seen_index: None,
-            seen_session: None,
+            meta: moved.meta,
+            ..ConnectParams::default()
         };
         let ids = moved.asked_ids.into_iter().map(Some).chain(repeat(None));
         let pending_acks = moved.asked.into_iter().zip(ids);
@@ -260,6 +249,7 @@ fn moved_socket(socket: &Socket, frozen: Frozen) -> MovedSocket {
             .map(token_to_wire),
         backend: served_by.map_or_else(String::new, |by| by.backend.to_string()),
         channel: local.channel(),
+        meta: local.meta.as_ref().map(|access| access.by_policy()),
     }
 }
 

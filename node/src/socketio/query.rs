@@ -1,12 +1,12 @@
-//! Reads sockets, rooms, members and history from this node's replica.
+//! Reads sockets, rooms and members from this node's replica.
 
 use std::sync::Arc;
 
-use roomcast_core::ids::{Position, SocketId};
+use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::plain;
-use roomcast_state::{Event, MembersPage, MembersQuery, Session};
+use roomcast_state::{MembersPage, MembersQuery, Session};
 use serde_json::Value;
 
 use super::broadcast::Broadcast;
@@ -17,30 +17,6 @@ use crate::adapter::offset;
 
 /// The approximate size of a socket in a list, without its identity, data and rooms.
 const SOCKET_BYTES: usize = 128;
-
-/// Where a page of history starts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum HistoryFrom {
-    /// At the oldest retained event.
-    Oldest,
-    /// At the first event after this offset.
-    After(Offset),
-    /// At the newest `n` events.
-    Last(usize),
-}
-
-/// A page of a room's history, oldest event first.
-#[derive(Debug, Clone)]
-pub struct HistoryPage {
-    /// The events, each with its offset.
-    pub events: Vec<(String, Event)>,
-    /// False if and only if an event of this room after the start is no longer retained.
-    pub complete: bool,
-    /// Whether a limit cut the page short, so that more events follow.
-    pub more: bool,
-    /// The offset after which the next page or a live stream starts.
-    pub offset: String,
-}
 
 /// A snapshot of a socket on any node of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -206,79 +182,5 @@ impl Io {
             include_away: away,
         });
         (page, offset(group.epoch(), view.position()))
-    }
-
-    /// Returns a page of a room's history.
-    ///
-    /// The page has at most `limit` events. It stays within [`limits::PAGE_BYTES_MAX`], except that
-    /// it always includes its first event. If this node has not applied the start offset yet, the
-    /// call waits for it, so the page never ends before what the caller has already seen.
-    ///
-    /// # Errors
-    /// `Unavailable` if this node lags behind the start offset for too long, or if neither it nor a
-    /// peer can read the events.
-    pub async fn history(
-        &self,
-        room: &str,
-        from: HistoryFrom,
-        limit: usize,
-    ) -> Result<HistoryPage, OperationError> {
-        let group = self.group();
-        let epoch = group.epoch();
-        let mut is_discarded = false;
-        let from = match from {
-            HistoryFrom::Oldest => roomcast_state::HistoryFrom::Oldest,
-            HistoryFrom::Last(count) => roomcast_state::HistoryFrom::Last(count),
-            // An offset of another log has no meaning in this one.
-            HistoryFrom::After(after) if !group.view().has_offset(after.epoch, after.index) => {
-                let restored = group.view().restore_point();
-                is_discarded = restored.is_some();
-                restored.map_or(
-                    roomcast_state::HistoryFrom::Oldest,
-                    roomcast_state::HistoryFrom::After,
-                )
-            }
-            HistoryFrom::After(after) => {
-                roomcast_state::HistoryFrom::After(Position::new(after.index, after.op))
-            }
-        };
-        if let roomcast_state::HistoryFrom::After(after) = from
-            && !group.history.reaches(after.index).await
-        {
-            return Err(OperationError::Unavailable);
-        }
-        let page = group
-            .view()
-            .room_events(self.namespace(), room, from, limit);
-        let mut events = Vec::with_capacity(page.positions.len());
-        let mut bytes = 0;
-        let mut cut = None;
-        'read: for chunk in page.positions.chunks(limits::HISTORY_READ_EVENTS) {
-            let read = group.history.events(chunk).await.map_err(|error| {
-                tracing::warn!(group = group.id, %error, "a history page cannot be read");
-                OperationError::Unavailable
-            })?;
-            for event in read {
-                bytes +=
-                    event.event.len() + event.attachments.iter().map(|a| a.len()).sum::<usize>();
-                if bytes > limits::PAGE_BYTES_MAX && !events.is_empty() {
-                    cut = events
-                        .last()
-                        .map(|(_, event): &(String, Event)| event.position);
-                    break 'read;
-                }
-                events.push((offset(epoch, event.position).to_string(), event));
-            }
-        }
-        // Check the lease last, so that it covers the read even if the process was paused.
-        if !group.holds_lease() {
-            return Err(OperationError::Unavailable);
-        }
-        Ok(HistoryPage {
-            events,
-            complete: page.complete && !is_discarded,
-            more: page.more || cut.is_some(),
-            offset: offset(epoch, cut.unwrap_or(page.through)).to_string(),
-        })
     }
 }

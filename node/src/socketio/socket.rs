@@ -20,9 +20,9 @@ use tokio::time::{sleep, timeout};
 use super::broadcast::{Broadcast, Unlogged};
 use super::extensions::{self, ConnectionState, Extensions};
 use super::handler::Event;
+use super::history::{HistoryFrom, HistoryPage};
 use super::io::{Io, set_data};
 use super::operation::{Operation, OperationError};
-use super::query::{HistoryFrom, HistoryPage};
 use super::slot::Slot;
 use super::target::{Origin, Rooms, Target};
 use crate::adapter::{Adapter, Answer, Answers, Group, LocalSocket, offset, socket_ref};
@@ -203,8 +203,13 @@ impl Socket {
 
     /// Whether a room is, or was, the private room of a session.
     pub(crate) fn is_private_room(&self, room: &str) -> bool {
-        self.group
-            .with_state(|state| state.is_private(self.namespace(), room))
+        SocketId::parse(room).is_some_and(|id| {
+            // The IDs that earlier versions generated have no check value.
+            id.is_generated()
+                || self.group.with_state(|state| {
+                    state.session_by_id(&id).is_some() || state.is_private(self.namespace(), room)
+                })
+        })
     }
 
     /// Returns a reference that does not keep the socket alive.
@@ -240,6 +245,7 @@ impl Socket {
             socket: Some(socket_ref(&self.local)),
             rooms,
             by_server: joiner == Joiner::Server,
+            grant: None,
         };
         self.operation(Kind::Join(join))
     }

@@ -8,16 +8,22 @@ use std::time::Duration;
 
 use roomcast_base::metrics;
 use roomcast_engine::{CloseReason, SessionHandle};
+use roomcast_proto::command::op::Kind;
+use roomcast_proto::command::{Renew, Token};
+use roomcast_state::{GroupState, LEVEL_OF_UNTRUSTED_USERS};
 use serde_json::json;
 use tokio::time::Instant;
 
 use super::ack::Ack;
+use super::admission::data_claim;
 use super::handler::{Event, SharedHandler};
+use super::operation::OperationError;
 use super::refusal::{Code, Refusal};
 use super::slot::Slot;
 use super::socket::Socket;
-use crate::auth::SessionToken;
+use crate::adapter::socket_ref;
 use crate::auth::tokens::VerifyError;
+use crate::auth::{SessionToken, revocation_key};
 
 /// The event with which a client sends a fresh token.
 const TOKEN: &str = "token";
@@ -32,7 +38,7 @@ pub(super) async fn enforce_expiry(
     slot: Weak<Slot>,
 ) {
     // A fresh token may move the deadline at any time. Its revocation is checked here, because
-    // the log knows only the token that the session connected with.
+    // below feature level 6 the log knows only the token that the session connected with.
     while let Some(end) = token.deadline() {
         let now = Instant::now();
         if end <= now {
@@ -68,13 +74,7 @@ impl Socket {
             return;
         };
         let renewed = match event.read::<String>() {
-            Ok(token) => {
-                let is_revoked = |key: &_| self.group.view().is_revoked(self.identity(), key);
-                session_token
-                    .renew(&token, is_revoked)
-                    .await
-                    .map_err(refusal)
-            }
+            Ok(token) => self.replace_token(session_token, &token).await,
             Err(error) => Err(Refusal::invalid(format!("the token: {error}"))),
         };
         if renewed.is_ok() {
@@ -87,9 +87,57 @@ impl Socket {
             (Ok(()), None) => {}
         }
     }
+
+    /// Puts a fresh token into effect, if a connect would accept it.
+    async fn replace_token(&self, current: &SessionToken, token: &str) -> Result<(), Refusal> {
+        let token = current.verify_fresh(token).await.map_err(refusal)?;
+        let key = revocation_key(&token);
+        self.check_not_revoked(&key)?;
+        self.check_admission(Some(&token.claims))
+            .map_err(|rejection| {
+                match rejection
+                    .data
+                    .is_some_and(|data| data["code"] == "forbidden")
+                {
+                    true => Refusal::forbidden(rejection.message),
+                    false => Refusal::new(Code::Other("token_invalid"), rejection.message),
+                }
+            })?;
+        if self.group.with_state(GroupState::feature_level) >= LEVEL_OF_UNTRUSTED_USERS {
+            let renew = Renew {
+                socket: Some(socket_ref(&self.local)),
+                token: Some(key.clone()),
+                token_data: data_claim(&token.claims),
+            };
+            if let Err(error) = self.operation(Kind::Renew(renew)).await {
+                if error == OperationError::UnknownOutcome {
+                    // The log may have the other token, and a revocation would miss this session.
+                    self.close_for_retry();
+                }
+                self.check_not_revoked(&key)?;
+                return Err(error.into());
+            }
+        }
+        current.replace(token);
+        Ok(())
+    }
+
+    /// Rejects a token that this node knows to be revoked. Apply repeats the check.
+    pub(super) fn check_not_revoked(&self, key: &Token) -> Result<(), Refusal> {
+        match self
+            .group
+            .with_state(|state| state.is_revoked(self.identity(), key))
+        {
+            true => Err(Refusal::new(
+                Code::Other("token_revoked"),
+                "the token was revoked",
+            )),
+            false => Ok(()),
+        }
+    }
 }
 
-fn refusal(error: VerifyError) -> Refusal {
+pub(super) fn refusal(error: VerifyError) -> Refusal {
     match error {
         VerifyError::Rejected { code, message } => Refusal::new(Code::Other(code), message),
         VerifyError::Unavailable => {

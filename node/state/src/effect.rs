@@ -45,7 +45,7 @@ pub enum Effect {
         close: bool,
     },
     /// The token of a connected session was revoked. `owner` stops delivering at this position and
-    /// closes the connection. [`Effect::Ended`] follows.
+    /// closes the connection. [`Effect::Ended`] follows, or [`Effect::WentAway`] for a room token.
     Revoked {
         position: Position,
         socket: SocketId,

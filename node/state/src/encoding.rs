@@ -9,12 +9,12 @@ use roomcast_core::ids::{Pid, SocketId};
 
 use crate::codec::{Reader, Writer};
 use crate::effect::{OpResult, Refusal, ResumeRefusal, Verdict};
-use crate::group::FORMAT_OF_UNTRUSTED_USERS;
-use crate::group::{GroupIdentity, SnapshotError};
+use crate::group::{FORMAT_OF_UNTRUSTED_USERS, GroupIdentity, SnapshotError};
 use crate::idempotency::{KeyName, KeyRecord, KeyScope};
 use crate::namespace::EventMeta;
 use crate::overrides::{RetentionOverride, RetentionOverrides};
 use crate::producer::{AppliedBatch, Gateway, Producer};
+use crate::room_grant::RoomGrant;
 use crate::session::{ClosedInterval, OpenInterval, Presence, Session};
 use crate::session_index::Token;
 use crate::settings::{CrowdPolicy, RETENTION_MS, Settings};
@@ -420,6 +420,8 @@ pub(super) fn write_session(
         manual,
         subscription,
         token,
+        data_from_token,
+        grants,
         open,
         closed,
         lost_through,
@@ -453,7 +455,21 @@ pub(super) fn write_session(
             out.text(&token.id);
         });
     }
+    if version >= FORMAT_OF_UNTRUSTED_USERS {
+        out.flag(*data_from_token);
+        out.count(grants.len());
+        grants.iter().for_each(|grant| grant.write(out));
+    }
     out.position(*lost_through);
+    write_memberships(out, version, (open, closed), numbers);
+}
+
+fn write_memberships(
+    out: &mut Writer,
+    version: u8,
+    (open, closed): (&[OpenInterval], &[ClosedInterval]),
+    numbers: &BTreeMap<&str, usize>,
+) {
     out.count(open.len());
     for interval in open {
         out.count(numbers[&*interval.room]);
@@ -542,6 +558,11 @@ pub(super) fn read_session(
             1..=5 => None,
             _ => from.option(read_token)?.map(Box::new),
         },
+        data_from_token: version >= FORMAT_OF_UNTRUSTED_USERS && from.flag()?,
+        grants: match version >= FORMAT_OF_UNTRUSTED_USERS {
+            true => from.list(RoomGrant::read)?,
+            false => Vec::new(),
+        },
         lost_through: from.position()?,
         open: from.list(|from| {
             Ok(OpenInterval {
@@ -560,10 +581,15 @@ pub(super) fn read_session(
             })
         })?,
     };
+    check_memberships(session)
+}
+
+fn check_memberships(session: Session) -> Result<Session, SnapshotError> {
     let sorted = session
         .open
         .windows(2)
-        .all(|pair| pair[0].room < pair[1].room);
+        .all(|pair| pair[0].room < pair[1].room)
+        && session.grants.is_sorted_by(|a, b| a.room < b.room);
     // Every session is in its private room.
     if sorted && session.is_in(&session.id.to_string()) {
         Ok(session)

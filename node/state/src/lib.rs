@@ -6,6 +6,7 @@
 //! - `bucket`: maps namespaces to groups.
 //! - `namespace`, `room`, `members`, `positions`: namespaces, their rooms and their events.
 //! - `session`, `session_index`: sessions, and their index by identity and token.
+//! - `room_grant`: what room tokens allow a session.
 //! - `producer`: the nodes that write to the log, and their batch sequence numbers.
 //! - `cursors`: how far sessions have acknowledged events.
 //! - `subscribers`: durable subscribers.
@@ -49,6 +50,7 @@ mod producer;
 mod records;
 mod revocations;
 mod room;
+mod room_grant;
 mod session;
 mod session_index;
 mod settings;
@@ -66,13 +68,14 @@ pub use effect::{
 pub use group::{
     ACKNOWLEDGE_EXCEPT_MAX, ApplyError, COMMAND_VERSION, Counts, FEATURE_LEVEL, Fate, FollowCursor,
     FollowItem, FollowPage, FollowQuery, GivenNode, GroupState, HistoryFrom, HistoryPage,
-    LEVEL_OF_BACKENDS, LEVEL_OF_CHANNELS, LEVEL_OF_GATEWAYS, LEVEL_OF_RIGHTS,
+    KEY_BYTES_MAX, LEVEL_OF_BACKENDS, LEVEL_OF_CHANNELS, LEVEL_OF_GATEWAYS, LEVEL_OF_RIGHTS,
     LEVEL_OF_UNTRUSTED_USERS, Member, MembersPage, MembersQuery, NamespaceCounts, Owed, Payload,
-    SERVER_TARGETS_MAX, SnapshotError,
+    SERVER_TARGETS_MAX, SnapshotError, TARGETS_MAX,
 };
 pub use overrides::{RetentionOverride, RetentionOverrides};
 pub use records::{LifecycleKind, LifecycleRecord};
 pub use revocations::{Revocation, Revoked};
+pub use room_grant::RoomGrant;
 pub use session::{Presence, Session};
 pub use settings::{CrowdPolicy, Settings};
 pub use subscribers::SubscriberLimit;

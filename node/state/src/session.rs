@@ -10,6 +10,7 @@ use crate::allowed_rooms::AllowedRooms;
 use crate::cursors::CursorKey;
 use crate::group::Member;
 use crate::namespace::{EventMeta, Namespace};
+use crate::room_grant::RoomGrant;
 use crate::session_index::Token;
 use crate::subscribers::{SubscriberName, Subscription};
 
@@ -57,6 +58,10 @@ pub struct Session {
     pub(super) subscription: Option<Box<Subscription>>,
     /// The token that the client last authenticated with, if it can be revoked.
     pub(super) token: Option<Box<Token>>,
+    /// Whether `data` is a claim of the token, so that the next token replaces it.
+    pub(super) data_from_token: bool,
+    /// The grants of room tokens, sorted by room name.
+    pub(super) grants: Vec<RoomGrant>,
     /// The current memberships, sorted by room name.
     pub(super) open: Vec<OpenInterval>,
     /// Past memberships, sorted by their end. Only those that may contain a replayable event are
@@ -287,11 +292,14 @@ impl Session {
         &self,
         allowed: &AllowedRooms<'_>,
         namespace: &Namespace,
+        now_s: u64,
     ) -> Option<Self> {
+        let is_allowed =
+            |room: &str| allowed.contains(room) || self.room_grant(room, now_s).is_some();
         let own_room = self.id.to_string();
         let mut session = self.clone();
         session.open.retain(|interval| {
-            interval.by_server || *interval.room == *own_room || allowed.contains(&interval.room)
+            interval.by_server || *interval.room == *own_room || is_allowed(&interval.room)
         });
         session.closed.retain(|interval| {
             // Keep an interval without replayable events: it records what was dropped.
@@ -299,7 +307,7 @@ impl Session {
                 let first = namespace.first_after(interval.from);
                 first.is_some_and(|event| event.position < interval.to)
             };
-            interval.by_server || allowed.contains(&interval.room) || !has_events()
+            interval.by_server || is_allowed(&interval.room) || !has_events()
         });
         let has_lost =
             session.open.len() < self.open.len() || session.closed.len() < self.closed.len();

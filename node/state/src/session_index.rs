@@ -6,6 +6,7 @@ use imbl::OrdSet;
 use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command;
 
+use crate::room_grant::RoomGrant;
 use crate::session::{Session, truncate};
 
 /// The bytes of a token id that are stored and compared. Ids that share this prefix count as equal.
@@ -30,6 +31,8 @@ type Key = (Arc<str>, Arc<str>, Position, SocketId);
 pub(super) struct SessionIndex {
     by_identity: OrdSet<Key>,
     by_token: OrdSet<(Arc<str>, SocketId)>,
+    /// The id of a room token, with the session and the room of its grant.
+    by_room_token: OrdSet<(Arc<str>, SocketId, Arc<str>)>,
 }
 
 /// Truncates a token id to the part that is compared.
@@ -48,6 +51,9 @@ impl Token {
 
 impl SessionIndex {
     pub(super) fn insert(&mut self, session: &Session) {
+        for grant in &session.grants {
+            self.insert_grant(session.id, grant);
+        }
         if let Some(key) = key_of(session) {
             self.by_identity.insert(key);
         }
@@ -57,12 +63,35 @@ impl SessionIndex {
     }
 
     pub(super) fn remove(&mut self, session: &Session) {
+        for grant in &session.grants {
+            self.remove_grant(session.id, grant);
+        }
         if let Some(key) = key_of(session) {
             self.by_identity.remove(&key);
         }
         if let Some(token) = &session.token {
             self.by_token.remove(&(Arc::clone(&token.id), session.id));
         }
+    }
+
+    pub(super) fn insert_grant(&mut self, socket: SocketId, grant: &RoomGrant) {
+        let (token, room) = (Arc::clone(&grant.token.id), Arc::clone(&grant.room));
+        self.by_room_token.insert((token, socket, room));
+    }
+
+    pub(super) fn remove_grant(&mut self, socket: SocketId, grant: &RoomGrant) {
+        let (token, room) = (Arc::clone(&grant.token.id), Arc::clone(&grant.room));
+        self.by_room_token.remove(&(token, socket, room));
+    }
+
+    /// Returns the sessions and rooms that a room token has grants for.
+    pub(super) fn grants_of_token(&self, token: &Arc<str>) -> Vec<(SocketId, Arc<str>)> {
+        let first = (Arc::clone(token), SocketId([0; 16]), Arc::<str>::from(""));
+        let own = self
+            .by_room_token
+            .range(first..)
+            .take_while(|(of, ..)| of == token);
+        own.map(|(_, id, room)| (*id, Arc::clone(room))).collect()
     }
 
     /// Iterates over an identity's sessions, namespace by namespace.

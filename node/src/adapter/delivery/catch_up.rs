@@ -17,6 +17,7 @@ use roomcast_state::GroupState;
 use super::encoded::Encoded;
 use super::fanout::Progress;
 use super::history::History;
+use super::meta::MetaView;
 use super::replica::Replica;
 use super::socket::{Advanced, Interrupted, LocalSocket};
 
@@ -115,12 +116,16 @@ impl CatchUp {
         let events = self.history.events(due).await;
         // Neither this node nor a peer has the events.
         let events = events.map_err(|_| Interrupted::Failed(CloseReason::NoQuorum))?;
-        for event in events {
+        for (event, source) in events {
             if view.is_excepted(&self.socket.id, &event.except, event.position) {
                 continue;
             }
             let mut encoded = Encoded::new(&event, self.replica.epoch(), self.socket.parser);
-            let frames = encoded.frames(self.socket.recoverable);
+            let own_rooms = || view.rooms_at(&self.socket.id, &event.rooms, event.position);
+            let frames = match MetaView::of(&self.socket, &event, own_rooms) {
+                Some(meta) => encoded.with_meta(meta, &source, self.socket.recoverable, None),
+                None => encoded.frames(self.socket.recoverable),
+            };
             self.socket.deliver_replayed(event.position, &frames)?;
             roomcast_base::metrics::replayed().increment(1);
             *cursor = event.position;

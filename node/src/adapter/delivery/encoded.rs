@@ -9,6 +9,9 @@ use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::{Outgoing, Parser};
 use roomcast_state::Event;
 
+use super::meta::MetaView;
+use super::source::Source;
+
 /// The lazily built encodings of one logged event.
 #[derive(Debug)]
 pub(crate) struct Encoded<'a> {
@@ -19,6 +22,8 @@ pub(crate) struct Encoded<'a> {
     plain: Option<Arc<Frames>>,
     /// The encodings of an ack request, by ack id. Each socket has its own sequence of ack ids.
     ack_request: BTreeMap<u32, Arc<Frames>>,
+    /// The encodings with metadata, by view, recovery and ack id.
+    with_meta: BTreeMap<(MetaView, bool, Option<u32>), Arc<Frames>>,
 }
 
 impl<'a> Encoded<'a> {
@@ -30,6 +35,7 @@ impl<'a> Encoded<'a> {
             stamped: None,
             plain: None,
             ack_request: BTreeMap::new(),
+            with_meta: BTreeMap::new(),
         }
     }
 
@@ -43,9 +49,27 @@ impl<'a> Encoded<'a> {
         slot.get_or_insert_with(|| {
             let position = recoverable.then_some(self.event.position);
             let offset = position.map(|at| offset(self.epoch, at));
-            event_frames(self.event, offset, None, self.parser)
+            event_frames(self.event, &self.event.event, offset, None, self.parser)
         })
         .clone()
+    }
+
+    /// The frames for a socket that receives metadata.
+    pub(crate) fn with_meta(
+        &mut self,
+        view: MetaView,
+        source: &Source,
+        recoverable: bool,
+        ack_id: Option<u32>,
+    ) -> Arc<Frames> {
+        let (event, at) = (self.event, offset(self.epoch, self.event.position));
+        let is_stamped = recoverable && ack_id.is_none();
+        let frames = self.with_meta.entry((view, is_stamped, ack_id));
+        let frames = frames.or_insert_with_key(|(view, ..)| {
+            let data = view.append(&event.event, at, &event.rooms, source);
+            event_frames(event, &data, is_stamped.then_some(at), ack_id, self.parser)
+        });
+        Arc::clone(frames)
     }
 
     /// The frames of an ack request with this ack id. They carry no offset, because an unmodified
@@ -53,7 +77,15 @@ impl<'a> Encoded<'a> {
     pub(crate) fn ack_request(&mut self, ack_id: u32) -> Arc<Frames> {
         let frames = self.ack_request.entry(ack_id);
         frames
-            .or_insert_with(|| event_frames(self.event, None, Some(ack_id), self.parser))
+            .or_insert_with(|| {
+                event_frames(
+                    self.event,
+                    &self.event.event,
+                    None,
+                    Some(ack_id),
+                    self.parser,
+                )
+            })
             .clone()
     }
 }
@@ -67,9 +99,10 @@ pub(crate) fn offset(epoch: u64, position: Position) -> Offset {
     }
 }
 
-/// Builds the frames of an event.
+/// Builds the frames of an event. `data` is its JSON array, with or without metadata.
 pub(crate) fn event_frames(
     event: &Event,
+    data: &[u8],
     offset: Option<Offset>,
     ack_id: Option<u32>,
     parser: Parser,
@@ -77,7 +110,7 @@ pub(crate) fn event_frames(
     let offset = offset.map(|offset| offset.to_string());
     Frames::of(parser.event(&Outgoing {
         namespace: &event.namespace,
-        data: &event.event,
+        data,
         offset: offset.as_deref(),
         id: ack_id.map(u64::from),
         attachments: &event.attachments,
@@ -111,6 +144,23 @@ mod tests {
         let (first, other) = (encoded.ack_request(0), encoded.ack_request(7));
         assert_eq!((text(&first), text(&other)), (r#"420["e"]"#, r#"427["e"]"#));
         assert!(Arc::ptr_eq(&first, &encoded.ack_request(0)));
+    }
+
+    #[test]
+    fn metadata_precedes_the_offset_and_is_encoded_once_per_variant() {
+        let event = event(Position::new(36, 1), &["a"], &[]);
+        let mut encoded = Encoded::new(&event, 35, Parser::Json);
+        let meta = r#"{"offset":"z.10.1","rooms":["a"],"origin":"server"}"#;
+        for (recoverable, ack_id, expected) in [
+            (true, None, format!(r#"42["e",{meta},"z.10.1"]"#)),
+            (false, None, format!(r#"42["e",{meta}]"#)),
+            (true, Some(7), format!(r#"427["e",{meta}]"#)),
+        ] {
+            let mut frames =
+                || encoded.with_meta(MetaView::default(), &Source::SERVER, recoverable, ack_id);
+            assert_eq!(text(&frames()), expected);
+            assert!(Arc::ptr_eq(&frames(), &frames()));
+        }
     }
 
     #[test]

@@ -21,10 +21,13 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::coop::consume_budget;
 
 use super::encoded::{Encoded, offset};
+use super::history::EntrySources;
 use super::index::Index;
+use super::meta::MetaView;
 use super::recent_requests::RecentRequests;
 use super::replica::{Applied, Replica};
 use super::socket::{CatchUps, LocalSocket, PACKET_REQUEST};
+use super::source::Source;
 use super::unlogged::{Stamped, UnloggedClass};
 use crate::adapter::log::completion::{Completion, Failure, Outcome};
 use crate::adapter::log::lease::Lease;
@@ -48,7 +51,7 @@ const BATCH_EXTRA_MAX: usize = 15;
 #[derive(Debug)]
 pub(crate) enum FanoutRequest {
     /// Deliver an unlogged event.
-    Emit(Arc<Event>, UnloggedClass),
+    Emit(Arc<Event>, Source, UnloggedClass),
     /// List the sockets that this node owns. The reply is `None` without a lease, because the list
     /// would be incomplete.
     OwnedSockets(oneshot::Sender<Option<OwnedSockets>>),
@@ -161,7 +164,7 @@ impl<S: SocketHooks> Fanout<S> {
 
     fn handle(&mut self, request: FanoutRequest) {
         match request {
-            FanoutRequest::Emit(event, class) => self.emit(event, class),
+            FanoutRequest::Emit(event, source, class) => self.emit(event, source, class),
             FanoutRequest::OwnedSockets(reply) => {
                 if reply.send(self.owned_sockets()).is_err() {
                     tracing::trace!("the caller no longer waits for the socket list");
@@ -188,10 +191,16 @@ impl<S: SocketHooks> Fanout<S> {
 
     fn applied(&mut self, applied: Applied) {
         match applied {
-            Applied::Entry { index, effects, at } => {
+            Applied::Entry {
+                index,
+                effects,
+                command,
+                at,
+            } => {
+                let mut sources = EntrySources::new(command);
                 self.latency.entry(at);
                 for effect in effects {
-                    self.effect(effect);
+                    self.effect(effect, &mut sources);
                 }
                 self.latency.end();
                 self.arriving.clear();
@@ -216,9 +225,9 @@ impl<S: SocketHooks> Fanout<S> {
         }
     }
 
-    fn effect(&mut self, effect: Effect) {
+    fn effect(&mut self, effect: Effect, sources: &mut EntrySources) {
         match effect {
-            Effect::Published(event) => self.deliver(&event),
+            Effect::Published(event) => self.deliver(&event, sources),
             Effect::Joined {
                 socket,
                 owner,
@@ -291,7 +300,7 @@ impl<S: SocketHooks> Fanout<S> {
         }
     }
 
-    fn deliver(&mut self, event: &Arc<Event>) {
+    fn deliver(&mut self, event: &Arc<Event>, sources: &mut EntrySources) {
         let epoch = self.replica.epoch();
         if let Some(request) = &event.request
             && self.pending.incarnation() == request.incarnation
@@ -300,29 +309,45 @@ impl<S: SocketHooks> Fanout<S> {
         }
         self.recent_requests.note(event);
         let mut encoded = Encoded::new(event, epoch, self.parser);
-        let mut delivered = 0_u64;
+        let (mut delivered, mut source) = (0_u64, None);
+        let view_of = self.index.meta_views(event);
         self.index
             .each_target(event, |socket| match event.is_omitted() {
                 true => socket.miss(event.position),
-                false => delivered += u64::from(deliver_to(socket, event, &mut encoded)),
+                false => {
+                    let meta = match socket.meta {
+                        Some(_) => view_of(socket).zip(Some(
+                            &*source.get_or_insert_with(|| sources.at(event.position)),
+                        )),
+                        None => None,
+                    };
+                    delivered += u64::from(deliver_to(socket, event, meta, &mut encoded));
+                }
             });
         self.deliveries.increment(delivered);
         self.latency
             .delivered(offset(epoch, event.position), event, delivered);
     }
 
-    fn emit(&mut self, event: Arc<Event>, class: UnloggedClass) {
+    fn emit(&mut self, event: Arc<Event>, source: Source, class: UnloggedClass) {
         let mut stamped = Stamped::new(Arc::clone(&event), self.replica.epoch(), self.parser);
         let (mut delivered, mut dropped) = (0_u64, 0_u64);
-        self.index.each_target(&event, |socket| match class {
-            // The socket counts its own drops, because it may buffer the event instead.
-            UnloggedClass::Transient => {
-                delivered += u64::from(socket.deliver_transient(&mut stamped))
+        stamped.source = source;
+        let view_of = self.index.meta_views(&event);
+        self.index.each_target(&event, |socket| {
+            if let Some(view) = view_of(socket) {
+                stamped.view = view;
             }
-            UnloggedClass::Volatile | UnloggedClass::Local => {
-                let written = socket.deliver_volatile(&mut stamped);
-                delivered += u64::from(written);
-                dropped += u64::from(!written);
+            match class {
+                // The socket counts its own drops, because it may buffer the event instead.
+                UnloggedClass::Transient => {
+                    delivered += u64::from(socket.deliver_transient(&mut stamped))
+                }
+                UnloggedClass::Volatile | UnloggedClass::Local => {
+                    let written = socket.deliver_volatile(&mut stamped);
+                    delivered += u64::from(written);
+                    dropped += u64::from(!written);
+                }
             }
         });
         self.deliveries.increment(delivered);
@@ -366,15 +391,21 @@ impl<S: SocketHooks> Fanout<S> {
 }
 
 /// Delivers a logged event to a socket. An ack request gets the socket's next ack id.
-fn deliver_to(socket: &Arc<LocalSocket>, event: &Event, encoded: &mut Encoded<'_>) -> bool {
+fn deliver_to(
+    socket: &Arc<LocalSocket>,
+    event: &Event,
+    meta: Option<(MetaView, &Source)>,
+    encoded: &mut Encoded<'_>,
+) -> bool {
     let request = event.request.as_ref().map(|request| request.number);
     if request == Some(PACKET_REQUEST) {
         socket.accept_logged(event, encoded.epoch);
         return false;
     }
-    socket.deliver(event.position, request, |ack_id| match ack_id {
-        Some(ack_id) => encoded.ack_request(ack_id),
-        None => encoded.frames(socket.recoverable),
+    socket.deliver(event.position, request, |ack_id| match (meta, ack_id) {
+        (Some((view, source)), _) => encoded.with_meta(view, source, socket.recoverable, ack_id),
+        (None, Some(ack_id)) => encoded.ack_request(ack_id),
+        (None, None) => encoded.frames(socket.recoverable),
     })
 }
 

@@ -15,6 +15,8 @@ use roomcast_proto::ops::Ops;
 use roomcast_raft::Consensus;
 use roomcast_state::Event;
 
+use super::source::Source;
+
 /// Reads a group's events.
 #[derive(Debug, Clone)]
 pub(crate) struct History {
@@ -41,7 +43,10 @@ impl History {
     }
 
     /// Reads the events at `positions`, which must be in ascending order.
-    pub(crate) async fn events(&self, positions: &[Position]) -> Result<Vec<Event>, Unreadable> {
+    pub(crate) async fn events(
+        &self,
+        positions: &[Position],
+    ) -> Result<Vec<(Event, Source)>, Unreadable> {
         // A view of the state can be slightly ahead of the Raft log's applied index.
         if let Some(last) = positions.last()
             && !self.reaches(last.index).await
@@ -101,13 +106,52 @@ fn decode(command: &Bytes) -> Option<Decoded> {
 
 impl Decoded {
     /// Decodes the event at `position`, which must follow all positions requested earlier.
-    fn event(&mut self, position: Position) -> Option<Event> {
+    fn event(&mut self, position: Position) -> Option<(Event, Source)> {
+        let publish = self.publish(position)?;
+        Some((event(&publish, position, self.wall_ms), source(publish)))
+    }
+
+    fn publish(&mut self, position: Position) -> Option<Publish> {
         match self.ops.advance_to(position.op)? {
             Op {
                 kind: Some(Kind::Publish(publish)),
-            } => Some(event(&publish, position, self.wall_ms)),
+            } => Some(publish),
             Op { .. } => None,
         }
+    }
+}
+
+/// The sources of an applied entry's events. The entry is decoded only if a recipient needs one.
+pub(super) struct EntrySources {
+    command: Bytes,
+    decoded: Option<Decoded>,
+}
+
+impl EntrySources {
+    pub(super) fn new(command: Bytes) -> Self {
+        Self {
+            command,
+            decoded: None,
+        }
+    }
+
+    /// Returns the source of the event at `position`, which must follow all earlier requests.
+    pub(super) fn at(&mut self, position: Position) -> Source {
+        if self.decoded.is_none() {
+            self.decoded = decode(&self.command);
+        }
+        let publish = self
+            .decoded
+            .as_mut()
+            .and_then(|decoded| decoded.publish(position));
+        publish.map(source).unwrap_or_default()
+    }
+}
+
+fn source(publish: Publish) -> Source {
+    Source {
+        by_server: publish.by_server,
+        sender: publish.sender,
     }
 }
 

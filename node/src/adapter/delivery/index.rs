@@ -3,12 +3,14 @@
 //! Only the fan-out uses the index, so it needs no lock. Members are stored in ordered maps, so
 //! delivery order does not depend on hashing.
 
-use std::collections::{BTreeMap, HashMap};
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use roomcast_core::ids::{Incarnation, SocketId};
 use roomcast_state::Event;
 
+use super::meta::MetaView;
 use super::socket::LocalSocket;
 
 type Members = BTreeMap<SocketId, Arc<LocalSocket>>;
@@ -188,6 +190,24 @@ impl Index {
                     }
                 }
             }
+        }
+    }
+
+    /// Returns a function that gives a recipient's view of the event's metadata. Its cost does not
+    /// grow with the number of target rooms.
+    pub(super) fn meta_views(&self, event: &Event) -> impl Fn(&LocalSocket) -> Option<MetaView> {
+        let targets = LazyCell::new(|| event.rooms.iter().collect::<HashSet<_>>());
+        move |socket| {
+            MetaView::of(socket, event, || {
+                let entry = self.sockets.get(&socket.id).into_iter();
+                let rooms = entry
+                    .flat_map(|entry| &entry.rooms)
+                    .chain([&socket.id_text]);
+                rooms
+                    .filter(|room| targets.contains(room))
+                    .cloned()
+                    .collect()
+            })
         }
     }
 

@@ -3,6 +3,8 @@
 //! - `replica`: the state machine, which applies entries and reports their effects.
 //! - `fanout`: delivers the effects to live sockets.
 //! - `encoded`: encodes an event once for all sockets.
+//! - `meta`: the metadata argument, and which sockets see senders.
+//! - `source`: who published an event.
 //! - `index`: the room membership of this node's sockets.
 //! - `recent_requests`: recent ack requests, for sockets that move to this node.
 //! - `socket`: the delivery state of one socket.
@@ -16,7 +18,9 @@ pub(super) mod fanout;
 
 pub(super) mod encoded;
 pub(super) mod index;
+pub(super) mod meta;
 pub(super) mod recent_requests;
+pub(super) mod source;
 
 pub(super) mod socket;
 

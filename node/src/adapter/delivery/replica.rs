@@ -28,6 +28,8 @@ pub(crate) enum Applied {
     Entry {
         index: u64,
         effects: Vec<Effect>,
+        /// The encoded entry, which has the sources of its events.
+        command: Bytes,
         /// When it was applied.
         at: Instant,
     },
@@ -178,6 +180,7 @@ impl StateMachine for Replica {
             let bytes = committed.command.len() as u64;
             self.bytes_applied.fetch_add(bytes, Ordering::Relaxed);
             self.report(Applied::Entry {
+                command: committed.command,
                 index: committed.index,
                 effects,
                 at: Instant::now(),

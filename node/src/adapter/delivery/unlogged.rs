@@ -1,6 +1,6 @@
 //! Events that bypass the Raft log. (docs/internals/design.md, "Classes of events".)
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use roomcast_core::ids::Position;
@@ -10,6 +10,9 @@ use roomcast_proto::socketio::Parser;
 use roomcast_state::Event;
 
 use super::encoded::{event_frames, offset};
+use super::meta::MetaView;
+use super::socket::LocalSocket;
+use super::source::Source;
 
 /// How an unlogged event is delivered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,6 +45,11 @@ pub(crate) struct Stamped {
     epoch: u64,
     parser: Parser,
     cached: Option<(Option<Position>, Arc<Frames>)>,
+    pub(super) source: Source,
+    /// The view of the next recipient, if it receives metadata.
+    pub(super) view: MetaView,
+    /// The encodings with metadata, by view, recovery and position.
+    with_meta: BTreeMap<(MetaView, bool, Position), Arc<Frames>>,
 }
 
 impl Stamped {
@@ -51,6 +59,9 @@ impl Stamped {
             epoch,
             parser,
             cached: None,
+            source: Source::SERVER,
+            view: MetaView::default(),
+            with_meta: BTreeMap::new(),
         }
     }
 
@@ -62,16 +73,45 @@ impl Stamped {
             Some((cached, frames)) if *cached == stamp => Arc::clone(frames),
             _ => {
                 let stamped = stamp.map(|at| offset(self.epoch, at));
-                let frames = event_frames(&self.event, stamped, None, self.parser);
+                let frames =
+                    event_frames(&self.event, &self.event.event, stamped, None, self.parser);
                 self.cached = Some((stamp, Arc::clone(&frames)));
                 frames
             }
         }
     }
 
+    /// Like `frames`, with metadata if the socket has asked for it.
+    pub(super) fn frames_for(&mut self, socket: &LocalSocket, position: Position) -> Arc<Frames> {
+        if socket.meta.is_none() {
+            return self.frames(socket.recoverable, position);
+        }
+        let (event, at) = (&self.event, offset(self.epoch, position));
+        let frames = self
+            .with_meta
+            .entry((self.view.clone(), socket.recoverable, position));
+        let frames = frames.or_insert_with(|| {
+            let data = self
+                .view
+                .append(&event.event, at, &event.rooms, &self.source);
+            event_frames(
+                event,
+                &data,
+                socket.recoverable.then_some(at),
+                None,
+                self.parser,
+            )
+        });
+        Arc::clone(frames)
+    }
+
     /// A copy of the event, to be stamped later.
     fn later(&self) -> Self {
-        Self::new(Arc::clone(&self.event), self.epoch, self.parser)
+        Self {
+            source: self.source.clone(),
+            view: self.view.clone(),
+            ..Self::new(Arc::clone(&self.event), self.epoch, self.parser)
+        }
     }
 
     fn bytes(&self) -> usize {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use roomcast_core::ids::{Pid, SocketId};
 use roomcast_engine::SessionHandle;
 use roomcast_proto::offset::Offset;
-use roomcast_proto::peer::MovedChannel;
+use roomcast_proto::peer::{MovedChannel, SenderRooms};
 use roomcast_state::{Refusal, ResumeRefusal};
 use tokio::sync::oneshot;
 
@@ -81,6 +81,8 @@ pub(crate) struct Attach {
     pub(crate) namespace: Arc<str>,
     pub(crate) identity: Option<Arc<str>>,
     pub(crate) recoverable: bool,
+    /// Set if the client receives event metadata.
+    pub(crate) meta: Option<SenderRooms>,
     pub(crate) pid: Pid,
     /// The id of a new socket. For a resume, the id comes with the result.
     pub(crate) id: Option<SocketId>,

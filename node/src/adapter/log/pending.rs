@@ -170,6 +170,7 @@ mod tests {
     fn attach() -> (Completion, oneshot::Receiver<Attached>) {
         let (reply, attached) = oneshot::channel();
         let attach = Attach {
+            meta: None,
             session: session(1),
             namespace: "/".into(),
             identity: None,

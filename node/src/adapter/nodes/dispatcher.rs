@@ -31,6 +31,7 @@ use super::forward;
 use super::requests::Answer;
 use super::upgrade;
 use crate::adapter::adapter::Adapter;
+use crate::adapter::delivery::source::Source;
 use crate::adapter::delivery::unlogged::UnloggedClass;
 
 /// Dispatches peer requests. A request for a component that has not started fails as unavailable.
@@ -143,7 +144,11 @@ impl PeerHandler for PeerDispatcher {
                         } else {
                             UnloggedClass::Transient
                         };
-                        group.emit(Arc::new(event(emit)), class);
+                        let source = Source {
+                            by_server: emit.by_server,
+                            sender: emit.sender.clone(),
+                        };
+                        group.emit(Arc::new(event(emit)), source, class);
                     }
                 }
                 Some(Kind::Answer(ack)) => {

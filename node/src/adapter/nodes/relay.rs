@@ -21,6 +21,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::requests::Answer;
 use super::server_events::ServerEvent;
+use crate::adapter::delivery::source::Source;
 use crate::adapter::delivery::unlogged::UnloggedClass;
 
 /// Pause before a broken stream is opened again.
@@ -42,7 +43,13 @@ impl Relay {
     }
 
     /// Sends an unlogged event to every other node.
-    pub(crate) fn emit(&self, group: GroupId, event: &Event, class: UnloggedClass) {
+    pub(crate) fn emit(
+        &self,
+        group: GroupId,
+        event: &Event,
+        source: &Source,
+        class: UnloggedClass,
+    ) {
         let strings = |names: &[Arc<str>]| names.iter().map(|n| n.to_string()).collect();
         let emit = Emit {
             group,
@@ -52,6 +59,8 @@ impl Relay {
             event: event.event.clone(),
             attachments: event.attachments.clone(),
             volatile: class == UnloggedClass::Volatile,
+            by_server: source.by_server,
+            sender: source.sender.clone(),
         };
         for node in self.consensus.others() {
             self.send(node, Kind::Emit(emit.clone()));

@@ -171,7 +171,7 @@ impl Api for Service {
 fn stream(follow: Follow) -> FollowStream {
     let items = stream::unfold(Some(follow), |follow| async {
         let mut follow = follow?;
-        match follow.next().await {
+        match follow.next_with_source().await {
             Ok(followed) => Some((Ok(messages::followed(followed)), Some(follow))),
             Err(error) => Some((Err(messages::refusal_status(&error.into())), None)),
         }

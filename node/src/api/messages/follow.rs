@@ -6,15 +6,15 @@ use roomcast_proto::api::{self, Lifecycle};
 use roomcast_state::{LifecycleKind, LifecycleRecord};
 
 use super::event::{event_of, text};
-use crate::socketio::{Followed, What};
+use crate::socketio::{Followed, Source, What};
 
 /// Converts one item of the stream.
-pub(crate) fn followed(followed: Followed) -> api::Followed {
+pub(crate) fn followed((followed, source): (Followed, Source)) -> api::Followed {
     api::Followed {
         offset: followed.offset.to_string(),
         last: followed.last,
         what: Some(match followed.what {
-            What::Event(event) => Item::Event(logged(event)),
+            What::Event(event) => Item::Event(logged(event, &source)),
             What::Lifecycle(record) => Item::Lifecycle(lifecycle(&record)),
             What::Gap => Item::Gap(Gap {}),
             What::Mark => Item::Mark(Mark {}),
@@ -22,13 +22,15 @@ pub(crate) fn followed(followed: Followed) -> api::Followed {
     }
 }
 
-fn logged(event: roomcast_state::Event) -> Logged {
+fn logged(event: roomcast_state::Event, source: &Source) -> Logged {
     let names = |names: &[std::sync::Arc<str>]| names.iter().map(ToString::to_string).collect();
     Logged {
         rooms: names(&event.rooms),
         except: names(&event.except),
         event: Some(event_of(&event.event, event.attachments)),
         at: event.wall_ms,
+        origin: source.origin().to_owned(),
+        sender: source.sender(),
     }
 }
 

@@ -1,5 +1,7 @@
 //! Paginated reads from this node's replica.
 
+use std::sync::Arc;
+
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 use roomcast_proto::api::fetch_sockets_response::Location;
@@ -11,7 +13,7 @@ use roomcast_proto::api::{
 
 use super::{Operations, check_lengths, check_names, to_refusal};
 use crate::api::messages;
-use crate::socketio::{HistoryFrom, Refusal};
+use crate::socketio::{HistoryFrom, HistoryQuery, Refusal};
 
 /// The approximate size of a room member in a response, excluding its identity and data.
 const MEMBER_BYTES: usize = 128;
@@ -109,19 +111,33 @@ impl Operations {
             Some(From::After(after)) => HistoryFrom::After(messages::offset("after", &after)?),
             Some(From::Last(count)) => HistoryFrom::Last(count as usize),
         };
-        let page = io.history(&room, from, limit).await;
+        let before = match request.before.as_str() {
+            "" => None,
+            before => Some(messages::offset("before", before)?),
+        };
+        let page = io
+            .read_history(&room, HistoryQuery::new(from, before, limit)?)
+            .await;
         let page =
             page.map_err(|error| to_refusal(&io, error, "the history page cannot be read"))?;
-        let events = page.events.into_iter().map(|(offset, event)| Logged {
-            offset,
-            event: Some(messages::event_of(&event.event, event.attachments)),
-            at: event.wall_ms,
-        });
+        let names = |names: &[Arc<str>]| names.iter().map(ToString::to_string).collect();
+        let events = page
+            .entries
+            .into_iter()
+            .map(|(offset, event, source)| Logged {
+                offset: offset.to_string(),
+                rooms: names(&event.rooms),
+                except: names(&event.except),
+                origin: source.origin().to_owned(),
+                sender: source.sender(),
+                event: Some(messages::event_of(&event.event, event.attachments)),
+                at: event.wall_ms,
+            });
         Ok(HistoryResponse {
             events: events.collect(),
             complete: page.complete,
             more: page.more,
-            offset: page.offset,
+            offset: page.offset.to_string(),
         })
     }
 }

@@ -16,6 +16,9 @@ const FILE: &str = r#"
 ["/game-*"]
 "*"               = "join presence"
 ["/game-1"]
+["/roles"]
+durable_subscribers = { when = { org = 7 } }
+"news" = ["join", { allow = "publish", when = { teams = ["red"] }, events = ["a*"], bytes_max = 9 }]
 "#;
 
 fn claims(value: Value) -> Claims {
@@ -151,13 +154,101 @@ fn each_wrong_file_says_where_and_what_would_be_right() {
 }
 
 #[test]
+fn an_invalid_rule_is_rejected_with_its_line() {
+    for (rule, problem) in [
+        (r#"a = "publish""#, "duplicate key"),
+        (r#"user:{sub} = "join""#, "not valid TOML"),
+        (r#"b = { when = { x = 1 } }"#, "needs a quoted list"),
+        (r#"b = []"#, "needs a quoted list"),
+        (r#"b = { allow = "join", if = 1 }"#, "unknown key `if`"),
+        (r#"b = { allow = "join", when = {} }"#, "needs claims"),
+        (r#"b = { allow = "join", when = { x = [] } }"#, "for `x`"),
+        (
+            r#"b = { allow = "join", bytes_max = 9 }"#,
+            "does not allow `publish`",
+        ),
+        (r#"b = { allow = "publish", bytes_max = 0 }"#, "positive"),
+        (
+            r#"b = { allow = "publish", events = "x y" }"#,
+            "list of names",
+        ),
+        (
+            r#"b = { allow = "publish", events = ["*x"] }"#,
+            "list of names",
+        ),
+        (
+            r#"guests.b = { allow = "join", when = { x = 1 } }"#,
+            "guests have no token",
+        ),
+        ("durable_subscribers = 1", "needs true, false"),
+    ] {
+        let error = Permissions::parse(&format!("[\"/\"]\r\na = \"join\"\r\n{rule}")).unwrap_err();
+        assert!(
+            error.contains(problem) && error.ends_with("(line 3)"),
+            "{error}"
+        );
+    }
+}
+
+fn may_join(rules: &str, token: &Value, room: &str) -> bool {
+    let permissions = Permissions::parse(&format!("[\"/\"]\n{rules}")).unwrap();
+    let grants = permissions.grants("/", Some(&claims(token.clone())));
+    grants.unwrap().unwrap().rights(room).may_be_in()
+}
+
+#[test]
+fn all_conditions_must_hold_and_any_listed_value_counts() {
+    let token = json!({ "realm": { "roles": ["a", "b"] }, "verified": true, "level": 3 });
+    for (when, holds) in [
+        (r#"realm.roles = "b""#, true),
+        (
+            r#""realm.roles" = ["c", "a"], verified = true, level = 3"#,
+            true,
+        ),
+        (r#"realm.roles = "a", verified = false"#, false),
+        (r#"realm = "roles""#, false),
+        ("banned = false", false),
+    ] {
+        let rule = format!(r#"r = {{ allow = "join", when = {{ {when} }} }}"#);
+        assert_eq!(may_join(&rule, &token, "r"), holds, "{when}");
+    }
+}
+
+#[test]
+fn a_value_cannot_reach_the_rooms_of_another_value() {
+    let uuid = "123e4567-e89b-12d3-a456-426614174000";
+    for (patterns, value, room, is_allowed) in [
+        ("o:{v}:*", "acme", "o:acme:billing:x", true),
+        ("o:{v}:*", "acme:billing", "o:acme:billing:x", false),
+        ("o:{v}::*", "acme:", "o:acme:::x", false),
+        ("{v}:{w}", "a:b", "a:b:w", false),
+        ("o:{v} o:{v}:admin", "acme:admin", "o:acme:admin", false),
+        ("o:{v} o:{v}:admin", "urn:7", "o:urn:7", true),
+        ("o:{v} p:{v}:*", "urn:7", "o:urn:7", true),
+        ("{v}-", "a-b", "a-b-", true),
+        ("{v}-*", uuid, &format!("{uuid}-x"), true),
+    ] {
+        let rules: Vec<_> = patterns
+            .split(' ')
+            .map(|room| format!("{room:?} = 'join'"))
+            .collect();
+        let token = json!({ "v": value, "w": "w" });
+        assert_eq!(
+            may_join(&rules.join("\n"), &token, room),
+            is_allowed,
+            "{patterns} {value}"
+        );
+    }
+}
+
+#[test]
 fn fuzz_policy_files() {
     let ada = claims(json!({ "sub": "ada", "teams": ["red", "blue"], "org": 7 }));
     roomcast_core::fuzz::run(2000, |mutator| {
         let Ok(permissions) = Permissions::parse(&mutator.text(FILE)) else {
             return false;
         };
-        for namespace in ["/", "/game-1", "/game-é"] {
+        for namespace in ["/", "/roles", "/game-1", "/game-é"] {
             drop(permissions.missing(namespace, &ada));
             for claims in [Some(&ada), None] {
                 if let Ok(Some(grants)) = permissions.grants(namespace, claims) {

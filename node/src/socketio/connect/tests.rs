@@ -36,6 +36,8 @@ impl Handler for Quiet {
 fn ann(issued_s: u64, id: &str) -> ConnectParams {
     let id = id.to_owned();
     ConnectParams {
+        data_from_token: false,
+        meta: None,
         channel: None,
         seen_index: None,
         seen_session: None,
@@ -136,6 +138,7 @@ async fn a_resume_leaves_the_rooms_that_its_client_has_lost() {
     };
     for (rooms, by_server) in [(["kept", "lost"], false), (["ours", "ours"], true)] {
         let join = Join {
+            grant: None,
             socket: Some(socket_ref(&socket)),
             rooms: rooms.map(str::to_owned).into(),
             by_server,
@@ -174,6 +177,7 @@ async fn a_delayed_resume_does_not_remove_the_rooms_of_a_newer_connection() {
         panic!("no resume");
     };
     let join = Join {
+        grant: None,
         socket: Some(socket_ref(&newer)),
         rooms: vec!["granted".to_owned()],
         by_server: false,

@@ -67,6 +67,7 @@ impl GroupState {
         self.reconcile_namespace(&name);
         let mut session = new_session(ctx, &name, (id, pid), (connect, subscriber));
         session.token = token;
+        session.data_from_token &= self.feature_level >= super::LEVEL_OF_UNTRUSTED_USERS;
         for room in &rooms {
             session.open(OpenInterval {
                 room: Arc::clone(room),
@@ -319,18 +320,11 @@ impl GroupState {
         if let Some(restricted) = restricted {
             self.restrict(ctx.position, restricted, effects);
         }
-        if !resume.moved {
-            self.replace_token(&socket, token);
-        }
         let verdict = self.take_over(ctx, socket, start, resume, effects);
+        if !resume.moved {
+            self.replace_token(ctx.position, &socket, token, &resume.token_data);
+        }
         Ok(OpResult::Resume(verdict))
-    }
-
-    /// Replaces a session's token with the one that its client resumed with.
-    fn replace_token(&mut self, socket: &SocketId, token: Option<Box<Token>>) {
-        self.session_index.remove(&self.sessions[socket]);
-        self.session_mut(socket).token = token;
-        self.session_index.insert(&self.sessions[socket]);
     }
 
     /// Finds the session to resume: a durable subscriber by name, any other session by pid.
@@ -548,7 +542,7 @@ impl GroupState {
         let allowed = resume.allowed.as_ref();
         let allowed = allowed.filter(|_| self.feature_level >= LEVEL_OF_RIGHTS)?;
         let namespace = self.namespaces.get(&session.namespace)?;
-        session.restricted(&AllowedRooms::new(allowed), namespace)
+        session.restricted(&AllowedRooms::new(allowed), namespace, resume.now_s)
     }
 
     /// Replaces a session with its restricted copy, with all the side effects of a leave.
@@ -558,6 +552,8 @@ impl GroupState {
         let before = self.session_mut(&socket).rooms().cloned();
         let left: Vec<Arc<str>> = before.filter(|room| !restricted.is_in(room)).collect();
         *self.session_mut(&socket) = restricted;
+        left.iter()
+            .for_each(|room| self.remove_grant(&socket, room));
         self.unpin_unaddressed(&socket);
         let namespace = self.namespace_mut(&name);
         for room in &left {
@@ -608,6 +604,8 @@ fn new_session(
         manual: connect.manual,
         subscription: subscription.map(Box::new),
         token: None,
+        data_from_token: connect.data_from_token,
+        grants: Vec::new(),
         // Space for its private room and at least one more, which nearly every client joins next.
         open: Vec::with_capacity(1 + connect.rooms.len().max(1)),
         closed: Vec::new(),

@@ -2,6 +2,7 @@
 //!
 //! - `connect`: the connect and resume operations.
 //! - `sessions`: how sessions go away and end, and their lifecycle records.
+//! - `tokens`: token renewal, and the grants of room tokens.
 //! - `rooms`: join, leave, publish, and the server's operations on many sockets.
 //! - `retention`: timers, acknowledgements, and dropping or pinning events.
 //! - `shares`: each identity's share of the durable subscribers and namespaces.
@@ -23,6 +24,7 @@ mod rooms;
 mod sessions;
 mod shares;
 mod snapshot;
+mod tokens;
 
 use std::sync::Arc;
 
@@ -38,6 +40,7 @@ pub use retention::ACKNOWLEDGE_EXCEPT_MAX;
 use roomcast_core::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
 use roomcast_proto::command;
 use roomcast_proto::command::op::Kind;
+pub use rooms::{KEY_BYTES_MAX, TARGETS_MAX};
 pub(crate) use snapshot::FORMAT_OF_UNTRUSTED_USERS;
 pub use snapshot::SnapshotError;
 
@@ -559,6 +562,7 @@ impl GroupState {
         {
             Kind::Connect(connect) => self.connect(ctx, connect, effects),
             Kind::Resume(resume) => self.resume(ctx, &resume, effects),
+            Kind::Renew(renew) => self.renew(ctx, &renew),
             Kind::Join(join) => self.join(ctx, join, effects),
             Kind::Leave(leave) => self.leave(ctx, leave, effects),
             Kind::Publish(publish) => self.publish(ctx, publish, effects),

@@ -186,6 +186,19 @@ impl GroupState {
         Some(pending)
     }
 
+    /// Returns those of `rooms` that the session was in at the position of a replayable event.
+    #[must_use]
+    pub fn rooms_at(
+        &self,
+        socket: &SocketId,
+        rooms: &[Arc<str>],
+        position: Position,
+    ) -> Vec<Arc<str>> {
+        let session = self.sessions.get(socket);
+        let was_in = |room: &&Arc<str>| session.is_some_and(|of| of.was_in(room, position));
+        rooms.iter().filter(was_in).cloned().collect()
+    }
+
     /// Whether the session was in one of these rooms at the position of a replayable event.
     #[must_use]
     pub fn is_excepted(
@@ -261,6 +274,41 @@ impl GroupState {
             complete,
             more,
             through,
+        }
+    }
+
+    /// Returns the newest `limit` events of a room before a position. `more` says that older events
+    /// are retained, and `through` is the `before` of the next page.
+    #[must_use]
+    pub fn room_events_before(
+        &self,
+        namespace: &str,
+        room: &str,
+        before: Position,
+        limit: usize,
+    ) -> HistoryPage {
+        let found = self.namespaces.get(namespace);
+        let last_dropped = match found {
+            Some(namespace) => namespace.last_dropped(room),
+            None => self.tombstones.last_dropped(namespace),
+        };
+        let track = found.and_then(|namespace| Some(&namespace.rooms.get(room)?.track));
+        // Pinned events before the last dropped one are left out, because a gap follows them.
+        let mut older = track.into_iter().flat_map(|track| {
+            let indexes = track.index_after(last_dropped)..track.index_after(before);
+            indexes
+                .rev()
+                .filter_map(|index| track.get(index))
+                .filter(|at| *at != before)
+        });
+        let mut positions: Vec<Position> = older.by_ref().take(limit).collect();
+        positions.reverse();
+        let more = older.next().is_some();
+        HistoryPage {
+            through: positions.first().copied().unwrap_or(before),
+            positions,
+            complete: more || last_dropped == Position::ZERO,
+            more,
         }
     }
 

@@ -18,7 +18,7 @@ use crate::session::OpenInterval;
 
 /// The most target and excluded rooms that one publish may name. Every replica tracks each event in
 /// each of its rooms, so names cost more than payload bytes. Part of the format.
-const TARGETS_MAX: usize = 1_000;
+pub const TARGETS_MAX: usize = 1_000;
 
 /// The bytes that retention charges per event in addition to payload and names: its metadata in the
 /// state and its framing in the log. Part of the format.
@@ -39,7 +39,7 @@ const LOGGED_BYTES: u64 = 24;
 const TAG_BYTES: u64 = 3;
 
 /// The longest idempotency key, in bytes. Every replica stores many keys. Part of the format.
-const KEY_BYTES_MAX: usize = 256;
+pub const KEY_BYTES_MAX: usize = 256;
 
 /// The most memberships that one operation may change, or sessions that it may end. Every replica
 /// pauses while it runs. It equals the sessions of a full node, which a detach also touches. Part
@@ -70,6 +70,7 @@ impl GroupState {
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
         let session = self.owned_session(ctx, join.socket.as_ref())?;
+        let grants = self.check_grants(session, &join)?;
         self.check_names(&join.rooms)?;
         let new = distinct(&join.rooms, |room| !session.is_in(room));
         if !new.is_empty() {
@@ -79,6 +80,9 @@ impl GroupState {
         let id = session.id;
         let new: Vec<String> = new.into_iter().map(str::to_owned).collect();
         self.add_to_rooms(ctx.position, &id, &new, effects);
+        for grant in grants {
+            self.add_grant(&id, grant);
+        }
         if join.by_server {
             self.mark_server_joined(&id, &join.rooms);
         }
@@ -172,6 +176,7 @@ impl GroupState {
         if left.is_empty() {
             return;
         }
+        left.iter().for_each(|room| self.remove_grant(socket, room));
         let session = self.session_mut(socket);
         let (owner, name) = (session.owner, Arc::clone(&session.namespace));
         let mut rooms = Vec::with_capacity(left.len());
@@ -256,7 +261,7 @@ impl GroupState {
         let except = intern_all(namespace, &publish.except);
         if publish.request.is_none() {
             let names = rooms.iter().chain(&except);
-            let bytes = payload_bytes(&publish) + charge(names);
+            let bytes = payload_bytes(&publish) + publish.sender.len() as u64 + charge(names);
             let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
             let rooms: Arc<[Arc<str>]> = rooms.as_slice().into();
             namespace.record(EventMeta {
@@ -441,7 +446,9 @@ impl GroupState {
         if *session.namespace != *set.namespace {
             return Err(Refusal::Stale);
         }
-        if session.data == set.data {
+        let is_unchanged = session.data == set.data;
+        self.session_mut(&id).data_from_token = false;
+        if is_unchanged {
             return Ok(OpResult::Done);
         }
         // Copy the data: a slice would keep the whole entry in memory.

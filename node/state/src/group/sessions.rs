@@ -120,7 +120,7 @@ impl GroupState {
         Ok(OpResult::Done)
     }
 
-    fn go_away(&mut self, ctx: OpContext, socket: SocketId, effects: &mut Vec<Effect>) {
+    pub(super) fn go_away(&mut self, ctx: OpContext, socket: SocketId, effects: &mut Vec<Effect>) {
         if self.lose_transport(ctx, &socket, "transport close", effects) {
             let OpContext {
                 position,
@@ -187,6 +187,9 @@ impl GroupState {
             }
             let ending = Ending::Disconnected("token revoked");
             self.end_session(ctx.position, &socket, ending, effects);
+        }
+        if let Whose::TokenId(id) = whose {
+            self.revoke_grants(ctx, &token_id(id), effects);
         }
         Ok(OpResult::Done)
     }

@@ -27,6 +27,23 @@ impl World {
             sessions.iter().for_each(|id| self.check_owed(id, after));
             self.check_histories(after);
         }
+        for (id, session) in &self.model.sessions {
+            let grants = self
+                .state
+                .session_by_id(id)
+                .expect("a session")
+                .room_grants()
+                .iter();
+            let expected = session
+                .grants
+                .iter()
+                .map(|(room, grant)| (&**room, grant.expires_s));
+            assert!(
+                grants
+                    .map(|grant| (&*grant.room, grant.expires_s))
+                    .eq(expected)
+            );
+        }
         self.check_followers(salt);
         for room in ROOMS {
             self.check_members(room);
@@ -147,6 +164,15 @@ impl World {
                 let kept = last.iter().map(|event| event.position);
                 let kept = kept.filter(|at| *at > hole);
                 assert_eq!(page.positions, kept.collect::<Vec<_>>());
+
+                let page = self.state.room_events_before(namespace, room, after, 2);
+                let older: Vec<_> = later(hole)
+                    .map(|event| event.position)
+                    .filter(|at| *at < after)
+                    .collect();
+                assert_eq!(page.positions, older[older.len().saturating_sub(2)..]);
+                assert_eq!(page.more, older.len() > 2);
+                assert_eq!(page.complete, page.more || hole == Position::ZERO);
             }
         }
     }

@@ -13,6 +13,7 @@ mod model_operations;
 mod model_records;
 mod model_shares;
 mod model_sockets;
+mod model_tokens;
 mod print;
 mod properties;
 mod script;

@@ -39,6 +39,8 @@ pub(crate) struct ModelSession {
     /// The room and start of each membership that the server made.
     pub(crate) by_server: BTreeSet<(String, Position)>,
     pub(crate) token: Option<command::Token>,
+    pub(crate) data_from_token: bool,
+    pub(crate) grants: BTreeMap<String, command::RoomGrant>,
 }
 
 /// A replayable event, dropped or not.

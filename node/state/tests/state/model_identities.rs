@@ -53,6 +53,9 @@ impl Model {
         for (_, id) in ended {
             self.end(at, id, "disconnected (token revoked)");
         }
+        if let Some(Whose::TokenId(id)) = &revoke.whose {
+            self.revoke_grants(at, id);
+        }
         let mut until_us = self.now_us + revoke.kept_ms * 1000;
         // Two revocations of the same tokens merge to the later issue time and the later expiry.
         let now_us = self.now_us;

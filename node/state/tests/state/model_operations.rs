@@ -1,6 +1,6 @@
 //! The reference model of the operations.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use roomcast_core::ids::{Pid, Position, SocketId};
 use roomcast_proto::command::{self, op::Kind, resume::Offset};
@@ -25,6 +25,12 @@ impl Model {
                     Ok((id, _)) if self.is_stale(id, resume) => Err(Refusal::Stale),
                     Ok((id, start)) => {
                         let verdict = self.take_over(incarnation, at, (id, start), resume);
+                        self.note(at, &before, "");
+                        self.noted = Some(self.sessions.clone());
+                        if let Some(session) = self.sessions.get_mut(&id).filter(|_| !resume.moved)
+                        {
+                            session.replace_token(&resume.token, &resume.token_data);
+                        }
                         Ok(OpResult::Resume(verdict))
                     }
                     Err(reason) => Ok(OpResult::Resume(Verdict::NotRecovered(reason))),
@@ -34,6 +40,7 @@ impl Model {
             Kind::LiftRevocation(lift) => self.lift(lift),
             Kind::Revoke(revoke) => self.revoke(at, revoke),
             Kind::Join(join) => self.join(incarnation, at, join),
+            Kind::Renew(renew) => self.renew(incarnation, renew),
             Kind::Leave(leave) => self.leave(incarnation, at, leave),
             Kind::Publish(publish) => self.publish(incarnation, at, publish),
             Kind::Away(away) => self.away(incarnation, &away.socket),
@@ -59,11 +66,13 @@ impl Model {
                     None => Err(Refusal::Stale),
                     Some(session) => {
                         session.data = set.data.to_vec();
+                        session.data_from_token = false;
                         Ok(OpResult::Done)
                     }
                 }
             }
         };
+        self.drop_unused_grants();
         let before = self.noted.take().unwrap_or(before);
         self.note(at, &before, &ending(op));
         self.judge();
@@ -205,6 +214,8 @@ impl Model {
             intervals: rooms.into_iter().map(|room| (room, at, None)).collect(),
             by_server: BTreeSet::new(),
             token: connect.token.clone(),
+            data_from_token: connect.data_from_token,
+            grants: BTreeMap::new(),
         };
         self.sessions.insert(id, session);
         Ok(OpResult::Done)
@@ -235,6 +246,9 @@ impl Model {
         join: &command::Join,
     ) -> Result<OpResult, Refusal> {
         let id = self.owned(incarnation, &join.socket)?;
+        if let Some(grant) = &join.grant {
+            self.check_token(&self.sessions[&id].identity, &grant.token)?;
+        }
         let session = self.sessions.get_mut(&id).expect("owned");
         let rooms = session.rooms();
         let mut new: BTreeSet<String> = join.rooms.iter().cloned().collect();
@@ -247,6 +261,11 @@ impl Model {
         session
             .intervals
             .extend(new.into_iter().map(|room| (room, at, None)));
+        if let Some(grant) = &join.grant {
+            session
+                .grants
+                .extend(join.rooms.iter().map(|room| (room.clone(), grant.clone())));
+        }
         if join.by_server {
             session.keep_in(&join.rooms);
         }
@@ -355,9 +374,12 @@ impl Model {
                 rooms: publish.rooms.clone(),
                 except: publish.except.clone(),
                 at_us: self.now_us,
-                bytes: bytes + 64 + names.map(|name| 32 + name.len() as u64).sum::<u64>(),
                 charge,
                 deleted: false,
+                bytes: bytes
+                    + publish.sender.len() as u64
+                    + 64
+                    + names.map(|name| 32 + name.len() as u64).sum::<u64>(),
                 dropped: false,
                 early: false,
                 beyond: false,
@@ -444,6 +466,10 @@ impl Model {
         let is_allowed = |room: &String| {
             let begins = |prefix: &String| room.starts_with(prefix);
             *room == id.to_string()
+                || self.sessions[&id]
+                    .grants
+                    .get(room)
+                    .is_some_and(|grant| resume.now_s < grant.expires_s)
                 || allowed.rooms.contains(room)
                 || allowed.prefixes.iter().any(begins)
         };
@@ -502,7 +528,6 @@ impl Model {
         session.owner = incarnation;
         session.away_until_us = None;
         if !resume.moved {
-            session.token = resume.token.clone();
             session.manual = resume.manual;
             if session.pid != resume.pid {
                 session.start = start;

@@ -170,6 +170,7 @@ pub(crate) fn operation(line: &str) -> command::Op {
                 .map(room)
                 .collect();
             Kind::Join(command::Join {
+                grant: None,
                 socket,
                 rooms,
                 by_server,
@@ -183,6 +184,8 @@ pub(crate) fn operation(line: &str) -> command::Op {
             Kind::Leave(command::Leave { socket, rooms })
         }
         "publish" => Kind::Publish(command::Publish {
+            by_server: false,
+            sender: Bytes::new(),
             socket: Some(words.word())
                 .filter(|word| *word != "server")
                 .and_then(reference),
@@ -302,6 +305,7 @@ fn allowed(text: &str) -> command::Allowed {
 
 fn connect(words: &mut Words<'_>) -> command::Connect {
     command::Connect {
+        data_from_token: false,
         id: id_bytes(words.word()),
         pid: words.value("pid").map_or(Bytes::new(), id_bytes),
         namespace: words.word().to_owned(),
@@ -321,6 +325,8 @@ fn connect(words: &mut Words<'_>) -> command::Connect {
 /// `resume p1 /chat [at=7:5.0] [name=mail] [manual=yes] [moved=yes] [allowed=a,b*]`; `-` is no pid.
 fn resume(words: &mut Words<'_>) -> command::Resume {
     command::Resume {
+        now_s: 0,
+        token_data: Bytes::new(),
         pid: match words.word() {
             "-" => Bytes::new(),
             pid => id_bytes(pid),

@@ -169,6 +169,7 @@ impl World {
                 socket,
                 rooms: shared,
                 by_server: act.number.is_multiple_of(4),
+                grant: grant(act),
             }),
             12 if act.number % 2 == 1 => Kind::SetStatus(command::SetStatus {
                 socket,
@@ -177,6 +178,11 @@ impl World {
             9..=12 => Kind::Leave(command::Leave {
                 socket,
                 rooms: shared,
+            }),
+            15 if act.number < 400 => Kind::Renew(command::Renew {
+                socket,
+                token: token(act.number),
+                token_data: Bytes::from_static([&b""[..], b"1", b"3"][act.pick % 3]),
             }),
             13 => Kind::Away(command::Away { socket }),
             14 if act.number < 300 => Kind::Disconnect(command::Disconnect {
@@ -271,6 +277,7 @@ impl World {
             recoverable: act.number % 10 != 9,
             rooms: rooms.map(|room| room.to_string()).collect(),
             token: token(act.number / 3),
+            data_from_token: act.number > 400,
             seen_index: (act.number % 5 < 2).then(|| self.model.index.saturating_sub(8)),
             seen_generation: [0, 0, 1, 2][act.pick % 4],
         })
@@ -326,6 +333,8 @@ impl World {
             },
             seen_index: (act.number % 20 == 11).then(|| self.model.index.saturating_sub(8)),
             token: token(act.number / 5),
+            token_data: Bytes::from_static([&b""[..], b"1"][act.rooms[0] % 2]),
+            now_s: act.number / 500,
             allowed: (act.number % 5 == 1).then(|| command::Allowed {
                 rooms: act.rooms.iter().map(|&n| ROOMS[n % 4].to_owned()).collect(),
                 prefixes: act.except[1..]
@@ -356,6 +365,16 @@ impl World {
             op,
         }
     }
+}
+
+fn grant(act: &Act) -> Option<command::RoomGrant> {
+    token(act.number / 4)
+        .filter(|_| act.kind > 6)
+        .map(|token| command::RoomGrant {
+            permissions: "join".to_owned(),
+            expires_s: act.number % 3,
+            token: Some(token),
+        })
 }
 
 /// Returns no token, or one of a few.
@@ -458,5 +477,7 @@ fn publish(
         attachments: Vec::new(),
         request: act.number.is_multiple_of(11).then_some(act.number),
         omitted: None,
+        by_server: false,
+        sender: vec![0; act.pick % 3].into(),
     })
 }

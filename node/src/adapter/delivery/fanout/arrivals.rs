@@ -9,7 +9,9 @@ use roomcast_state::{OpResult, ResumeRefusal, Verdict};
 
 use super::{Fanout, SocketHooks, deliver_to};
 use crate::adapter::delivery::encoded::{Encoded, offset};
+use crate::adapter::delivery::meta::{MetaView, SenderAccess};
 use crate::adapter::delivery::socket::{LocalSocket, SocketInfo};
+use crate::adapter::delivery::source::Source;
 use crate::adapter::log::completion::{Attach, Attached, Opening};
 
 impl<S: SocketHooks> Fanout<S> {
@@ -105,7 +107,15 @@ impl<S: SocketHooks> Fanout<S> {
                 socket.adopt_ack_requests(pending_acks);
                 for event in self.recent_requests.after(socket.delivered(), socket.id) {
                     let mut encoded = Encoded::new(event, self.replica.epoch(), self.parser);
-                    deliver_to(&socket, event, &mut encoded);
+                    let own_rooms = || {
+                        self.replica.with_state(|state| {
+                            state.rooms_at(&socket.id, &event.rooms, event.position)
+                        })
+                    };
+                    // Only the server requests acknowledgements.
+                    let source = Source::SERVER;
+                    let meta = MetaView::of(&socket, event, own_rooms).zip(Some(&source));
+                    deliver_to(&socket, event, meta, &mut encoded);
                 }
             }
         }
@@ -139,6 +149,10 @@ impl<S: SocketHooks> Fanout<S> {
             namespace: Arc::clone(&attach.namespace),
             identity: attach.identity.clone(),
             recoverable: attach.recoverable,
+            meta: attach
+                .meta
+                .clone()
+                .map(|rooms| Box::new(SenderAccess::new(rooms, &self.replica, id))),
             parser: self.parser,
             generation,
             owner,

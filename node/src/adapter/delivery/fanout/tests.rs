@@ -78,6 +78,7 @@ fn connecting_as(
 ) -> (SessionHandle, oneshot::Receiver<Attached>) {
     let (session, (reply, attached)) = (session(100), oneshot::channel());
     let mut attach = Attach {
+        meta: None,
         session: session.clone(),
         namespace: "/".into(),
         identity: None,
@@ -137,6 +138,7 @@ fn published(index: u64, op: u32, room: &str) -> Effect {
 
 fn entry(fanout: &mut Fanout<Noted>, index: u64, effects: Vec<Effect>) {
     fanout.applied(Applied::Entry {
+        command: bytes::Bytes::new(),
         index,
         effects,
         at: Instant::now(),
@@ -415,7 +417,12 @@ async fn in_a_burst_those_who_write_get_their_turns() {
     let (entries, applied) = mpsc::channel(BURST);
     for index in (2..).take(BURST) {
         let (effects, at) = (vec![published(index, 0, "r")], Instant::now());
-        let entry = Applied::Entry { index, effects, at };
+        let entry = Applied::Entry {
+            command: bytes::Bytes::new(),
+            index,
+            effects,
+            at,
+        };
         entries.try_send(entry).unwrap();
     }
     drop(entries);

@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 
 use super::delivery::{Delivery, Frozen, Mode};
 use super::disconnect::DisconnectState;
+use crate::adapter::delivery::meta::SenderAccess;
 use crate::adapter::delivery::unlogged::{Stamped, UnloggedClass};
 
 /// A socket on this node. The fan-out delivers to it while it is live; otherwise its catch-up task
@@ -33,6 +34,8 @@ pub struct LocalSocket {
     pub(crate) user: OnceLock<User>,
     /// Whether its events carry offsets and its session outlives its transport.
     pub recoverable: bool,
+    /// Set if its events carry metadata.
+    pub(crate) meta: Option<Box<SenderAccess>>,
     /// The packet encoding that the client uses.
     pub(crate) parser: Parser,
     /// The generation under which this node owns the session.
@@ -67,6 +70,7 @@ pub(crate) struct SocketInfo {
     pub(crate) namespace: Arc<str>,
     pub(crate) identity: Option<Arc<str>>,
     pub(crate) recoverable: bool,
+    pub(crate) meta: Option<Box<SenderAccess>>,
     pub(crate) parser: Parser,
     pub(crate) generation: u64,
     pub(crate) owner: Incarnation,
@@ -99,6 +103,7 @@ impl LocalSocket {
             identity: info.identity,
             user: OnceLock::new(),
             recoverable: info.recoverable,
+            meta: info.meta,
             parser: info.parser,
             generation: info.generation,
             owner: info.owner,
@@ -202,7 +207,7 @@ impl LocalSocket {
         if !delivery.is_live() || !self.session.is_writable() {
             return false;
         }
-        let frames = event.frames(self.recoverable, delivery.delivered);
+        let frames = event.frames_for(self, delivery.delivered);
         self.session.try_push(&frames).is_ok()
     }
 
@@ -285,9 +290,7 @@ impl LocalSocket {
 
     /// Pushes a transient event, or drops it if the outbox is full. It is never replayed.
     pub(super) fn push_transient(&self, event: &mut Stamped, delivered: Position) -> bool {
-        let pushed = self
-            .session
-            .try_push(&event.frames(self.recoverable, delivered));
+        let pushed = self.session.try_push(&event.frames_for(self, delivered));
         if pushed == Err(PushError::Full) {
             UnloggedClass::Transient.count_dropped(1);
         }

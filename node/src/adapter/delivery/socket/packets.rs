@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep};
 use super::delivery::{Delivery, Mode};
 use super::local::LocalSocket;
 use crate::adapter::delivery::encoded::offset;
+use crate::adapter::{MetaView, Source};
 
 /// The request number of a logged event whose attachment is a packet. No node has the ID 0, so no
 /// real request has this number.
@@ -114,11 +115,18 @@ impl LocalSocket {
                 &attachments,
             )));
         }
+        let mut data = args::check_event(&packet.data, usize::MAX).ok()?;
+        if self.meta.is_some() {
+            let rooms = std::slice::from_ref(&self.id_text);
+            data = MetaView::default()
+                .append(&data, delivered, rooms, &Source::SERVER)
+                .into();
+        }
         // A recovering client would take a string in the last argument for an offset.
         let has_stamp = self.recoverable && packet.ack_id.is_none();
         Some(Frames::of(self.parser.event(&Outgoing {
             namespace: &self.namespace,
-            data: &args::check_event(&packet.data, usize::MAX).ok()?,
+            data: &data,
             offset: has_stamp.then(|| delivered.to_string()).as_deref(),
             id: packet.ack_id,
             attachments: &attachments,

@@ -19,6 +19,7 @@ use serde::Serialize;
 
 use super::Shared;
 use super::query::{self, RawQuery};
+use super::responses::Sender;
 use super::text::{Raw, encoded, non_empty, optional, raw};
 use crate::api::http::error::HttpError;
 use crate::api::messages;
@@ -44,6 +45,8 @@ struct Logged {
     args: Raw,
     attachments: Vec<String>,
     at: u64,
+    origin: String,
+    sender: Option<Sender>,
 }
 
 #[derive(Serialize)]
@@ -100,7 +103,7 @@ pub(in crate::api::http) async fn retry_when_unavailable(
 /// The stream ends on the first error. A browser then reconnects automatically.
 fn stream_events(follow: Follow) -> impl Stream<Item = Result<Event, Infallible>> {
     stream::unfold(follow, |mut follow| async {
-        let followed = follow.next().await.ok()?;
+        let followed = follow.next_with_source().await.ok()?;
         Some((Ok(event(messages::followed(followed))), follow))
     })
 }
@@ -138,6 +141,8 @@ fn logged(offset: String, logged: api::followed::Logged) -> Logged {
         args: raw(event.args),
         attachments: encoded(&event.attachments),
         at: logged.at,
+        origin: logged.origin,
+        sender: logged.sender.map(Sender::from),
     }
 }
 

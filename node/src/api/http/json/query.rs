@@ -150,6 +150,7 @@ pub(super) fn history(given: RawQuery) -> Result<api::HistoryRequest, HttpError>
         namespace: query.text("namespace")?,
         room: query.text("room")?,
         from,
+        before: query.text("before")?,
         limit: query.limit()?,
     };
     query.end()?;

@@ -150,6 +150,27 @@ struct Logged {
     args: Raw,
     attachments: Vec<String>,
     at: u64,
+    rooms: Vec<String>,
+    except: Vec<String>,
+    origin: String,
+    sender: Option<Sender>,
+}
+
+#[derive(Serialize)]
+pub(super) struct Sender {
+    id: String,
+    identity: Option<String>,
+    data: Option<Raw>,
+}
+
+impl From<api::Sender> for Sender {
+    fn from(sender: api::Sender) -> Self {
+        Self {
+            id: sender.id,
+            identity: sender.identity,
+            data: optional(sender.data),
+        }
+    }
 }
 
 impl From<api::PublishResponse> for Published {
@@ -306,6 +327,10 @@ impl From<api::HistoryResponse> for History {
                 args: raw(event.args),
                 attachments: encoded(&event.attachments),
                 at: logged.at,
+                rooms: logged.rooms,
+                except: logged.except,
+                origin: logged.origin,
+                sender: logged.sender.map(Sender::from),
             }
         });
         Self {

@@ -1,0 +1,63 @@
+//! Who published an event: the server or a client.
+//!
+//! The released `roomcast_state::Event` cannot gain a field, so a [`Source`] travels beside it.
+
+use bytes::Bytes;
+use prost::Message as _;
+use roomcast_core::ids::SocketId;
+use roomcast_proto::socketio::{binary, plain};
+use roomcast_proto::{api, command};
+use roomcast_state::Session;
+use serde_json::{Value, json};
+
+/// The publisher of an event. The default is an unknown client, so that an event never passes for
+/// the server's by omission.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Source {
+    pub(crate) by_server: bool,
+    /// An encoded [`command::Sender`], or empty.
+    pub(crate) sender: Bytes,
+}
+
+impl Source {
+    pub(crate) const SERVER: Self = Self {
+        by_server: true,
+        sender: Bytes::new(),
+    };
+
+    pub(crate) fn client(session: &Session) -> Self {
+        let sender = command::Sender {
+            id: Bytes::copy_from_slice(&session.id.0),
+            identity: session.identity.as_deref().map(str::to_owned),
+            data: session.data.clone(),
+        };
+        Self {
+            by_server: false,
+            sender: sender.encode_to_vec().into(),
+        }
+    }
+
+    /// Returns the value of `origin` on the wire.
+    pub(crate) fn origin(&self) -> &'static str {
+        if self.by_server { "server" } else { "client" }
+    }
+
+    /// Returns the client that published the event, if it is known.
+    pub(crate) fn sender(&self) -> Option<api::Sender> {
+        let sender = command::Sender::decode(self.sender.clone()).ok()?;
+        Some(api::Sender {
+            id: SocketId(sender.id[..].try_into().ok()?).to_string(),
+            identity: sender.identity,
+            data: plain::without_undefined(&String::from_utf8_lossy(&sender.data)).into_owned(),
+        })
+    }
+
+    /// Returns the sender as a Socket.IO client sees it. In a packet with attachments, data that
+    /// imitates a placeholder would be read as one, so such data is withheld.
+    pub(super) fn sender_json(&self) -> Option<Value> {
+        let api::Sender { id, identity, data } = self.sender()?;
+        let data = Some(Bytes::from(data)).filter(|data| !binary::has_false_placeholder(data, 0));
+        let data: Option<Value> = data.and_then(|data| plain::read(&data).ok());
+        Some(json!({ "identity": identity, "id": id, "data": data }))
+    }
+}

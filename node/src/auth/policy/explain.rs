@@ -1,0 +1,136 @@
+//! Names the lines of the policy file that allow or deny an action.
+
+use super::grants::{Grants, TooMany};
+use super::parse::SUBSCRIBERS;
+use super::pattern::Room;
+use super::rights::{Right, Rights};
+use super::rule::{Rule, check_event_name};
+use super::{NamespaceRules, Permissions};
+use crate::auth::jwt::Claims;
+
+/// Something that a client tries to do.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Action<'a> {
+    /// Use a right in a room.
+    Use(Rights, Room<'a>),
+    /// Publish an event with this name and size.
+    Publish(Room<'a>, &'a str, usize),
+    /// Connect as a durable subscriber.
+    Subscribe,
+}
+
+/// The verdict on an action.
+#[derive(Debug)]
+pub(crate) struct Explanation {
+    pub(crate) is_allowed: bool,
+    /// One sentence for each rule that concerns the action, in the order of the file.
+    pub(crate) reasons: Vec<String>,
+}
+
+impl Explanation {
+    fn new(is_allowed: bool, reason: impl Into<String>) -> Self {
+        Self {
+            is_allowed,
+            reasons: vec![reason.into()],
+        }
+    }
+}
+
+impl Permissions {
+    /// Decides an action with the same [`Grants`] as a node, and says which rules matter.
+    pub(crate) fn explain(
+        &self,
+        namespace: &str,
+        claims: Option<&Claims>,
+        action: Action<'_>,
+    ) -> Result<Explanation, TooMany> {
+        let Some(all) = self.rules(namespace) else {
+            return Ok(Explanation::new(
+                false,
+                "the namespace is not in the policy file",
+            ));
+        };
+        let Some(grants) = self.grants(namespace, claims)? else {
+            return Ok(Explanation::new(false, "the namespace allows no guests"));
+        };
+        let (wanted, room, event) = match action {
+            Action::Subscribe => return Ok(all.explain_subscriber(claims)),
+            Action::Use(wanted, room) => (wanted, room, None),
+            Action::Publish(room, name, bytes) => match check_event_name(name, true) {
+                Ok(()) => (Rights::only(Right::Publish), room, Some((name, bytes))),
+                Err(reserved) => return Ok(Explanation::new(false, reserved)),
+            },
+        };
+        let check = |grants: &Grants| match (grants.rights_in(room), event) {
+            (rights, _) if !rights.allow(wanted) => Err(format!("it grants only `{rights}`")),
+            (_, Some((name, bytes))) => grants
+                .check_publish(room, name, bytes)
+                .map_err(|violation| violation.to_string()),
+            (_, None) => Ok(()),
+        };
+        let mut rules: Vec<&Rule> = match claims {
+            Some(_) => all.authenticated.iter().collect(),
+            None => all.guests.iter().flatten().collect(),
+        };
+        rules.sort_by_key(|rule| rule.line);
+        let claims = &claims.cloned().unwrap_or_default();
+        let mut reasons = Vec::new();
+        for rule in rules {
+            let mut own = Grants::default();
+            if own.add(rule, claims).is_err() || own.rights_in(room) == Rights::default() {
+                continue;
+            }
+            let unmet = rule.when.unmet(claims).map(ToString::to_string);
+            reasons.push(verdict(rule.line, &rule.key, check(&own).err().or(unmet)));
+        }
+        if check(&Grants::of(&[], claims)?).is_ok() {
+            reasons.push("the token's `rooms` claim allows it".to_owned());
+        }
+        if reasons.is_empty() {
+            reasons.push("no line matches the room".to_owned());
+        }
+        Ok(Explanation {
+            is_allowed: check(&grants).is_ok(),
+            reasons,
+        })
+    }
+
+    /// Describes the rules that ignore a value of a claim because it is ambiguous.
+    pub(crate) fn ignored_values(&self, namespace: &str, claims: Option<&Claims>) -> Vec<String> {
+        let rules = self
+            .rules(namespace)
+            .into_iter()
+            .flat_map(|rules| &rules.authenticated);
+        let describe = |Rule { line, rooms, .. }: &Rule| {
+            let (claim, value) = rooms.ambiguous_value(claims?)?;
+            Some(format!(
+                "line {line} ignores {value:?} in the claim `{claim}`: the value contains the text \
+                 that follows the claim in a room pattern"
+            ))
+        };
+        rules.filter_map(describe).collect()
+    }
+}
+
+impl NamespaceRules {
+    fn explain_subscriber(&self, claims: Option<&Claims>) -> Explanation {
+        let Some(claims) = claims else {
+            return Explanation::new(false, "a durable subscriber needs a token");
+        };
+        let Some(rule) = &self.subscribers else {
+            return Explanation::new(true, format!("the namespace has no `{SUBSCRIBERS}` line"));
+        };
+        let problem = match rule.is_allowed {
+            true => rule.when.unmet(claims).map(ToString::to_string),
+            false => Some("it is false".to_owned()),
+        };
+        Explanation::new(problem.is_none(), verdict(rule.line, SUBSCRIBERS, problem))
+    }
+}
+
+fn verdict(line: usize, key: &str, problem: Option<String>) -> String {
+    match problem {
+        None => format!("line {line} ({key:?}) allows it"),
+        Some(problem) => format!("line {line} ({key:?}) does not allow it: {problem}"),
+    }
+}

@@ -1,0 +1,199 @@
+//! What one client may do: the rules of its namespace, with its claims substituted.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use roomcast_core::limits;
+use roomcast_proto::peer::SenderRooms;
+
+use super::pattern::{Pattern, Room, SOCKET_PATTERN, expand};
+use super::rights::{Right, Rights};
+use super::rule::{EventLimits, Rule, Violation};
+use crate::auth::jwt::Claims;
+
+/// The claim that grants one token more than the rules do: `{"order:7": "join history"}`.
+const ROOMS_CLAIM: &str = "rooms";
+
+/// The error for a token whose claims expand to more than [`limits::GRANTED_ROOMS_MAX`] rooms.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the claims of this token expand to more than {} rooms",
+    limits::GRANTED_ROOMS_MAX
+)]
+pub struct TooMany;
+
+/// What one client may do in a namespace: the policy's rules with the client's claims substituted,
+/// plus the rights in the token's `rooms` claim.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Grants {
+    rooms: BTreeMap<String, Grant>,
+    /// Grants by prefix of the room name.
+    prefixes: BTreeMap<String, Grant>,
+    /// The grant for the private rooms of sockets.
+    sockets: Grant,
+}
+
+/// The sum of the rules for one room or prefix.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+struct Grant {
+    rights: Rights,
+    /// Whether a rule grants `publish` without limits.
+    publishes_anything: bool,
+    /// The limits of the other rules that grant `publish`.
+    limits: Vec<Arc<EventLimits>>,
+}
+
+impl Grant {
+    fn add(&mut self, rights: Rights, limits: Option<&Arc<EventLimits>>) {
+        self.rights = self.rights.and(rights);
+        self.publishes_anything |= rights.has(Right::Publish) && limits.is_none();
+        self.limits.extend(limits.cloned());
+    }
+}
+
+impl Grants {
+    pub(super) fn of(rules: &[Rule], claims: &Claims) -> Result<Self, TooMany> {
+        let mut grants = Self::default();
+        for rule in rules
+            .iter()
+            .filter(|rule| rule.when.unmet(claims).is_none())
+        {
+            grants.add(rule, claims)?;
+        }
+        let own = claims
+            .all()
+            .get(ROOMS_CLAIM)
+            .and_then(serde_json::Value::as_object);
+        for (name, words) in own.into_iter().flatten() {
+            if grants.len() >= limits::GRANTED_ROOMS_MAX {
+                return Err(TooMany);
+            }
+            let rights = Rights::parse_known(words.as_str().unwrap_or_default());
+            grants
+                .rooms
+                .entry(name.clone())
+                .or_default()
+                .add(rights, None);
+        }
+        Ok(grants)
+    }
+
+    /// Adds a rule, regardless of its conditions.
+    pub(super) fn add(&mut self, rule: &Rule, claims: &Claims) -> Result<(), TooMany> {
+        let Pattern::Rooms { parts, is_prefix } = &rule.rooms else {
+            self.sockets.add(rule.rights, rule.limits.as_ref());
+            return Ok(());
+        };
+        let names_max = limits::GRANTED_ROOMS_MAX.saturating_sub(self.len());
+        let map = match is_prefix {
+            true => &mut self.prefixes,
+            false => &mut self.rooms,
+        };
+        for name in expand(parts, claims, names_max).ok_or(TooMany)? {
+            map.entry(name)
+                .or_default()
+                .add(rule.rights, rule.limits.as_ref());
+        }
+        Ok(())
+    }
+
+    fn len(&self) -> usize {
+        self.rooms.len() + self.prefixes.len()
+    }
+
+    fn matching(&self, room: Room<'_>) -> impl Iterator<Item = &Grant> {
+        let exact = match room {
+            Room::Named(name) => self.rooms.get(name),
+            Room::Private => Some(&self.sockets),
+        };
+        let fits =
+            move |prefix: &str| matches!(room, Room::Named(name) if name.starts_with(prefix));
+        let prefixes = self.prefixes.iter().filter(move |(prefix, _)| fits(prefix));
+        exact.into_iter().chain(prefixes.map(|(_, grant)| grant))
+    }
+
+    /// Returns the client's rights in a room.
+    #[must_use]
+    pub fn rights(&self, room: &str) -> Rights {
+        self.rights_in(Room::Named(room))
+    }
+
+    /// Like `rights`, for private rooms too.
+    pub(crate) fn rights_in(&self, room: Room<'_>) -> Rights {
+        self.matching(room)
+            .fold(Rights::default(), |rights, grant| rights.and(grant.rights))
+    }
+
+    /// Checks that one rule allows both the name and the size of an event.
+    pub(crate) fn check_publish(
+        &self,
+        room: Room<'_>,
+        name: &str,
+        bytes: usize,
+    ) -> Result<(), Violation> {
+        let mut closest = Violation::Room;
+        for grant in self.matching(room) {
+            if grant.publishes_anything {
+                return Ok(());
+            }
+            for limits in &grant.limits {
+                match limits.check(name, bytes) {
+                    Ok(()) => return Ok(()),
+                    Err(violation) => closest = closest.max(violation),
+                }
+            }
+        }
+        Err(closest)
+    }
+
+    /// Whether the client may publish to the private rooms of sockets.
+    #[must_use]
+    pub fn reaches_sockets(&self) -> bool {
+        self.sockets.rights.has(Right::Publish)
+    }
+
+    /// Returns the rooms that the client joins automatically.
+    pub fn joined(&self) -> impl Iterator<Item = &str> {
+        let rooms = self.rooms.iter();
+        let joined = rooms.filter(|(_, grant)| grant.rights.has(Right::Joined));
+        joined.map(|(room, _)| room.as_str())
+    }
+
+    /// Returns the rooms that the client may be a member of, as exact names and as prefixes.
+    #[must_use]
+    pub fn may_be_in(&self) -> (Vec<String>, Vec<String>) {
+        self.allowing(Rights::only(Right::Join))
+    }
+
+    /// Returns the rooms in which the client sees who published an event.
+    pub(crate) fn sender_rooms(&self) -> SenderRooms {
+        let (rooms, prefixes) = self.allowing(Rights::SENDER);
+        SenderRooms {
+            rooms,
+            prefixes,
+            private: self.sockets.rights.contains(Rights::SENDER),
+        }
+    }
+
+    /// Returns the sorted names and prefixes of the rooms in which the client has `wanted`.
+    fn allowing(&self, wanted: Rights) -> (Vec<String>, Vec<String>) {
+        let of = |map: &BTreeMap<String, Grant>| {
+            let rooms = map.iter().filter(|(_, grant)| grant.rights.allow(wanted));
+            rooms.map(|(room, _)| room.clone()).collect()
+        };
+        (of(&self.rooms), of(&self.prefixes))
+    }
+
+    /// Returns the client's rights for display, one entry per room or prefix. The entry of a room
+    /// combines all rules that match it.
+    pub fn lines(&self) -> impl Iterator<Item = (String, Rights)> {
+        let rooms = self.rooms.keys();
+        let rooms = rooms.map(|room| (room.clone(), self.rights(room)));
+        let prefixes = self.prefixes.iter();
+        let prefixes = prefixes.map(|(room, grant)| (format!("{room}*"), grant.rights));
+        let sockets = Some(self.sockets.rights).filter(|rights| *rights != Rights::default());
+        rooms
+            .chain(prefixes)
+            .chain(sockets.map(|rights| (SOCKET_PATTERN.to_owned(), rights)))
+    }
+}

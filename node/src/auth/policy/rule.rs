@@ -1,0 +1,128 @@
+//! One rule of the policy file: whom it applies to, and which events it lets them publish.
+
+use std::fmt;
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use super::pattern::Pattern;
+use super::rights::Rights;
+use crate::auth::jwt::Claims;
+
+/// Only the server emits events whose names begin with this.
+const RESERVED_PREFIX: &str = "roomcast:";
+/// The events that the built-in handler emits. They are reserved where a policy applies.
+const HANDLER_EVENTS: [&str; 2] = ["left", "presence"];
+
+/// Grants rights in rooms. Rules only add rights, so their order does not matter.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Rule {
+    /// The line in the file, counted from 1.
+    pub(super) line: usize,
+    /// The pattern as written.
+    pub(super) key: String,
+    pub(super) rooms: Pattern,
+    pub(super) rights: Rights,
+    pub(super) when: Conditions,
+    /// Restricts the `publish` right of this rule.
+    pub(super) limits: Option<Arc<EventLimits>>,
+}
+
+/// Says which clients may be durable subscribers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct SubscriberRule {
+    pub(super) line: usize,
+    pub(super) is_allowed: bool,
+    pub(super) when: Conditions,
+}
+
+/// The conditions of a rule. All of them must hold.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct Conditions(pub(super) Vec<Condition>);
+
+/// Holds if a claim equals one of the values, or is a list that contains one.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Condition {
+    pub(super) claim: String,
+    /// Values are compared as text, because providers send `true` as well as `"true"`.
+    pub(super) values: Vec<String>,
+}
+
+impl Conditions {
+    /// Returns the first condition that does not hold.
+    pub(super) fn unmet(&self, claims: &Claims) -> Option<&Condition> {
+        self.0.iter().find(|Condition { claim, values }| {
+            let mut texts = claims.texts(claim);
+            texts.extend(
+                claims
+                    .get(claim)
+                    .and_then(Value::as_bool)
+                    .map(|flag| flag.to_string()),
+            );
+            !texts.iter().any(|text| values.contains(text))
+        })
+    }
+}
+
+impl fmt::Display for Condition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "the claim `{}` must be {}",
+            self.claim,
+            alternatives(&self.values)
+        )
+    }
+}
+
+/// The events that a rule lets a client publish.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct EventLimits {
+    /// Exact names, or prefixes followed by `*`. `None` allows every name.
+    pub(super) names: Option<Vec<String>>,
+    /// The maximum size of the name, the arguments and the attachments.
+    pub(super) bytes_max: Option<usize>,
+}
+
+/// Why a client may not publish an event. A later variant is closer to being allowed.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+pub(crate) enum Violation {
+    /// No rule grants `publish` in the room.
+    #[error("the rule does not grant `publish`")]
+    Room,
+    /// The name is none of these.
+    #[error("the event's name must be {}", alternatives(.0))]
+    Name(Vec<String>),
+    /// The event is larger than this.
+    #[error("the event must have at most {0} bytes")]
+    Size(usize),
+}
+
+impl EventLimits {
+    pub(super) fn check(&self, name: &str, bytes: usize) -> Result<(), Violation> {
+        let fits = |pattern: &String| match pattern.strip_suffix('*') {
+            Some(prefix) => name.starts_with(prefix),
+            None => name == pattern,
+        };
+        match (&self.names, self.bytes_max) {
+            (Some(names), _) if !names.iter().any(fits) => Err(Violation::Name(names.clone())),
+            (_, Some(max)) if bytes > max => Err(Violation::Size(max)),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Rejects a name that no client may publish, because receivers trust that the server sent it.
+pub(crate) fn check_event_name(name: &str, has_policy: bool) -> Result<(), String> {
+    match name.starts_with(RESERVED_PREFIX) || has_policy && HANDLER_EVENTS.contains(&name) {
+        true => Err(format!(
+            "the event name {name:?} is reserved for the server"
+        )),
+        false => Ok(()),
+    }
+}
+
+fn alternatives(texts: &[String]) -> String {
+    let quoted: Vec<_> = texts.iter().map(|text| format!("{text:?}")).collect();
+    quoted.join(" or ")
+}

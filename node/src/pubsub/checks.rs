@@ -1,0 +1,80 @@
+//! Authorizes single requests, by the policy's grants and by the session's room tokens.
+//!
+//! `grants` is `None` where no policy applies, which allows everything.
+
+use bytes::Bytes;
+
+use super::reply::{Code, Refusal};
+use super::request::Publish;
+use crate::auth::policy::{Grants, Right, Room, Violation, check_event_name};
+use crate::socketio::Socket;
+
+/// Checks that a client may read a room's members, presence or history. This is never allowed for a
+/// session's private room.
+pub(super) fn check_read(
+    grants: Option<&Grants>,
+    socket: &Socket,
+    room: &str,
+    right: Right,
+) -> Result<(), Refusal> {
+    let Some(grants) = grants else { return Ok(()) };
+    let has_right = grants.rights(room).has(right) || socket.room_token_rights(room).has(right);
+    match has_right && !socket.is_private_room(room) {
+        true => Ok(()),
+        false => Err(forbidden(right, room)),
+    }
+}
+
+/// Checks that a client may join a room without presenting a room token. A stored grant does not
+/// count: a pending leave removes it, and the membership would then outlast its revocation.
+pub(super) fn check_join(grants: Option<&Grants>, room: &str) -> Result<(), Refusal> {
+    match grants.is_none_or(|grants| grants.rights(room).may_be_in()) {
+        true => Ok(()),
+        false => Err(forbidden(Right::Join, room)),
+    }
+}
+
+/// Checks that a client may leave a room. It may not leave a room that it joins automatically.
+pub(super) fn check_leave(grants: Option<&Grants>, room: &str) -> Result<(), Refusal> {
+    match grants.is_some_and(|grants| grants.rights(room).has(Right::Joined)) {
+        true => Err(Refusal::forbidden(format!(
+            "this client cannot leave {room:?}: the policy keeps it in that room"
+        ))),
+        false => Ok(()),
+    }
+}
+
+/// Checks that a client may publish this event to all of its target rooms.
+pub(super) fn check_publish(
+    grants: Option<&Grants>,
+    socket: &Socket,
+    publish: &Publish,
+) -> Result<(), Refusal> {
+    check_event_name(&publish.name, grants.is_some()).map_err(Refusal::forbidden)?;
+    let Some(grants) = grants else { return Ok(()) };
+    let bytes = publish.event.len() + publish.attachments.iter().map(Bytes::len).sum::<usize>();
+    for name in &publish.target.rooms {
+        let room = match socket.is_private_room(name) {
+            true => Room::Private,
+            false => Room::Named(name),
+        };
+        if let Err(violation) = grants.check_publish(room, &publish.name, bytes)
+            && !socket.room_token_rights(name).has(Right::Publish)
+        {
+            let message = format!("in the room {name:?}, {violation}");
+            return Err(match (violation, room) {
+                (Violation::Room, Room::Private) => {
+                    Refusal::forbidden("no permission for private messages")
+                }
+                (Violation::Room, _) => forbidden(Right::Publish, name),
+                (Violation::Name(_), _) => Refusal::forbidden(message),
+                (Violation::Size(_), _) => Refusal::new(Code::TooLarge, message),
+            });
+        }
+    }
+    Ok(())
+}
+
+fn forbidden(right: Right, room: &str) -> Refusal {
+    Refusal::forbidden(format!("no permission: {} {room:?}", right.word()))
+}

@@ -1,0 +1,74 @@
+//! Joins a room with a room token, and reads the grants that the session has from such tokens
+//! (docs/internals/design.md, "Room tokens").
+
+use std::time::Duration;
+
+use roomcast_base::clock::unix_time;
+use roomcast_proto::command::Join;
+use roomcast_proto::command::op::Kind;
+use roomcast_state::{GroupState, LEVEL_OF_UNTRUSTED_USERS};
+
+use super::operation::Operation;
+use super::refusal::{Code, Refusal};
+use super::socket::Socket;
+use super::token_renewal::refusal;
+use crate::adapter::socket_ref;
+use crate::auth::policy::Rights;
+
+impl Socket {
+    /// Verifies a room token. The returned operation joins the room and stores the grant.
+    pub(crate) async fn join_with_token(
+        &self,
+        room: String,
+        token: &str,
+    ) -> Result<Operation, Refusal> {
+        let Some(login) = &self.connection.session_token else {
+            return Err(Refusal::forbidden("a guest cannot use a room token"));
+        };
+        if self.group.with_state(GroupState::feature_level) < LEVEL_OF_UNTRUSTED_USERS {
+            let message = "not every node runs a version that supports room tokens yet";
+            return Err(Refusal::new(Code::Unavailable, message));
+        }
+        let grant = login
+            .verify_room_token(token, self.namespace(), &room)
+            .await;
+        let grant = grant.map_err(refusal)?;
+        grant
+            .token
+            .iter()
+            .try_for_each(|key| self.check_not_revoked(key))?;
+        if let Some(access) = &self.local.meta {
+            access.expect_room_grants();
+        }
+        Ok(self.operation(Kind::Join(Join {
+            socket: Some(socket_ref(&self.local)),
+            rooms: vec![room],
+            by_server: false,
+            grant: Some(grant),
+        })))
+    }
+
+    /// Returns the rights that a room token currently gives the client in a room.
+    pub(crate) fn room_token_rights(&self, room: &str) -> Rights {
+        let rights = self.group.with_state(|state| {
+            let session = state.session_by_id(&self.local.id)?;
+            let grant = session.room_grant(room, unix_time().as_secs())?;
+            Some(Rights::parse_known(&grant.permissions))
+        });
+        rights.unwrap_or_default()
+    }
+
+    /// Returns the time until the next of the client's room tokens expires.
+    pub(crate) fn next_room_token_expiry(&self) -> Option<Duration> {
+        self.group.with_state(|state| {
+            let (grants, now) = (
+                state.session_by_id(&self.local.id)?.room_grants(),
+                unix_time(),
+            );
+            grants
+                .iter()
+                .filter_map(|grant| Duration::from_secs(grant.expires_s).checked_sub(now))
+                .min()
+        })
+    }
+}

@@ -1,0 +1,122 @@
+//! The operations on a session's tokens: renewal, and the grants of room tokens
+//! (docs/internals/design.md, "Room tokens").
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use roomcast_core::ids::{Position, SocketId};
+use roomcast_proto::command;
+
+use super::{GroupState, LEVEL_OF_UNTRUSTED_USERS, OpContext};
+use crate::effect::{Effect, OpResult, Refusal};
+use crate::records::LifecycleKind;
+use crate::room_grant::RoomGrant;
+use crate::session::Session;
+use crate::session_index::Token;
+
+impl GroupState {
+    pub(super) fn renew(
+        &mut self,
+        ctx: OpContext,
+        renew: &command::Renew,
+    ) -> Result<OpResult, Refusal> {
+        if self.feature_level < LEVEL_OF_UNTRUSTED_USERS {
+            return Err(Refusal::Invalid);
+        }
+        let session = self.owned_session(ctx, renew.socket.as_ref())?;
+        let token = self.check_token(session.identity.as_deref(), renew.token.as_ref())?;
+        let id = session.id;
+        self.replace_token(ctx.position, &id, token, &renew.token_data);
+        Ok(OpResult::Done)
+    }
+
+    /// Replaces a session's token at a resume or a renewal, and any data from the previous token.
+    pub(super) fn replace_token(
+        &mut self,
+        position: Position,
+        socket: &SocketId,
+        token: Option<Box<Token>>,
+        data: &[u8],
+    ) {
+        self.session_index.remove(&self.sessions[socket]);
+        self.session_mut(socket).token = token;
+        self.session_index.insert(&self.sessions[socket]);
+        let session = self.session_mut(socket);
+        if session.data_from_token && session.data != data {
+            session.data = Bytes::copy_from_slice(data);
+            self.record_change_by_id(position, socket, LifecycleKind::Updated);
+        }
+    }
+
+    /// Returns the grants of a join, or rejects a revoked room token.
+    pub(super) fn check_grants(
+        &self,
+        session: &Session,
+        join: &command::Join,
+    ) -> Result<Vec<RoomGrant>, Refusal> {
+        let is_supported = self.feature_level >= LEVEL_OF_UNTRUSTED_USERS;
+        let Some(grant) = join.grant.as_ref().filter(|_| is_supported) else {
+            return Ok(Vec::new());
+        };
+        let token = self.check_token(session.identity.as_deref(), grant.token.as_ref())?;
+        let token = *token.ok_or(Refusal::Invalid)?;
+        let grants = join.rooms.iter().map(|room| RoomGrant {
+            room: room.as_str().into(),
+            permissions: grant.permissions.as_str().into(),
+            expires_s: grant.expires_s,
+            token: token.clone(),
+        });
+        Ok(grants.collect())
+    }
+
+    /// Stores a grant in place of the room's previous one.
+    pub(super) fn add_grant(&mut self, socket: &SocketId, grant: RoomGrant) {
+        self.remove_grant(socket, &grant.room);
+        self.session_index.insert_grant(*socket, &grant);
+        let session = self.session_mut(socket);
+        let (Ok(at) | Err(at)) = session.find_grant(&grant.room);
+        session.grants.insert(at, grant);
+    }
+
+    pub(super) fn remove_grant(&mut self, socket: &SocketId, room: &str) {
+        if let Ok(at) = self.sessions[socket].find_grant(room) {
+            let grant = self.session_mut(socket).grants.remove(at);
+            self.session_index.remove_grant(*socket, &grant);
+        }
+    }
+
+    /// Removes the grants of a revoked room token, and closes the transports of their sessions.
+    ///
+    /// Apply does not know whether the policy allows the room too. The next resume decides that.
+    pub(super) fn revoke_grants(
+        &mut self,
+        ctx: OpContext,
+        token: &Arc<str>,
+        effects: &mut Vec<Effect>,
+    ) {
+        for (socket, room) in self.session_index.grants_of_token(token) {
+            // A session that cannot recover may have ended with its previous grant.
+            let Some(session) = self.session_by_id(&socket) else {
+                continue;
+            };
+            let (is_connected, owner) = (session.is_connected(), session.owner);
+            self.remove_grant(&socket, &room);
+            if is_connected {
+                let position = ctx.position;
+                effects.push(Effect::Revoked {
+                    position,
+                    socket,
+                    owner,
+                });
+                self.go_away(
+                    OpContext {
+                        incarnation: owner,
+                        ..ctx
+                    },
+                    socket,
+                    effects,
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! The permissions that a session has in one room through a room token.
+
+use std::sync::Arc;
+
+use crate::codec::{Reader, Writer};
+use crate::group::SnapshotError;
+use crate::session::Session;
+use crate::session_index::Token;
+
+/// What a room token allows. A session has at most one grant for each room that it is in.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RoomGrant {
+    /// The room.
+    pub room: Arc<str>,
+    /// Names of permissions. Apply does not interpret them.
+    pub permissions: Arc<str>,
+    /// The Unix second from which the grant no longer holds.
+    pub expires_s: u64,
+    pub(super) token: Token,
+}
+
+impl RoomGrant {
+    pub(super) fn write(&self, out: &mut Writer) {
+        out.text(&self.room);
+        out.text(&self.permissions);
+        out.int(self.expires_s);
+        out.int(self.token.issued_s);
+        out.text(&self.token.id);
+    }
+
+    pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, SnapshotError> {
+        Ok(Self {
+            room: from.text()?,
+            permissions: from.text()?,
+            expires_s: from.int()?,
+            token: Token {
+                issued_s: from.int()?,
+                id: from.text()?,
+            },
+        })
+    }
+}
+
+impl Session {
+    /// Returns the session's grants, including expired ones, sorted by room.
+    #[must_use]
+    pub fn room_grants(&self) -> &[RoomGrant] {
+        &self.grants
+    }
+
+    /// Returns the grant for a room, unless it has expired.
+    #[must_use]
+    pub fn room_grant(&self, room: &str, now_s: u64) -> Option<&RoomGrant> {
+        let grant = &self.grants[self.find_grant(room).ok()?];
+        (now_s < grant.expires_s).then_some(grant)
+    }
+
+    pub(super) fn find_grant(&self, room: &str) -> Result<usize, usize> {
+        self.grants
+            .binary_search_by(|grant| (*grant.room).cmp(room))
+    }
+}
