@@ -1,6 +1,11 @@
 //! Tests requests and errors as literal packets, against a real one-node cluster.
 
 mod authorizer;
+mod client;
+mod meta;
+mod policy_model;
+mod policy_search;
+mod tokens;
 
 use std::sync::Arc;
 

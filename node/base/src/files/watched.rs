@@ -133,6 +133,12 @@ impl<T: Send + Sync + 'static> Watched<T> {
         }
     }
 
+    /// Reloads the files without waiting for the next poll. Returns whether they are valid.
+    #[cfg(feature = "testing")]
+    pub fn reload_now(&self) -> bool {
+        self.install((self.shared.read)()).is_some()
+    }
+
     /// Installs a reloaded value, or logs why it was rejected.
     fn install(&self, outcome: Result<T, String>) -> Option<Arc<T>> {
         let Shared { key, paths, .. } = &*self.shared;

@@ -48,18 +48,29 @@ const REQUESTS: [&str; 6] = [
 ];
 
 /// A node whose clients need tokens.
-struct Guarded {
-    node: Node,
+pub(super) struct Guarded {
+    pub(super) node: Node,
     file: PathBuf,
     tasks: Tasks,
+    permissions: Watched<Permissions>,
+    authorizer: Authorizer,
     _dir: TempDir,
 }
 
 impl Guarded {
     async fn start() -> Self {
+        let guarded = Self::with_policy(FILE).await;
+        guarded
+            .tasks
+            .spawn(guarded.authorizer.clone().watch(guarded.tasks.token()));
+        guarded
+    }
+
+    /// Starts a node that reloads its policy only in `set_policy`.
+    pub(super) async fn with_policy(policy: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("policy.toml");
-        std::fs::write(&file, FILE).unwrap();
+        std::fs::write(&file, policy).unwrap();
         let secrets = dir.path().join("jwt-secret");
         std::fs::write(&secrets, SECRET).unwrap();
         let read = {
@@ -67,15 +78,14 @@ impl Guarded {
             move || Permissions::read(&file)
         };
         let permissions = Watched::open("policy-file", vec![file.clone()], read).unwrap();
-        let authorizer = Authorizer::new(permissions, false);
+        let authorizer = Authorizer::new(permissions.clone(), false);
         let tasks = Tasks::new();
-        tasks.spawn(authorizer.clone().watch(tasks.token()));
         let tokens = TokenVerifier::from_secrets(&secrets).unwrap();
         let guests = authorizer.clone();
         let takes_guests = move |namespace: &str| guests.takes_guests(namespace);
         let authenticator =
             Authenticator::new(tokens, Some(std::time::Duration::ZERO), takes_guests);
-        let pubsub = Pubsub::without_claims().with_authorizer(Some(authorizer));
+        let pubsub = Pubsub::without_claims().with_authorizer(Some(authorizer.clone()));
         let namespaces = Namespaces::closed()
             .open("/", pubsub.clone())
             .open("/unlisted", pubsub)
@@ -84,11 +94,23 @@ impl Guarded {
             node: Node::start(namespaces).await,
             file,
             tasks,
+            permissions,
+            authorizer,
             _dir: dir,
         }
     }
 
-    async fn connect(&self, auth: &Value) -> (Wire, Value) {
+    pub(super) fn set_policy(&self, policy: &str) {
+        roomcast_core::fuzz::replace_file(&self.file, policy.as_bytes());
+        assert!(self.permissions.reload_now(), "{policy}");
+        self.authorizer.recheck_all();
+    }
+
+    pub(super) fn io(&self) -> Io {
+        Io::new(Arc::clone(&self.node.adapter), "/".into())
+    }
+
+    pub(super) async fn connect(&self, auth: &Value) -> (Wire, Value) {
         self.connect_to("", auth).await
     }
 
@@ -102,7 +124,7 @@ impl Guarded {
         (wire, json)
     }
 
-    async fn end(self) {
+    pub(super) async fn end(self) {
         self.tasks.stop();
         self.node.end().await;
     }
@@ -114,7 +136,7 @@ fn now_s() -> u64 {
 }
 
 /// Returns a token that expires `ends_in_s` seconds from now.
-fn token(sub: &str, ends_in_s: i64, more: Value) -> String {
+pub(super) fn token(sub: &str, ends_in_s: i64, more: Value) -> String {
     let mut claims = more.as_object().unwrap().clone();
     claims.insert("sub".to_owned(), sub.into());
     claims.insert(
@@ -124,7 +146,7 @@ fn token(sub: &str, ends_in_s: i64, more: Value) -> String {
     jwt::sign(&claims, SECRET)
 }
 
-fn auth(sub: &str, more: Value) -> Value {
+pub(super) fn auth(sub: &str, more: Value) -> Value {
     json!({ "token": token(sub, 3600, more) })
 }
 

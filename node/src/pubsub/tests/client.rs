@@ -1,0 +1,101 @@
+//! A test client that asks for metadata, collects its events and can resume.
+
+use super::authorizer::{Guarded, token};
+use super::*;
+
+pub(super) struct Client {
+    pub(super) wire: Wire,
+    pub(super) id: String,
+    /// The `pid` and the last offset.
+    pub(super) resume: Value,
+    received: Vec<Value>,
+    io: Io,
+}
+
+/// Adds the fields of `more` to an object.
+pub(super) fn merged(mut object: Value, more: &Value) -> Value {
+    object
+        .as_object_mut()
+        .unwrap()
+        .extend(more.as_object().unwrap().clone());
+    object
+}
+
+pub(super) fn room_token(sub: &str, ends_in_s: i64, id: &str, room: &str, allow: &str) -> String {
+    token(
+        sub,
+        ends_in_s,
+        json!({ "jti": id, "room_grant": { "room": room, "allow": allow } }),
+    )
+}
+
+impl Client {
+    /// Returns a client whose connect handler has run, or the code of the rejection.
+    pub(super) async fn connect(guarded: &Guarded, auth: &Value) -> Result<Self, String> {
+        let (wire, reply) = guarded
+            .connect(&merged(json!({ "meta": true }), auth))
+            .await;
+        let Some(id) = reply["sid"].as_str() else {
+            return Err(reply["data"]["code"].as_str().unwrap().to_owned());
+        };
+        let mut client = Self {
+            wire,
+            id: id.to_owned(),
+            resume: json!({ "pid": reply["pid"] }),
+            received: Vec::new(),
+            io: guarded.io(),
+        };
+        client.ask(json!(["leave", "none"])).await;
+        Ok(client)
+    }
+
+    /// Reads one packet. Stores an event without its offset, and returns an acknowledgement.
+    async fn read(&mut self) -> Option<Value> {
+        let text = self.wire.next_but_pings().await;
+        let mut array: Vec<Value> = serde_json::from_str(&text[text.find('[').unwrap()..]).unwrap();
+        if text.starts_with("43") {
+            return array.pop();
+        }
+        self.resume["offset"] = array.pop().unwrap();
+        if let Some(offset) = array
+            .last_mut()
+            .and_then(|meta| meta.as_object_mut()?.remove("offset"))
+        {
+            assert_eq!(offset, self.resume["offset"]);
+        }
+        self.received.push(array.into());
+        None
+    }
+
+    pub(super) async fn ask(&mut self, request: Value) -> Value {
+        self.wire.send(&format!("421{request}")).await;
+        loop {
+            if let Some(ack) = self.read().await {
+                return ack;
+            }
+        }
+    }
+
+    /// Returns `ok`, or the code of the error.
+    pub(super) async fn outcome(&mut self, request: Value) -> String {
+        let ack = self.ask(request).await;
+        ack["error"]["code"].as_str().unwrap_or("ok").to_owned()
+    }
+
+    /// Takes the next event with this name.
+    pub(super) async fn event(&mut self, name: &str) -> Value {
+        loop {
+            if let Some(at) = self.received.iter().position(|event| event[0] == name) {
+                return self.received.remove(at);
+            }
+            self.read().await;
+        }
+    }
+
+    /// Takes all events that have been committed so far.
+    pub(super) async fn events(&mut self) -> Vec<Value> {
+        self.io.to(&self.id).emit("fence", ()).await.unwrap();
+        self.event("fence").await;
+        std::mem::take(&mut self.received)
+    }
+}

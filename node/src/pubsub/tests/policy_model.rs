@@ -1,0 +1,144 @@
+//! A reference model of the policy. It shares no code with `auth::policy`.
+
+use std::collections::BTreeMap;
+
+use roomcast_core::fuzz::Mutator;
+
+use super::*;
+
+pub(super) const ROOMS: [&str; 5] = ["lobby", "news", "t:red", "t:blue", "t:red:x"];
+pub(super) const EVENTS: [&str; 3] = ["chat", "chatter", "note"];
+const RIGHTS: [&str; 5] = ["join", "publish", "history", "members", "sender"];
+/// The first four need no claim, so guests can have them.
+const PATTERNS: [&str; 6] = ["lobby", "news", "t:*", "*", "t:{team}", "t:{team}:*"];
+const ROLES: [&str; 2] = ["user", "mod"];
+
+pub(super) fn one(random: &mut Mutator, all: &[&'static str]) -> &'static str {
+    all[random.below(all.len())]
+}
+
+pub(super) fn rights(random: &mut Mutator) -> Vec<&'static str> {
+    RIGHTS.into_iter().filter(|_| random.one_in(2)).collect()
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Claims {
+    pub(super) team: &'static str,
+    pub(super) role: &'static str,
+}
+
+impl Claims {
+    pub(super) fn random(random: &mut Mutator) -> Self {
+        Self {
+            team: one(random, &["red", "blue", "*", ""]),
+            role: one(random, &ROLES),
+        }
+    }
+}
+
+struct Rule {
+    pattern: &'static str,
+    rights: Vec<&'static str>,
+    role: Option<&'static str>,
+    events: Option<&'static str>,
+    is_small: bool,
+}
+
+fn matches(pattern: &str, team: &str, name: &str) -> bool {
+    let text = pattern.trim_end_matches('*').replace("{team}", team);
+    let has_value = !team.is_empty() || !pattern.contains('{');
+    has_value && (name == text || pattern.ends_with('*') && name.starts_with(&text))
+}
+
+impl Rule {
+    fn random(random: &mut Mutator, is_for_guests: bool) -> Self {
+        let pattern = one(random, &PATTERNS[..if is_for_guests { 4 } else { 6 }]);
+        let mut rights = rights(random);
+        rights.extend((!pattern.ends_with('*') && random.one_in(3)).then_some("joined"));
+        let publishes = rights.contains(&"publish");
+        Self {
+            pattern,
+            rights,
+            role: (!is_for_guests && random.one_in(2)).then(|| one(random, &ROLES)),
+            events: (publishes && random.one_in(3))
+                .then(|| one(random, &["chat", "chat*", "note"])),
+            is_small: publishes && random.one_in(3),
+        }
+    }
+
+    fn text(&self) -> String {
+        let mut keys = vec![format!("allow = '{}'", self.rights.join(" "))];
+        keys.extend(
+            self.role
+                .map(|role| format!("when = {{ role = '{role}' }}")),
+        );
+        keys.extend(self.events.map(|name| format!("events = ['{name}']")));
+        keys.extend(self.is_small.then(|| "bytes_max = 50".to_owned()));
+        format!("{{ {} }}", keys.join(", "))
+    }
+}
+
+pub(super) struct Policy {
+    users: Vec<Rule>,
+    guests: Option<Vec<Rule>>,
+}
+
+impl Policy {
+    pub(super) fn random(random: &mut Mutator) -> Self {
+        Self {
+            users: (0..7).map(|_| Rule::random(random, false)).collect(),
+            guests: (!random.one_in(4))
+                .then(|| (0..3).map(|_| Rule::random(random, true)).collect()),
+        }
+    }
+
+    pub(super) fn text(&self) -> String {
+        let mut lines = Vec::new();
+        for (header, rules) in [
+            ("['/']", Some(&self.users)),
+            ("['/'.guests]", self.guests.as_ref()),
+        ] {
+            let mut by_pattern: BTreeMap<_, Vec<_>> = BTreeMap::new();
+            for rule in rules.into_iter().flatten() {
+                by_pattern
+                    .entry(rule.pattern)
+                    .or_default()
+                    .push(rule.text());
+            }
+            lines.extend(rules.map(|_| header.to_owned()));
+            lines.extend(
+                by_pattern
+                    .iter()
+                    .map(|(room, all)| format!("{} = [{}]", json!(room), all.join(", "))),
+            );
+        }
+        lines.join("\n")
+    }
+
+    pub(super) fn takes_guests(&self) -> bool {
+        self.guests.is_some()
+    }
+
+    /// Whether one rule allows it. `event` has the name of a publish, and whether it is large.
+    pub(super) fn allows(
+        &self,
+        claims: Option<&Claims>,
+        room: &str,
+        right: &str,
+        event: Option<(&str, bool)>,
+    ) -> bool {
+        let rules = claims.map_or(self.guests.as_ref(), |_| Some(&self.users));
+        rules.into_iter().flatten().any(|rule| {
+            matches(rule.pattern, claims.map_or("", |claims| claims.team), room)
+                && rule
+                    .role
+                    .is_none_or(|role| claims.is_some_and(|claims| claims.role == role))
+                && (rule.rights.contains(&right)
+                    || right == "join" && rule.rights.contains(&"joined"))
+                && event.is_none_or(|(name, is_large)| {
+                    rule.events.is_none_or(|events| matches(events, "", name))
+                        && !(is_large && rule.is_small)
+                })
+        })
+    }
+}

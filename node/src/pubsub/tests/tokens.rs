@@ -1,0 +1,131 @@
+//! Tests room tokens, and that a renewal and a resume are checked like a connect.
+
+use super::authorizer::{Guarded, auth, token};
+use super::client::{Client, merged, room_token};
+use super::*;
+
+const POLICY: &str = r#"["/"]
+durable_subscribers = { when = { role = "worker" } }
+"team:{teams}" = "joined"
+"#;
+
+#[tokio::test]
+async fn a_room_token_is_valid_only_for_its_user_room_and_namespace() {
+    let guarded = Guarded::with_policy(POLICY).await;
+    let mut ada = Client::connect(&guarded, &auth("ada", json!({})))
+        .await
+        .unwrap();
+    let with = |grant: Value| token("ada", 60, json!({ "room_grant": grant }));
+    for (token, code) in [
+        (room_token("bob", 60, "", "dm", ""), "forbidden"),
+        (room_token("ada", 60, "", "d*", ""), "forbidden"),
+        (room_token("ada", -60, "", "dm", ""), "token_expired"),
+        (room_token("ada", 60, "", "dm", "pubish"), "token_invalid"),
+        (room_token("ada", 60, "", "dm", "joined"), "token_invalid"),
+        (
+            with(json!({ "room": "dm", "namespace": "/x" })),
+            "forbidden",
+        ),
+        (
+            with(json!({ "room": "dm", "events": ["a"] })),
+            "token_invalid",
+        ),
+        (token("ada", 60, json!({})), "token_invalid"),
+    ] {
+        assert_eq!(
+            ada.outcome(json!(["join", "dm", { "token": token }])).await,
+            code
+        );
+    }
+    let valid = room_token("ada", 3600, "", "dm", "publish");
+    assert_eq!(ada.outcome(json!(["token", valid])).await, "token_invalid");
+    let login = Client::connect(&guarded, &json!({ "token": valid })).await;
+    assert_eq!(login.err().unwrap(), "token_invalid");
+    // The publish does not wait for the join.
+    ada.wire
+        .send(&format!("42{}", json!(["join", "dm", { "token": valid }])))
+        .await;
+    assert_eq!(ada.outcome(json!(["publish", "dm", "e"])).await, "ok");
+    guarded.end().await;
+}
+
+#[tokio::test]
+async fn an_expired_room_token_ends_the_membership_unless_it_was_replaced() {
+    let guarded = Guarded::with_policy(POLICY).await;
+    let login = auth("ada", json!({}));
+    let mut phone = Client::connect(&guarded, &login).await.unwrap();
+    let mut tab = Client::connect(&guarded, &login).await.unwrap();
+    for client in [&mut phone, &mut tab] {
+        // The leeway ends in five to six seconds.
+        for (room, ends_in_s) in [("kept", -24), ("kept", 3600), ("lost", -24)] {
+            let token = room_token("ada", ends_in_s, "", room, "history");
+            assert_eq!(
+                client
+                    .outcome(json!(["join", room, { "token": token }]))
+                    .await,
+                "ok"
+            );
+        }
+    }
+    drop(phone.wire);
+    assert_eq!(tab.event("left").await[1], json!(["lost"]));
+    for room in ["lost", "kept"] {
+        guarded.io().to(room).emit("e", room).await.unwrap();
+    }
+    let mut phone = Client::connect(&guarded, &merged(login, &phone.resume))
+        .await
+        .unwrap();
+    assert_eq!(phone.event("left").await[1], json!(["lost"]));
+    for client in [&mut phone, &mut tab] {
+        assert_eq!(client.event("e").await[1], "kept");
+        assert_eq!(
+            client.outcome(json!(["history", "lost"])).await,
+            "forbidden"
+        );
+    }
+    guarded.end().await;
+}
+
+#[tokio::test]
+async fn a_token_that_cannot_connect_can_neither_renew_nor_resume() {
+    let guarded = Guarded::with_policy(POLICY).await;
+    let (named, worker) = (json!({ "subscriber": "jobs" }), json!({ "role": "worker" }));
+    let mut ada = Client::connect(&guarded, &merged(auth("ada", worker.clone()), &named))
+        .await
+        .unwrap();
+    let many = merged(worker, &json!({ "teams": Vec::from_iter(0..1100) }));
+    for (claims, code) in [(json!({}), "forbidden"), (many, "token_invalid")] {
+        let login = auth("ada", claims);
+        assert_eq!(ada.outcome(json!(["token", login["token"]])).await, code);
+        for more in [&json!({ "subscriber": "new" }), &named, &ada.resume] {
+            let client = Client::connect(&guarded, &merged(login.clone(), more)).await;
+            assert_eq!(client.err().unwrap(), code);
+        }
+    }
+    guarded.set_policy("['/']\ndurable_subscribers = false");
+    ada.wire.closed().await;
+    let end = merged(
+        auth("ada", json!({})),
+        &json!({ "subscriber": "jobs", "end": true }),
+    );
+    assert!(
+        Client::connect(&guarded, &end).await.is_ok(),
+        "a subscriber may always be ended"
+    );
+    guarded.end().await;
+}
+
+#[tokio::test]
+async fn a_subscriber_that_resumes_by_name_learns_which_rooms_it_lost() {
+    let guarded = Guarded::with_policy(POLICY).await;
+    let login = |team| {
+        merged(
+            auth("ada", json!({ "role": "worker", "teams": team })),
+            &json!({ "subscriber": "jobs" }),
+        )
+    };
+    drop(Client::connect(&guarded, &login("red")).await.unwrap());
+    let mut ada = Client::connect(&guarded, &login("blue")).await.unwrap();
+    assert_eq!(ada.event("left").await[1], json!(["team:red"]));
+    guarded.end().await;
+}
