@@ -151,6 +151,8 @@ pub enum Way {
     Narrow,
     /// The socket begins with polling at one node, and upgrades at the next.
     Polling,
+    /// The socket begins with a WebSocket, and asks for event metadata.
+    WithMeta,
 }
 
 /// Connects `count` sockets over the nodes in turn, each in `room`.
@@ -180,6 +182,11 @@ pub async fn connect_to_rooms(
         let node = |number: usize| nodes[number % nodes.len()];
         let mut socket = match way {
             Way::WebSocket => LeanSocket::connect(node(number)).await?,
+            Way::WithMeta => {
+                LeanSocket::connect_with(node(number), r#"{"meta":true}"#)
+                    .await?
+                    .0
+            }
             Way::Narrow => LeanSocket::connect_narrow(node(number)).await?,
             Way::Polling => LeanSocket::connect_by_polling(node(number), node(number + 1)).await?,
         };

@@ -31,12 +31,22 @@ pub(crate) async fn fan_out(
     let mut talk = Talk::begin(server, vec![ROOM.to_owned()], sockets, tally).await?;
     let by = match way {
         Way::WebSocket | Way::Narrow => "",
+        Way::WithMeta => " with metadata",
         Way::Polling => " by polling and upgrade elsewhere",
     };
     let title = format!("{count} sockets{by} in a room");
     let period = settings.period;
     talk.hear_both(PACED_PER_SECOND, IN_FLIGHT, period, &title, sheet)
         .await
+}
+
+/// Measures the fan-out with metadata that includes the sender. `fan_out` is its baseline.
+pub(crate) async fn meta(settings: &Settings, sheet: &mut Sheet) -> io::Result<()> {
+    for count in [1, 3] {
+        let cluster = Cluster::start(&spec_of(count)).await?;
+        fan_out(settings, &Server::of(&cluster), Way::WithMeta, sheet).await?;
+    }
+    Ok(())
 }
 
 /// Measures the fan-out to sockets that upgraded at a node other than their first.

@@ -10,7 +10,7 @@
 //! - `NATS_SERVER` is the program that `publishers` compares with. `ROOMCAST_BIN` is ours.
 //! - `ONLY` selects from `fan_out,rooms,latency,echo,connect,idle,resume,catch_up,publishers`, and
 //!   from those that `PEERS=1` skips unless they are named:
-//!   `doors,restart,replay,kept,gateways,growth,halls,upgrade,slow,durable,observed,threads`.
+//!   `meta,doors,restart,replay,kept,gateways,growth,halls,upgrade,slow,durable,observed,threads`.
 //! - `TMPDIR` holds the data, and should be on a real disk.
 
 mod away;
@@ -51,9 +51,9 @@ const WARM_UP: Duration = Duration::from_secs(2);
 /// Time for allocators and logs to settle.
 const REST: Duration = Duration::from_secs(3);
 /// Long measurements that run only on Roomcast.
-const ALONE: [&str; 12] = [
+const ALONE: [&str; 13] = [
     "doors", "restart", "replay", "kept", "gateways", "growth", "upgrade", "slow", "durable",
-    "observed", "threads", "halls",
+    "observed", "threads", "halls", "meta",
 ];
 
 struct Settings {
@@ -121,6 +121,9 @@ async fn run(settings: &Settings, table: &mut Table, sheet: &mut Sheet) -> io::R
     for run in 1..=settings.runs {
         println!("run {run} of {}", settings.runs);
         contest::run(settings, sheet).await?;
+        if settings.measures("meta") {
+            fan_out::meta(settings, sheet).await?;
+        }
         if settings.measures("resume") {
             returns::resume(settings, sheet).await?;
         }
