@@ -2,6 +2,11 @@
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
 MAKEFLAGS += --no-print-directory
+# The third-party clients in tests would send requests for loopback to this machine's proxy.
+ifneq ($(or $(no_proxy),$(NO_PROXY)),*)
+export no_proxy := $(or $(no_proxy),$(NO_PROXY),localhost),localhost,127.0.0.1
+export NO_PROXY := $(no_proxy)
+endif
 
 PORT ?= 3000
 MODE ?= development
