@@ -99,7 +99,7 @@ impl Keys {
                 Err(format!("{NO_KEY}: {}", keys.warnings.join("; ")))
             }
             0 if !is_json && !text.lines().any(is_commented_out) => Err(format!(
-                "{NO_KEY}: it is not a JSON object, and no line starts a PEM block"
+                "{NO_KEY}: it does not begin with `{{`, and no line starts a PEM block"
             )),
             _ => Ok(keys),
         }

@@ -32,8 +32,8 @@ pub struct Target {
 #[derive(Debug, thiserror::Error)]
 pub enum CheckError {
     /// The URL is invalid.
-    #[error("flag --url: {}", without_credentials(.0))]
-    Url(#[from] ClientError),
+    #[error("flag --url: {0}")]
+    Url(#[source] ClientError),
     /// The server did not respond, or violated the protocol.
     #[error("{transport} failed: {why}")]
     Broken {
@@ -63,11 +63,13 @@ pub enum CheckError {
     Wrong(Tally),
 }
 
-fn without_credentials(error: &ClientError) -> String {
-    let message = error.to_string();
-    match error {
-        ClientError::Endpoint { endpoint, .. } => message.replace(endpoint, &redacted(endpoint)),
-        _ => message,
+/// Hides the credentials in an invalid URL.
+impl From<ClientError> for CheckError {
+    fn from(mut error: ClientError) -> Self {
+        if let ClientError::Endpoint { endpoint, .. } = &mut error {
+            *endpoint = redacted(endpoint);
+        }
+        Self::Url(error)
     }
 }
 
@@ -153,4 +155,16 @@ impl Target {
 /// A random, unique text.
 pub(super) fn random_name() -> String {
     format!("{:016x}", rand::rng().random::<u64>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_error_for_an_invalid_url_has_no_credentials() {
+        let parsed = "http://u:hunter2@localhost?hunter2".parse::<roomcast_client::Endpoint>();
+        let error = CheckError::from(parsed.unwrap_err());
+        assert!(!format!("{error:?}").contains("hunter2"), "{error:?}");
+    }
 }
