@@ -2,7 +2,6 @@
 //!
 //! - `clock`: the wall clock.
 //! - `denials`: recently rejected clients, for diagnostics.
-//! - `der`: a minimal DER reader.
 //! - `edge`: sockets, threads and signals, which the simulation replaces.
 //! - `files`: atomic replacement of files, and files that are reloaded when they change.
 //! - `https`: the client for outgoing HTTP requests.
@@ -25,7 +24,6 @@
 
 pub mod clock;
 pub mod denials;
-pub mod der;
 pub mod edge;
 pub mod files;
 pub mod https;

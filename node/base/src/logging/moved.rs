@@ -43,7 +43,7 @@ const AFTER_SECOND_RELEASE: &[(&str, &str)] = &[
     ("clock", "roomcast_base::clock"),
     ("demo", "roomcast::app::demo"),
     ("denials", "roomcast_base::denials"),
-    ("der", "roomcast_base::der"),
+    ("der", "roomcast_base::files::pem"),
     ("dev", "roomcast::cli::dev"),
     ("dev::children", "roomcast::cli::dev::supervisor"),
     ("dev::run", "roomcast::cli::dev::cluster"),
