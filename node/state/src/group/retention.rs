@@ -525,13 +525,14 @@ impl GroupState {
         let Some(subscription) = &mut self.session_mut(id).subscription else {
             return;
         };
-        let mut released = Vec::new();
-        while subscription
-            .pinned
-            .get_min()
-            .is_some_and(|at| *at <= through)
-        {
-            released.extend(subscription.pinned.remove_min());
+        let pinned = &mut subscription.pinned;
+        let released: Vec<Position> = pinned.range(..=through).copied().collect();
+        if released.len() == pinned.len() {
+            pinned.clear();
+        } else {
+            for position in &released {
+                pinned.remove(position);
+            }
         }
         if !released.is_empty() {
             self.unpin_events(id, released);
