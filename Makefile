@@ -85,7 +85,7 @@ help: ## List the targets
 	@echo "  SEED, SEEDS, PLAN, BUG, KEEP_GOING and LOG for sim (docs/internals/testing.md);"
 	@echo "  CLUSTER_THREADS=$(CLUSTER_THREADS) for test and cluster; KINDS=kill,pause for a soak with only these failures; PAGES and TIMES=$(TIMES) for examples"
 
-run: quick $(OFFICIAL) ## Start three nodes, a load balancer and the demo page on PORT; MODE=production adds tokens
+run: quick $(OFFICIAL) ## Start three nodes, a load balancer and the demo page on PORT; MODE=production runs a chat with tokens
 	@echo "The address of the demo page follows; open it in two windows. Ctrl-C stops everything; data stays in roomcast-data."
 	@exec $(QUICK_BIN) dev --port $(PORT) --mode $(MODE) --data-dir roomcast-data/$(DATA_$(MODE)) \
 		$(if $(OFFICIAL),--page-dir $(DEMO) --client-bundle-dir $(DEMO)/node_modules/socket.io-client/dist)
@@ -146,7 +146,7 @@ verify: lint $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/node_modules $(NODE_BACK
 	$(CARGO) clippy $(SIM_PACKAGE) -- -D warnings
 	@for script in $(DEMO)/*.js $(DEMO)/*.mjs $(STREAM)/*.mjs; do node --check $$script || exit 1; done
 	$(SCRIPT_CHECKS)/node_modules/.bin/eslint -c $(SCRIPT_CHECKS)/eslint.config.mjs $(DEMO)/client.js $(DEMO)/client.test.mjs \
-		$(PEER_NODE)/server.mjs $(CONSOLE)/*.js $(CONSOLE)/test/console.mjs
+		$(DEMO)/chat/*.js $(DEMO)/chat.mjs $(PEER_NODE)/server.mjs $(CONSOLE)/*.js $(CONSOLE)/test/console.mjs
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p $(SCRIPT_CHECKS)
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p $(PEER_NODE)
 	cd $(NODE_BACKEND) && npm run --silent lint
@@ -261,10 +261,10 @@ chart: build ## Check the Helm chart with a real Helm, against the binary's own 
 e2e-k8s: ## Try the chart on the cluster of KUBECONFIG, with IMAGE: upgrades, drains, lost pods (helm/e2e)
 	helm/e2e
 
-page: build $(DEMO)/node_modules ## Play the demo in headless Chromium: two windows, a killed node
+page: build $(DEMO)/node_modules ## Play the demo in headless Chromium: two windows, a killed node, and the chat of production mode
 	@.ci/need "chromium --version" chromium
 	cd $(DEMO) && node screenshot.mjs --bin $(BIN) --kill && node screenshot.mjs --bin $(BIN) --kill --own && \
-		node screenshot.mjs --bin $(BIN) --production
+		node chat.mjs --bin $(BIN) && node chat.mjs --bin $(BIN) --own
 
 page-console: build $(DEMO)/node_modules ## Try the operators' console in Chromium, with 1,000 clients and a killed node
 	@.ci/need "chromium --version" chromium

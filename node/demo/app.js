@@ -26,8 +26,6 @@ const RETRY = ["unavailable", "unknown_outcome", "overloaded", "rate_limited", "
 
 const wanted = new URLSearchParams(location.search);
 const namespace = wanted.get("namespace") ?? "/";
-// Where the nodes are when the page comes from elsewhere: its own server, in production mode.
-const cluster = document.body.dataset.cluster ?? "";
 const WHISPER = /^@(\S+)\s+(.+)$/;
 // Names this window among all senders; the line's number in a room shows the readers every gap.
 const sender = Math.random().toString(36).slice(2, 10);
@@ -78,23 +76,11 @@ async function insist(event, ...args) {
   }
 }
 
-// In development mode the identity is what the client says. In production a token proves it: the page's
-// server gives one, and a new one at every connect.
-function proof(then) {
-  if (!cluster) return then({ identity: nick });
-  const body = JSON.stringify({ name: nick });
-  const headers = { "content-type": "application/json" };
-  fetch("/login", { method: "POST", headers, body })
-    .then((answer) => answer.json())
-    .then(({ token }) => then({ token }))
-    .catch(() => setTimeout(proof, RECONNECT_MAX_MS, then));
-}
-
 function connect() {
-  socket = io(cluster + namespace, {
+  socket = io(namespace, {
     // `?transports=polling` and `?transports=polling,websocket` show the others.
     transports: (wanted.get("transports") ?? "websocket").split(","),
-    auth: proof,
+    auth: { identity: nick },
     reconnectionDelay: RECONNECT_MS,
     reconnectionDelayMax: RECONNECT_MAX_MS,
     forceNew: true,
@@ -200,7 +186,6 @@ async function arrived(back) {
   const missed = `${back.lines} missed line${back.lines === 1 ? "" : "s"}`;
   const other = node !== back.after.node;
   const moved = other ? ` on node ${node}, from node ${back.after.node}` : " on the same node";
-  // In production no node tells which one it is.
   const where = node ? moved : "";
   const text = back.recovered
     ? `Recovered${where} after ${seconds} s: ${missed} replayed`

@@ -78,7 +78,7 @@ export async function startCluster(bin, { own = false, production = false } = {}
     };
     const outcome = await until("a ready cluster", ready, START_MS).catch((error) => error.message);
     const page = production ? `http://127.0.0.1:${port + 10}` : url;
-    if (outcome === "ready") return { url: page, stop };
+    if (outcome === "ready") return { url: page, balancer: url, directory, stop };
     const said = readFileSync(join(directory, "dev.log"), "utf8").slice(-LOG_SHOWN);
     await stop();
     const taken = /taken|in use/i.test(said);
@@ -174,9 +174,9 @@ export async function openWindow(chromium, size, url, dark = false) {
     await call("Page.navigate", { url: address });
     await until("the page's body", () => run(`location.href !== "about:blank" && !!document.body`));
     if (address.startsWith("data:")) return;
-    await until("a connected page", async () =>
+    await until("a ready page", async () =>
       (await run("document.body.dataset.cluster !== undefined"))
-        ? (await text("status")).includes("Connected")
+        ? run(`document.readyState === "complete"`)
         : /^Node \d+$/.test(await text("node")),
     );
   };

@@ -1,6 +1,6 @@
 // @ts-check
 // What the demo page speaks with when the official Socket.IO client is not installed: the part of its
-// interface that app.js uses, over a WebSocket, with events of text. Applications take the official one.
+// interface that the pages use, over a WebSocket, with events of text. Applications take the official one.
 //
 // A connection that breaks comes back by itself, to any node, with the session's `pid` and the offset of
 // its last event; the node then sends what was missed before anything new.
@@ -260,8 +260,10 @@ class Socket extends Emitter {
       else join(this.#auth);
       return;
     }
-    const kind = packet.slice(0, 2);
-    const rest = packet.slice(2 + this.#prefix.length);
+    // Binary values stay placeholders, so that the rest of such an event or history page still arrives.
+    const text = packet.replace(/^45\d+-/, "42").replace(/^46\d+-/, "43");
+    const kind = text.slice(0, 2);
+    const rest = text.slice(2 + this.#prefix.length);
     if (kind === "40") this.#joined(JSON.parse(rest));
     else if (kind === "42") this.#event(rest);
     else if (kind === "43") this.#answer(rest);

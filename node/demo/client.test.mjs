@@ -106,6 +106,17 @@ test("a question waits for a connection, and fails with the one that it was sent
   socket.disconnect();
 });
 
+test("a packet with binary values arrives with placeholders", async () => {
+  const { socket, told } = connect();
+  wires[0].open('{"sid":"s"}');
+  const page = socket.timeout(1000).emitWithAck("history", "lobby");
+  const placeholder = { _placeholder: true, num: 0 };
+  const [json, bytes] = [JSON.stringify(placeholder), new ArrayBuffer(1)];
+  wires[0].say(`451-["chat",${json}]`, bytes, `461-0[${json}]`, bytes);
+  assert.deepEqual([told.at(-1), await page], [["chat", placeholder], placeholder]);
+  socket.disconnect();
+});
+
 test("a refusal is final", async () => {
   const { socket, told } = connect();
   wires[0].say('0{"pingInterval":1,"pingTimeout":1000}', '44{"message":"Invalid namespace"}');

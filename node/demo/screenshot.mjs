@@ -1,11 +1,10 @@
 // Plays the demo in headless Chromium, checks what the page promises, and takes README's picture.
 //
-//   node screenshot.mjs --bin PATH | --url http://127.0.0.1:3000 [--out FILE.png] [--kill | --production]
+//   node screenshot.mjs --bin PATH | --url http://127.0.0.1:3000 [--out FILE.png] [--kill]
 //                       [--dark] [--own]
 //
 // With --bin it starts `roomcast dev` by itself on free ports, with data of its own, and ends it;
-// with --own the page speaks by client.js instead of the official client, and with --production it logs in:
-// the windows come with tokens, and join what the policy file allows.
+// with --own the page speaks by client.js instead of the official client.
 // Two windows on two nodes talk; then the second one's connection is cut or, with --kill, its
 // node's process is killed with SIGKILL (the pid that the page shows: a node of `roomcast dev` on
 // this machine). It exits 0 only when both windows then show the same lines in the same order, the
@@ -14,7 +13,7 @@
 import { writeFileSync } from "node:fs";
 import { parseArgs } from "node:util";
 
-import { connect, openWindow, pause, startChromium, startCluster, until } from "./browser.mjs";
+import { connect, openWindow, startChromium, startCluster, until } from "./browser.mjs";
 
 const { values: options } = parseArgs({
   options: {
@@ -24,7 +23,6 @@ const { values: options } = parseArgs({
     kill: { type: "boolean", default: false },
     dark: { type: "boolean", default: false },
     own: { type: "boolean", default: false },
-    production: { type: "boolean", default: false },
   },
 });
 
@@ -56,9 +54,8 @@ async function play(chromium, url) {
   const address = (nick) => `${url}/?nick=${nick}&room=${room}`;
   const ada = await openWindow(chromium, NARROW, address("Ada"), options.dark);
   const grace = await openWindow(chromium, WIDE, address("Grace"), options.dark);
-  // In production no node tells which one it is.
   await until("two windows on two nodes", async () => {
-    if (options.production || (await ada.node()) !== (await grace.node())) return true;
+    if ((await ada.node()) !== (await grace.node())) return true;
     await grace.load(address("Grace"));
     return false;
   });
@@ -90,7 +87,6 @@ async function judge({ ada, grace, before }) {
     "the second window was recovered": (await grace.text("banner")).startsWith("Recovered"),
     "nothing lost, doubled or out of order": (await grace.text("faults")) === "0 · 0 · 0",
   };
-  if (options.production) Object.assign(claims, await judgeRights(grace));
   if (options.kill) claims["it came back on another node"] = before !== (await grace.node());
   const broken = Object.entries(claims)
     .filter(([, holds]) => !holds)
@@ -101,20 +97,6 @@ async function judge({ ada, grace, before }) {
     `page: ${Object.keys(claims).length - broken.length} passed, ${broken.length} failed`,
   );
   return broken.length === 0;
-}
-
-// What the policy file of such a cluster says, as a reader of the page sees it.
-async function judgeRights(window) {
-  const join = async (room) => {
-    await window.run(`document.getElementById("join-room").value = "${room}";
-      document.getElementById("join-form").requestSubmit()`);
-    await pause(1000);
-    return window.text("lines");
-  };
-  return {
-    "a room of the policy file can be joined": !(await join("news")).includes("was refused"),
-    "another one is refused": (await join("secret")).includes("Joining secret was refused: forbidden"),
-  };
 }
 
 const image = (src, { width, height }) => `<img src="${src}" width="${width}" height="${height}"

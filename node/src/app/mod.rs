@@ -29,7 +29,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clients::ClientAccess;
-pub(crate) use page::router as page;
+pub(crate) use page::chat as chat_page;
 use roomcast_base::edge::{self, TcpListener};
 use roomcast_base::metrics::Metrics;
 use roomcast_base::process;
@@ -171,7 +171,7 @@ impl ClientSide {
                 ..HttpSettings::load(&config.http, cors(config))?
             },
             extra: development.then(|| {
-                let page = page::router(config.page_dir.clone(), None);
+                let page = page::router(config.page_dir.clone());
                 page.merge(page::console(config.api_addr.port()))
             }),
             sessions_max,

@@ -1,5 +1,5 @@
-//! Serves the embedded demo page in development mode. The page uses the official Socket.IO client
-//! if its npm package is installed, and a small embedded client otherwise.
+//! Serves the embedded demo pages. They use the official Socket.IO client if its npm package is
+//! installed, and a small embedded client otherwise.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -11,55 +11,65 @@ use axum::http::uri::Authority;
 use axum::http::{HeaderMap, header};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::get;
-use bytes::Bytes;
 
 /// The official client in its npm package, below `--page-dir`.
 const CLIENT_FILE: &str = "node_modules/socket.io-client/dist/socket.io.min.js";
 const INDEX: &str = include_str!("../../demo/index.html");
 const OWN_CLIENT: &str = include_str!("../../demo/client.js");
+const CHAT_INDEX: &str = include_str!("../../demo/chat/index.html");
+/// The scripts and style sheets of both pages, by their path below `/demo/`.
+const ASSETS: &[(&str, &str)] = &[
+    ("app.js", include_str!("../../demo/app.js")),
+    ("checker.js", include_str!("../../demo/checker.js")),
+    ("view.js", include_str!("../../demo/view.js")),
+    ("colours.css", include_str!("../../console/colours.css")),
+    ("style.css", include_str!("../../demo/style.css")),
+    ("chat/app.js", include_str!("../../demo/chat/app.js")),
+    (
+        "chat/connection.js",
+        include_str!("../../demo/chat/connection.js"),
+    ),
+    (
+        "chat/members.js",
+        include_str!("../../demo/chat/members.js"),
+    ),
+    ("chat/room.js", include_str!("../../demo/chat/room.js")),
+    ("chat/view.js", include_str!("../../demo/chat/view.js")),
+    ("chat/style.css", include_str!("../../demo/chat/style.css")),
+];
 
-/// Serves the page at `/`. `page_dir` contains the page's npm packages. With `cluster`, the page
-/// connects to that listen address instead of its own origin, and fetches a token from `/login`.
-pub(crate) fn router(page_dir: Option<PathBuf>, cluster: Option<SocketAddr>) -> Router {
-    let index = move |headers: HeaderMap| async move { Html(index(cluster, &headers)) };
-    let asset = |kind: &'static str, text: &'static str| {
-        get(move || async move { ([(header::CONTENT_TYPE, kind)], text) })
-    };
-    Router::new()
-        .route("/", get(index))
-        .route(
-            "/demo/app.js",
-            asset("text/javascript", include_str!("../../demo/app.js")),
-        )
-        .route(
-            "/demo/checker.js",
-            asset("text/javascript", include_str!("../../demo/checker.js")),
-        )
-        .route(
-            "/demo/view.js",
-            asset("text/javascript", include_str!("../../demo/view.js")),
-        )
-        .route(
-            "/demo/colours.css",
-            asset("text/css", include_str!("../../console/colours.css")),
-        )
-        .route(
-            "/demo/style.css",
-            asset("text/css", include_str!("../../demo/style.css")),
-        )
-        .route("/demo/socket.io.js", get(client))
-        .with_state(Arc::new(page_dir))
+/// Serves the page of development mode at `/`. `page_dir` contains the page's npm packages.
+pub(super) fn router(page_dir: Option<PathBuf>) -> Router {
+    assets(page_dir).route("/", get(Html(INDEX)))
 }
 
-/// The page. A cluster that listens on all addresses is reached at the host of the request.
-fn index(cluster: Option<SocketAddr>, headers: &HeaderMap) -> Bytes {
-    let address = match cluster {
-        None => return Bytes::from_static(INDEX.as_bytes()),
-        Some(all) if all.ip().is_unspecified() => format!("{}:{}", host(headers), all.port()),
-        Some(address) => address.to_string(),
+/// Serves the chat page of production mode at `/`. It connects to the listen address `cluster`.
+pub(crate) fn chat(page_dir: Option<PathBuf>, cluster: SocketAddr) -> Router {
+    let index = move |headers: HeaderMap| async move { Html(chat_index(cluster, &headers)) };
+    assets(page_dir).route("/", get(index))
+}
+
+fn assets(page_dir: Option<PathBuf>) -> Router {
+    let mut router = Router::new().route("/demo/socket.io.js", get(client));
+    for &(path, text) in ASSETS {
+        let kind = match path.rsplit_once('.') {
+            Some((_, "css")) => "text/css",
+            _ => "text/javascript",
+        };
+        let asset = move || async move { ([(header::CONTENT_TYPE, kind)], text) };
+        router = router.route(&format!("/demo/{path}"), get(asset));
+    }
+    router.with_state(Arc::new(page_dir))
+}
+
+/// The chat page. A cluster that listens on all addresses is reached at the host of the request.
+fn chat_index(cluster: SocketAddr, headers: &HeaderMap) -> String {
+    let address = match cluster.ip().is_unspecified() {
+        true => format!("{}:{}", host(headers), cluster.port()),
+        false => cluster.to_string(),
     };
     let body = format!("<body data-cluster=\"http://{address}\">");
-    INDEX.replace("<body>", &body).into()
+    CHAT_INDEX.replace("<body>", &body)
 }
 
 /// The host of a request, without its port. It contains no double quote and no angle bracket.
@@ -109,9 +119,9 @@ mod tests {
             ("127.0.0.1:3000", "demo.example:3010", "127.0.0.1:3000"),
         ] {
             let headers = HeaderMap::from_iter([(header::HOST, host.parse().unwrap())]);
-            let page = index(cluster.parse().ok(), &headers);
+            let page = chat_index(cluster.parse().unwrap(), &headers);
             let body = format!("<body data-cluster=\"http://{expected}\">");
-            assert!(String::from_utf8_lossy(&page).contains(&body), "{host}");
+            assert!(page.contains(&body), "{host}");
         }
     }
 

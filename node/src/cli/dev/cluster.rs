@@ -19,7 +19,8 @@ use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 
 use super::balancer::{Backend, Balancer};
-use super::login::{self, Files};
+use super::files::Files;
+use super::login;
 use super::plan::{NodePlan, Plan, url};
 use super::supervisor::{ChildEvent, Stop, Supervisor};
 use crate::config::{DevConfig, parse};

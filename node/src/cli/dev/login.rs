@@ -1,83 +1,36 @@
-//! The mock login server of `roomcast dev --mode production`, where clients need tokens and a
-//! policy file sets their permissions. It serves the demo page and issues a token for any user
-//! name.
+//! The mock login server of `roomcast dev --mode production`. It serves the chat page, issues a
+//! login token for any user name, and signs room tokens for direct messages.
 
-use std::fs::OpenOptions;
-use std::io::{self, Write};
+use std::io;
 use std::net::SocketAddr;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use axum::Router;
 use axum::extract::State;
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Json;
 use axum::routing::post;
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use ring::digest::{SHA256, digest};
 use roomcast_base::clock::unix_time;
-use roomcast_core::ids::Entropy;
 use roomcast_core::limits;
-use roomcast_proto::engineio::base64;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
+use super::files::Files;
 use crate::app;
-use crate::auth::jwt;
-use crate::config::jwt_signing_secret;
+use crate::auth::jwt::{self, Keys, SignatureCheck, UnverifiedToken};
+use crate::config::{jwt_secrets, jwt_signing_secret};
 
-/// The file with the secret that signs tokens, in the data directory.
-const SECRET_FILE: &str = "jwt-secret";
-/// The policy file, in the data directory.
-const POLICY_FILE: &str = "policy.toml";
-/// The lifetime of a token. The page requests a new one for each connect.
-const TOKEN_TTL: Duration = Duration::from_secs(600);
-const POLICY: &str = r#"# Permissions per room. Anything that is not listed is denied.
-# The nodes reload this file when it changes.
-["/"]
-"lobby"      = "join publish members history"
-"tea-*"      = "join publish members history"
-"news"       = "join history"
-"user:{sub}" = "joined publish members history"
-"#;
+/// The lifetime of a login token. The page requests a new one for each connect.
+const LOGIN_TTL: Duration = Duration::from_secs(600);
+/// The lifetime of a room token. The page requests a new one after half of this time.
+const ROOM_TTL: Duration = Duration::from_secs(300);
 
-/// The secret and policy files. They are created once, and the user may edit them afterwards.
-#[derive(Debug, Clone)]
-pub(super) struct Files {
-    pub(super) secret: PathBuf,
-    pub(super) policy: PathBuf,
-}
-
-impl Files {
-    pub(super) fn in_dir(data_dir: &Path) -> Self {
-        Self {
-            secret: data_dir.join(SECRET_FILE),
-            policy: data_dir.join(POLICY_FILE),
-        }
-    }
-
-    /// Creates the files that do not exist yet.
-    pub(super) fn make(&self) -> io::Result<()> {
-        let secret = [(); 2].map(|()| base64::encode(&Entropy::from_os().pid().0));
-        make(&self.secret, 0o600, &format!("{}\n", secret.concat()))?;
-        make(&self.policy, 0o644, POLICY)
-    }
-}
-
-fn make(path: &Path, mode: u32, text: &str) -> io::Result<()> {
-    let file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(path);
-    match file {
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        file => file?.write_all(text.as_bytes()),
-    }
-}
-
-/// Serves the demo page and `/login` until `stop`. The page's client connects to `cluster`.
+/// Serves the chat page, `/login` and `/direct` until `stop`. The page connects to `cluster`.
 pub(super) async fn serve(
     listener: TcpListener,
     cluster: SocketAddr,
@@ -85,44 +38,144 @@ pub(super) async fn serve(
     page_dir: Option<PathBuf>,
     stop: CancellationToken,
 ) -> io::Result<()> {
-    let page = app::page(page_dir, Some(cluster));
-    let logins = Router::new().route("/login", post(login));
+    let page = app::chat_page(page_dir, cluster);
+    let logins = Router::new()
+        .route("/login", post(login))
+        .route("/direct", post(direct));
     let router = page.merge(logins.with_state(files.secret));
     axum::serve(listener, router)
         .with_graceful_shutdown(stop.cancelled_owned())
         .await
 }
 
+type Rejection = (StatusCode, Json<Value>);
+
+fn reject(status: StatusCode, error: &str) -> Rejection {
+    (status, Json(json!({ "error": error })))
+}
+
 #[derive(Deserialize)]
 struct Login {
     name: String,
+    #[serde(default)]
+    moderator: bool,
 }
 
-/// Issues a token for any name. A real login would authenticate the user.
-async fn login(State(secret): State<PathBuf>, Json(login): Json<Login>) -> LoginResponse {
-    let reject = |status, error: String| (status, Json(json!({ "error": error })));
-    if login.name.is_empty() || login.name.len() > limits::IDENTITY_BYTES_MAX {
-        return reject(
-            StatusCode::BAD_REQUEST,
-            "the name is empty or too long".to_owned(),
-        );
+/// Issues a token for any name and role. A real login would authenticate the user.
+async fn login(
+    State(secret): State<PathBuf>,
+    Json(login): Json<Login>,
+) -> Result<Json<Value>, Rejection> {
+    check_name(&login.name)?;
+    let mut claims = json!({ "sub": login.name, "data": { "name": login.name } });
+    if login.moderator {
+        // The policy reads `role`. Other users see only `data`.
+        claims["role"] = json!("moderator");
+        claims["data"]["role"] = json!("moderator");
     }
-    // Read the secret each time, because the nodes also reload it when it changes.
-    match jwt_signing_secret(&secret) {
-        Ok(secret) => {
-            let now = unix_time();
-            let claims = json!({
-                "sub": login.name,
-                "iat": now.as_secs(),
-                "exp": (now + TOKEN_TTL).as_secs(),
-                "data": { "name": login.name },
-            });
-            let claims = claims.as_object().expect("the claims are an object");
-            let token = jwt::sign(claims, &secret);
-            (StatusCode::OK, Json(json!({ "token": token })))
+    let token = sign(claims, LOGIN_TTL, &secret)?;
+    Ok(Json(json!({ "token": token })))
+}
+
+#[derive(Deserialize)]
+struct Direct {
+    peer: String,
+}
+
+/// Issues the caller's token for the room that the caller shares with `peer`.
+async fn direct(
+    State(secret): State<PathBuf>,
+    headers: HeaderMap,
+    Json(Direct { peer }): Json<Direct>,
+) -> Result<Json<Value>, Rejection> {
+    let keys = jwt_secrets(&secret)
+        .map_err(|(problem, _)| reject(StatusCode::INTERNAL_SERVER_ERROR, &problem))?;
+    let user = caller(&headers, &keys).ok_or_else(|| {
+        let error = "expected a valid login token in the header `Authorization: Bearer TOKEN`";
+        reject(StatusCode::UNAUTHORIZED, error)
+    })?;
+    check_name(&peer)?;
+    let room = direct_room([&user, &peer]);
+    let grant = json!({ "room": room, "allow": "publish history sender" });
+    let token = sign(
+        json!({ "sub": user, "room_grant": grant }),
+        ROOM_TTL,
+        &secret,
+    )?;
+    let response = json!({ "room": room, "token": token, "expires_in": ROOM_TTL.as_secs() });
+    Ok(Json(response))
+}
+
+/// The user whose login token the request carries. A room token is not a login token.
+fn caller(headers: &HeaderMap, keys: &Keys) -> Option<String> {
+    let authorization = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
+    let token = UnverifiedToken::read(authorization.strip_prefix("Bearer ")?).ok()?;
+    token.check(&[], unix_time().as_secs()).ok()?;
+    match token.verify_signature(keys) {
+        SignatureCheck::Valid(token) if token.claims.get("room_grant").is_none() => {
+            token.claims.subject().map(str::to_owned)
         }
-        Err((problem, _)) => reject(StatusCode::INTERNAL_SERVER_ERROR, problem),
+        _ => None,
     }
 }
 
-type LoginResponse = (StatusCode, Json<Value>);
+/// The room of two users. JSON separates names with any characters, and the hash limits the length.
+fn direct_room(mut users: [&str; 2]) -> String {
+    users.sort_unstable();
+    let hash = digest(&SHA256, json!(users).to_string().as_bytes());
+    format!("dm:{}", BASE64_URL_SAFE_NO_PAD.encode(hash))
+}
+
+fn check_name(name: &str) -> Result<(), Rejection> {
+    if name.is_empty() || name.len() > limits::IDENTITY_BYTES_MAX {
+        return Err(reject(
+            StatusCode::BAD_REQUEST,
+            "the name is empty or too long",
+        ));
+    }
+    Ok(())
+}
+
+fn sign(mut claims: Value, ttl: Duration, secret: &Path) -> Result<String, Rejection> {
+    // Read the secret each time, because the nodes also reload it when it changes.
+    let secret = jwt_signing_secret(secret)
+        .map_err(|(problem, _)| reject(StatusCode::INTERNAL_SERVER_ERROR, &problem))?;
+    let now = unix_time();
+    claims["iat"] = json!(now.as_secs());
+    claims["exp"] = json!((now + ttl).as_secs());
+    let claims = claims.as_object().expect("the claims are an object");
+    Ok(jwt::sign(claims, &secret))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_pair_of_users_has_its_own_room() {
+        assert_eq!(direct_room(["a", "b"]), direct_room(["b", "a"]));
+        for separator in ["", ":", "\",\""] {
+            let (first, last) = (format!("a{separator}b"), format!("b{separator}c"));
+            assert_ne!(direct_room([&first, "c"]), direct_room(["a", &last]));
+        }
+    }
+
+    #[test]
+    fn only_a_valid_login_token_identifies_the_caller() {
+        let (secret, other) = ("1".repeat(64), "2".repeat(64));
+        let keys = Keys::secrets(&secret).unwrap();
+        let identify = |claims: &Value, secret: &str| {
+            let bearer = format!("Bearer {}", jwt::sign(claims.as_object().unwrap(), secret));
+            let headers = HeaderMap::from_iter([(header::AUTHORIZATION, bearer.parse().unwrap())]);
+            caller(&headers, &keys)
+        };
+        let exp = (unix_time() + LOGIN_TTL).as_secs();
+        let valid = json!({ "sub": "ada", "exp": exp });
+        assert_eq!(identify(&valid, &secret).as_deref(), Some("ada"));
+        assert_eq!(identify(&valid, &other), None);
+        assert_eq!(identify(&json!({ "sub": "ada", "exp": 1 }), &secret), None);
+        let room_token = json!({ "sub": "ada", "exp": exp, "room_grant": { "room": "r" } });
+        assert_eq!(identify(&room_token, &secret), None);
+        assert_eq!(caller(&HeaderMap::new(), &keys), None);
+    }
+}

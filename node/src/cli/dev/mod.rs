@@ -4,6 +4,7 @@
 //! - `plan`: the ports, directories and command lines of the nodes.
 //! - `supervisor`: starts, restarts and stops one node.
 //! - `balancer`: the load balancer.
+//! - `files`: the secret and the policy file for production mode.
 //! - `login`: the mock login server for production mode.
 //!
 //! Each node is a child process, so that the user can kill it. A child exits when its pipe from
@@ -14,6 +15,7 @@
 
 mod balancer;
 mod cluster;
+mod files;
 mod login;
 mod plan;
 mod supervisor;

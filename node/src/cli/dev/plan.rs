@@ -7,11 +7,13 @@ use std::path::{Path, PathBuf};
 
 use roomcast_core::ids::NodeId;
 
-use super::login::Files;
+use super::files::Files;
 use crate::config::{DevConfig, Mode};
 
 /// The default drain timeout. It is short because a user is waiting at the terminal.
 const DRAIN_TIMEOUT: &str = "5s";
+/// The default retention in production mode, so that the chat page can scroll back.
+const CHAT_RETENTION: &str = "1d";
 /// The offset of the login server's port from the load balancer's.
 const LOGIN_PORT: u16 = 10;
 /// The file in the data directory that records the number of nodes at bootstrap.
@@ -174,6 +176,10 @@ fn arguments(config: &DevConfig, node: &NodePlan, cluster: &str, bind: IpAddr) -
             if !is_passed("cors-origins") {
                 flags.push(("cors-origins", origins));
             }
+            let retention = ["retention", "retention-min"];
+            if !retention.into_iter().any(is_passed) {
+                flags.extend(retention.map(|flag| (flag, CHAT_RETENTION.to_owned())));
+            }
         }
         (Mode::Development, Some(page_dir)) => {
             flags.push(("page-dir", page_dir.display().to_string()));
@@ -253,6 +259,16 @@ mod tests {
         let line = plan.nodes[0].command_line(Path::new("roomcast"));
         assert!(line.contains("--cors-origins http://127.0.0.1:3010,http://localhost:3010 "));
         assert!(!plan.is_exposed());
+    }
+
+    #[test]
+    fn production_mode_retains_a_day_unless_a_retention_is_given() {
+        let line = |config: &DevConfig| Plan::new(config, LOCAL).nodes[0].arguments.join(" ");
+        let mut production = config(1, 3000);
+        production.mode = Mode::Production;
+        assert!(!line(&production).contains("1d"));
+        production.passed.clear();
+        assert!(line(&production).contains("--retention 1d --retention-min 1d"));
     }
 
     #[test]

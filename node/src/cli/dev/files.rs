@@ -1,0 +1,94 @@
+//! Creates the secret and the policy file of `roomcast dev --mode production`.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use roomcast_core::ids::Entropy;
+use roomcast_proto::engineio::base64;
+
+/// The file with the secret that signs tokens, in the data directory.
+const SECRET_FILE: &str = "jwt-secret";
+/// The policy file, in the data directory.
+const POLICY_FILE: &str = "policy.toml";
+const POLICY: &str = include_str!("../../../demo/chat/policy.toml");
+/// Earlier versions wrote one of these comments, followed by [`OLD_RULES`].
+const OLD_COMMENTS: [&str; 2] = [
+    "# Who may do what in which rooms; what is not listed is forbidden.\n\
+     # Change it while it runs: the nodes read it again.\n",
+    "# Permissions per room. Anything that is not listed is denied.\n\
+     # The nodes reload this file when it changes.\n",
+];
+const OLD_RULES: &str = r#"["/"]
+"lobby"      = "join publish members history"
+"tea-*"      = "join publish members history"
+"news"       = "join history"
+"user:{sub}" = "joined publish members history"
+"#;
+
+/// The secret and policy files. They are created once, and the user may edit them afterwards.
+#[derive(Debug, Clone)]
+pub(super) struct Files {
+    pub(super) secret: PathBuf,
+    pub(super) policy: PathBuf,
+}
+
+impl Files {
+    pub(super) fn in_dir(data_dir: &Path) -> Self {
+        Self {
+            secret: data_dir.join(SECRET_FILE),
+            policy: data_dir.join(POLICY_FILE),
+        }
+    }
+
+    /// Creates the files that do not exist yet, and upgrades an unedited policy file.
+    pub(super) fn make(&self) -> io::Result<()> {
+        let secret = [(); 2].map(|()| base64::encode(&Entropy::from_os().pid().0));
+        make(&self.secret, 0o600, &format!("{}\n", secret.concat()))?;
+        if fs::read_to_string(&self.policy).is_ok_and(|text| is_old_default(&text)) {
+            fs::remove_file(&self.policy)?;
+        }
+        make(&self.policy, 0o644, POLICY)
+    }
+}
+
+fn make(path: &Path, mode: u32, text: &str) -> io::Result<()> {
+    let file = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(mode)
+        .open(path);
+    match file {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        file => file?.write_all(text.as_bytes()),
+    }
+}
+
+fn is_old_default(policy: &str) -> bool {
+    let comment = policy.strip_suffix(OLD_RULES);
+    comment.is_some_and(|comment| OLD_COMMENTS.contains(&comment))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_unedited_policy_is_upgraded() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = Files::in_dir(dir.path());
+        let after_start = |policy: &str| {
+            fs::write(&files.policy, policy).unwrap();
+            files.make().unwrap();
+            fs::read_to_string(&files.policy).unwrap()
+        };
+        for comment in OLD_COMMENTS {
+            let old = format!("{comment}{OLD_RULES}");
+            assert_eq!(after_start(&old), POLICY);
+            for edited in [old.replace("news", "sport"), format!("# Mine\n{old}")] {
+                assert_eq!(after_start(&edited), edited);
+            }
+        }
+    }
+}
