@@ -49,8 +49,8 @@ pub enum HistoryFrom {
     Oldest,
     /// At the first event after this position.
     After(Position),
-    /// At the last `n` events, but not before the room's last dropped event. Earlier events may be
-    /// pinned for a durable subscriber, but a gap would follow them.
+    /// At the last `n` retained events, even if an event between them was dropped. Otherwise one
+    /// user's evicted event would hide all earlier events of the room.
     Last(usize),
 }
 
@@ -237,7 +237,7 @@ impl GroupState {
         let after = match from {
             HistoryFrom::Oldest => Position::ZERO,
             HistoryFrom::After(after) => after,
-            HistoryFrom::Last(_) => last_dropped,
+            HistoryFrom::Last(_) => Position::ZERO,
         };
         let complete = match from {
             HistoryFrom::Last(wanted) => {
@@ -247,10 +247,7 @@ impl GroupState {
             HistoryFrom::Oldest | HistoryFrom::After(_) => last_dropped <= after,
         };
         let first = match from {
-            HistoryFrom::Last(wanted) => {
-                let later = track.map_or(0, |track| track.index_after(last_dropped));
-                later.max(count.saturating_sub(wanted))
-            }
+            HistoryFrom::Last(wanted) => count.saturating_sub(wanted),
             _ => track.map_or(0, |track| track.index_after(after)),
         };
         let end = count.min(first.saturating_add(limit));
@@ -293,9 +290,8 @@ impl GroupState {
             None => self.tombstones.last_dropped(namespace),
         };
         let track = found.and_then(|namespace| Some(&namespace.rooms.get(room)?.track));
-        // Pinned events before the last dropped one are left out, because a gap follows them.
         let mut older = track.into_iter().flat_map(|track| {
-            let indexes = track.index_after(last_dropped)..track.index_after(before);
+            let indexes = 0..track.index_after(before);
             indexes
                 .rev()
                 .filter_map(|index| track.get(index))
@@ -304,10 +300,11 @@ impl GroupState {
         let mut positions: Vec<Position> = older.by_ref().take(limit).collect();
         positions.reverse();
         let more = older.next().is_some();
+        let through = positions.first().copied().unwrap_or(before);
         HistoryPage {
-            through: positions.first().copied().unwrap_or(before),
+            through,
             positions,
-            complete: more || last_dropped == Position::ZERO,
+            complete: last_dropped <= if more { through } else { Position::ZERO },
             more,
         }
     }

@@ -161,18 +161,18 @@ impl World {
                 assert_eq!(page.complete, last.iter().all(|event| !event.dropped));
                 let hole = all.iter().filter(|event| event.dropped).map(|e| e.position);
                 let hole = hole.max().unwrap_or_default();
-                let kept = last.iter().map(|event| event.position);
-                let kept = kept.filter(|at| *at > hole);
-                assert_eq!(page.positions, kept.collect::<Vec<_>>());
+                let kept = all.iter().filter(|event| event.is_readable());
+                let mut older: Vec<_> = kept.map(|event| event.position).collect();
+                assert_eq!(page.positions, older[older.len().saturating_sub(2)..]);
 
                 let page = self.state.room_events_before(namespace, room, after, 2);
-                let older: Vec<_> = later(hole)
-                    .map(|event| event.position)
-                    .filter(|at| *at < after)
-                    .collect();
+                older.retain(|at| *at < after);
                 assert_eq!(page.positions, older[older.len().saturating_sub(2)..]);
                 assert_eq!(page.more, older.len() > 2);
-                assert_eq!(page.complete, page.more || hole == Position::ZERO);
+                assert_eq!(
+                    page.complete,
+                    page.more && hole < page.positions[0] || hole == Position::ZERO
+                );
             }
         }
     }
