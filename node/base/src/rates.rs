@@ -44,6 +44,13 @@ impl Rate {
         Self { burst, ..self }
     }
 
+    /// Returns a fraction of the rate, of at least one per second.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn divided_by(self, divisor: u64) -> Self {
+        Self::per_second(self.count.get() / divisor).at_once(self.burst)
+    }
+
     /// Returns the time needed to refill `amount` tokens.
     fn refill_time(self, amount: u64) -> Duration {
         let nanos = u128::from(amount) * 1_000_000_000 / u128::from(self.count.get());
@@ -147,6 +154,16 @@ impl Buckets {
         }
         let bucket = shard.buckets.entry(key).or_default();
         bucket.try_take(self.rate, 1, now)
+    }
+
+    /// Whether the bucket of `key` is at least half full.
+    pub fn is_calm(&self, key: impl Hash, now: Instant) -> bool {
+        let key = self.hasher.hash_one(key);
+        let shard = self.shards[key as usize % SHARDS].lock();
+        shard
+            .buckets
+            .get(&key)
+            .is_none_or(|bucket| bucket.is_calm(self.rate, now))
     }
 
     /// Returns the rate per second of each key.

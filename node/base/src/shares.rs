@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use crate::metrics;
 
 /// The owner of a share.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct User(u64);
 
 impl User {

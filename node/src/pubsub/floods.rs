@@ -12,7 +12,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::reply::{Refusal, error_ack};
-use super::request;
+use super::room_limit::RoomLimit;
 use crate::config::RatesConfig;
 use crate::socketio::{Code, Event, Socket};
 
@@ -24,9 +24,13 @@ pub struct Floods {
     by_identity: Option<Arc<Buckets>>,
     /// Publishes per namespace.
     by_namespace: Option<Arc<Buckets>>,
-    /// Rooms per namespace, not counting the private rooms of sockets.
-    rooms_max: Option<usize>,
+    /// Publishes per user, while the namespace has used more than half of its burst.
+    by_share: Option<Arc<Buckets>>,
+    rooms: Option<Arc<RoomLimit>>,
 }
+
+/// A user's share is this fraction of a namespace's limit.
+pub(super) const SHARE_DIVISOR: usize = 32;
 
 static REACHED: LogThrottle = LogThrottle::new();
 
@@ -36,7 +40,10 @@ impl From<&RatesConfig> for Floods {
         Self {
             by_identity: config.publishes_per_identity.map(buckets),
             by_namespace: config.publishes_per_namespace.map(buckets),
-            rooms_max: config.rooms_per_namespace,
+            by_share: config
+                .publishes_per_namespace
+                .map(|rate| buckets(rate.divided_by(SHARE_DIVISOR as u64))),
+            rooms: config.rooms_per_namespace.map(RoomLimit::new).map(Arc::new),
         }
     }
 }
@@ -73,21 +80,22 @@ impl Floods {
             }
         }
         let buckets = self.by_namespace.as_ref()?;
-        let wait = buckets.try_take(socket.namespace(), now).err()?;
+        let share = self
+            .by_share
+            .as_ref()
+            .filter(|_| !buckets.is_calm(socket.namespace(), now));
+        let taken = share.map_or(Ok(()), |share| {
+            share.try_take((socket.namespace(), socket.user()), now)
+        });
+        let wait = taken
+            .and_then(|()| buckets.try_take(socket.namespace(), now))
+            .err()?;
         metrics::limits_reached("publishes_per_namespace").increment(1);
         Some(rate_limited("this namespace publishes", buckets, wait))
     }
 
-    /// Checks the room limit. The event is parsed only if the namespace is full.
     fn rooms(&self, socket: &Socket, event: &Event) -> Option<String> {
-        let max = self.rooms_max.filter(|max| socket.room_count() >= *max)?;
-        let rooms = request::rooms_named(event);
-        if rooms.iter().all(|room| socket.is_room(room)) {
-            return None;
-        }
-        metrics::limits_reached("rooms_per_namespace").increment(1);
-        let message = format!("this namespace has reached its limit of {max} rooms");
-        Some(error_ack(&Refusal::new(Code::Overloaded, message)))
+        Some(error_ack(&self.rooms.as_ref()?.check(socket, event).err()?))
     }
 }
 
@@ -106,4 +114,51 @@ fn rate_limited(who: &str, buckets: &Buckets, wait: Duration) -> String {
         "retry_after_ms": u64::try_from(retry_after_ms).unwrap_or(u64::MAX),
     }}])
     .to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use roomcast_base::rates::Rate;
+
+    use super::*;
+    use crate::config::CountedAddresses;
+    use crate::pubsub::Pubsub;
+    use crate::socketio::Namespaces;
+    use crate::socketio::testing::Node;
+
+    #[tokio::test]
+    async fn one_user_leaves_rooms_and_publishes_for_the_others() {
+        let floods = Floods::from(&RatesConfig {
+            rooms_per_namespace: Some(64),
+            publishes_per_namespace: Some(Rate::per_second(8)),
+            counted_addresses: CountedAddresses::Public,
+            sessions_per_address: None,
+            handshakes_per_address: None,
+            connects_per_connection: None,
+            events_per_connection: None,
+            bytes_per_connection: None,
+            publishes_per_identity: None,
+        });
+        let node =
+            Node::start(Namespaces::closed().open("/", Pubsub::default().limited(floods))).await;
+        let (mut eve, mut ada) = (node.joined().await, node.joined().await);
+        for number in 0..70 {
+            let ack = eve.ask(&format!(r#"["join",{number}]"#)).await;
+            assert_eq!(ack["ok"], number < 32 + 2, "{number}: {ack}");
+        }
+        assert_eq!(ada.ask(r#"["join","new"]"#).await["ok"], true);
+        eve.ask(r#"["leave",33]"#).await;
+        assert_eq!(eve.ask(r#"["join","other"]"#).await["ok"], true);
+
+        let publish = r#"["publish",{"rooms":[0],"except":[0],"volatile":true},"e"]"#;
+        let mut rejected = 0;
+        for _ in 0..1000 {
+            rejected += usize::from(eve.ask(publish).await["ok"] == false);
+        }
+        assert!(rejected > 0);
+        for _ in 0..10 {
+            assert_eq!(ada.ask(publish).await["ok"], true);
+        }
+        node.end().await;
+    }
 }

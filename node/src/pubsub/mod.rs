@@ -7,7 +7,8 @@
 //! - `authorizer`: enforces the policy file.
 //! - `checks`: authorizes single requests.
 //! - `join`: the `join` and `leave` events.
-//! - `floods`: limits publish rates and the number of rooms.
+//! - `floods`: limits publish rates.
+//! - `room_limit`: limits the number of rooms.
 //! - `members`: the `members` event.
 //! - `history`: the `history` event.
 //! - `presence`: the `presence` event.
@@ -27,6 +28,8 @@ mod authorizer;
 mod checks;
 
 mod floods;
+
+mod room_limit;
 
 mod join;
 
