@@ -53,6 +53,8 @@ pub(super) fn check_publish(
     check_event_name(&publish.name, grants.is_some()).map_err(Refusal::forbidden)?;
     let Some(grants) = grants else { return Ok(()) };
     let bytes = publish.event.len() + publish.attachments.iter().map(Bytes::len).sum::<usize>();
+    // The excluded names are stored too, and no permission limits them.
+    let bytes = bytes + publish.target.except.iter().map(String::len).sum::<usize>();
     for name in &publish.target.rooms {
         let room = match socket.is_private_room(name) {
             true => Room::Private,

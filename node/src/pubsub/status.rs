@@ -11,7 +11,7 @@ use crate::socketio::{Event, Operation, Socket};
 /// Validates a `status` request, and returns the operation that applies it.
 pub(super) fn operation(socket: &Socket, event: &Event) -> Result<Operation, Refusal> {
     socket.set_status(read(event)?).ok_or_else(|| {
-        let message = "status is not available until every node of the cluster is upgraded";
+        let message = "status needs feature level 6; finish the cluster's upgrade";
         Refusal::new(Code::Unavailable, message)
     })
 }

@@ -26,7 +26,7 @@ impl Socket {
             return Err(Refusal::forbidden("a guest cannot use a room token"));
         };
         if self.group.with_state(GroupState::feature_level) < LEVEL_OF_UNTRUSTED_USERS {
-            let message = "not every node runs a version that supports room tokens yet";
+            let message = "room tokens need feature level 6; finish the cluster's upgrade";
             return Err(Refusal::new(Code::Unavailable, message));
         }
         let grant = login

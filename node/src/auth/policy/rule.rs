@@ -80,7 +80,7 @@ impl fmt::Display for Condition {
 pub(super) struct EventLimits {
     /// Exact names, or prefixes followed by `*`. `None` allows every name.
     pub(super) names: Option<Vec<String>>,
-    /// The maximum size of the name, the arguments and the attachments.
+    /// The maximum size of the name, the arguments, the attachments and the names in `except`.
     pub(super) bytes_max: Option<usize>,
 }
 

@@ -154,6 +154,17 @@ async fn scrolling_back_yields_each_event_once_when_pages_are_cut() {
 }
 
 #[tokio::test]
+async fn the_size_limit_of_a_rule_counts_excluded_rooms() {
+    let guarded = Guarded::with_policy("['/']\nr = { allow = 'publish', bytes_max = 50 }").await;
+    let mut eve = user(&guarded, "eve", json!(1)).await;
+    for (length, outcome) in [(1, "ok"), (50, "too_large")] {
+        let target = json!({ "rooms": ["r"], "except": ["x".repeat(length)] });
+        assert_eq!(eve.outcome(json!(["publish", target, "e"])).await, outcome);
+    }
+    guarded.end().await;
+}
+
+#[tokio::test]
 async fn an_exceeded_limit_is_named() {
     let guarded = Guarded::with_policy(POLICY).await;
     let mut ada = user(&guarded, "ada", json!(1)).await;
