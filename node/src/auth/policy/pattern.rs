@@ -108,8 +108,8 @@ impl Pattern {
                         .and(Rights::only(Right::Publish))
                         .contains(rights) =>
             {
-                "matches the private rooms of sockets, where only \"publish\" and \"sender\" can be \
-                 allowed"
+                "matches the private rooms of sockets, where only \"publish\" and \"sender\" can \
+                 be allowed"
             }
             Self::Rooms {
                 is_prefix: true, ..
