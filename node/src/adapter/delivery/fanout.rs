@@ -314,14 +314,13 @@ impl<S: SocketHooks> Fanout<S> {
         self.index
             .each_target(event, |socket| match event.is_omitted() {
                 true => socket.miss(event.position),
+                false if socket.meta.is_none() => {
+                    delivered += u64::from(deliver_to(socket, event, None, &mut encoded))
+                }
                 false => {
-                    let meta = match socket.meta {
-                        Some(_) => view_of(socket).zip(Some(
-                            &*source.get_or_insert_with(|| sources.at(event.position)),
-                        )),
-                        None => None,
-                    };
-                    delivered += u64::from(deliver_to(socket, event, meta, &mut encoded));
+                    let source = &*source.get_or_insert_with(|| sources.at(event.position));
+                    let meta = view_of(socket).zip(Some(source));
+                    delivered += u64::from(deliver_to(socket, event, meta.as_ref(), &mut encoded));
                 }
             });
         self.deliveries.increment(delivered);
@@ -394,7 +393,7 @@ impl<S: SocketHooks> Fanout<S> {
 fn deliver_to(
     socket: &Arc<LocalSocket>,
     event: &Event,
-    meta: Option<(MetaView, &Source)>,
+    meta: Option<&(MetaView, &Source)>,
     encoded: &mut Encoded<'_>,
 ) -> bool {
     let request = event.request.as_ref().map(|request| request.number);
@@ -403,7 +402,9 @@ fn deliver_to(
         return false;
     }
     socket.deliver(event.position, request, |ack_id| match (meta, ack_id) {
-        (Some((view, source)), _) => encoded.with_meta(view, source, socket.recoverable, ack_id),
+        (Some((view, source)), _) => {
+            encoded.with_meta(view.clone(), source, socket.recoverable, ack_id)
+        }
         (None, Some(ack_id)) => encoded.ack_request(ack_id),
         (None, None) => encoded.frames(socket.recoverable),
     })

@@ -115,7 +115,7 @@ impl<S: SocketHooks> Fanout<S> {
                     // Only the server requests acknowledgements.
                     let source = Source::SERVER;
                     let meta = MetaView::of(&socket, event, own_rooms).zip(Some(&source));
-                    deliver_to(&socket, event, meta, &mut encoded);
+                    deliver_to(&socket, event, meta.as_ref(), &mut encoded);
                 }
             }
         }
