@@ -17,6 +17,9 @@ use super::socket::LocalSocket;
 use super::source::Source;
 use crate::auth::policy::Rights;
 
+/// `@roomcast/backend` addresses a socket through a room with this prefix before the socket's ID.
+const BACKEND_ROOM_PREFIX: &str = "roomcast:socket:";
+
 /// Decides in which rooms a socket with metadata sees senders.
 #[derive(Debug)]
 pub(crate) struct SenderAccess {
@@ -96,8 +99,17 @@ impl MetaView {
         own_rooms: impl FnOnce() -> Vec<Arc<str>>,
     ) -> Option<Self> {
         let access = socket.meta.as_ref()?;
-        let rooms = (event.rooms.len() > 1).then(|| {
-            let mut rooms = own_rooms();
+        let is_alias =
+            |room: &str| room.strip_prefix(BACKEND_ROOM_PREFIX) == Some(&*socket.id_text);
+        let rooms = match &event.rooms[..] {
+            [] => None,
+            [room] => is_alias(room).then(|| event.rooms.clone()),
+            _ => Some(own_rooms()),
+        };
+        let rooms = rooms.map(|mut rooms| {
+            for room in rooms.iter_mut().filter(|room| is_alias(room)) {
+                *room = Arc::from(&*socket.id_text);
+            }
             rooms.sort_unstable();
             rooms.dedup();
             rooms
