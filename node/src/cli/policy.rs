@@ -7,7 +7,7 @@ use std::path::Path;
 use roomcast_base::clock::unix_time;
 
 use crate::auth::jwt::{Claims, UnverifiedToken};
-use crate::auth::policy::{Action, Permissions, Right, Rights, Room};
+use crate::auth::policy::{Action, EventFacts, Permissions, Right, Rights, Room};
 
 const POLICY: &str = "policy";
 const TOKEN: &str = "token";
@@ -72,6 +72,9 @@ struct CheckArgs {
     /// Size of the event to publish, in bytes
     #[arg(long, value_name = "COUNT", requires = "event")]
     bytes: Option<usize>,
+    /// The event to publish excludes other sockets with `except`
+    #[arg(long, requires = "event")]
+    except: bool,
 }
 
 impl CheckArgs {
@@ -117,8 +120,13 @@ impl CheckArgs {
         };
         match &self.event {
             None => Ok(Action::Use(wanted, room)),
-            Some(event) if wanted.has(Right::Publish) => {
-                Ok(Action::Publish(room, event, self.bytes.unwrap_or_default()))
+            Some(name) if wanted.has(Right::Publish) => {
+                let event = EventFacts {
+                    name,
+                    bytes: self.bytes.unwrap_or_default(),
+                    excludes_others: self.except,
+                };
+                Ok(Action::Publish(room, event))
             }
             Some(_) => Err(PolicyError {
                 flag: "event",
@@ -289,6 +297,21 @@ durable_subscribers = { when = { role = "worker" } }
         }
         let error = run(&["--policy", path, "--action", "join"]).unwrap_err();
         assert_eq!(error, "flag --room is needed for the action `join`");
+    }
+
+    #[test]
+    fn it_explains_a_forbidden_except() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(
+            file.path(),
+            "['/'.guests]\nr = { allow = 'publish', except = false }",
+        )
+        .unwrap();
+        let mut flags = vec!["--policy", file.path().to_str().unwrap()];
+        flags.extend("--action publish --room r --event e".split(' '));
+        assert!(run(&flags).unwrap().ends_with("allows it"));
+        flags.push("--except");
+        assert!(run(&flags).unwrap().ends_with("the publisher's own socket"));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::reply::{Code, Refusal};
 use super::request::Publish;
-use crate::auth::policy::{Grants, Right, Room, Violation, check_event_name};
+use crate::auth::policy::{EventFacts, Grants, Right, Room, Violation, check_event_name};
 use crate::socketio::Socket;
 
 /// Checks that a client may read a room's members, presence or history. This is never allowed for a
@@ -53,14 +53,19 @@ pub(super) fn check_publish(
     check_event_name(&publish.name, grants.is_some()).map_err(Refusal::forbidden)?;
     let Some(grants) = grants else { return Ok(()) };
     let bytes = publish.event.len() + publish.attachments.iter().map(Bytes::len).sum::<usize>();
-    // The excluded names are stored too, and no permission limits them.
-    let bytes = bytes + publish.target.except.iter().map(String::len).sum::<usize>();
+    let except = &publish.target.except;
+    let event = EventFacts {
+        name: &publish.name,
+        // The excluded names are stored too.
+        bytes: bytes + except.iter().map(String::len).sum::<usize>(),
+        excludes_others: except.iter().any(|room| room != socket.id()),
+    };
     for name in &publish.target.rooms {
         let room = match socket.is_private_room(name) {
             true => Room::Private,
             false => Room::Named(name),
         };
-        if let Err(violation) = grants.check_publish(room, &publish.name, bytes)
+        if let Err(violation) = grants.check_publish(room, event)
             && !socket.room_token_rights(name).has(Right::Publish)
         {
             let message = format!("in the room {name:?}, {violation}");
@@ -69,7 +74,7 @@ pub(super) fn check_publish(
                     Refusal::forbidden("no permission for private messages")
                 }
                 (Violation::Room, _) => forbidden(Right::Publish, name),
-                (Violation::Name(_), _) => Refusal::forbidden(message),
+                (Violation::Name(_) | Violation::Except, _) => Refusal::forbidden(message),
                 (Violation::Size(_), _) => Refusal::new(Code::TooLarge, message),
             });
         }

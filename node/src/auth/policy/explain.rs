@@ -4,7 +4,7 @@ use super::grants::{Grants, TooMany};
 use super::parse::SUBSCRIBERS;
 use super::pattern::Room;
 use super::rights::{Right, Rights};
-use super::rule::{Rule, check_event_name};
+use super::rule::{EventFacts, Rule, check_event_name};
 use super::{NamespaceRules, Permissions};
 use crate::auth::jwt::Claims;
 
@@ -13,8 +13,8 @@ use crate::auth::jwt::Claims;
 pub(crate) enum Action<'a> {
     /// Use a right in a room.
     Use(Rights, Room<'a>),
-    /// Publish an event with this name and size.
-    Publish(Room<'a>, &'a str, usize),
+    /// Publish an event.
+    Publish(Room<'a>, EventFacts<'a>),
     /// Connect as a durable subscriber.
     Subscribe,
 }
@@ -56,15 +56,15 @@ impl Permissions {
         let (wanted, room, event) = match action {
             Action::Subscribe => return Ok(all.explain_subscriber(claims)),
             Action::Use(wanted, room) => (wanted, room, None),
-            Action::Publish(room, name, bytes) => match check_event_name(name, true) {
-                Ok(()) => (Rights::only(Right::Publish), room, Some((name, bytes))),
+            Action::Publish(room, event) => match check_event_name(event.name, true) {
+                Ok(()) => (Rights::only(Right::Publish), room, Some(event)),
                 Err(reserved) => return Ok(Explanation::new(false, reserved)),
             },
         };
         let check = |grants: &Grants| match (grants.rights_in(room), event) {
             (rights, _) if !rights.allow(wanted) => Err(format!("it grants only `{rights}`")),
-            (_, Some((name, bytes))) => grants
-                .check_publish(room, name, bytes)
+            (_, Some(event)) => grants
+                .check_publish(room, event)
                 .map_err(|violation| violation.to_string()),
             (_, None) => Ok(()),
         };

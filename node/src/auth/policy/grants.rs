@@ -8,7 +8,7 @@ use roomcast_proto::peer::SenderRooms;
 
 use super::pattern::{Pattern, Room, SOCKET_PATTERN, expand};
 use super::rights::{Right, Rights};
-use super::rule::{EventLimits, Rule, Violation};
+use super::rule::{EventFacts, EventLimits, Rule, Violation};
 use crate::auth::jwt::Claims;
 
 /// The claim that grants one token more than the rules do: `{"order:7": "join history"}`.
@@ -124,12 +124,11 @@ impl Grants {
             .fold(Rights::default(), |rights, grant| rights.and(grant.rights))
     }
 
-    /// Checks that one rule allows both the name and the size of an event.
+    /// Checks that one rule allows all properties of an event.
     pub(crate) fn check_publish(
         &self,
         room: Room<'_>,
-        name: &str,
-        bytes: usize,
+        event: EventFacts<'_>,
     ) -> Result<(), Violation> {
         let mut closest = Violation::Room;
         for grant in self.matching(room) {
@@ -137,7 +136,7 @@ impl Grants {
                 return Ok(());
             }
             for limits in &grant.limits {
-                match limits.check(name, bytes) {
+                match limits.check(event) {
                     Ok(()) => return Ok(()),
                     Err(violation) => closest = closest.max(violation),
                 }

@@ -32,8 +32,8 @@ pub(crate) use explain::Action;
 pub use grants::{Grants, TooMany};
 pub(crate) use pattern::Room;
 pub use rights::{Right, Rights};
+pub(crate) use rule::{EventFacts, Violation, check_event_name};
 use rule::{Rule, SubscriberRule};
-pub(crate) use rule::{Violation, check_event_name};
 
 use crate::auth::jwt::Claims;
 use crate::config::{NamespacePattern, text};

@@ -159,16 +159,22 @@ fn rule(key: &str, value: &DeValue<'_>, line: usize) -> Result<Rule, String> {
                 let bytes = bytes.filter(|bytes| *bytes > 0);
                 limits.bytes_max = Some(bytes.ok_or("needs a positive number in `bytes_max`")?);
             }
+            "except" => {
+                let is_allowed = item.get_ref().as_bool();
+                limits.forbids_except = !is_allowed.ok_or("needs true or false in `except`")?;
+            }
             name => {
                 return Err(format!(
-                    "has the unknown key `{name}`; expected: allow, when, events, bytes_max"
+                    "has the unknown key `{name}`; expected: allow, when, events, bytes_max, except"
                 ));
             }
         }
     }
     let limits = (limits != EventLimits::default()).then(|| Arc::new(limits));
     if limits.is_some() && !rights.has(Right::Publish) {
-        return Err("has `events` or `bytes_max`, but does not allow `publish`".to_owned());
+        return Err(
+            "has `events`, `bytes_max` or `except`, but does not allow `publish`".to_owned(),
+        );
     }
     Ok(Rule {
         line,

@@ -82,6 +82,17 @@ pub(super) struct EventLimits {
     pub(super) names: Option<Vec<String>>,
     /// The maximum size of the name, the arguments, the attachments and the names in `except`.
     pub(super) bytes_max: Option<usize>,
+    /// Whether `except` may name only the publisher's own socket.
+    pub(super) forbids_except: bool,
+}
+
+/// The properties of a publish that a rule can restrict.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct EventFacts<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) bytes: usize,
+    /// Whether `except` names anything but the publisher's own socket.
+    pub(crate) excludes_others: bool,
 }
 
 /// Why a client may not publish an event. A later variant is closer to being allowed.
@@ -93,19 +104,24 @@ pub(crate) enum Violation {
     /// The name is none of these.
     #[error("the event's name must be {}", alternatives(.0))]
     Name(Vec<String>),
+    /// The event would be hidden from other members of the room.
+    #[error("`except` may name only the publisher's own socket")]
+    Except,
     /// The event is larger than this.
     #[error("the event must have at most {0} bytes")]
     Size(usize),
 }
 
 impl EventLimits {
-    pub(super) fn check(&self, name: &str, bytes: usize) -> Result<(), Violation> {
+    pub(super) fn check(&self, event: EventFacts<'_>) -> Result<(), Violation> {
+        let EventFacts { name, bytes, .. } = event;
         let fits = |pattern: &String| match pattern.strip_suffix('*') {
             Some(prefix) => name.starts_with(prefix),
             None => name == pattern,
         };
         match (&self.names, self.bytes_max) {
             (Some(names), _) if !names.iter().any(fits) => Err(Violation::Name(names.clone())),
+            _ if self.forbids_except && event.excludes_others => Err(Violation::Except),
             (_, Some(max)) if bytes > max => Err(Violation::Size(max)),
             _ => Ok(()),
         }

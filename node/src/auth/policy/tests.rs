@@ -168,6 +168,7 @@ fn an_invalid_rule_is_rejected_with_its_line() {
             "does not allow `publish`",
         ),
         (r#"b = { allow = "publish", bytes_max = 0 }"#, "positive"),
+        (r#"b = { allow = "publish", except = [] }"#, "true or false"),
         (
             r#"b = { allow = "publish", events = "x y" }"#,
             "list of names",

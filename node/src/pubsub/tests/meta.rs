@@ -189,3 +189,40 @@ async fn an_exceeded_limit_is_named() {
     }
     guarded.end().await;
 }
+
+#[tokio::test]
+async fn a_rule_can_forbid_hiding_an_event_from_other_members() {
+    let guarded = Guarded::with_policy("['/']\nr = { allow = 'publish', except = false }").await;
+    let mut eve = user(&guarded, "eve", json!(1)).await;
+    for volatile in [true, false] {
+        for (except, outcome) in [
+            (json!([eve.id]), "ok"),
+            (json!([eve.id, "mods"]), "forbidden"),
+        ] {
+            let target = json!({ "rooms": ["r"], "except": except, "volatile": volatile });
+            assert_eq!(eve.outcome(json!(["publish", target, "e"])).await, outcome);
+        }
+    }
+    guarded.end().await;
+}
+
+#[tokio::test]
+async fn only_the_receivers_own_backend_room_is_shown_as_its_id() {
+    let guarded = Guarded::with_policy(POLICY).await;
+    let mut ada = user(&guarded, "ada", json!(1)).await;
+    let (own, other) = (
+        format!("roomcast:socket:{}", ada.id),
+        "roomcast:socket:news",
+    );
+    let join = guarded.io().to(&ada.id).sockets_join(vec![&*own, other]);
+    join.await.unwrap();
+    for (rooms, shown) in [
+        (vec![&*own], json!([ada.id])),
+        (vec![&*own, &ada.id.clone()], json!([ada.id])),
+        (vec![other], json!([other])),
+    ] {
+        guarded.io().to(rooms).emit("e", ()).await.unwrap();
+        assert_eq!(ada.event("e").await[1]["rooms"], shown);
+    }
+    guarded.end().await;
+}

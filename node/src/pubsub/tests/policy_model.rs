@@ -42,6 +42,14 @@ struct Rule {
     role: Option<&'static str>,
     events: Option<&'static str>,
     is_small: bool,
+    forbids_except: bool,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Attempt {
+    pub(super) name: &'static str,
+    pub(super) is_large: bool,
+    pub(super) has_except: bool,
 }
 
 fn matches(pattern: &str, team: &str, name: &str) -> bool {
@@ -63,6 +71,7 @@ impl Rule {
             events: (publishes && random.one_in(3))
                 .then(|| one(random, &["chat", "chat*", "note"])),
             is_small: publishes && random.one_in(3),
+            forbids_except: publishes && random.one_in(2),
         }
     }
 
@@ -74,6 +83,7 @@ impl Rule {
         );
         keys.extend(self.events.map(|name| format!("events = ['{name}']")));
         keys.extend(self.is_small.then(|| "bytes_max = 50".to_owned()));
+        keys.extend(self.forbids_except.then(|| "except = false".to_owned()));
         format!("{{ {} }}", keys.join(", "))
     }
 }
@@ -119,13 +129,13 @@ impl Policy {
         self.guests.is_some()
     }
 
-    /// Whether one rule allows it. `event` has the name of a publish, and whether it is large.
+    /// Whether one rule allows it. `event` describes a publish.
     pub(super) fn allows(
         &self,
         claims: Option<&Claims>,
         room: &str,
         right: &str,
-        event: Option<(&str, bool)>,
+        event: Option<Attempt>,
     ) -> bool {
         let rules = claims.map_or(self.guests.as_ref(), |_| Some(&self.users));
         rules.into_iter().flatten().any(|rule| {
@@ -135,9 +145,11 @@ impl Policy {
                     .is_none_or(|role| claims.is_some_and(|claims| claims.role == role))
                 && (rule.rights.contains(&right)
                     || right == "join" && rule.rights.contains(&"joined"))
-                && event.is_none_or(|(name, is_large)| {
-                    rule.events.is_none_or(|events| matches(events, "", name))
-                        && !(is_large && rule.is_small)
+                && event.is_none_or(|event| {
+                    rule.events
+                        .is_none_or(|events| matches(events, "", event.name))
+                        && !(event.is_large && rule.is_small)
+                        && !(event.has_except && rule.forbids_except)
                 })
         })
     }

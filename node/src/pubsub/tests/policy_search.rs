@@ -9,7 +9,7 @@ use roomcast_core::fuzz::Mutator;
 
 use super::authorizer::{Guarded, auth};
 use super::client::{Client, merged, room_token};
-use super::policy_model::{Claims, EVENTS, Policy, ROOMS, one, rights};
+use super::policy_model::{Attempt, Claims, EVENTS, Policy, ROOMS, one, rights};
 use super::*;
 use crate::Revocation;
 
@@ -277,14 +277,16 @@ impl World<'_> {
         let text = "x".repeat(if is_large { 50 } else { 1 });
         let mut sender = None;
         if let Some(user) = who.map(|who| &mut self.users[who]) {
+            let attempt = Attempt {
+                name,
+                is_large,
+                has_except: !except.is_empty(),
+            };
             let is_allowed = rooms.iter().all(|room| {
                 user.by_token(room, "publish")
-                    || self.policy.allows(
-                        user.claims.as_ref(),
-                        room,
-                        "publish",
-                        Some((name, is_large)),
-                    )
+                    || self
+                        .policy
+                        .allows(user.claims.as_ref(), room, "publish", Some(attempt))
             });
             let target = json!({ "rooms": rooms, "except": except });
             if !request(
