@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use roomcast_base::edge::TcpListener;
 use roomcast_base::late::Late;
 use roomcast_base::opaque::Opaque;
-use roomcast_base::shares::Shares;
+use roomcast_base::shares::{Shares, User};
 use roomcast_core::ids::{Entropy, GroupId, NodeId, SocketId};
 use roomcast_core::limits;
 use roomcast_engine::Engine;
@@ -115,6 +115,8 @@ pub struct AdapterParts {
     stream_slots: Arc<Semaphore>,
     /// Each user's calls to backends and webhooks.
     pub(crate) call_shares: Arc<Shares>,
+    /// Each user's reads of history pages.
+    pub(crate) history_shares: Arc<Shares>,
     settings: Late<Arc<SettingsTracker>>,
     leaders: LeaderBalancer,
     pub(super) pinned: PinnedStates,
@@ -218,6 +220,10 @@ impl Adapter {
             server_events,
             peers: Arc::clone(&peers),
             call_shares: Shares::new("calls_per_user", limits::CALLS_PER_USER_MAX),
+            history_shares: Shares::new(
+                "history_reads_per_user",
+                limits::HISTORY_READS_PER_USER_MAX,
+            ),
             stream_slots: Arc::new(Semaphore::new(limits::FOLLOWERS_MAX)),
             settings: Late::new(),
             leaders: LeaderBalancer::default(),
@@ -451,10 +457,17 @@ impl Adapter {
     }
 
     /// Emits an unlogged event on every node, or only on this node if its class is local.
-    pub(crate) fn emit(&self, group: &Group, event: Event, source: Source, class: UnloggedClass) {
+    pub(crate) fn emit(
+        &self,
+        group: &Group,
+        event: Event,
+        source: Source,
+        class: UnloggedClass,
+        user: Option<User>,
+    ) {
         let event = Arc::new(event);
         if class != UnloggedClass::Local {
-            self.relay.emit(group.id, &event, &source, class);
+            self.relay.emit(group.id, &event, &source, class, user);
         }
         group.emit(event, source, class);
     }

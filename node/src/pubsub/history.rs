@@ -25,6 +25,7 @@ pub(crate) async fn respond(socket: &Socket, event: &Event, ack: Option<Ack>) {
         Ok(request) => request,
         Err(refusal) => return reply(Some(ack), Err(refusal)),
     };
+    let _permit = socket.history_permit().await;
     match socket.io().read_history(&room, query).await {
         Ok(mut page) => {
             let attachments_max = match socket.local.parser {

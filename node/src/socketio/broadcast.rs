@@ -349,7 +349,7 @@ impl Unlogged {
             adapter,
             group,
             namespace,
-            ..
+            socket,
         } = origin;
         check(&event, &attachments, group.event_bytes_max())?;
         let rooms = |names: Vec<String>| names.into_iter().map(Arc::from).collect();
@@ -363,7 +363,8 @@ impl Unlogged {
             wall_ms: 0,
             request: None,
         };
-        adapter.emit(&group, event, source, self.class);
+        let user = socket.and_then(|socket| socket.user.get().copied());
+        adapter.emit(&group, event, source, self.class, user);
         Ok(())
     }
 }

@@ -347,6 +347,7 @@ impl Connecting {
             claims,
             socket: Some(id),
         };
+        let _share = self.admission_permit(claims).await?;
         let deciding = catch_panic("admit", self.handler.decide_with(request, known));
         let decided = CONNECTING.scope(self.session.clone(), deciding).await;
         let mut decision = decided.unwrap_or_else(|| Err(Rejection::internal().into()))?;

@@ -17,6 +17,8 @@ use tokio::time::timeout;
 pub(super) struct ConnectQueue {
     /// Each user's connects. A connect takes its share before it enters the queue.
     pub(super) shares: Arc<Shares>,
+    /// Each identity's connects that wait for a handler's decision, before the queue.
+    pub(super) admissions: Arc<Shares>,
     all: AtomicUsize,
     /// The connects that resume a session.
     resuming: AtomicUsize,
@@ -36,6 +38,7 @@ impl Default for ConnectQueue {
     fn default() -> Self {
         Self {
             shares: Shares::new("connects_per_user", limits::CONNECTS_PER_USER_MAX),
+            admissions: Shares::new("admissions_per_user", limits::ADMISSIONS_PER_USER_MAX),
             all: AtomicUsize::new(0),
             resuming: AtomicUsize::new(0),
             few_resumes: Notify::new(),

@@ -6,7 +6,9 @@ use std::net::IpAddr;
 use roomcast_base::shares::{Charge, User};
 
 use super::connect::Connecting;
+use super::handler::Unadmitted;
 use super::socket::Socket;
+use crate::auth::jwt::Claims;
 use crate::client_port::{is_public, network_of};
 
 /// A user is an identity. A guest is counted by its IP address, or by its connection if the address
@@ -20,6 +22,22 @@ fn user_of(identity: Option<&str>, address: IpAddr, connection: impl Hash) -> Us
 }
 
 impl Connecting {
+    /// Waits until the handler may be asked about one more connect of a token's identity. A client
+    /// without a token does not wait, because only the handler can identify it.
+    pub(super) async fn admission_permit(
+        &self,
+        claims: Option<&Claims>,
+    ) -> Result<Option<Charge>, Unadmitted> {
+        let Some(identity) = claims.and_then(Claims::subject) else {
+            return Ok(None);
+        };
+        tokio::select! {
+            biased;
+            share = self.connect_queue.admissions.take(User::new(identity)) => Ok(Some(share)),
+            _ = self.session.closed() => Err(Unadmitted::Later),
+        }
+    }
+
     /// Waits until the user may add one more connect to the node's queue.
     pub(super) async fn connect_permit(&self, identity: Option<&str>) -> Charge {
         let user = user_of(identity, self.handshake.remote.ip(), self.session.sid());
@@ -47,6 +65,11 @@ impl Socket {
         drop(self.group.operation_shares().take(self.user()).await);
     }
 
+    /// Waits until the user may read one more page of history.
+    pub(crate) async fn history_permit(&self) -> Charge {
+        self.adapter.history_shares.take(self.user()).await
+    }
+
     /// Waits until the user may make one more call to a backend or a webhook.
     pub(crate) async fn call_permit(&self) -> Charge {
         self.adapter.call_shares.take(self.user()).await
@@ -54,41 +77,4 @@ impl Socket {
 }
 
 #[cfg(test)]
-mod tests {
-    use roomcast_core::limits;
-
-    use super::*;
-    use crate::pubsub::Pubsub;
-    use crate::socketio::Namespaces;
-    use crate::socketio::testing::Node;
-
-    #[test]
-    fn guests_share_a_public_address_but_not_a_private_one() {
-        let same = |identity, [a, b]: [&str; 2]| {
-            user_of(identity, a.parse().unwrap(), 1) == user_of(identity, b.parse().unwrap(), 2)
-        };
-        assert!(same(Some("eve"), ["192.0.2.1", "10.0.0.1"]));
-        assert!(same(None, ["2001:db8::1", "2001:db8::2"]));
-        assert!(!same(None, ["192.0.2.1", "192.0.2.2"]));
-        assert!(!same(None, ["10.0.0.1", "10.0.0.1"]));
-    }
-
-    #[tokio::test]
-    async fn a_user_with_a_backlog_waits_and_others_do_not() {
-        let node = Node::start(Namespaces::closed().open("/", Pubsub::default())).await;
-        let (mut eve, mut ada) = (node.client().await, node.client().await);
-        for (wire, name) in [(&mut eve, "eve"), (&mut ada, "ada")] {
-            wire.send(&format!(r#"40{{"identity":"{name}"}}"#)).await;
-            wire.next().await;
-        }
-        let user = user_of(Some("eve"), [0; 4].into(), ());
-        let shares = node.adapter.group_of("/").operation_shares();
-        let backlog = shares.charge(user, limits::OPERATIONS_PER_USER_MAX);
-        eve.send(r#"421["join","r"]"#).await;
-        assert_eq!(ada.ask(r#"["join","r"]"#).await["ok"], true);
-        assert_eq!(ada.ask(r#"["members","r"]"#).await["count"], 1);
-        drop(backlog);
-        assert!(eve.next().await.starts_with(r#"431[{"ok":true"#));
-        node.end().await;
-    }
-}
+mod tests;

@@ -2,6 +2,7 @@
 //!
 //! Each peer has one stream and one bounded queue, which preserves order. A full queue drops
 //! events, which have no delivery guarantee, and acknowledgements, which then count as missing.
+//! One user's volatile events can take only a part of a queue.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -10,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use roomcast_base::shares::{Charge, Shares, User};
 use roomcast_core::ids::{GroupId, NodeId, SocketId};
 use roomcast_core::limits;
 use roomcast_proto::peer::{self, Emit, RelayRequest, relay_request::Kind};
@@ -18,6 +20,7 @@ use roomcast_raft::peers;
 use roomcast_state::Event;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::{Stream, StreamExt};
 
 use super::requests::Answer;
 use super::server_events::ServerEvent;
@@ -27,11 +30,35 @@ use crate::adapter::delivery::unlogged::UnloggedClass;
 /// Pause before a broken stream is opened again.
 const REOPEN_PAUSE: Duration = Duration::from_millis(200);
 
+/// The queue for one peer.
+#[derive(Debug)]
+struct Link {
+    queue: mpsc::Sender<(RelayRequest, Option<Charge>)>,
+    shares: Arc<Shares>,
+}
+
+impl Link {
+    fn new() -> (Self, impl Stream<Item = RelayRequest>) {
+        let (queue, receiver) = mpsc::channel(limits::RELAY_QUEUE_MAX);
+        let shares = Shares::new("volatile_per_user", limits::VOLATILE_PER_USER_MAX);
+        let requests = ReceiverStream::new(receiver).map(|(request, _charge)| request);
+        (Self { queue, shares }, requests)
+    }
+
+    /// Returns false if the request is dropped.
+    fn push(&self, request: RelayRequest, user: Option<User>) -> bool {
+        match user.map(|user| self.shares.try_take(user)) {
+            Some(None) => false,
+            charge => self.queue.try_send((request, charge.flatten())).is_ok(),
+        }
+    }
+}
+
 /// The outgoing relay streams of this node.
 #[derive(Debug)]
 pub(crate) struct Relay {
     consensus: Consensus,
-    links: Mutex<HashMap<NodeId, mpsc::Sender<RelayRequest>>>,
+    links: Mutex<HashMap<NodeId, Link>>,
 }
 
 impl Relay {
@@ -42,13 +69,14 @@ impl Relay {
         }
     }
 
-    /// Sends an unlogged event to every other node.
+    /// Sends an unlogged event to every other node. `user` has caused the event.
     pub(crate) fn emit(
         &self,
         group: GroupId,
         event: &Event,
         source: &Source,
         class: UnloggedClass,
+        user: Option<User>,
     ) {
         let strings = |names: &[Arc<str>]| names.iter().map(|n| n.to_string()).collect();
         let emit = Emit {
@@ -63,7 +91,11 @@ impl Relay {
             sender: source.sender.clone(),
         };
         for node in self.consensus.others() {
-            self.send(node, Kind::Emit(emit.clone()));
+            self.send(
+                node,
+                Kind::Emit(emit.clone()),
+                user.filter(|_| emit.volatile),
+            );
         }
     }
 
@@ -80,7 +112,7 @@ impl Relay {
             data: ack.data,
             attachments: ack.attachments,
         };
-        self.send(to, Kind::Answer(ack));
+        self.send(to, Kind::Answer(ack), None);
     }
 
     /// Sends a server event to the application on these nodes.
@@ -91,13 +123,17 @@ impl Relay {
                 event: event.event.clone(),
                 request,
             };
-            self.send(*node, Kind::ServerEvent(event));
+            self.send(*node, Kind::ServerEvent(event), None);
         }
     }
 
     /// Sends the application's acknowledgement of a server event.
     pub(crate) fn send_server_ack(&self, to: NodeId, request: u64, data: Bytes) {
-        self.send(to, Kind::ServerAnswer(peer::ServerAnswer { request, data }));
+        self.send(
+            to,
+            Kind::ServerAnswer(peer::ServerAnswer { request, data }),
+            None,
+        );
     }
 
     /// The number of open links.
@@ -106,7 +142,7 @@ impl Relay {
         self.links.lock().len()
     }
 
-    fn send(&self, to: NodeId, kind: Kind) {
+    fn send(&self, to: NodeId, kind: Kind, user: Option<User>) {
         let header = Some(self.consensus.peers().header(to));
         let label = match &kind {
             Kind::Emit(_) => "emit",
@@ -117,7 +153,7 @@ impl Relay {
         let mut links = self.links.lock();
         if !links.contains_key(&to) {
             // Forget the links to nodes that have left.
-            links.retain(|_, link| !link.is_closed());
+            links.retain(|_, link| !link.queue.is_closed());
         }
         let link = match links.entry(to) {
             Entry::Occupied(known) => known.into_mut(),
@@ -127,33 +163,44 @@ impl Relay {
                 None => return roomcast_base::metrics::relay_dropped(label).increment(1),
             },
         };
-        match link.try_send(RelayRequest {
-            header,
-            kind: Some(kind),
-        }) {
-            Ok(()) => roomcast_base::metrics::relay_sent(label).increment(1),
-            Err(mpsc::error::TrySendError::Full(_)) => {
-                roomcast_base::metrics::relay_dropped(label).increment(1);
-            }
-            Err(mpsc::error::TrySendError::Closed(_)) => {
-                roomcast_base::metrics::relay_dropped(label).increment(1);
-                links.remove(&to);
-            }
+        let kind = Some(kind);
+        if link.push(RelayRequest { header, kind }, user) {
+            return roomcast_base::metrics::relay_sent(label).increment(1);
+        }
+        roomcast_base::metrics::relay_dropped(label).increment(1);
+        if link.queue.is_closed() {
+            links.remove(&to);
         }
     }
 
     /// Opens a link; `None` if the node is unknown.
-    fn open(&self, to: NodeId) -> Option<mpsc::Sender<RelayRequest>> {
+    fn open(&self, to: NodeId) -> Option<Link> {
         let peers = self.consensus.peers();
         let mut client = peers.client(to, peers::Class::Traffic)?;
-        let (sender, receiver) = mpsc::channel(limits::RELAY_QUEUE_MAX);
+        let (link, requests) = Link::new();
         tokio::spawn(async move {
-            if let Err(status) = client.relay(ReceiverStream::new(receiver)).await {
+            if let Err(status) = client.relay(requests).await {
                 tracing::debug!(to, %status, "relay stream ended");
             }
             // The sender notices that this stream is closed and opens a new one.
             tokio::time::sleep(REOPEN_PAUSE).await;
         });
-        Some(sender)
+        Some(link)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_flood_of_one_user_leaves_space_for_other_users_and_acknowledgements() {
+        let (link, mut requests) = Link::new();
+        let push = |user: Option<&str>| link.push(RelayRequest::default(), user.map(User::new));
+        let queued = (0..limits::RELAY_QUEUE_MAX).filter(|_| push(Some("eve")));
+        assert_eq!(queued.count(), limits::VOLATILE_PER_USER_MAX);
+        assert!(push(Some("ada")) && push(None));
+        requests.next().await.unwrap();
+        assert_eq!([push(Some("eve")), push(Some("eve"))], [true, false]);
     }
 }
