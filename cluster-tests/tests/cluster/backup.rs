@@ -30,7 +30,7 @@ const ROOM: &str = "lobby";
 const WORD: &str = "0123456789abcdef";
 
 /// Runs a command and returns its output, as an error if the command failed.
-async fn roomcast(args: &[&str]) -> Result<String, String> {
+pub(crate) async fn roomcast(args: &[&str]) -> Result<String, String> {
     let output = Command::new(roomcast_binary().unwrap()).args(args).output();
     let output = output.await.unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
@@ -86,7 +86,7 @@ async fn history(api: SocketAddr) -> Vec<String> {
 }
 
 /// Restores one node of a prepared cluster with static node ids.
-async fn restore(cluster: &Cluster, node: usize, from: &Path) -> Result<String, String> {
+pub(crate) async fn restore(cluster: &Cluster, node: usize, from: &Path) -> Result<String, String> {
     let members = cluster.addrs.iter().zip(1..=3);
     let members = members.map(|(addrs, id)| format!("{id}={}", addrs.peer));
     let members = members.collect::<Vec<_>>().join(",");

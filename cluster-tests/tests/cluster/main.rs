@@ -55,6 +55,7 @@ mod snapshots;
 mod subscribers;
 mod tls;
 mod tokens;
+mod untrusted_users;
 mod versions;
 mod visits;
 mod volatile;

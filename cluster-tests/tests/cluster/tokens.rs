@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 const SOON: Duration = Duration::from_secs(20);
-const SECRET: &str = "a secret of the tests, of thirty-two bytes or more";
+pub(crate) const SECRET: &str = "a secret of the tests, of thirty-two bytes or more";
 const POLICY: &str = r#"
 ["/"]
 lobby         = "join publish history"
@@ -94,12 +94,15 @@ impl Production {
 fn token(sub: &str, ends_in_s: i64, team: &str) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     let exp = i64::try_from(now.as_secs()).unwrap() + ends_in_s;
+    sign(&json!({ "sub": sub, "exp": exp, "team": team }))
+}
+
+pub(crate) fn sign(claims: &Value) -> String {
     let url_safe = |bytes: &[u8]| {
         let text = base64::encode(bytes).replace('+', "-").replace('/', "_");
         text.trim_end_matches('=').to_owned()
     };
     let head = url_safe(br#"{"alg":"HS256","typ":"JWT"}"#);
-    let claims = json!({ "sub": sub, "exp": exp, "team": team });
     let signed = format!("{head}.{}", url_safe(claims.to_string().as_bytes()));
     let key = hmac::Key::new(hmac::HMAC_SHA256, SECRET.as_bytes());
     let signature = url_safe(hmac::sign(&key, signed.as_bytes()).as_ref());
