@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use roomcast_core::limits;
 use serde_json::Value;
 
+use super::move_notice::MoveNotices;
 use crate::adapter::Adapter;
 use crate::auth::SessionToken;
 
@@ -59,6 +60,7 @@ pub(crate) struct ConnectionState {
     pub(super) session_token: Option<Arc<SessionToken>>,
     /// The rooms that this resume removed the session from.
     pub(super) lost_rooms: Box<[Arc<str>]>,
+    pub(super) move_notices: MoveNotices,
     /// The application's values.
     pub(crate) extensions: Extensions,
 }

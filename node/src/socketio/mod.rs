@@ -37,6 +37,7 @@
 //! - `cursor`: the built-in `ack` event.
 //! - `token_renewal`: token expiry, and the built-in `token` event.
 //! - `room_token`: joins a room with a room token.
+//! - `move_notice`: notifies a client of subscriptions that a move ends.
 //! - `moving`: moves a connection's sockets to another node.
 
 mod arguments;
@@ -69,6 +70,7 @@ mod connect_payload;
 mod connect_queue;
 mod cursor;
 mod event_context;
+mod move_notice;
 mod moving;
 mod room_token;
 mod slot;
@@ -100,6 +102,7 @@ pub(crate) use handler::{CONNECTING, ChannelOptions, ServedBy};
 pub(crate) use history::{HistoryEntries, HistoryQuery};
 pub use history::{HistoryFrom, HistoryPage};
 pub use io::Io;
+pub(crate) use move_notice::MoveNotice;
 pub use namespace::{
     Call, Connect, ConnectHandler, ConnectNext, DisconnectHandler, EventHandler, EventNext,
     ExpireHandler, FromEvent, FromFn, FromFnLayer, IntoOutcome, Namespace, NamespaceError, Next,

@@ -20,12 +20,13 @@ use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{self, Resume, resume};
 use roomcast_proto::engineio::Messages;
 use roomcast_proto::peer::moved_client::Pair;
-use roomcast_proto::peer::{MovedClient, MovedPacket, MovedSocket, MovedToken};
+use roomcast_proto::peer::{MovedClient, MovedPacket, MovedSocket, MovedToken, SenderRooms};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::client::{Client, Clients};
 use super::connect::{ConnectParams, Connecting};
+use super::connect_payload::ConnectPayload;
 use super::extensions::ConnectionState;
 use super::handler::ServedBy;
 use super::slot::Slot;
@@ -44,6 +45,9 @@ impl Client {
         let mut left = FrozenSockets::default();
         let mut moved = Vec::new();
         let slots = self.slots.all();
+        for slot in slots.iter().filter(|slot| !slot.is_over()) {
+            slot.socket().filter(Socket::send_move_notices)?;
+        }
         for slot in slots.iter().filter(|slot| !slot.is_over()) {
             let socket = slot.socket()?;
             let Some(frozen) = socket.local.freeze(socket.group.fanned_out()) else {
@@ -159,6 +163,12 @@ impl Connecting {
     async fn arrive(self, mut socket: MovedSocket, report: oneshot::Sender<bool>) {
         let token = socket.token.take().zip(self.authenticator.clone());
         let token = token.and_then(|(token, authenticator)| token_from_wire(token, authenticator));
+        // Version 0.1.0 ignores the request for metadata. The policy's next check adds the senders.
+        if socket.meta.is_none()
+            && ConnectPayload::read(Some(socket.auth.clone()), &self.handshake).meta
+        {
+            socket.meta = Some(SenderRooms::default());
+        }
         let connection = ConnectionState::of(&std::mem::take(&mut socket.auth), token);
         if !socket.backend.is_empty() {
             connection.extensions.insert(ServedBy {

@@ -13,7 +13,7 @@ use crate::auth::policy::Right;
 use crate::pubsub::authorizer::{Authorizer, ConnectionId};
 use crate::pubsub::members::{fit_page, member_bytes, member_json};
 use crate::pubsub::reply::{Code, Refusal, reply};
-use crate::socketio::{Ack, Io, OperationError, RosterMember, Socket};
+use crate::socketio::{Ack, Io, MoveNotice, OperationError, RosterMember, Socket};
 
 /// A client's request to a room's task.
 #[derive(Debug)]
@@ -71,6 +71,7 @@ struct Subscriber {
     /// Whether it has missed a diff. It gets no further diffs until it has been notified of the
     /// gap.
     behind: bool,
+    _notice: MoveNotice,
 }
 
 /// A room that has presence subscribers on this node.
@@ -258,6 +259,9 @@ impl Room {
             Start::Members(after) => self.page(after),
             Start::Since(from) => self.since(from),
         };
+        // The socket can move after the acknowledgement has been sent.
+        let room = self.name.clone();
+        let notice = socket.before_move(move |socket| ask_to_resubscribe(socket, &room));
         // Send immediately, so that the response precedes the first diff.
         ack.send_now(Value::from(vec![response]).to_string().as_bytes());
         if socket.is_gone() {
@@ -267,6 +271,7 @@ impl Room {
                 socket,
                 audience,
                 behind: false,
+                _notice: notice,
             };
             self.subscribers.insert(connection_id, subscriber);
         }
@@ -329,6 +334,24 @@ impl Room {
         };
         reply(ack, Err(Refusal::from(error)));
     }
+}
+
+/// Sends a diff with `more`, and returns whether it was sent.
+fn ask_to_resubscribe(socket: &Socket, room: &str) -> bool {
+    let io = socket.io();
+    let roster = io.roster(room);
+    let (offset, count) = (
+        roster.offset().to_string(),
+        roster.page(None, 0, true).count,
+    );
+    let diff = json!({
+        "room": room, "from": offset, "offset": offset, "count": count, "more": true,
+    });
+    let is_sent = io
+        .local_event("presence", diff)
+        .is_ok_and(|mut event| event.send_to(socket));
+    metrics::presence_diffs("more").increment(u64::from(is_sent));
+    is_sent
 }
 
 fn by_id(members: Vec<RosterMember>) -> BTreeMap<SocketId, RosterMember> {

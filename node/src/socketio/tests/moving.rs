@@ -1,12 +1,14 @@
 //! Tests the hand-off of a client from one Engine.IO session to another, on a single node.
 
 use bytes::Bytes;
+use prost::Message as _;
 use roomcast_engine::moving::Departed;
 use roomcast_engine::{Message, SessionHandle};
 
 use super::super::testing::handshake;
 use super::*;
 use crate::adapter::testing::{session, texts};
+use crate::pubsub::Pubsub;
 
 /// The capacity of an outbox that is never drained.
 const FRAMES: usize = 1000;
@@ -199,5 +201,55 @@ async fn an_unreadable_client_is_not_adopted() {
         let state = Bytes::from_static(state);
         assert!(node.acceptor().adopt(state, session(FRAMES)).is_none());
     }
+    node.end().await;
+}
+
+#[tokio::test]
+async fn a_move_asks_the_client_to_renew_each_open_presence_subscription() {
+    let node = Node::start(Namespaces::closed().open("/", Pubsub::default())).await;
+    let (mut client, old) = joined(&node).await;
+    for request in [
+        r#"21["join","open"]"#,
+        r#"22["presence","open"]"#,
+        r#"23["presence","open"]"#,
+        r#"24["presence","ended"]"#,
+        r#"25["presence","ended",{"end":true}]"#,
+    ] {
+        say(&mut client, request).await;
+        hear(&node, &old).await;
+    }
+    let departed = depart(&mut client).await;
+    let notices = texts(&old);
+    assert_eq!(notices.len(), 1, "{notices:?}");
+    let event: serde_json::Value = serde_json::from_str(&notices[0][2..]).unwrap();
+    let fields = json!([
+        event[0],
+        event[1]["room"],
+        event[1]["more"],
+        event[1]["count"]
+    ]);
+    assert_eq!(fields, json!(["presence", "open", true, 1]));
+    drop((departed, client));
+    node.end().await;
+}
+
+#[tokio::test]
+async fn a_socket_from_an_older_node_gets_the_metadata_that_it_asked_for() {
+    let node = Node::start(Namespaces::closed().open("/", Pubsub::default())).await;
+    let (mut client, _old) = joined(&node).await;
+    let Departed { state, left } = depart(&mut client).await;
+    drop(client);
+    let mut moved = roomcast_proto::peer::MovedClient::decode(state).unwrap();
+    moved.sockets[0].auth = r#"{"meta":true}"#.into();
+    let new = session(FRAMES);
+    let adopted = node
+        .acceptor()
+        .adopt(moved.encode_to_vec().into(), new.clone())
+        .unwrap();
+    assert!(adopted.in_place.await);
+    left.taken();
+    let io = Io::new(Arc::clone(&node.adapter), "/".into());
+    io.emit("e", ()).await.unwrap();
+    assert!(hear(&node, &new).await[0].contains(r#""origin":"server""#));
     node.end().await;
 }
