@@ -13,7 +13,7 @@ use crate::metrics;
 
 /// The owner of a share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct User(u64);
+pub struct User(pub u64);
 
 impl User {
     /// Equal keys give the same user.

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use roomcast_base::edge::TcpListener;
 use roomcast_base::late::Late;
 use roomcast_base::opaque::Opaque;
-use roomcast_base::shares::{Shares, User};
+use roomcast_base::shares::User;
 use roomcast_core::ids::{Entropy, GroupId, NodeId, SocketId};
 use roomcast_core::limits;
 use roomcast_engine::Engine;
@@ -45,6 +45,7 @@ use super::nodes::members::Additions;
 use super::nodes::relay::Relay;
 use super::nodes::requests::{Answer, Requests};
 use super::nodes::server_events::{ServerAnswers, ServerEvent, ServerEvents};
+use super::user_shares::UserShares;
 
 /// The parameters of [`Adapter::start`].
 #[derive(Debug)]
@@ -113,10 +114,7 @@ pub struct AdapterParts {
     peers: Arc<PeerDispatcher>,
     /// One permit per consumer of a namespace's event stream.
     stream_slots: Arc<Semaphore>,
-    /// Each user's calls to backends and webhooks.
-    pub(crate) call_shares: Arc<Shares>,
-    /// Each user's reads of history pages.
-    pub(crate) history_shares: Arc<Shares>,
+    pub(crate) shares: UserShares,
     settings: Late<Arc<SettingsTracker>>,
     leaders: LeaderBalancer,
     pub(super) pinned: PinnedStates,
@@ -219,11 +217,7 @@ impl Adapter {
             requests,
             server_events,
             peers: Arc::clone(&peers),
-            call_shares: Shares::new("calls_per_user", limits::CALLS_PER_USER_MAX),
-            history_shares: Shares::new(
-                "history_reads_per_user",
-                limits::HISTORY_READS_PER_USER_MAX,
-            ),
+            shares: UserShares::default(),
             stream_slots: Arc::new(Semaphore::new(limits::FOLLOWERS_MAX)),
             settings: Late::new(),
             leaders: LeaderBalancer::default(),
@@ -466,10 +460,11 @@ impl Adapter {
         user: Option<User>,
     ) {
         let event = Arc::new(event);
+        let user = user.filter(|_| class == UnloggedClass::Volatile);
         if class != UnloggedClass::Local {
             self.relay.emit(group.id, &event, &source, class, user);
         }
-        group.emit(event, source, class);
+        group.emit(event, source, class, user);
     }
 
     /// The number of open relay links.

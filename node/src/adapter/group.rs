@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::RwLock;
 use roomcast_base::opaque::Opaque;
-use roomcast_base::shares::Shares;
+use roomcast_base::shares::{Shares, User};
 use roomcast_core::ids::{Entropy, GroupId, NodeId, Position, SocketId};
 use roomcast_core::limits;
 use roomcast_proto::command::{Settings, op::Kind};
@@ -59,6 +59,8 @@ pub struct GroupParts {
     progress: Arc<Progress>,
     submissions: Arc<Submissions>,
     inbox: mpsc::Sender<FanoutRequest>,
+    /// Each user's volatile events in the inbox.
+    volatile_shares: Arc<Shares>,
 }
 
 impl Deref for Group {
@@ -98,18 +100,17 @@ impl Group {
         replica: Arc<Replica>,
         applied: mpsc::Receiver<Applied>,
     ) -> Arc<Self> {
-        let consensus = setup.consensus.clone();
         let pending = Arc::new(Pending::default());
         let lease = Arc::new(Lease::new());
         let progress = Arc::new(Progress::default());
         let history = History {
             group: id,
-            consensus: consensus.clone(),
+            consensus: setup.consensus.clone(),
         };
         let leadership = Arc::new(Leadership::new(
             id,
             setup.groups,
-            consensus.clone(),
+            setup.consensus.clone(),
             Arc::clone(&replica),
             setup.settings.clone(),
             setup.entropy.clone(),
@@ -123,7 +124,7 @@ impl Group {
             setup.entropy.clone(),
             Arc::clone(&pending),
             Arc::clone(&lease),
-            LeaderLink::new(id, consensus, Arc::clone(&leadership)),
+            LeaderLink::new(id, setup.consensus.clone(), Arc::clone(&leadership)),
             submitted,
         );
         let starter = Arc::new(Starter {
@@ -166,6 +167,7 @@ impl Group {
                 progress,
                 submissions,
                 inbox,
+                volatile_shares: Shares::new("volatile_per_user", limits::VOLATILE_PER_USER_MAX),
             }),
         })
     }
@@ -301,13 +303,20 @@ impl Group {
         self.lease.holds() && (!self.submissions.is_empty() || self.pending.is_busy())
     }
 
-    /// Delivers an unlogged event to this node's sockets. Drops it if the fan-out's queue is full.
-    pub(crate) fn emit(&self, event: Arc<Event>, source: Source, class: UnloggedClass) {
-        if self
-            .inbox
-            .try_send(FanoutRequest::Emit(event, source, class))
-            .is_err()
-        {
+    /// Delivers an unlogged event to this node's sockets. Drops it if the fan-out's queue is full,
+    /// or `user`'s share of that queue.
+    pub(crate) fn emit(
+        &self,
+        event: Arc<Event>,
+        source: Source,
+        class: UnloggedClass,
+        user: Option<User>,
+    ) {
+        let request = match user.map(|user| self.volatile_shares.try_take(user)) {
+            Some(None) => return class.count_dropped(1),
+            share => FanoutRequest::Emit(event, source, class, share.flatten()),
+        };
+        if self.inbox.try_send(request).is_err() {
             class.count_dropped(1);
         }
     }

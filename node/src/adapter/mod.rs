@@ -2,6 +2,7 @@
 //! leave through its fan-out.
 //!
 //! - `adapter`: all groups of this node.
+//! - `user_shares`: limits each user's calls and history reads.
 //! - `group`: one group and its tasks.
 //! - `log`: the path from an operation into the Raft log.
 //! - `delivery`: the path from the Raft log to the sockets.
@@ -10,6 +11,7 @@
 
 mod adapter;
 mod group;
+mod user_shares;
 
 mod log;
 

@@ -65,9 +65,14 @@ pub(super) fn check_publish(
             true => Room::Private,
             false => Room::Named(name),
         };
-        if let Err(violation) = grants.check_publish(room, event)
-            && !socket.room_token_rights(name).has(Right::Publish)
-        {
+        let checked = grants.check_publish(room, event).or_else(|violation| {
+            match socket.room_token_rights(name).has(Right::Publish) {
+                true if event.excludes_others => Err(Violation::Except),
+                true => Ok(()),
+                false => Err(violation),
+            }
+        });
+        if let Err(violation) = checked {
             let message = format!("in the room {name:?}, {violation}");
             return Err(match (violation, room) {
                 (Violation::Room, Room::Private) => {

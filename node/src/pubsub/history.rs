@@ -18,15 +18,21 @@ struct Options {
     limit: Option<usize>,
 }
 
-/// Answers a `history` request.
-pub(crate) async fn respond(socket: &Socket, event: &Event, ack: Option<Ack>) {
+/// Answers a `history` request. A read can wait, so `authorize` is called after it.
+pub(crate) async fn respond(
+    socket: &Socket,
+    event: &Event,
+    ack: Option<Ack>,
+    authorize: impl FnOnce(&str) -> Result<(), Refusal>,
+) {
     let Some(ack) = ack else { return };
     let (room, query) = match read(event) {
         Ok(request) => request,
         Err(refusal) => return reply(Some(ack), Err(refusal)),
     };
     let _permit = socket.history_permit().await;
-    match socket.io().read_history(&room, query).await {
+    let page = socket.io().read_history(&room, query).await;
+    match authorize(&room).and(page.map_err(Refusal::from)) {
         Ok(mut page) => {
             let attachments_max = match socket.local.parser {
                 Parser::Json => socket.local.session.client().attachments_max(),
@@ -37,7 +43,7 @@ pub(crate) async fn respond(socket: &Socket, event: &Event, ack: Option<Ack>) {
             let (args, attachments) = page_json(socket, &room, &page);
             ack.send_raw(args.as_bytes(), attachments);
         }
-        Err(error) => ack.refuse(&error.into()),
+        Err(refusal) => ack.refuse(&refusal),
     }
 }
 

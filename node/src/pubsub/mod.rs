@@ -219,7 +219,13 @@ impl Handler for Pubsub {
                 Err(refusal) => reply(ack, Err(refusal)),
             },
             "history" => match may(Right::History) {
-                Ok(()) => Box::pin(history::respond(socket, &event, ack)).await,
+                Ok(()) => {
+                    let authorize = |room: &str| {
+                        let grants = self.grants(socket);
+                        checks::check_read(grants.as_deref(), socket, room, Right::History)
+                    };
+                    Box::pin(history::respond(socket, &event, ack, authorize)).await;
+                }
                 Err(refusal) => reply(ack, Err(refusal)),
             },
             name => {

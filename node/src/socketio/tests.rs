@@ -113,6 +113,27 @@ impl Handler for Script {
 }
 
 #[tokio::test]
+async fn a_volatile_flood_of_one_user_does_not_displace_other_events() {
+    let script = Script::new();
+    let node = script.node().await;
+    let mut wire = node.joined().await;
+    wire.ask(r#"["hello"]"#).await;
+    let socket = script.socket.lock().clone().unwrap();
+    // The fan-out does not run until this task waits.
+    for _ in 0..limits::FANOUT_ASKS_MAX {
+        socket.to("empty").volatile().emit("flood", ()).unwrap();
+    }
+    socket
+        .io()
+        .to(socket.id())
+        .transient()
+        .emit("other", ())
+        .unwrap();
+    assert!(wire.next().await.starts_with(r#"42["other""#));
+    node.end().await;
+}
+
+#[tokio::test]
 async fn events_run_in_order_and_a_slow_one_delays_the_rest() {
     let script = Script::new();
     let node = script.node().await;

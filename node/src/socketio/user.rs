@@ -67,12 +67,12 @@ impl Socket {
 
     /// Waits until the user may read one more page of history.
     pub(crate) async fn history_permit(&self) -> Charge {
-        self.adapter.history_shares.take(self.user()).await
+        self.adapter.shares.history.take(self.user()).await
     }
 
     /// Waits until the user may make one more call to a backend or a webhook.
     pub(crate) async fn call_permit(&self) -> Charge {
-        self.adapter.call_shares.take(self.user()).await
+        self.adapter.shares.calls.take(self.user()).await
     }
 }
 

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use roomcast_base::edge::is_planted;
 use roomcast_base::probe;
+use roomcast_base::shares::Charge;
 use roomcast_core::ids::{GroupId, Incarnation, Position, SocketId};
 use roomcast_engine::{CloseReason, WriteScope};
 use roomcast_proto::socketio::Parser;
@@ -51,7 +52,7 @@ const BATCH_EXTRA_MAX: usize = 15;
 #[derive(Debug)]
 pub(crate) enum FanoutRequest {
     /// Deliver an unlogged event.
-    Emit(Arc<Event>, Source, UnloggedClass),
+    Emit(Arc<Event>, Source, UnloggedClass, Option<Charge>),
     /// List the sockets that this node owns. The reply is `None` without a lease, because the list
     /// would be incomplete.
     OwnedSockets(oneshot::Sender<Option<OwnedSockets>>),
@@ -164,7 +165,7 @@ impl<S: SocketHooks> Fanout<S> {
 
     fn handle(&mut self, request: FanoutRequest) {
         match request {
-            FanoutRequest::Emit(event, source, class) => self.emit(event, source, class),
+            FanoutRequest::Emit(event, source, class, _share) => self.emit(event, source, class),
             FanoutRequest::OwnedSockets(reply) => {
                 if reply.send(self.owned_sockets()).is_err() {
                     tracing::trace!("the caller no longer waits for the socket list");

@@ -148,7 +148,8 @@ impl PeerHandler for PeerDispatcher {
                             by_server: emit.by_server,
                             sender: emit.sender.clone(),
                         };
-                        group.emit(Arc::new(event(emit)), source, class);
+                        let user = emit.user.map(roomcast_base::shares::User);
+                        group.emit(Arc::new(event(emit)), source, class, user);
                     }
                 }
                 Some(Kind::Answer(ack)) => {

@@ -69,7 +69,7 @@ impl Relay {
         }
     }
 
-    /// Sends an unlogged event to every other node. `user` has caused the event.
+    /// Sends an unlogged event to every other node. The event takes a part of `user`'s share.
     pub(crate) fn emit(
         &self,
         group: GroupId,
@@ -89,13 +89,10 @@ impl Relay {
             volatile: class == UnloggedClass::Volatile,
             by_server: source.by_server,
             sender: source.sender.clone(),
+            user: user.map(|user| user.0),
         };
         for node in self.consensus.others() {
-            self.send(
-                node,
-                Kind::Emit(emit.clone()),
-                user.filter(|_| emit.volatile),
-            );
+            self.send(node, Kind::Emit(emit.clone()), user);
         }
     }
 

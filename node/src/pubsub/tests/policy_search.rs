@@ -283,7 +283,7 @@ impl World<'_> {
                 has_except: !except.is_empty(),
             };
             let is_allowed = rooms.iter().all(|room| {
-                user.by_token(room, "publish")
+                user.by_token(room, "publish") && !attempt.has_except
                     || self
                         .policy
                         .allows(user.claims.as_ref(), room, "publish", Some(attempt))

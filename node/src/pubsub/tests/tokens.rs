@@ -129,3 +129,26 @@ async fn a_subscriber_that_resumes_by_name_learns_which_rooms_it_lost() {
     assert_eq!(ada.event("left").await[1], json!(["team:red"]));
     guarded.end().await;
 }
+
+#[tokio::test]
+async fn a_history_request_that_waits_is_authorized_again() {
+    let guarded = Guarded::with_policy("['/']\nr = 'history'").await;
+    let mut eve = Client::connect(&guarded, &auth("eve", json!({})))
+        .await
+        .unwrap();
+    let user = roomcast_base::shares::User::new(("identity", "eve"));
+    let reads = guarded
+        .node
+        .adapter
+        .shares
+        .history
+        .charge(user, limits::HISTORY_READS_PER_USER_MAX);
+    let withdraw = async {
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+        guarded.set_policy("['/']\nr = 'join'");
+        drop(reads);
+    };
+    let (outcome, ()) = tokio::join!(eve.outcome(json!(["history", "r"])), withdraw);
+    assert_eq!(outcome, "forbidden");
+    guarded.end().await;
+}

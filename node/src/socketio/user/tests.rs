@@ -45,7 +45,7 @@ async fn a_user_with_a_backlog_waits_and_others_do_not() {
         ),
         (
             r#"["history","r"]"#,
-            &node.adapter.history_shares,
+            &node.adapter.shares.history,
             limits::HISTORY_READS_PER_USER_MAX,
         ),
     ] {

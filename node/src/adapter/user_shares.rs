@@ -1,0 +1,23 @@
+//! The users' shares of the work that all groups of a node have in common.
+
+use std::sync::Arc;
+
+use roomcast_base::shares::Shares;
+use roomcast_core::limits::{CALLS_PER_USER_MAX, HISTORY_READS_PER_USER_MAX};
+
+#[derive(Debug)]
+pub(crate) struct UserShares {
+    /// Calls to backends and webhooks.
+    pub(crate) calls: Arc<Shares>,
+    /// Reads of history pages.
+    pub(crate) history: Arc<Shares>,
+}
+
+impl Default for UserShares {
+    fn default() -> Self {
+        Self {
+            calls: Shares::new("calls_per_user", CALLS_PER_USER_MAX),
+            history: Shares::new("history_reads_per_user", HISTORY_READS_PER_USER_MAX),
+        }
+    }
+}
