@@ -212,7 +212,8 @@ function onDisconnect(reason) {
   for (const room of rooms.values()) view.note(room, "away", `Connection lost: ${reason}`);
 }
 
-function onChat(body, offset) {
+function onChat(body, ...rest) {
+  const offset = rest.at(-1);
   totals.events += 1;
   totals.offset = offset ?? "";
   const room = rooms.get(body?.room);
