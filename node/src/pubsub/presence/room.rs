@@ -185,7 +185,7 @@ impl Room {
     }
 
     fn send_diff(&mut self, diff: Diff, end: Offset) {
-        let mut object = self.object(end);
+        let mut object = diff_fields(&self.name, self.end, end, self.members.len());
         self.end = end;
         let is_too_large = diff.is_too_large();
         match is_too_large {
@@ -200,8 +200,7 @@ impl Room {
     fn notify_lagging(&mut self) {
         let mut subscribers = self.subscribers.values();
         if subscribers.any(|subscriber| subscriber.behind) {
-            let mut object = self.object(self.end);
-            object.insert("more".into(), true.into());
+            let object = gap_notice(&self.name, self.end, self.members.len());
             self.send(object, "more", true);
         }
     }
@@ -216,16 +215,6 @@ impl Room {
             subscriber.behind = !local_event.send_to(&subscriber.socket);
             metrics::presence_diffs(kind).increment(u64::from(!subscriber.behind));
         }
-    }
-
-    /// Returns the fields that every diff has.
-    fn object(&self, end: Offset) -> Map<String, Value> {
-        let mut object = Map::new();
-        object.insert("room".into(), self.name.as_str().into());
-        object.insert("from".into(), self.end.to_string().into());
-        object.insert("offset".into(), end.to_string().into());
-        object.insert("count".into(), self.members.len().into());
-        object
     }
 
     /// Handles a request. Called between two diffs.
@@ -315,9 +304,8 @@ impl Room {
         if bytes > limits::PAGE_BYTES_MAX {
             return self.page(None);
         }
-        let mut object = self.object(self.end);
+        let mut object = diff_fields(&self.name, from, self.end, self.members.len());
         object.insert("ok".into(), true.into());
-        object.insert("from".into(), from.to_string().into());
         for (name, list) in [("join", json!(join)), ("leave", json!(leave))] {
             if list != json!([]) {
                 object.insert(name.into(), list);
@@ -336,19 +324,30 @@ impl Room {
     }
 }
 
+/// Returns the fields that every diff has.
+fn diff_fields(room: &str, from: Offset, end: Offset, count: usize) -> Map<String, Value> {
+    let mut object = Map::new();
+    object.insert("room".into(), room.into());
+    object.insert("from".into(), from.to_string().into());
+    object.insert("offset".into(), end.to_string().into());
+    object.insert("count".into(), count.into());
+    object
+}
+
+/// Returns an empty diff with `more`, which tells a client to subscribe again.
+fn gap_notice(room: &str, offset: Offset, count: usize) -> Map<String, Value> {
+    let mut object = diff_fields(room, offset, offset, count);
+    object.insert("more".into(), true.into());
+    object
+}
+
 /// Sends a diff with `more`, and returns whether it was sent.
 fn ask_to_resubscribe(socket: &Socket, room: &str) -> bool {
     let io = socket.io();
     let roster = io.roster(room);
-    let (offset, count) = (
-        roster.offset().to_string(),
-        roster.page(None, 0, true).count,
-    );
-    let diff = json!({
-        "room": room, "from": offset, "offset": offset, "count": count, "more": true,
-    });
+    let diff = gap_notice(room, roster.offset(), roster.page(None, 0, true).count);
     let is_sent = io
-        .local_event("presence", diff)
+        .local_event("presence", Value::from(diff))
         .is_ok_and(|mut event| event.send_to(socket));
     metrics::presence_diffs("more").increment(u64::from(is_sent));
     is_sent
