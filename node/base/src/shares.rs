@@ -7,7 +7,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, mpsc};
 
 use crate::metrics;
 
@@ -90,6 +90,21 @@ impl Shares {
         drop(accounts);
         metrics::limits_reached(self.name).increment(1);
         None
+    }
+
+    /// Queues an item that holds one unit of the user's share, or no unit without a user. Returns
+    /// false if the share is used up or the queue rejects the item.
+    #[must_use]
+    pub fn try_send<T>(
+        self: &Arc<Self>,
+        user: Option<User>,
+        queue: &mpsc::Sender<T>,
+        item: impl FnOnce(Option<Charge>) -> T,
+    ) -> bool {
+        match user.map(|user| self.try_take(user)) {
+            Some(None) => false,
+            charge => queue.try_send(item(charge.flatten())).is_ok(),
+        }
     }
 
     /// Waits until the user has a unit left, and takes it. Cancel safe.

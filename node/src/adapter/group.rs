@@ -312,11 +312,8 @@ impl Group {
         class: UnloggedClass,
         user: Option<User>,
     ) {
-        let request = match user.map(|user| self.volatile_shares.try_take(user)) {
-            Some(None) => return class.count_dropped(1),
-            share => FanoutRequest::Emit(event, source, class, share.flatten()),
-        };
-        if self.inbox.try_send(request).is_err() {
+        let request = |charge| FanoutRequest::Emit(event, source, class, charge);
+        if !self.volatile_shares.try_send(user, &self.inbox, request) {
             class.count_dropped(1);
         }
     }

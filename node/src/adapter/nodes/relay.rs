@@ -47,10 +47,8 @@ impl Link {
 
     /// Returns false if the request is dropped.
     fn push(&self, request: RelayRequest, user: Option<User>) -> bool {
-        match user.map(|user| self.shares.try_take(user)) {
-            Some(None) => false,
-            charge => self.queue.try_send((request, charge.flatten())).is_ok(),
-        }
+        self.shares
+            .try_send(user, &self.queue, |charge| (request, charge))
     }
 }
 
